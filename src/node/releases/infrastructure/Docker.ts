@@ -5,7 +5,6 @@
  * Boundary: clients reach nodes through a proxy in their network: a published port belongs to one container only. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Formatter from "effect/Formatter"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Fs from "node:fs/promises"
@@ -18,7 +17,7 @@ import {
   type Launch,
   type Launched
 } from "../../../deploy/platform/Infrastructure.ts"
-import { credentialsFor } from "../source/OciRegistry.ts"
+import * as RegistryLogin from "../source/RegistryLogin.ts"
 import * as Api from "./Api.ts"
 import * as ContainerCopy from "./ContainerCopy.ts"
 import * as Elsewhere from "./Elsewhere.ts"
@@ -123,13 +122,10 @@ const make = (own: Own): Infrastructure["Service"] => {
     Effect.gen(function*() {
       const known = yield* ask({ method: "GET", path: `/images/${image}/json` })
       if (known.status === 200) return
-      const auth = yield* credentialsFor(image.split("/", 1)[0] ?? "", process.env)
-      const [username = "", ...password] = Buffer.from(auth ?? "", "base64").toString().split(":")
-      const login = Buffer.from(Formatter.formatJson({ username, password: password.join(":") })).toString("base64url")
       const answer = yield* ask({
         method: "POST",
         path: `/images/create?fromImage=${encodeURIComponent(image)}`,
-        headers: auth === undefined ? {} : { "x-registry-auth": login },
+        headers: yield* RegistryLogin.engineHeaders(image, process.env),
         within: "10 minutes"
       })
       yield* must(answer)
