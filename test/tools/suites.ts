@@ -42,6 +42,7 @@ const suites: ReadonlyArray<Suite> = [
   bash("compat-cli", "test/compat/cli.sh"),
   bash("compat-data", "test/compat/data.sh"),
   bash("compat-old-node", "test/install/old-node.sh"),
+  bash("compat-0.2.0", "test/compat/0.2.0/all.sh"),
   { name: "install", command: process.execPath, args: ["test/install/main.ts"] }
 ]
 
