@@ -139,14 +139,16 @@ class CallContext implements Context {
   readonly deadline: number
   readonly base: string
   readonly client: string | undefined
+  readonly depth: number
   readonly #call: Call
 
   constructor(call: Call) {
-    const { base, callId, client, timeoutMs } = call.head
+    const { base, callId, client, depth, timeoutMs } = call.head
     this.callId = callId
     this.deadline = Date.now() + timeoutMs
     this.base = base ?? ""
     this.client = client
+    this.depth = depth
     this.#call = call
   }
 
@@ -154,7 +156,8 @@ class CallContext implements Context {
     return this.#call.signal
   }
 
-  waitUntil(work: Promise<unknown>): void {
+  /** An own property, so that handlers can destructure or spread the context. */
+  readonly waitUntil = (work: Promise<unknown>): void => {
     const until = performance.now() + this.#call.head.timeoutMs
     const key = {}
     working.set(key, until)

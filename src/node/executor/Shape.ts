@@ -3,8 +3,10 @@
  * Job: the fetch style first, because most functions have it; the code of the other shapes is loaded for those that have
  * one. What is no function at all is refused with what was found and what to do.
  * Boundary: how a shape answers calls is its own file below `shapes`. */
+import { readFileSync } from "node:fs"
 import type * as Control from "./Control.ts"
 import * as Handler from "./Handler.ts"
+import * as HandlerSignature from "./HandlerSignature.ts"
 import * as Listening from "./Listening.ts"
 import * as Stacks from "./Stacks.ts"
 
@@ -36,37 +38,33 @@ const defaultOf = async (module: unknown): Promise<{ readonly exported: unknown 
   return { exported: isFunction(fieldOf(exported, "fetch")) ? exported : await exported }
 }
 
-const parameters = /^(?:async\b)?\s*(?:function\b)?[\s*\w$]*\(\s*(?:\{[^}]*\}|[^,(){}]*),\s*([\w$]+)/
-
-/** `(request, response) => ...` of `node:http`, told from `(request, env) => ...` by the name of its second parameter, or
- * by what is done with it where names were shortened. Apps of express and connect are such functions with methods. */
-const isListener = (exported: Method): boolean => {
+/** Express and Connect apps are listeners with methods of their own. */
+const isListener = (exported: Method, { bundlePath }: Control.StartHead): boolean => {
   if (isFunction(fieldOf(exported, "handle")) && isFunction(fieldOf(exported, "use"))) return true
-  if (exported.length < 2) return false
-  const text = Function.prototype.toString.call(exported)
-  const second = parameters.exec(text)?.[1]
-  if (second === undefined) return false
-  const used = new RegExp(`(?<![\\w$.])${second.replaceAll("$", "\\$")}\\.(?:end|writeHead|setHeader|statusCode)\\b`)
-  return /^_*(?:res|resp|response)\d*(?:\$\d+)?$/i.test(second) || used.test(text)
+  return exported.length >= 2 &&
+    HandlerSignature.isListener(Function.prototype.toString.call(exported), () => readFileSync(bundlePath, "latin1"))
 }
 
 /** The handler of a module. Rejects with `NoHandler`, or with what its app throws while it gets ready. */
 export const find = async (module: unknown, about: Control.StartHead): Promise<Handler.Handler> => {
   const { exported } = await defaultOf(module)
-  const handler = fetchOf(exported, about.env) ?? routesOf(module) ?? await eventsOf(module, exported, about)
+  const handler = fetchOf(exported, about) ?? routesOf(module) ?? await eventsOf(module, exported, about)
   if (handler !== undefined) {
     Listening.release()
     return handler
   }
   const isSilent = exported === undefined && isObject(module) && Object.keys(module).every((name) => name === "default")
-  const app = isObject(exported) ? exported : middlewareOf(module) ?? await Listening.first(isSilent ? listenMs : 0)
+  const app = isObject(exported)
+    ? exported
+    : middlewareOf(module, about) ?? await Listening.first(isSilent ? listenMs : 0)
   const listener = app === undefined ? undefined : await (await import("./shapes/Listener.ts")).find(app)
   if (listener === undefined) throw new NoHandler(`it has no handler: ${foundOf(module, exported)}. ${remedy}`)
   return listener
 }
 
-const fetchOf = (exported: unknown, env: Control.StartHead["env"]): Handler.Handler | undefined => {
-  if (isFunction(exported) && !isListener(exported)) {
+const fetchOf = (exported: unknown, about: Control.StartHead): Handler.Handler | undefined => {
+  const { env } = about
+  if (isFunction(exported) && !isListener(exported, about)) {
     return Handler.fetchStyle((request, context) => exported(request, env, context))
   }
   const fetch = fieldOf(exported, "fetch")
@@ -84,9 +82,9 @@ const routesOf = (module: unknown): Handler.Handler | undefined => {
 }
 
 /** `export const handler = (req, res, next) => ...`, as Astro and SvelteKit build it for Node. */
-const middlewareOf = (module: unknown): object | undefined => {
+const middlewareOf = (module: unknown, about: Control.StartHead): object | undefined => {
   const handler = fieldOf(module, "handler")
-  return isFunction(handler) && isListener(handler) ? handler : undefined
+  return isFunction(handler) && isListener(handler, about) ? handler : undefined
 }
 
 /** A handler of AWS Lambda, from a module of either kind; apps of polka have a `handler` too. */
@@ -97,7 +95,7 @@ const eventsOf = async (
 ): Promise<Handler.Handler | undefined> => {
   const own = isFunction(fieldOf(exported, "listen")) ? undefined : fieldOf(exported, "handler")
   const handler = fieldOf(module, "handler") ?? own
-  if (middlewareOf(module) !== undefined) return undefined
+  if (middlewareOf(module, about) !== undefined) return undefined
   return isFunction(handler) ? (await import("./shapes/Lambda.ts")).make(handler, about) : undefined
 }
 

@@ -127,6 +127,15 @@ describe("A module", () => {
       [`(request, env) => new Response(typeof env)`, "object"],
       [`(request, { A }) => new Response(A)`, "a"],
       [`(request, env, context) => new Response(context.callId)`, "asked"],
+      [`(request, env) => new Response(String(env.end) + env.statusCode + env.A)`, "undefinedundefineda"],
+      [`(request, res, context) => new Response(res.A + new URL(request.url).pathname + context.callId)`, "a/asked"],
+      [`(request, res) => new Response(JSON.stringify(res))`, `{"A":"a"}`],
+      [`(req, res) => run(req, res); const run = (a, b) => new Response(b.A + a.headers.has("x"))`, "afalse"],
+      [`(req, res) => run(req, res); const run = async (a, b) => b.end(await new Response(a.url).text())`, "/"],
+      [`(req, res) => void setTimeout(res.end.bind(res), 0, "bound")`, "bound"],
+      [`(req, res) => new Response(req.httpVersion)`, "1.1"],
+      [`(request, env, { waitUntil, depth }) => (waitUntil(Promise.resolve()), new Response(depth))`, "0"],
+      [`(request, env, context) => ({ ...context }.waitUntil(Promise.resolve()), new Response("spread"))`, "spread"],
       [`async (request, res) => new Response("returned")`, "returned"]
     ]
     for (const [code, body] of kinds) {

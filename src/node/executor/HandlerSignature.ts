@@ -1,0 +1,35 @@
+/** Distinguishes a `node:http` listener, `(req, res)`, from a fetch handler, `(request, env)`.
+ *
+ * Names alone cannot decide this, because a fetch handler may call its environment `res` or read `env.end`. A function
+ * that looks like a listener is therefore also checked for a way to respond as one: `env` holds only strings, so only
+ * a listener calls methods on its second argument, and a listener that calls none must pass the argument on. PURE. */
+
+const parameters = /^(?:async\b)?\s*(?:function\b)?[\s*\w$]*\(\s*(\{[^}]*\}|[^,(){}]*),\s*([\w$]+)/
+const responseName = /^_*(?:res|resp|response)\d*(?:\$\d+)?$/i
+
+const responseMember = /\.(?:end|writeHead|setHeader|statusCode)\b/
+const responseWrite =
+  /\s*\??\.(?:(?!hasOwnProperty)\w+(?:\?\.)?\(|statusCode\s*=[^=]|socket\b|end\.(?:bind|call|apply)\()/
+const passedOn = /(?![\w$]|\s*\??\.)/
+const incomingMessageMember = /\.(?:on|once|pipe|socket|rawHeaders|httpVersion|headers\.\w+\b(?!\())\b|\.headers\[/
+const requestMember = /\.(?:headers\.(?:get|has)|json|text|formData|arrayBuffer|clone)\(/
+
+const createsResponse = /\bnew Response\b|\bResponse\.(?:json|redirect)\(/
+const endsStream = /\.(?:end|pipe)(?:\.bind|\.call|\.apply)?\(|\bpipeline\b|\btoWeb\b/
+
+/** Returns whether the function with this source text is a listener. `moduleSource` is only read for a function that
+ * leaves the response to other code. */
+export const isListener = (source: string, moduleSource: () => string): boolean => {
+  const [head, first, second] = parameters.exec(source) ?? []
+  if (head === undefined || first === undefined || second === undefined) return false
+  const body = source.slice(head.length)
+  const uses = (name: string, use: RegExp): boolean =>
+    /^[\w$]+$/.test(name) && new RegExp(`(?<![\\w$.])${name.replaceAll("$", "\\$")}(?:${use.source})`).test(body)
+
+  if (!responseName.test(second) && !uses(second, responseMember)) return false
+  if (uses(second, responseWrite) || uses(first, incomingMessageMember)) return true
+  if (!uses(second, passedOn) && !/\barguments\b/.test(body)) return false
+  if (uses(first, requestMember)) return false
+  const module = moduleSource()
+  return endsStream.test(module) || !createsResponse.test(module)
+}
