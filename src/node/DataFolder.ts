@@ -28,13 +28,20 @@ export const put = async (file: string, content: string | Uint8Array): Promise<v
  * system reports a missing folder although its parent exists, as below `/proc`. */
 export const make = async (folder: string): Promise<void> => {
   try {
+    await makeOne(folder)
+  } catch (cause) {
+    const parent = Path.dirname(folder)
+    if (SystemError.codeOf(cause) !== "ENOENT" || parent === folder) throw cause
+    // Retry even if the parent exists by now: another process may have just created it.
+    await make(parent)
+    await makeOne(folder)
+  }
+}
+
+const makeOne = async (folder: string): Promise<void> => {
+  try {
     await Fs.mkdir(folder, { mode: 0o700 })
   } catch (cause) {
-    const above = Path.dirname(folder)
-    if (SystemError.codeOf(cause) === "ENOENT" && above !== folder && !(await isFolder(above))) {
-      await make(above)
-      return make(folder)
-    }
     if (await isFolder(folder)) return
     throw cause
   }

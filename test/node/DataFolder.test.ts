@@ -7,6 +7,19 @@ import * as DataFolder from "../../src/node/DataFolder.ts"
 const refusal = (folder: string): Promise<string> => DataFolder.make(folder).then(() => "made", String)
 
 describe("DataFolder", () => {
+  it("succeeds when another process creates the parent concurrently", async () => {
+    const root = await Fs.mkdtemp(Path.join(Os.tmpdir(), "shoal-folder-"))
+    try {
+      for (let round = 0; round < 20; round++) {
+        const parent = Path.join(root, String(round))
+        await Promise.all([DataFolder.make(Path.join(parent, "n1")), Fs.mkdir(parent, { recursive: true })])
+        assert.deepStrictEqual(await Fs.readdir(parent), ["n1"])
+      }
+    } finally {
+      await Fs.rm(root, { recursive: true })
+    }
+  })
+
   it("makes every folder that is missing, for its owner only, and leaves those that are there", async () => {
     const root = await Fs.mkdtemp(Path.join(Os.tmpdir(), "shoal-folder-"))
     try {

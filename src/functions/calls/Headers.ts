@@ -2,7 +2,7 @@
  *
  * Boundary: names and values only; they are written and checked for forbidden characters by the HTTP server.
  * Headers that belong to one connection (RFC 9110 7.6.1) are passed in neither direction, and what the platform tells
- * about a call (`X-Shoal-*`, `X-Call-Id`, `Server-Timing`) cannot be said by a function in its place. */
+ * about a call (`X-Shoal-*`, `X-Call-Id`) cannot be said by a function in its place. */
 
 export type Pair = [name: string, value: string]
 
@@ -111,9 +111,10 @@ export const reply = (pairs: ReadonlyArray<readonly [string, string]>, into: Arr
       length = /^\d{1,15}$/.test(value) ? Number(value) : undefined
       continue
     }
-    if (hopByHop.has(lower) || isOurs(lower) || lower === "server-timing" || own?.has(lower) === true) continue
+    if (hopByHop.has(lower) || isOurs(lower) || own?.has(lower) === true) continue
     if (lower === "service-worker-allowed" && !isOwnScope(value)) continue
-    into.push(name, value)
+    // The fast path skips validation for the gateway's own spelling, `Server-Timing`.
+    into.push(lower === "server-timing" ? lower : name, value)
   }
   return { length }
 }

@@ -68,4 +68,4 @@ export const isIPv6 = (host: string): boolean => {
 
 const isHostName = (host: string): boolean =>
   host.length <= 253 && !/^[\d.]+$/.test(host) &&
-  host.split(".").every((label) => /^[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9])?$/.test(label))
+  host.replace(/\.$/, "").split(".").every((label) => /^[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9])?$/.test(label))

@@ -39,6 +39,12 @@ describe("Headers", () => {
     assert.deepStrictEqual(into, ["a", "1"])
   })
 
+  it("passes on a function's Server-Timing entries", () => {
+    const into: Array<string> = []
+    Headers.reply([["Server-Timing", "db;dur=24.8"]], into)
+    assert.deepStrictEqual(into, ["server-timing", "db;dur=24.8"])
+  })
+
   it("keeps service workers of functions among the pages of functions", () => {
     const allowed = (scope: string) => {
       const into: Array<string> = []

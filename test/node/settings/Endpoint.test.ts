@@ -8,6 +8,7 @@ describe("Endpoint", () => {
     ["[::1]:80", "::1", 80],
     ["[fe80::1:2]:65535", "fe80::1:2", 65_535],
     ["[::ffff:10.0.0.1]:1", "::ffff:10.0.0.1", 1],
+    ["localhost.:7946", "localhost.", 7946],
     ["localhost:0", "localhost", 0],
     ["node-a.example.org:7946", "node-a.example.org", 7946]
   ]
