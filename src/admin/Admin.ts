@@ -72,8 +72,7 @@ const deploy = Effect.fnUntraced(function*(body: Uint8Array | undefined, asked: 
   const example = `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
   const wanted = yield* decodeBody(DeployBody, body, example)
   const { bundle: sent, env, limits, service, typescript = false } = wanted
-  const problem = ProcessVariables.problem(env ?? {})
-  if (problem !== undefined) return yield* badRequest(problem)
+  const warnings = ProcessVariables.warnings(env ?? {})
   const bundle = typescript ? yield* withoutTypes(sent, strip) : sent
   const stepping = yield* steps(wanted, asked)
   const alias = stepping === undefined ? wanted.alias : Rollout.alias
@@ -85,7 +84,7 @@ const deploy = Effect.fnUntraced(function*(body: Uint8Array | undefined, asked: 
       const nodes = members.filter((member) => member.status === "alive").map((member): string => member.id).sort()
       const begun = stepping === undefined ? {} : yield* stepping.begin(manifest)
       const deployed: Shapes.Deployed = { name: manifest.name, version: manifest.version, nodes, ...more, ...begun }
-      return yield* json(200, deployed)
+      return yield* json(200, warnings.length === 0 ? deployed : { ...deployed, warnings })
     }
   )
   if (starter === undefined) return yield* answer(yield* catalog.deploy(deployment), {})

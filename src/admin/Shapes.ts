@@ -254,7 +254,9 @@ export const Deployed = Struct({
   /** the node that has started it, and how long that took, milliseconds */
   started: optionalKey(Struct({ node: String, tookMs: Finite })),
   /** of a deploy in steps; null when the version serves already */
-  rollout: optionalKey(NullOr(Rollout))
+  rollout: optionalKey(NullOr(Rollout)),
+  /** Settings that were accepted but have no effect. */
+  warnings: optionalKey(Array(String))
 })
 export type Deployed = typeof Deployed.Type
 

@@ -60,6 +60,7 @@ export const Deployed = Schema.Struct({
   version: Schema.String,
   nodes: Schema.optional(Schema.Unknown),
   started: Schema.optional(Start.Started),
+  warnings: Schema.optional(Schema.Array(Schema.String)),
   /** Of a deploy in steps; null when the version serves already. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
 })
@@ -193,6 +194,7 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   const one = Effect.fnUntraced(function*(bundle: Bundle) {
     const wanted = { bundle, name: bundle.name, env, limits, steps }
     const { deployed, isWhole, value } = yield* quietly(flags.json, `starting ${wanted.name}`, send(server, wanted))
+    for (const warning of deployed.warnings ?? []) yield* session.complain(`warning: ${warning}\n`)
     if (!flags.json) {
       yield* session.print(describe(server, deployed, isWhole ? bundle : { ...bundle, parcel: undefined }))
       if (steps !== undefined) yield* session.print(`${begun(deployed, Query.style(session))}\n`)

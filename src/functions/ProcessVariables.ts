@@ -2,8 +2,7 @@
  *
  * Instances of functions are threads of one process, in which such a variable would come too late. So a function that has
  * one runs in a process that was started with it, together with functions that have the same.
- * Boundary: says which functions need that, and which values cannot have an effect even then: a deploy refuses them by
- * `problem`. Whether a file that a value names is there is known on the node only. */
+ * A value that cannot take effect is ignored with a warning; it never prevents a deploy or a start. */
 
 type Environment = Readonly<Record<string, string>>
 
@@ -17,10 +16,15 @@ const families = /^(?:LC|LD|DYLD|GLIBC|MALLOC|UV)_/
 
 export const isProcessVariable = (name: string): boolean => names.has(name) || families.test(name)
 
-/** Those of an environment, in a fixed order; undefined without any. */
+/** Returns the variables to start a function's process with, in a fixed order, or undefined if there are none. */
 export const of = (environment: Environment): Environment | undefined => {
-  const found = Object.keys(environment).filter(isProcessVariable).sort()
-  return found.length === 0 ? undefined : Object.fromEntries(found.map((name) => [name, environment[name] ?? ""]))
+  const entries = Object.keys(environment).filter(isProcessVariable).sort().flatMap((name) => {
+    const value = environment[name] ?? ""
+    if (name !== "NODE_OPTIONS") return [[name, value]]
+    const supported = optionsOf(value).filter((option) => remedyFor(option) === undefined)
+    return supported.length === 0 ? [] : [[name, supported.join(" ")]]
+  })
+  return entries.length === 0 ? undefined : Object.fromEntries(entries)
 }
 
 /** Files that these variables name, and that must be on each node. */
@@ -32,20 +36,30 @@ export const files = ({ NODE_EXTRA_CA_CERTS, OPENSSL_CONF, SSL_CERT_FILE }: Envi
   )
 
 /** Options of Node that a function cannot have, and what does the same for it. */
-const refused: ReadonlyArray<readonly [option: RegExp, remedy: string]> = [
+const unsupported: ReadonlyArray<readonly [option: RegExp, remedy: string]> = [
   [/^(?:-r|--require|--import|--(?:experimental-)?loader)$/, "import that module in the function's code"],
   [/^--max-(?:old|semi|heap)\w*(?:-\w+)*$/, "the memory of a function is set by --memory"],
   [/^--(?:inspect|debug)\b/, "a function has no port for a debugger"],
   [/^--(?:experimental-)?permission$/, "the process of a function needs all permissions"]
 ]
 
-const ofOptions = (options: string): string | undefined => {
-  for (const option of options.split(/\s+/)) {
-    const name = option.replace(/=.*/s, "").replaceAll("_", "-")
-    const remedy = refused.find(([pattern]) => pattern.test(name))?.[1]
-    if (remedy !== undefined) return `NODE_OPTIONS: ${name} has no effect on a function; ${remedy}`
+/** Splits NODE_OPTIONS into options, each with its value. Double quotes protect spaces, as they do in Node. */
+const optionsOf = (text: string): ReadonlyArray<string> => {
+  const options: Array<string> = []
+  for (const word of text.match(/(?:"(?:\\.|[^"\\])*"?|[^\s"])+/g) ?? []) {
+    options.push(/^"?-/.test(word) || options.length === 0 ? word : `${options.pop()} ${word}`)
   }
-  return undefined
+  return options
+}
+
+const nameOf = (option: string): string => option.replaceAll("\"", "").replace(/[=\s].*/s, "").replaceAll("_", "-")
+
+const remedyFor = (option: string): string | undefined =>
+  unsupported.find(([pattern]) => pattern.test(nameOf(option)))?.[1]
+
+const ofOption = (option: string): string | undefined => {
+  const remedy = remedyFor(option)
+  return remedy === undefined ? undefined : `NODE_OPTIONS: ${nameOf(option)} has no effect and is ignored; ${remedy}`
 }
 
 /** What Node would take for UTC without a word. */
@@ -66,6 +80,9 @@ const ofCertificates = (value: string): string | undefined =>
     ? "NODE_EXTRA_CA_CERTS: names a file on each node, and is not the certificate itself"
     : undefined
 
-/** Why a value of this environment cannot have its effect; undefined when each can. */
-export const problem = ({ NODE_EXTRA_CA_CERTS = "", NODE_OPTIONS = "", TZ = "" }: Environment): string | undefined =>
-  ofZone(TZ) ?? ofOptions(NODE_OPTIONS) ?? ofCertificates(NODE_EXTRA_CA_CERTS)
+/** Explains each value that cannot take effect. */
+export const warnings = (
+  { NODE_EXTRA_CA_CERTS = "", NODE_OPTIONS = "", TZ = "" }: Environment
+): ReadonlyArray<string> =>
+  [...new Set([ofZone(TZ), ...optionsOf(NODE_OPTIONS).map(ofOption), ofCertificates(NODE_EXTRA_CA_CERTS)])]
+    .filter((warning) => warning !== undefined)

@@ -4,6 +4,7 @@
  * packets, the pre-shared key of streams, the token of the administration, and the name by which it can be spoken of.
  * Boundary: which keys a node holds is the `Keyring`'s business. The key itself is only in `Redacted` form here. */
 import * as Base64 from "effect/encoding/Base64"
+import * as Base64Url from "effect/encoding/Base64Url"
 import * as Hex from "effect/encoding/Hex"
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
@@ -136,5 +137,4 @@ export const fingerprint = (cipher: Cipher["Service"], secret: Secret): string =
 
 /** The token of the administration that belongs to a key. */
 export const token = (cipher: Cipher["Service"], secret: Secret): string =>
-  Base64.encode(cipher.derive({ key: Redacted.value(secret), info: purposes.administration, bytes: 32 }))
-    .replaceAll("+", "-").replaceAll("/", "_").replace(/=+$/, "")
+  Base64Url.encode(cipher.derive({ key: Redacted.value(secret), info: purposes.administration, bytes: 32 }))

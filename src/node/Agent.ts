@@ -45,7 +45,7 @@ export interface Hooks {
   readonly onChange: (change: Change) => Effect.Effect<void>
 }
 
-const configuration: ReadonlySet<string> = new Set(["InvalidConfig", "KeyMisread", "KeyNeeded"])
+const configuration: ReadonlySet<string> = new Set(["InvalidConfig", "KeyNeeded"])
 
 const toAgentError = ({ _tag, message }: { readonly _tag: string; readonly message: string }): AgentError =>
   new AgentError({ reason: configuration.has(_tag) ? "configuration" : "stopped", message })
@@ -58,18 +58,7 @@ const member = Effect.fnUntraced(function*(config: AgentConfig) {
   )
   // The other listeners of a node do not exist here.
   const judged: NodeConfig = { ...config, http: loopback, rpc: loopback, data: loopback, dataDir: "" }
-  const checked = Effect.provideContext(NodeKeyring.check(config.keys ?? []), store)
-  // Without a folder it cannot know whether its cluster has had such a key from the start.
-  yield* config.dataDir !== undefined
-    ? checked
-    : Effect.catchTag(
-      checked,
-      "KeyMisread",
-      ({ problem }) =>
-        Effect.annotateLogs(Effect.logWarning("the cluster key given at the start may be written down wrongly"), {
-          problem
-        })
-    )
+  yield* NodeKeyring.check(config.keys ?? [])
   const { keyring, tcp } = yield* Effect.provideContext(NodeSecurity.make(judged), store)
   const saved = yield* Effect.provideContext(SavedMembers.load, store)
   const layer = Membership.layer({

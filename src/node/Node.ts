@@ -273,7 +273,7 @@ const foundation = Effect.fnUntraced(function*(config: NodeConfig) {
   const { dataDir: dir } = config
   const store = Layer.provideMerge(NodeFolders.layer({ dir }), NodeStore.layer({ dir })) // only who holds it clears it
   const folder = yield* Layer.build(Layer.merge(store, crypto.layer))
-  yield* Effect.provideContext(NodeKeyring.check(config.keys ?? []), folder)
+  yield* NodeKeyring.check(config.keys ?? [])
   const security = yield* Effect.provideContext(NodeSecurity.make(config), folder)
   return { base: withKeyring(Context.add(folder, Transport, NodeTransport.make(security.tcp)), security), security }
 })
@@ -404,7 +404,6 @@ type Trouble =
   | MembersFile.MembersFileError
   | FolderLock.FolderLocked
   | NodeKeyring.KeyringDamaged
-  | NodeKeyring.KeyMisread
   | KeyringError
   | NodeSecurity.KeyNeeded
   | StoreError
@@ -422,7 +421,6 @@ const reasons: Readonly<Record<Trouble["_tag"], NodeError["reason"]>> = {
   KeyringDamaged: "folder",
   KeyringError: "folder",
   KeyNeeded: "configuration",
-  KeyMisread: "configuration",
   StoreError: "folder",
   TransportError: "listener",
   GatewayNotOpened: "listener",

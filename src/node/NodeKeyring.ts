@@ -26,23 +26,13 @@ export class KeyringDamaged extends Schema.TaggedError<KeyringDamaged>()("Keyrin
   }
 }
 
-/** A key given at the start was written down wrongly. Fault: configuration. State: nothing was opened. Retry: with the right key. */
-export class KeyMisread extends Schema.TaggedError<KeyMisread>()("KeyMisread", { problem: Schema.String }) {
-  override get message(): string {
-    return `a key given at the start cannot be right: ${this.problem}`
-  }
-}
-
-/** Refuses a given key that cannot be random. One that the ring of the folder has already is that of a running cluster. */
-export const check = Effect.fnUntraced(function*(
-  given: ReadonlyArray<ClusterKey.Secret>
-): Effect.fn.Return<void, KeyMisread | Store.StoreError, Store.Store> {
-  for (const secret of given) {
-    const problem = ClusterKey.doubt(secret)
+/** Warns about keys that were probably encoded by mistake. They stay valid, because a cluster may already use them. */
+export const check = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey.Secret>): Effect.fn.Return<void> {
+  for (const problem of given.map(ClusterKey.doubt)) {
     if (problem === undefined) continue
-    const saved = Option.flatMap(yield* (yield* Store.Store).read(path), read)
-    const isKnown = Option.isSome(saved) && saved.value.keys.includes(ClusterKey.format(secret))
-    if (!isKnown) return yield* new KeyMisread({ problem })
+    yield* Effect.annotateLogs(Effect.logWarning("the cluster key given at the start may be written down wrongly"), {
+      problem
+    })
   }
 })
 

@@ -204,10 +204,12 @@ describe("the administration", () => {
     assert.include(refused({ service: "hello", bundle, limits: { timeoutMs: 0 } }), "from 10 to 3600000")
     assert.include(refused({ service: "hello", bundle, limits: { timeout: 1 } }), "timeout")
     assert.include(refused({ service: "hello", bundle, env: { A: 1 } }), "env")
-    assert.include(refused({ service: "hello", bundle, env: { TZ: "Asia/Tokio" } }), "no time zone Asia/Tokio")
     refused({ service: "hello", bundle: `%${"x".repeat(5000)}` })
     assert.include(refused({ service: "hello", bundle: "" }), "0 bytes")
     assert.include(refused({ name: "hello" }, "DELETE"), "functionName")
+    const warned = ask("a", "POST", "/system/functions", { service: "hello", bundle, env: { TZ: "Asia/Tokio" } })
+    assert.strictEqual(warned.status, 200)
+    assert.include(JSON.stringify(warned.body), "no time zone Asia/Tokio")
   })
 
   it("answers 404 and 405 with JSON", () => {

@@ -29,7 +29,7 @@ describe("ProcessVariables", () => {
       [{ NODE_OPTIONS: "--inspect-brk=9229" }, /--inspect-brk/],
       [{ NODE_EXTRA_CA_CERTS: "-----BEGIN CERTIFICATE-----\nMII" }, /names a file/]
     ]
-    for (const [env, problem] of problems) assert.match(ProcessVariables.problem(env) ?? "", problem)
+    for (const [env, problem] of problems) assert.match(ProcessVariables.warnings(env).join(), problem)
   })
 
   it("has nothing against what works", () => {
@@ -44,11 +44,11 @@ describe("ProcessVariables", () => {
       "Etc/GMT-3",
       "Japan"
     ]
-    for (const TZ of zones) assert.isUndefined(ProcessVariables.problem({ TZ }), TZ)
-    assert.isUndefined(ProcessVariables.problem({
+    for (const TZ of zones) assert.isEmpty(ProcessVariables.warnings({ TZ }), TZ)
+    assert.isEmpty(ProcessVariables.warnings({
       NODE_OPTIONS: "--enable-source-maps --dns-result-order=ipv4first --use-system-ca",
       NODE_EXTRA_CA_CERTS: "/etc/ssl/own.pem"
     }))
-    assert.isUndefined(ProcessVariables.problem({}))
+    assert.isEmpty(ProcessVariables.warnings({}))
   })
 })

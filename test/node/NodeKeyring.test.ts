@@ -2,6 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
 import * as Result from "effect/Result"
 import * as Store from "../../src/cluster/Store.ts"
 import * as ClusterKey from "../../src/membership/ClusterKey.ts"
@@ -55,24 +56,22 @@ describe("The keyring of a node", () => {
       assert.lengthOf(ring.ring.keys(), 1)
     }))
 
-  it.effect("refuses a given key that cannot be random, unless its folder has it already", () =>
+  it.effect("accepts a key that looks misencoded, with a warning", () =>
     Effect.gen(function*() {
-      const files = new Map<string, Uint8Array>()
-      const check = (given: ClusterKey.Secret) =>
-        Effect.provide(NodeKeyring.check([given]), Layer.sync(Store.Store, () => Store.makeMemory(files)))
+      const check = (given: ClusterKey.Secret) => {
+        const lines: Array<string> = []
+        const logger = Logger.layer([Logger.map(Logger.formatLogFmt, (line) => lines.push(line))])
+        return Effect.map(Effect.provide(NodeKeyring.check([given]), logger), () => lines.join())
+      }
       const parsed = (text: string) => Result.getOrThrow(ClusterKey.parse(text))
       const random = Buffer.from("ab8d1c0f5e72693449f0d7c86b1ea235", "hex")
       const hexadecimal = parsed(random.toString("hex"))
       const twice = parsed(Buffer.from(random.toString("base64")).toString("base64"))
       const encodedHex = parsed(Buffer.from(random.toString("hex")).toString("base64"))
-      assert.match((yield* Effect.flip(check(hexadecimal))).message, /hexadecimal digits, and base64 is needed/)
-      assert.match((yield* Effect.flip(check(twice))).message, /encoded twice/)
-      assert.match((yield* Effect.flip(check(encodedHex))).message, /encoded twice/)
-      yield* check(parsed(random.toString("base64")))
-      yield* NodeKeyring.make([hexadecimal]).pipe(
-        Effect.provide(Layer.merge(NodeCipher.layer, Layer.sync(Store.Store, () => Store.makeMemory(files))))
-      )
-      yield* check(hexadecimal) // the key of a cluster that runs
+      assert.match(yield* check(hexadecimal), /hexadecimal/)
+      assert.match(yield* check(twice), /encoded twice/)
+      assert.match(yield* check(encodedHex), /encoded twice/)
+      assert.strictEqual(yield* check(parsed(random.toString("base64"))), "")
       for (
         const text of [
           Buffer.alloc(32, 0xab).toString("hex"),

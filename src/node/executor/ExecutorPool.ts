@@ -4,13 +4,12 @@
  * long, is the gateway's decision. A spare is a worker that has everything but the function; what a start waits for is
  * then the import of its bundle. Versions whose host died under them are suspects and get a host of their own.
  * Invariants: F1, F2, M5 (instances, starts, spares, hosts and suspects are bounded). */
-import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Executor from "../../functions/calls/Executor.ts"
-import * as ProcessVariables from "../../functions/ProcessVariables.ts"
 import type * as Control from "./Control.ts"
 import * as ExecutorHost from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
+import * as HostEnvironment from "./HostEnvironment.ts"
 import * as NodeCheck from "./NodeCheck.ts"
 import { SocketFolder } from "./SocketFolder.ts"
 
@@ -200,10 +199,14 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   async #start(spec: Executor.StartSpec, began: number): Promise<Executor.Instance> {
-    const { start, worker } = await this.#worker(spec).finally(() => this.#acquiring--)
+    const warnings = new Set<string>()
+    const { start, worker } = await this.#worker(spec, warnings).finally(() => this.#acquiring--)
     const instance = new ExecutorInstance({ worker, spec, start })
     this.#instances.set(worker, instance)
     void worker.exited.then(() => this.#instances.delete(worker))
+    for (const text of warnings) {
+      this.#log(worker, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
+    }
     worker.host.assign(worker.id, spec.limits.memoryMb)
     const giveUp = (): void => void instance.stop("its start was given up")
     spec.signal?.addEventListener("abort", giveUp)
@@ -220,13 +223,11 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   async #worker(
-    spec: Executor.StartSpec
+    spec: Executor.StartSpec,
+    warnings: Set<string>
   ): Promise<{ readonly worker: ExecutorHost.ExecutorWorker; readonly start: "prewarmed" | "cold" }> {
     const { memoryMb } = spec.limits
-    const env = ProcessVariables.of(spec.env)
-    for (const [name, path] of ProcessVariables.files(spec.env)) {
-      if (!Fs.existsSync(path)) throw refuse("import-failed", `${name} names a file that is not on this node: ${path}`)
-    }
+    const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text))
     try {
       if (this.#isSuspect(spec.version)) return { worker: await ending(this.#host(env), memoryMb), start: "cold" }
       if (env !== undefined) return { worker: await ending(this.#hostWith(env), memoryMb), start: "cold" }
@@ -244,6 +245,10 @@ export class ExecutorPool implements Executor.Executor {
     } catch (reason) {
       if (!isReason(reason)) throw reason
       const cause = env === undefined || this.#closed ? undefined : await NodeCheck.environment(env)
+      if (cause !== undefined && env?.["NODE_OPTIONS"] !== undefined) {
+        warnings.add(`NODE_OPTIONS is ignored: ${cause}`)
+        return this.#worker({ ...spec, env: { ...spec.env, NODE_OPTIONS: "" } }, warnings)
+      }
       const kind = reason.lacksRoom === true ? "capacity" : "host-crash"
       throw refuse(this.#closed ? "closed" : kind, cause ?? reason.message)
     }

@@ -6,7 +6,8 @@ import * as Path from "node:path"
 import * as ExecutorPool from "../../../src/node/executor/ExecutorPool.ts"
 import * as Calls from "./Calls.ts"
 
-const pool = ExecutorPool.make({ spares: 1 })
+const log = Calls.lines()
+const pool = ExecutorPool.make({ spares: 1, onLog: log.onLog })
 const folder = Calls.folder()
 afterAll(async () => {
   await pool.close()
@@ -69,13 +70,15 @@ describe("Variables that are read when a process starts", () => {
     while (pool.pids.includes(Number(pids[0]))) await new Promise((resolve) => setImmediate(resolve))
   })
 
-  it("are refused with the reason when no process can start with them", async () => {
-    const refused = (env: Readonly<Record<string, string>>) =>
-      pool.start({ ...Calls.spec("hello"), env }).then(() => "started", String)
-    assert.match(await refused({ NODE_OPTIONS: "--nonsense" }), /--nonsense is not allowed in NODE_OPTIONS/)
-    assert.match(
-      await refused({ NODE_EXTRA_CA_CERTS: "/no/such.pem" }),
-      /NODE_EXTRA_CA_CERTS .*not on this node: \/no\/such/
-    )
+  it("are ignored with a warning when they cannot take effect", async () => {
+    const order = `(await import("node:dns")).getDefaultResultOrder()`
+    const NODE_OPTIONS = `--require dotenv/config --dns-result-order ipv6first -r "./a -b.js" --max-old-space-size=256`
+    assert.strictEqual(await answer(order, { NODE_OPTIONS }), "ipv6first")
+    assert.strictEqual(await answer("env.NODE_OPTIONS", { NODE_OPTIONS: "--nonsense" }), "--nonsense")
+    assert.strictEqual(await answer(`"runs"`, { NODE_EXTRA_CA_CERTS: "/no/such.pem" }), "runs")
+    const warnings = log.seen.filter(({ level }) => level === "warn").map(({ text }) => text).join()
+    for (const ignored of ["--require", "--max-old-space-size", "--nonsense", "NODE_EXTRA_CA_CERTS"]) {
+      assert.include(warnings, ignored)
+    }
   })
 })
