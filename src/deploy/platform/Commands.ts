@@ -52,6 +52,8 @@ export const isRunning = ({ upgrade }: Platform.Platform): boolean =>
 
 const nothing = "no release of Shoal is under way or was found"
 
+const maxEarlier = 16
+
 /** Writes down that a program is to take the place of the running one. */
 export const begin = (
   platform: Platform.Platform,
@@ -62,7 +64,8 @@ export const begin = (
   const { found: _, ...rest } = platform
   const upgrade: Upgrade.Upgrade = {
     program,
-    former: before?.program.version === running ? before.program : Program.installed(running),
+    former: [before?.program, before?.former].find((one) => one?.version === running) ?? Program.installed(running),
+    ...(before === undefined ? {} : { earlier: Upgrade.knownVersions(before).slice(-maxEarlier) }),
     release: Release.begin({ from: running, to: program.version, plan, before: before?.release, now: at }),
     launches: [],
     leaving: before?.leaving ?? [],
@@ -99,6 +102,7 @@ const reversed = (platform: Platform.Platform, upgrade: Upgrade.Upgrade, { at, m
   const next: Upgrade.Upgrade = {
     program: former,
     former: program,
+    ...(upgrade.earlier === undefined ? {} : { earlier: upgrade.earlier }),
     release: timed({ ...begun, phase: "promoting", verdict }, at, upgrade.size),
     // those that restart at this moment
     launches: upgrade.launches.filter((launch) => launch.name === launch.replaces && launch.state === "asked"),

@@ -42,7 +42,9 @@ const fetched = Effect.gen(function*() {
         const pause = Math.max(fetchAgainMs * 2 ** failures, Math.min(error.waitMs ?? 0, 60_000))
         return Effect.andThen(Effect.sleep(pause), Effect.suspend(() => attempt(failures + 1)))
       })
-    return attempt(0)
+    // A machine added later may have this version installed, while the source no longer offers it.
+    const isInstalledHere = own.installed.program.version === program.version
+    return isInstalledHere ? Effect.orElseSucceed(source.install(program), () => own.installed) : attempt(0)
   }
 })
 

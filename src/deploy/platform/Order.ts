@@ -237,8 +237,9 @@ const settled = (seen: At, upgrade: Upgrade.Upgrade, version: string, others: Re
     platform.failed.some(({ digest }) => digest === upgrade.former.digest)
   const launches = upgrade.launches.filter(({ state }) => state === "failed")
   const { settledAt = at } = upgrade
+  const skipped = seen.nodes.filter((node) => node.version !== version).map((node) => `${node.name} (${node.version})`)
   const text = others.length === 0
-    ? `every node runs ${version}`
+    ? `every node runs ${version}${skipped.length === 0 ? "" : `, except ${skipped.join(", ")}`}`
     : `${asText(others)} could not be replaced: \`shoal release retry\` tries again`
   return write(seen, { ...upgrade, launches, release, settledAt, final, left: others.length }, text)
 }

@@ -3,7 +3,7 @@
  * Job: looks for the next nodes to start and for those that may leave, from what the record says and which nodes there are. It is the same
  * for the way forth and the way back.
  * Invariants: P1 (a node leaves only when another one serves in its place), P2 (the node that was master leaves last). */
-import type * as Upgrade from "./Upgrade.ts"
+import * as Upgrade from "./Upgrade.ts"
 
 /** A node that serves functions, as the master sees it. */
 export interface Node {
@@ -34,12 +34,11 @@ const isLeaving = ({ leaving }: Upgrade.Upgrade, { name, run }: Node): boolean =
 
 export const isPending = ({ state }: Upgrade.Launch): boolean => state === "asked" || state === "ready"
 
-/** Those that run something else than the wanted version: one of the two that are being exchanged, so that a node which somebody
- * has brought further is left alone. */
-export const othersThan = (version: string, { program, former }: Upgrade.Upgrade, { nodes }: Seen) =>
-  nodes.filter((node) =>
-    node.version !== version && (node.version === program.version || node.version === former.version)
-  )
+/** Lists the nodes to replace. A version that no upgrade has involved was installed by an operator, and is left alone. */
+export const othersThan = (version: string, upgrade: Upgrade.Upgrade, { nodes }: Seen): ReadonlyArray<Node> => {
+  const known = Upgrade.knownVersions(upgrade)
+  return nodes.filter((node) => node.version !== version && known.includes(node.version))
+}
 
 /** Whether a node of the wanted version serves where this one does. */
 const isReplaced = (node: Node, version: string, upgrade: Upgrade.Upgrade, seen: Seen): boolean =>

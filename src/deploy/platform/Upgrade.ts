@@ -45,6 +45,8 @@ export type Step = typeof Step.Type
 export const Upgrade = Schema.Struct({
   program: Program,
   former: Program,
+  /** Versions from earlier upgrades. A node that still runs one of them is replaced too. */
+  earlier: Schema.optionalKey(Schema.Array(Program.fields.version)),
   /** `from` and `to` are the versions of the two programs */
   release: Release.Release,
   /** those under way, those that have failed, and canaries */
@@ -73,6 +75,13 @@ export const maxSteps = 50
 /** The version that all nodes are to have, once that is decided. */
 export const wantedBy = ({ release }: Upgrade): string | undefined =>
   release.verdict === undefined ? undefined : release.verdict.outcome === "promoted" ? release.to : release.from
+
+/** Lists the versions that this cluster has upgraded from or to, oldest first. */
+export const knownVersions = ({ earlier = [], former, program }: Upgrade): ReadonlyArray<string> => [
+  ...earlier.filter((version) => version !== former.version && version !== program.version),
+  former.version,
+  program.version
+]
 
 /** The upgrade with a further line of what has happened. */
 export const noted = (upgrade: Upgrade, at: number, text: string): Upgrade => ({

@@ -40,11 +40,12 @@ const isHigher = (version: string, than: string): boolean =>
   )
 
 /** The node as its settings name it. */
-const homeOf = ({ dataDir, name }: NodeConfig, { args, env, program }: Started): Launched.Home => ({
+const homeOf = ({ bind, data, dataDir, name, rpc }: NodeConfig, { args, env, program }: Started): Launched.Home => ({
   name,
   dataDir: Path.resolve(dataDir),
   args: [...Arguments.without(args, new Set(["key"]))],
   installed: Option.getOrElse(decode(env[variable]), () => program),
+  ports: { bind: bind.port, rpc: rpc.port, data: data.port },
   pageToken: PageAccess.make()
 })
 

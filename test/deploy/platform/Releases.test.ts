@@ -128,6 +128,19 @@ describe("a cluster with a source of releases", () => {
     assert.deepStrictEqual(released(new ReleaseCluster(["a"], {}, { isInPlace: true })).alive, ["a 0.3.0"])
   })
 
+  it("rolls back to the running release after an upgrade that failed in between", () => {
+    const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }), 25_000)
+    for (const [version, errors] of [["0.4.0", 0.3], ["0.5.0", 0]] as const) {
+      cluster.offered = programOf(version)
+      cluster.errors = errors
+      cluster.runFor(25_000)
+    }
+    assert.deepStrictEqual(cluster.alive, ["a 0.5.0", "b 0.5.0", "c 0.5.0"])
+    cluster.tell("a", { _tag: "abort" })
+    cluster.runFor(15_000)
+    assert.deepStrictEqual(cluster.alive, ["a 0.3.0", "b 0.3.0", "c 0.3.0"])
+  })
+
   it("goes back in place", () => {
     const cluster = new ReleaseCluster(ids, {}, { isInPlace: true })
     cluster.errors = 0.3

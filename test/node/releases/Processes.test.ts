@@ -119,7 +119,7 @@ describe("processes on this machine", () => {
       "--join",
       "127.0.0.1:1",
       "--name=a.b",
-      `--data-dir=${config.dataDir}.b`,
+      `--data-dir=${config.dataDir}/next`,
       "--http=127.0.0.1:0",
       "--bind=127.0.0.1:0",
       "--rpc=127.0.0.1:0",

@@ -17,6 +17,8 @@ export const Home = Schema.Struct({
   args: Schema.Array(Schema.String),
   /** the program that somebody installed on this machine */
   installed: Installed,
+  /** The configured cluster ports. Absent after a launch by 0.2.0. */
+  ports: Schema.optionalKey(Schema.Struct({ bind: Schema.Int, rpc: Schema.Int, data: Schema.Int })),
   /** opens its page, also after it was replaced */
   pageToken: Schema.optionalKey(Schema.String)
 })

@@ -1,4 +1,4 @@
-/** Finds the port of a node that runs beside the one that has the usual port.
+/** Chooses the ports of a replacement node that runs on the same machine.
  *
  * Boundary: another program may take it before the node does; then that does not start, and is launched again. */
 import * as Dgram from "node:dgram"
@@ -20,11 +20,29 @@ const isFreeForDatagrams = (host: string, port: number): Promise<boolean> =>
     socket.bind({ address: host, port }, () => socket.close(() => resolve(true)))
   })
 
-/** The first free one behind `port`; 0, which is any, for a node that takes any. */
-export const next = async (host: string, port: number): Promise<number> => {
+/** A node's cluster ports; 0 means any free port. */
+export type Ports = Readonly<Record<"bind" | "rpc" | "data", number>>
+
+const firstFree = async (host: string, port: number, reserved: ReadonlySet<number>): Promise<number> => {
   if (port === 0) return 0
-  for (let candidate = port + 1; candidate <= Math.min(port + tries, 65_535); candidate++) {
+  for (let candidate = port; candidate <= Math.min(port + tries, 65_535); candidate++) {
+    if (candidate !== port && reserved.has(candidate)) continue
     if (await isFreeForStreams(host, candidate) && await isFreeForDatagrams(host, candidate)) return candidate
   }
   return 0
+}
+
+/** Gives each listener its configured port if that is free, and otherwise the next free one that no other listener needs. Successive
+ * replacements therefore alternate between two sets of ports, whichever set the running node has. */
+export const choose = async (
+  configured: Ports,
+  listeners: Readonly<Record<keyof Ports, { readonly host: string }>>
+): Promise<Ports> => {
+  const reserved = new Set(Object.values(configured))
+  const take = async (name: keyof Ports): Promise<number> => {
+    const port = await firstFree(listeners[name].host, configured[name], reserved)
+    reserved.add(port)
+    return port
+  }
+  return { bind: await take("bind"), rpc: await take("rpc"), data: await take("data") }
 }

@@ -5,6 +5,7 @@
  * is killed in between, no second process is started for an id.
  * Boundary: the successor belongs to the process group of this node and outlives it. Below a service manager, which ends the group with
  * its first process, `InPlace` is used. What was launched is known in the data folder of the node that did it. */
+import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs/promises"
@@ -17,8 +18,8 @@ import { formatAddress } from "../../../membership/Transport.ts"
 import type { Address } from "../../../swim/Member.ts"
 import * as DataFolder from "../../DataFolder.ts"
 import type { NodeConfig } from "../../NodeConfig.ts"
-import * as NodeKeyring from "../../NodeKeyring.ts"
 import * as ProcessMark from "../../ProcessMark.ts"
+import * as DataSlots from "../DataSlots.ts"
 import * as Arguments from "./Arguments.ts"
 import { attempt, refuse } from "./Attempt.ts"
 import * as Complaint from "./Complaint.ts"
@@ -44,9 +45,7 @@ const longestName = 63
 export const successor = (name: string): string =>
   name.endsWith(suffix) ? name.slice(0, -suffix.length) : `${name}${suffix}`
 
-/** Beside the one of its home, which the next successor uses again. */
-const folderOf = (home: Launched.Home, name: string): string =>
-  name === home.name ? home.dataDir : `${home.dataDir}${suffix}`
+const nextSlot = ({ config, home }: Own): string => DataSlots.other(home.dataDir, config.dataDir)
 
 /** The exit code of a shell that finds that file. */
 const alreadyStarted = 75
@@ -70,8 +69,13 @@ const make = (own: Own): Infrastructure["Service"] => {
     name: "processes",
     by: "node",
     successor,
-    launch: (launch) =>
-      attempt(() => start(own, Path.join(root, launch.id), launch, (ended) => children.set(launch.id, ended))),
+    launch: Effect.fnUntraced(function*(launch) {
+      const folder = Path.join(root, launch.id)
+      if ((yield* attempt(() => markIn(folder))) !== undefined) return
+      // Once the slot is free, so are the ports of the node that used it.
+      yield* DataSlots.prepare({ from: own.config.dataDir, to: nextSlot(own) })
+      yield* attempt(() => start(own, folder, launch, (ended) => children.set(launch.id, ended)))
+    }),
     list: attempt(() => listIn(root, children)),
     end: (id) => attempt(() => end(Path.join(root, id), own.patienceMs))
   })
@@ -95,7 +99,6 @@ const start = async (
     throw refuse(`the program ${entry} is not there`)
   })
   const settings = await settingsOf(own, launch.name)
-  await prepare(own, settings["data-dir"])
   await DataFolder.make(folder)
   const file = Path.join(folder, "launch")
   const http = own.http()
@@ -108,39 +111,25 @@ const start = async (
   while (await markIn(folder) === undefined) if (await Promise.race([ended, sleep(pollMs, false)])) return
 }
 
-/** What differs from the arguments of the node at home. A node that returns there has its addresses, which are free by then. */
-const settingsOf = async ({ config, home }: Own, name: string) => {
-  const settings = {
-    name,
-    "data-dir": folderOf(home, name),
-    http: formatAddress({ ...config.http, port: 0 })
-  }
-  if (name === home.name) return settings
-  const { advertise, bind, data, rpc } = config
+/** Returns the flags that differ from the original command line. */
+const settingsOf = async (own: Own, name: string): Promise<Readonly<Record<string, string>>> => {
+  const { config: { advertise, bind, data, http, rpc }, home } = own
+  const settings = { name, "data-dir": nextSlot(own), http: formatAddress({ ...http, port: 0 }) }
+  // 0.2.0 does not pass on the configured ports, but it uses them exactly for nodes with the original name.
+  if (home.ports === undefined && name === home.name) return settings
   if (advertise !== undefined && advertise.port !== bind.port) {
     throw refuse(
       "--advertise names another port than --bind: only one node can be reached there; use --infrastructure in-place"
     )
   }
-  const moved = async (address: Address) => ({ ...address, port: await Ports.next(address.host, address.port) })
-  const beside = await moved(bind)
+  const ports = await Ports.choose(home.ports ?? { bind: bind.port, rpc: rpc.port, data: data.port }, own.config)
   return {
     ...settings,
-    bind: formatAddress(beside),
-    ...(advertise === undefined ? {} : { advertise: formatAddress({ ...advertise, port: beside.port }) }),
-    rpc: formatAddress(await moved(rpc)),
-    data: formatAddress(await moved(data))
+    bind: formatAddress({ ...bind, port: ports.bind }),
+    ...(advertise === undefined ? {} : { advertise: formatAddress({ ...advertise, port: ports.bind }) }),
+    rpc: formatAddress({ ...rpc, port: ports.rpc }),
+    data: formatAddress({ ...data, port: ports.data })
   }
-}
-
-/** The successor finds the keys that are used now in its folder: those given at the start may have been replaced. */
-const prepare = async ({ config }: Own, dataDir: string): Promise<void> => {
-  await DataFolder.make(dataDir)
-  const ring = await Fs.readFile(Path.join(config.dataDir, NodeKeyring.path)).catch(() => undefined)
-  if (ring === undefined) return
-  const file = Path.join(dataDir, NodeKeyring.path)
-  await DataFolder.make(Path.dirname(file))
-  await DataFolder.put(file, ring)
 }
 
 /** npm ends its programs when their parent is gone; this one's parent goes in good order. */
