@@ -68,6 +68,8 @@ export interface Functions {
   readonly removed: ReadonlyArray<string>
   /** With this the receiver knows all that there is. */
   readonly whole: boolean
+  /** Why a starting node is not ready, for `/readyz`. */
+  readonly delayedBy?: string | undefined
   /** As they are now; absent when no other release gets calls. */
   readonly canaries?: Canaries | undefined
   /** Its number, to be answered by `Follows`. */

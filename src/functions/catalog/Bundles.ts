@@ -19,8 +19,11 @@ import { Shelf, split, type Stock, stock } from "./Shelf.ts"
 const breadth = 4
 
 export interface Bundles {
-  readonly has: (digest: string) => boolean
-  /** The file on this machine; only after `has` or `ensure`. */
+  /** Whether the bundle and all its parts are on this disk. */
+  readonly holds: (digest: string) => boolean
+  /** Detects files that another program has deleted. */
+  readonly audit: Effect.Effect<void>
+  /** The file on this machine; only after `holds` or `ensure`. */
   readonly location: (digest: string) => string
   /** Takes in a bundle; its digest. With a full disk it is kept elsewhere for a while. */
   readonly put: (bytes: Uint8Array) => Effect.Effect<string, StoreError>
@@ -73,7 +76,8 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
     return Option.isSome(bytes) ? bytes.value : yield* new NoCopy({ detail: "no such bundle here" })
   })
   const bundles: Bundles = {
-    has: (digest) => seen.has(digest) && partsOf(digest).every((part) => parts.shelf.seen.has(part)),
+    holds: (digest) => whole.shelf.holds(digest) && partsOf(digest).every((part) => parts.shelf.holds(part)),
+    audit: Effect.andThen(whole.shelf.audit, parts.shelf.audit),
     isLost: (digest) => whole.shelf.lost.has(digest) || partsOf(digest).some((part) => parts.shelf.lost.has(part)),
     location: (digest) => whole.shelf.location(digest),
     put: Effect.fnUntraced(function*(bytes) {

@@ -26,6 +26,7 @@ import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, type NoCopy, NotDurable, NotFound, type Put, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import type * as Kind from "./Kind.ts"
+import type { Redundancy } from "./Redundancy.ts"
 
 export type { Stamp } from "./Aliases.ts"
 export { OldNodes } from "./Carried.ts"
@@ -102,6 +103,12 @@ export class Catalog extends Context.Service<Catalog, {
   readonly bundlePath: (digest: string) => Effect.Effect<string, NoCopy>
   /** After a function did not start from the file: true if it was damaged or gone and has been fetched anew. */
   readonly repairBundle: (digest: string) => Effect.Effect<boolean, NoCopy>
+  /** @internal The result of the latest count of copies; undefined before the first. */
+  readonly redundancy: Effect.Effect<Redundancy | undefined>
+  /** @internal Counts the copies now. */
+  readonly inspect: Effect.Effect<Redundancy>
+  /** @internal Copies everything that would be under-replicated without this node to the nodes that stay. */
+  readonly handOver: Effect.Effect<void>
   /** Which parts of files (`Files`) the cluster lacks. */
   readonly missingParts: Carried["missing"]
   /** Takes in a part, before the deploy that needs it. */
@@ -419,6 +426,9 @@ const make = Effect.gen(function*() {
       ),
     repairBundle: (digest) =>
       Effect.flatMap(bundles.repair(digest), (repaired) => repaired ? Effect.succeed(true) : carried.repair(digest)),
+    redundancy: Effect.sync(() => node.repair.latest),
+    inspect: node.repair.inspect,
+    handOver: node.departure.handOver,
     missingParts: carried.missing,
     receivePart: carried.receive
   })

@@ -68,6 +68,7 @@ export class CatalogFeed {
   private readonly state: CatalogState.CatalogState
   private readonly readers = new Set<Reader>()
   private isComplete = false
+  private delayedBy: string | undefined
   private pieces = 0
 
   constructor(state: CatalogState.CatalogState) {
@@ -77,6 +78,13 @@ export class CatalogFeed {
   /** This node has what its cluster has, as far as it can find out: from now on readers are told that they know all. */
   complete(): void {
     this.isComplete = true
+    for (const reader of this.readers) reader.news.openUnsafe()
+  }
+
+  /** Tells readers why the node is not ready yet. Has no effect after `complete`. */
+  delay(reason: string): void {
+    if (this.isComplete) return
+    this.delayedBy = reason
     for (const reader of this.readers) reader.news.openUnsafe()
   }
 
@@ -162,7 +170,8 @@ export class CatalogFeed {
     for (const waiting of reader.waiting) if (!changed.has(waiting.name)) waiting.piece ??= piece
     const whole = this.isComplete && reader.isWhole && changed.size === 0
     const canaries = canariesOf(this.state)
-    return { functions, removed, whole, piece, ...(canaries === undefined ? {} : { canaries }) }
+    const delay = this.isComplete || this.delayedBy === undefined ? {} : { delayedBy: this.delayedBy }
+    return { functions, removed, whole, piece, ...delay, ...(canaries === undefined ? {} : { canaries }) }
   }
 }
 

@@ -55,6 +55,27 @@ const prepare = Effect.fnUntraced(function*(
   yield* Effect.tapError(admit(reign), () => ledger.discard(change))
 })
 
+const summarize = Effect.fnUntraced(function*({ audit }: { readonly audit: boolean }) {
+  const { bundles, departure, ledger, repair } = yield* CatalogNode
+  if (audit) yield* bundles.audit
+  return {
+    whole: CatalogState.digest(ledger.state),
+    complete: repair.absent().length === 0,
+    leaving: departure.isLeaving(),
+    ...(repair.problem === undefined ? {} : { problem: repair.problem })
+  }
+})
+
+const adopt = Effect.fnUntraced(function*({ digest, holder }: { readonly holder: string; readonly digest?: string }) {
+  const { bundles, departure, ledger, sync } = yield* CatalogNode
+  if (digest === undefined) {
+    yield* Effect.mapError(sync.pull(holder), ({ detail }) => new NoCopy({ detail }))
+    yield* ledger.flush
+  } else yield* bundles.ensure(digest, holder)
+  // Checked last, so that this node's own handover includes every copy that it has acknowledged.
+  if (departure.isLeaving()) return yield* new NoCopy({ detail: "the node is leaving too" })
+})
+
 const digestOf = Effect.fnUntraced(function*() {
   const { state } = (yield* CatalogNode).ledger
   return {
@@ -146,6 +167,9 @@ const layerOf = Effect.gen(function*() {
     CatalogWarm: () => Stream.unwrap(Effect.map(warmHere(cluster), (all) => Stream.fromIterable(all))),
     CatalogRoutes: () => cluster.routes,
     CatalogKeep: ({ digests, holder }) => carried.keep(digests, holder),
+    CatalogSummary: (request) => here(summarize(request)),
+    CatalogInventory: ({ digests }) => Effect.sync(() => digests.filter(bundles.holds)),
+    CatalogAdopt: (request) => here(adopt(request)),
     CatalogBundle: ({ digest }) => bundles.pieces(digest)
   })
 })

@@ -11,6 +11,14 @@ export const prepared = Metric.gauge("shoal_catalog_prepared", {
   description: "Changes on this node's disk whose end is not known"
 })
 
+export const underReplicated = Metric.gauge("shoal_catalog_under_replicated_versions", {
+  description: "Retained versions with at least one copy, but fewer than min(nodes, 3)"
+})
+
+export const unavailable = Metric.gauge("shoal_catalog_unavailable_versions", {
+  description: "Retained versions whose code no reachable node has"
+})
+
 /** Changes this node wrote as master, by outcome: durable, not-durable. */
 export const writes = Metric.counter("shoal_catalog_writes_total", {
   description: "Changes of the catalog this node wrote as master",

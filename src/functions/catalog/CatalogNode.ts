@@ -16,13 +16,17 @@ import * as CatalogPeers from "./CatalogPeers.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as CatalogSync from "./CatalogSync.ts"
 import * as CatalogWriter from "./CatalogWriter.ts"
+import * as Departure from "./Departure.ts"
 import { Folders } from "./Folders.ts"
 import type * as Kind from "./Kind.ts"
+import { Repair } from "./Repair.ts"
 
 export class CatalogNode extends Context.Service<CatalogNode, {
   readonly ledger: CatalogLedger
   readonly bundles: Bundles.Bundles
   readonly carried: Carried.Carried
+  readonly repair: Repair
+  readonly departure: Departure.Departure
   readonly sync: CatalogSync.CatalogSync
   readonly writer: CatalogWriter.CatalogWriter
   readonly peers: CatalogPeers.CatalogPeers["Service"]
@@ -56,7 +60,9 @@ const open = Effect.gen(function*() {
   yield* Effect.logInfo("the catalog was opened").pipe(
     Effect.annotateLogs({ functions: ledger.state.visible, prepared: ledger.pending.length })
   )
-  const sync = CatalogSync.make({ cluster, peers, ledger, bundles, joining: yield* Joining, scope })
+  const repair = new Repair({ peers, ledger, bundles })
+  const departure = Departure.make({ peers, ledger, bundles })
+  const sync = CatalogSync.make({ cluster, peers, ledger, bundles, repair, joining: yield* Joining, scope })
   const folders = Option.getOrUndefined(yield* Effect.serviceOption(Folders))
   const carried = Carried.make({ cluster, peers, ledger, bundles, digests, folders })
   const writer = CatalogWriter.make({ cluster, peers, ledger, bundles, sync, digests, scope })
@@ -72,7 +78,7 @@ const open = Effect.gen(function*() {
   yield* Effect.addFinalizer(() => Effect.timeoutOption(Effect.interruptible(ledger.flush), lastFlush))
   yield* Effect.forkScoped(sync.run)
   yield* Effect.forkScoped(carried.run)
-  return CatalogNode.of({ ledger, bundles, carried, sync, writer, peers })
+  return CatalogNode.of({ ledger, bundles, carried, repair, departure, sync, writer, peers })
 })
 
 /** Opens the catalog and follows the others until the scope closes. */

@@ -26,6 +26,9 @@ export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable"
   detail: Schema.String
 }) {}
 
+/** Whether the node responded that its release does not know the request. */
+export const isUnsupported = ({ detail }: Unreachable): boolean => detail.includes("Unknown request tag")
+
 export type Client = Peers.Client<RpcGroup.Rpcs<typeof CatalogRpc>>
 
 export class CatalogPeers extends Context.Service<CatalogPeers, {
@@ -40,9 +43,9 @@ export class CatalogPeers extends Context.Service<CatalogPeers, {
 const isTransport = Schema.is(RpcClientError)
 const isTyped = <E>(error: E): error is Exclude<E, RpcClientError> => !isTransport(error)
 
-/** The member's process as `Peers` wants it. */
+/** The member's process as `Peers` wants it. A member that has just left may still be handing over bundles. */
 const peerOf = (view: ClusterView.ClusterView, id: string): Peers.Peer | undefined => {
-  const member = view.members.find((one) => one.id === id && isActive(one))
+  const member = view.members.find((one) => one.id === id && one.status !== "dead")
   const rpc = member?.meta === undefined ? undefined : Discovery.parseAddress(member.meta.rpc)
   return member === undefined || rpc === undefined || Result.isFailure(rpc)
     ? undefined

@@ -20,6 +20,8 @@ import * as Kind from "./Kind.ts"
 export const pieceBytes = 256 * 1024
 /** Parts of files in one request to keep them. */
 export const maxKept = 8
+/** Bundles in one inventory request. */
+export const maxInventory = 2048
 /** Records in one push. */
 export const maxPushed = 16
 
@@ -61,7 +63,9 @@ export class NotFound extends Schema.TaggedError<NotFound>()("NotFound", {
 export class NoCopy extends Schema.TaggedError<NoCopy>()("NoCopy", {
   detail: Schema.String,
   /** It is the disk that refused. */
-  disk: Schema.optionalKey(Schema.Boolean)
+  disk: Schema.optionalKey(Schema.Boolean),
+  /** A node that may have the bundle did not respond. */
+  transient: Schema.optionalKey(Schema.Boolean)
 }) {}
 
 export const Draft = Schema.Struct({
@@ -162,6 +166,28 @@ export class CatalogRpc extends RpcGroup.make(
   /** Have these parts of files on your disk; `holder` has them, and counts on your copy. */
   Rpc.make("CatalogKeep", {
     payload: { digests: Schema.Array(Manifest.Digest).check(Schema.isMaxLength(maxKept)), holder: Schema.String },
+    error: NoCopy
+  }),
+  /** Summarizes this node's disk, after checking that its files exist if `audit` is set. Since 0.3.0, like the next two. */
+  Rpc.make("CatalogSummary", {
+    payload: { audit: Schema.Boolean },
+    success: Schema.Struct({
+      /** The digest of the node's records. */
+      whole: Schema.String,
+      /** Whether it holds every bundle that those records need. */
+      complete: Schema.Boolean,
+      leaving: Schema.Boolean,
+      problem: Schema.optionalKey(Schema.String)
+    })
+  }),
+  /** Returns those of the bundles that are on this node's disk with all their assets. */
+  Rpc.make("CatalogInventory", {
+    payload: { digests: Schema.Array(Manifest.Digest).check(Schema.isMaxLength(maxInventory)) },
+    success: Schema.Array(Manifest.Digest)
+  }),
+  /** Stores a bundle of `holder`, which is leaving. Without a digest, stores its records. */
+  Rpc.make("CatalogAdopt", {
+    payload: { holder: Schema.String, digest: Schema.optionalKey(Manifest.Digest) },
     error: NoCopy
   }),
   /** A bundle, or a part of files. */

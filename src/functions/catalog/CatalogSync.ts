@@ -1,8 +1,8 @@
 /** How the records of all nodes become the same.
  *
  * Job: every two seconds compares digests with a random member, or is compared, and pulls what differs; pulls from everybody when this
- * node becomes master, before its first write; takes prepared changes of earlier reigns to their end; keeps the bundles
- * that a master or replica should have; tells others of a change at once.
+ * node becomes master, before its first write; takes prepared changes of earlier reigns to their end; runs the repair
+ * of bundles; tells others of a change at once.
  * Boundary: records merge in any order (`CatalogState`), so nothing here needs to succeed at any one time. Pulling is a
  * read: it works between reigns and after a partition. Invariants: R4. */
 import * as Effect from "effect/Effect"
@@ -68,6 +68,12 @@ interface Parts {
   readonly peers: CatalogPeers.CatalogPeers["Service"]
   readonly ledger: CatalogLedger
   readonly bundles: Bundles
+  /** See `Repair`. */
+  readonly repair: {
+    readonly isNew: boolean
+    readonly fill: Effect.Effect<void>
+    readonly maintain: Effect.Effect<void>
+  }
   /** It was told of other members, so that there is a cluster to compare itself with. */
   readonly joining: boolean
   readonly scope: Scope.Scope
@@ -180,15 +186,13 @@ const settle = Effect.fnUntraced(function*(parts: Parts) {
   }
 })
 
-/** Master and replicas have every bundle; the others fetch what they run, and what they had and lost. */
-const collect = Effect.fnUntraced(function*({ bundles, ledger, peers }: Parts) {
+/** Fetches this node's share of the bundles, and deletes those that no version needs. */
+const collect = Effect.fnUntraced(function*({ bundles, ledger, repair }: Parts) {
+  yield* repair.maintain
   const needed = CatalogState.bundles(ledger.state)
   const prepared = new Set(
     ledger.pending.flatMap((change) => change.versions.map(({ manifest }) => manifest.bundle))
   )
-  const all = (yield* peers.view).role !== "worker"
-  const missing = [...needed.keys()].filter((digest) => all ? !bundles.has(digest) : bundles.isLost(digest))
-  yield* Effect.forEach(missing, (digest) => Effect.ignore(bundles.ensure(digest)), { concurrency: 2, discard: true })
   yield* bundles.sweep((digest) => needed.has(digest) || prepared.has(digest))
 })
 
@@ -285,10 +289,13 @@ export const make = (parts: Parts): CatalogSync => {
       }
       if (!compared) yield* Effect.sleep(meetEvery)
     }
+    yield* parts.repair.fill
     ledger.feed.complete()
   })
   const alone = Effect.gen(function*() {
     yield* Effect.sleep(aloneAfter)
+    // A new node that can see its cluster must not pass for a replacement before it has the data.
+    while (!compared && parts.repair.isNew && CatalogPeers.others(yield* peers.view).length > 0) yield* pause
     if (compared) return
     yield* Effect.logWarning("no other member has answered; serving the functions that this node has")
     ledger.feed.complete()

@@ -86,11 +86,16 @@ const fetch = Effect.fnUntraced(function*(digest: string, holder: string | undef
   const others = [...(first === undefined ? [] : [first]), ...(yield* Random.shuffle(rest))]
   const asked = [...new Set(holder === undefined || holder === view.self ? others : [holder, ...others])]
     .slice(0, maxAsked)
+  const silent: Array<string> = []
   for (const id of asked) {
-    const bytes = yield* Effect.option(fetchFrom(id, digest))
-    const outcome = Option.isSome(bytes) ? "ok" : "failed"
+    const bytes = yield* Effect.result(fetchFrom(id, digest))
+    const outcome = Result.isSuccess(bytes) ? "ok" : "failed"
     yield* Metric.update(Metric.withAttributes(CatalogMetrics.fetches, { outcome }), 1)
-    if (Option.isSome(bytes)) return bytes.value
+    if (Result.isSuccess(bytes)) return bytes.success
+    if (bytes.failure._tag === "Unreachable") silent.push(`${id} (${bytes.failure.detail})`)
+  }
+  if (silent.length > 0) {
+    return yield* new NoCopy({ detail: `cannot fetch the bundle from ${silent.join(", ")}`, transient: true })
   }
   return yield* new NoCopy({
     detail: asked.length === 0 ? "no other node to ask for the bundle" : `none of ${asked.join(", ")} has the bundle`
@@ -148,6 +153,19 @@ export class Shelf {
     const lock = this.locks[Number.parseInt(digest.slice(0, 2), 16) % this.locks.length]
     return lock === undefined ? effect : Effect.uninterruptible(lock.withPermit(effect))
   }
+
+  /** Whether the file is on the disk, where it counts as a copy. */
+  holds(digest: string): boolean {
+    return this.seen.has(digest) && !this.spared.has(digest)
+  }
+
+  /** Detects files that another program has deleted. */
+  readonly audit: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
+    if (this.seen.size === 0) return
+    const paths = new Set(yield* this.store.list(this.folder))
+    const gone = [...this.seen.keys()].filter((digest) => this.holds(digest) && !paths.has(this.at(digest)))
+    yield* Effect.forEach(gone, (digest) => this.check(digest), { discard: true })
+  }).pipe(Effect.ignore)
 
   /** It was looked at a moment ago. */
   isFresh(digest: string, now: number): boolean {

@@ -1,0 +1,101 @@
+/** Counts the copies of bundles by asking other nodes what is on their disks.
+ *
+ * Nodes are asked in rank order until every bundle is accounted for, so a healthy cluster of any size costs three small requests.
+ * A census is a snapshot. Acting on a stale one is safe, because no node deletes a bundle that a retained version needs. */
+import * as Arr from "effect/Array"
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import type { CatalogLedger } from "./CatalogLedger.ts"
+import * as CatalogPeers from "./CatalogPeers.ts"
+import { maxInventory } from "./CatalogRpc.ts"
+import * as CatalogState from "./CatalogState.ts"
+import { copies } from "./CatalogSync.ts"
+
+const requestTimeout = "2 seconds"
+/** Nodes asked at once when the first three do not account for everything. */
+const breadth = 16
+
+export interface Peer {
+  readonly id: string
+  /** `legacy` nodes run 0.1.0 or 0.2.0: they neither report their copies nor hand them over. */
+  readonly state: "staying" | "leaving" | "legacy" | "unreachable"
+  readonly hasSameRecords: boolean
+  /** Whether the node confirmed that the bundle and all its assets are on its disk. */
+  readonly holds: (digest: string) => boolean
+  /** Why the node's last repair failed. */
+  readonly problem?: string | undefined
+}
+
+/** The nodes that were asked, in rank order. */
+export type Census = ReadonlyArray<Peer>
+
+export interface Parts {
+  readonly peers: CatalogPeers.CatalogPeers["Service"]
+  readonly ledger: CatalogLedger
+}
+
+/** The confirmed copies of a bundle on other nodes that are not leaving. */
+export const count = (census: Census, digest: string): number =>
+  Arr.countBy(census, ({ holds, state }) => state === "staying" && holds(digest))
+
+const ask = Effect.fnUntraced(function*({ peers }: Parts, id: string, { audit, digests, whole }: {
+  readonly digests: ReadonlyArray<string>
+  readonly whole: string
+  readonly audit: boolean
+}): Effect.fn.Return<Peer, CatalogPeers.Unreachable> {
+  const target = { id, within: requestTimeout } as const
+  const summary = yield* peers.call(target, (client) => client.CatalogSummary({ audit }))
+  const peer = {
+    id,
+    state: summary.leaving ? "leaving" : "staying",
+    hasSameRecords: summary.whole === whole,
+    problem: summary.problem
+  } as const
+  if (peer.hasSameRecords && summary.complete) return { ...peer, holds: () => true }
+  const batches = yield* Effect.forEach(
+    Arr.chunksOf(digests, maxInventory),
+    (batch) => peers.call(target, (client) => client.CatalogInventory({ digests: batch }))
+  )
+  const held = new Set(batches.flat())
+  return { ...peer, holds: (digest) => held.has(digest) }
+})
+
+const unanswered = (error: CatalogPeers.Unreachable): Peer => ({
+  id: error.id,
+  state: CatalogPeers.isUnsupported(error) ? "legacy" : "unreachable",
+  hasSameRecords: false,
+  holds: () => false
+})
+
+/** Looks for three copies of each of these retained bundles on other nodes. With `audit`, nodes first check that their files still
+ * exist. */
+export const take = Effect.fnUntraced(function*(
+  parts: Parts,
+  wanted: ReadonlyArray<string>,
+  { audit }: { readonly audit: boolean }
+): Effect.fn.Return<Census> {
+  const whole = CatalogState.digest(parts.ledger.state)
+  const others = CatalogPeers.others(yield* parts.peers.view)
+  const census: Array<Peer> = []
+  let digests = wanted
+  for (const ids of [others.slice(0, copies), ...Arr.chunksOf(others.slice(copies), breadth)]) {
+    const responses = yield* Effect.forEach(ids, (id) => Effect.result(ask(parts, id, { digests, whole, audit })), {
+      concurrency: breadth
+    })
+    census.push(...responses.map((response) => Result.getOrElse(response, unanswered)))
+    digests = digests.filter((digest) => count(census, digest) < copies)
+    if (digests.length === 0 && census.some(({ state }) => state === "staying")) break
+  }
+  return census
+})
+
+/** Moves the bundles that an alias points to to the front. */
+export const liveFirst = ({ state }: CatalogLedger, digests: ReadonlyArray<string>): ReadonlyArray<string> => {
+  if (digests.length < 2) return digests
+  const live = new Set(
+    CatalogState.records(state).flatMap((record) =>
+      Object.values(record.aliases).map(([move]) => move && CatalogState.manifestOf(record, move.version)?.bundle)
+    )
+  )
+  return [...digests.filter((digest) => live.has(digest)), ...digests.filter((digest) => !live.has(digest))]
+}

@@ -1,0 +1,41 @@
+/** Copies bundles to a node that runs 0.1.0 or 0.2.0, as a rollback onto new machines requires.
+ *
+ * Those releases have no request for this. They do store the bundle of a prepared change before they validate the change, and they
+ * always reject a negative sequence number. Preparing such a change therefore copies the bundle and leaves the catalog untouched. */
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import type { Unreachable } from "./CatalogPeers.ts"
+import { NoCopy } from "./CatalogRpc.ts"
+import * as CatalogState from "./CatalogState.ts"
+import type * as Census from "./Census.ts"
+
+/** The rejection that both releases send once the bundle is on their disk. */
+const stored = "the change has failed or was taken already"
+
+/** Returns a function that completes when the node has stored a retained bundle and its assets. */
+export const make = (
+  { ledger, peers }: Census.Parts,
+  target: { readonly id: string; readonly within: Duration.Input }
+): (digest: string) => Effect.Effect<void, NoCopy | Unreachable> => {
+  const manifests = new Map(
+    CatalogState.records(ledger.state).flatMap(({ versions }) =>
+      versions.map(({ manifest }) => [manifest.bundle, manifest] as const)
+    )
+  )
+  const noMaster = () => new NoCopy({ detail: "the master is changing" })
+  return Effect.fnUntraced(function*(digest) {
+    const manifest = manifests.get(digest)
+    if (manifest === undefined) return
+    const { reign, self: holder } = yield* peers.view
+    if (reign === undefined) return yield* noMaster()
+    const stamp = { epoch: reign.epoch, master: reign.id, sequence: -1 }
+    const change = { ...CatalogState.empty(manifest.name), versions: [{ stamp, manifest }] }
+    yield* peers.call(target, (client) => client.CatalogPrepare({ reign, change, holder })).pipe(
+      Effect.catchTags({
+        NoCopy: (error) => error.detail === stored ? Effect.void : Effect.fail(error),
+        LowerReign: noMaster,
+        Malformed: noMaster
+      })
+    )
+  })
+}
