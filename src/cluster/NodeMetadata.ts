@@ -25,10 +25,12 @@ const fields = (bytes: Uint8Array): Fields | undefined => {
 /** The metadata of a program beside that of its node: an object in JSON loses no field but those of the node, and its tags replace the
  * node's. Anything else is in the field `metadata`, as text or in base64. */
 export const beside = (node: Uint8Array, program: Uint8Array): Uint8Array => {
-  const { tags = {}, ...known } = fields(node) ?? {}
-  const kept = Object.fromEntries(Object.entries(known).filter(([name]) => own.includes(name)))
+  const known = fields(node) ?? {}
+  const { tags = {} } = known
+  const kept = Object.fromEntries(Object.entries(known).filter(([name]) => name === "tags" || own.includes(name)))
   const { tags: given, ...rest } = fields(program) ?? { metadata: textOf(program) }
-  return utf8.encode(JSON.stringify({ ...rest, ...kept, tags: isTags(given) ? given : tags }))
+  // the first spread fixes the field order, which carries the feature level
+  return utf8.encode(JSON.stringify({ ...kept, ...rest, ...kept, tags: isTags(given) ? given : tags }))
 }
 
 /** What a node announces with other values of its own; what its program announces beside that stays. */

@@ -1,9 +1,14 @@
 /** What a node announces in its member metadata: where it listens, its release, whether it may become master.
  *
  * PURE. Boundary: gossip carries the bytes and knows nothing of them (membership limits them to 512); who becomes what
- * by them is decided in `Role`. Metadata comes from the network: decoding is total, what does not fit is `undefined`. */
+ * by them is decided in `Role`. Metadata comes from the network: decoding is total, what does not fit is `undefined`.
+ *
+ * The feature level takes no bytes, because tags and program metadata may already fill all 512. It is encoded in the order of the
+ * JSON fields: `tags` comes first, which no release before 0.3.0 writes, and the permutation of the other five required fields is
+ * the level, from 1 to 120. Code that rewrites metadata must preserve the order of these fields. */
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
+import * as FeatureLevel from "./FeatureLevel.ts"
 
 export const maxBytes = 512
 
@@ -22,25 +27,59 @@ export const NodeMeta = Schema.Struct({
   /** Runs functions with files beside their code; nodes of release 0.1.0 do not. */
   files: Schema.optionalKey(Schema.Boolean)
 })
-export type NodeMeta = typeof NodeMeta.Type
+export type NodeMeta = typeof NodeMeta.Type & {
+  /** The node's feature level. Absent for releases before 0.3.0. */
+  readonly level?: number
+}
 
-const Json = Schema.fromJsonString(NodeMeta)
-const encodeJson = Schema.encodeUnknownExit(Json)
-const decodeJson = Schema.decodeUnknownExit(Json)
+const permuted: ReadonlyArray<string> = ["http", "rpc", "data", "release", "eligible"]
+
+/** The field order that announces a level: `level - 1` in the factorial number system. */
+const orderOf = (level: number): ReadonlyArray<string> => {
+  if (level === 0) return [...permuted, "tags"]
+  const order = ["tags"]
+  const rest = [...permuted]
+  let digits = level - 1
+  for (let base = rest.length; base > 0; base--) {
+    order.push(...rest.splice(digits % base, 1))
+    digits = Math.floor(digits / base)
+  }
+  return order
+}
+
+const levelOf = (fields: ReadonlyArray<string>): number => {
+  const [first, ...order] = fields.filter((field) => field === "tags" || permuted.includes(field))
+  if (first !== "tags") return 0
+  return 1 + order.reduceRight((digits, field, i) => {
+    const rest = permuted.filter((other) => order.includes(other, i))
+    return digits * rest.length + rest.indexOf(field)
+  }, 0)
+}
+
+const encodeFields = Schema.encodeUnknownExit(NodeMeta)
+const decodeFields = Schema.decodeUnknownExit(NodeMeta)
+const decodeJson = Schema.decodeUnknownExit(Schema.fromJsonString(Schema.Record(Schema.String, Schema.Unknown)))
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8")
 
-/** The bytes for `Membership.setMetadata`; undefined when they would be more than `maxBytes` (too many or long tags). */
+/** The bytes for `Membership.setMetadata`; undefined when they would be more than `maxBytes` (too many or long tags).
+ * The level defaults to this release's. */
 export const encode = (meta: NodeMeta): Uint8Array | undefined => {
-  const exit = encodeJson(meta)
+  const exit = encodeFields(meta)
   if (!Exit.isSuccess(exit)) return undefined
-  const bytes = encoder.encode(exit.value)
+  const slots = Object.fromEntries(orderOf(meta.level ?? FeatureLevel.current).map((field) => [field, null]))
+  const bytes = encoder.encode(JSON.stringify({ ...slots, ...exit.value }))
   return bytes.length > maxBytes ? undefined : bytes
 }
 
 /** Total: metadata of another program, or none, is undefined. */
 export const decode = (bytes: Uint8Array): NodeMeta | undefined => {
   if (bytes.length === 0 || bytes.length > maxBytes) return undefined
-  const exit = decodeJson(decoder.decode(bytes))
-  return Exit.isSuccess(exit) ? exit.value : undefined
+  const json = decodeJson(decoder.decode(bytes))
+  if (!Exit.isSuccess(json)) return undefined
+  const meta = decodeFields(json.value)
+  if (!Exit.isSuccess(meta)) return undefined
+  const level = levelOf(Object.keys(json.value))
+  // every level implies `files`, which long tags may leave no room for
+  return level === 0 ? meta.value : { ...meta.value, files: true, level }
 }

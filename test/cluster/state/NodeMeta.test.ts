@@ -1,7 +1,9 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import * as NodeMetadata from "../../../src/cluster/NodeMetadata.ts"
 import * as NodeMeta from "../../../src/cluster/state/NodeMeta.ts"
+import * as PeerMeta from "../../../src/peers/PeerMeta.ts"
 
 const meta: NodeMeta.NodeMeta = {
   http: "127.0.0.1:8080",
@@ -9,7 +11,9 @@ const meta: NodeMeta.NodeMeta = {
   data: "127.0.0.1:7001",
   release: "1.2.3",
   eligible: true,
-  tags: { zone: "a" }
+  tags: { zone: "a" },
+  files: true,
+  level: 1
 }
 
 describe("NodeMeta", () => {
@@ -17,6 +21,35 @@ describe("NodeMeta", () => {
     const bytes = NodeMeta.encode(meta)
     assert.isDefined(bytes)
     assert.deepStrictEqual(NodeMeta.decode(bytes ?? new Uint8Array(0)), meta)
+  })
+
+  const json = (value: unknown) => new TextEncoder().encode(JSON.stringify(value))
+  const { files: _, level: __, ...plain } = meta
+
+  it("carries every level even when tags fill the last byte", () => {
+    const full = { ...plain, tags: { zone: "a".repeat(1 + NodeMeta.maxBytes - json(plain).length) } }
+    for (let level = 1; level <= 120; level++) {
+      const bytes = NodeMeta.encode({ ...full, level }) ?? assert.fail()
+      assert.lengthOf(bytes, NodeMeta.maxBytes)
+      assert.deepStrictEqual(NodeMeta.decode(bytes), { ...full, files: true, level })
+    }
+  })
+
+  it("finds no level in an older release's metadata, whatever its program adds", () => {
+    for (const program of [{}, { level: 3 }, { data: "x", release: "y" }]) {
+      assert.deepStrictEqual(NodeMeta.decode(json({ ...program, ...plain })), plain)
+    }
+  })
+
+  it("keeps the level when the metadata is rewritten", () => {
+    const bytes = NodeMeta.encode({ ...meta, level: 7 }) ?? assert.fail()
+    const rewritten = [
+      NodeMetadata.beside(bytes, json({ 1: 1, data: "x", level: "debug", tags: { a: "b" } })),
+      NodeMetadata.changed(bytes, { eligible: false, http: "h:1" }),
+      PeerMeta.write(bytes, { tags: {} }) ?? assert.fail(),
+      PeerMeta.write(bytes, { rpc: "h:2", serves: { a: "b" } }) ?? assert.fail()
+    ]
+    assert.deepStrictEqual(rewritten.map((one) => NodeMeta.decode(one)?.level), [7, 7, 7, 7])
   })
 
   it("is refused when its tags do not fit into a member's metadata", () => {

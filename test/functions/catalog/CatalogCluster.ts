@@ -15,6 +15,7 @@ import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as ClusterError from "../../../src/cluster/ClusterError.ts"
 import { ClusterManager, type NodeRef } from "../../../src/cluster/ClusterManager.ts"
 import type { ClusterView, MemberView } from "../../../src/cluster/state/ClusterView.ts"
+import * as FeatureLevel from "../../../src/cluster/state/FeatureLevel.ts"
 import * as Reign from "../../../src/cluster/state/Reign.ts"
 import * as Store from "../../../src/cluster/Store.ts"
 import * as Catalog from "../../../src/functions/catalog/Catalog.ts"
@@ -325,7 +326,7 @@ export class CatalogCluster {
         release: "1",
         eligible: true,
         tags: {},
-        ...(this.old.has(node.id) ? {} : { files: true }),
+        ...(this.old.has(node.id) ? {} : { files: true, level: FeatureLevel.current }),
         ...this.metas.get(node.id)
       }
     }))

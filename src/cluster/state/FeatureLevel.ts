@@ -1,0 +1,36 @@
+/** Feature levels, which keep new stored and wire formats off until the whole cluster supports them. PURE.
+ *
+ * A release that adds a format defines the next level here and makes it `current`. Releases before 0.3.0 are at level 0. */
+
+export interface FeatureLevel {
+  readonly level: number
+  /** The first release that supports the level. */
+  readonly since: string
+}
+
+export const v1: FeatureLevel = { level: 1, since: "0.3.0" }
+
+/** The level that this release announces. */
+export const current: number = v1.level
+
+interface Member {
+  readonly id: string
+  readonly status: string
+  readonly meta: { readonly level?: number } | undefined
+}
+
+/** Whether a node can handle the messages and formats of a level. */
+export const supports = (meta: Member["meta"], { level }: FeatureLevel): boolean => (meta?.level ?? 0) >= level
+
+/** Names the nodes that hold a level back. A failed node counts until it is forgotten, because it may only be partitioned. */
+export const lagging = (members: ReadonlyArray<Member>, needed: FeatureLevel): ReadonlyArray<string> =>
+  members.filter(({ meta, status }) => status !== "left" && meta !== undefined && !supports(meta, needed))
+    .map(({ id }) => id).sort()
+
+/** Whether a release is older than a level. A release without a version number is assumed to be older. */
+export const predates = (release: string, { since }: FeatureLevel): boolean => {
+  const parts = /^v?(\d+)\.(\d+)\.(\d+)/.exec(release)
+  if (parts === null) return true
+  const differences = since.split(".").map((part, i) => Number(parts[i + 1]) - Number(part))
+  return (differences.find((difference) => difference !== 0) ?? 0) < 0
+}
