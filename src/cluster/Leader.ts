@@ -12,7 +12,7 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
-import type * as Scope from "effect/Scope"
+import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type { Membership } from "../membership/Membership.ts"
 import { id } from "../swim/Member.ts"
@@ -34,49 +34,92 @@ export class Leader extends Context.Service<Leader, {
   readonly campaign: (name: string) => Effect.Effect<Campaign, never, Scope.Scope>
 }>()("shoal/cluster/Leader") {}
 
-/** Runs `work` on one member: on the leader of the election `name`, in which each member takes part that runs this effect.
+/** The term that a leader's work runs in. */
+export interface ActiveTerm extends Term {
+  /** Interrupts the calling fiber if the term is over. A process that resumes after a pause may wake the work before the election
+   * notices; this consults the clock instead, so run it before each step with side effects. It needs no round trip. `layerNode` has no
+   * lease to check, and knows only what the node has already learned. */
+  readonly ensureLeading: Effect.Effect<void>
+}
+
+/** Runs `work` on the leader of the election `name`. Every member that runs this effect is a candidate.
  *
- * The work begins with each term of this member and is interrupted when the term ends; the next leader starts it anew. Work that
- * completes is not repeated before the next term. Never completes; fails when `work` fails, and the next member then leads. What
- * this promises at a crash, in a partition and after a pause depends on the layer; send `fence` along with what the work writes,
- * so that a store can refuse a former leader. */
+ * The work starts with each term of this member, in a scope of its own. When the term ends, the work is interrupted and the scope is
+ * closed, which stops scoped fibers and releases resources. Work that completes keeps its scope and is not repeated until the next
+ * term. Never completes. Fails when `work` fails and dies when `work` interrupts itself; another member then leads.
+ *
+ * The guarantees during crashes, partitions and pauses depend on the layer. Send `fence` with every write, so that the store can
+ * reject a former leader. */
 export const run = <E, R>(
   name: string,
-  work: Effect.Effect<unknown, E, R> | ((term: Term) => Effect.Effect<unknown, E, R>)
-): Effect.Effect<never, E, R | Leader> =>
+  work: Effect.Effect<unknown, E, R> | ((term: ActiveTerm) => Effect.Effect<unknown, E, R>)
+): Effect.Effect<never, E, Exclude<R, Scope.Scope> | Leader> =>
   Effect.scoped(Effect.gen(function*() {
     const { campaign } = yield* Leader
     const { changes, current } = yield* campaign(name)
     const failed = yield* Deferred.make<never, E>()
-    let term: Term | undefined
-    let running: Fiber.Fiber<unknown> | undefined
-    const stop = Effect.suspend(() => running === undefined ? Effect.void : Fiber.interrupt(running))
-    yield* Effect.addFinalizer(() => stop) // before the campaign ends
-    const start = (term: Term) =>
-      Effect.suspend(() => typeof work === "function" ? work(term) : work).pipe(
-        Effect.annotateLogs({ election: name, fence: term.fence }),
-        Effect.catchCause((cause) => Cause.hasInterruptsOnly(cause) ? Effect.void : Deferred.failCause(failed, cause)),
-        Effect.forkDetach
-      )
-    const follow = Effect.gen(function*() {
-      if ((yield* current).term?.fence === term?.fence) return
-      yield* stop
+    let running: RunningTerm | undefined
+    const stop = Effect.suspend(() => {
+      const ending = running
       running = undefined
-      term = (yield* current).term // it may have changed while the work ended
-      if (term !== undefined) running = yield* start(term)
+      return ending?.stop ?? Effect.void
+    })
+    yield* Effect.addFinalizer(() => stop) // before the campaign ends
+    const follow = Effect.gen(function*() {
+      if (running !== undefined && (yield* running.isCurrent)) return
+      yield* stop
+      const { term } = yield* current
+      if (term !== undefined) running = yield* startTerm({ name, term, work, current, failed })
     })
     return yield* Effect.raceFirst(
       Deferred.await(failed),
       Effect.andThen(Stream.runForEach(changes, () => Effect.uninterruptible(follow)), Effect.never)
     )
-  })) as Effect.Effect<never, E, R | Leader>
+  })) as Effect.Effect<never, E, Exclude<R, Scope.Scope> | Leader>
 
-/** `run` as a layer, for as long as the layer lives. Work that fails is logged and begins again on the next leader, or here after
- * 1 s, 2 s and so on up to a minute. */
+interface RunningTerm {
+  /** Once false, stays false. */
+  readonly isCurrent: Effect.Effect<boolean>
+  readonly stop: Effect.Effect<void>
+}
+
+const startTerm = Effect.fnUntraced(function*<E, R>({ current, failed, name, term: { fence }, work }: {
+  readonly name: string
+  readonly term: Term
+  readonly work: Effect.Effect<unknown, E, R> | ((term: ActiveTerm) => Effect.Effect<unknown, E, R>)
+  readonly current: Campaign["current"]
+  readonly failed: Deferred.Deferred<never, E>
+}): Effect.fn.Return<RunningTerm, never, Exclude<R, Scope.Scope>> {
+  const scope = yield* Scope.make()
+  let isActive = true
+  const isCurrent = Effect.map(current, ({ term }) => isActive &&= term?.fence === fence)
+  const ensureLeading = Effect.flatMap(isCurrent, (leads) => leads ? Effect.void : Effect.interrupt)
+  const onError = (cause: Cause.Cause<E>) => {
+    if (!Cause.hasInterruptsOnly(cause)) return Deferred.failCause(failed, cause)
+    return isActive
+      ? Deferred.die(failed, new Error(`the work of "${name}" was interrupted before its term ended`))
+      : Effect.void
+  }
+  const fiber = yield* Effect.suspend(() => typeof work === "function" ? work({ fence, ensureLeading }) : work).pipe(
+    Scope.provide(scope),
+    Effect.annotateLogs({ election: name, fence }),
+    Effect.onError(onError),
+    Effect.forkDetach
+  )
+  const stop = Effect.gen(function*() {
+    isActive = false
+    yield* Fiber.interrupt(fiber)
+    yield* Scope.close(scope, yield* Fiber.await(fiber))
+  })
+  return { isCurrent, stop }
+})
+
+/** Runs `run` for the lifetime of the layer. Work that fails is logged and restarts on the next leader, or here with a backoff from
+ * 1 second to 1 minute. */
 export const layerRun = <E, R>(
   name: string,
-  work: Effect.Effect<unknown, E, R> | ((term: Term) => Effect.Effect<unknown, E, R>)
-): Layer.Layer<never, never, R | Leader> =>
+  work: Effect.Effect<unknown, E, R> | ((term: ActiveTerm) => Effect.Effect<unknown, E, R>)
+): Layer.Layer<never, never, Exclude<R, Scope.Scope> | Leader> =>
   Layer.effectDiscard(
     run(name, work).pipe(
       Effect.catchCauseIf((cause) => !Cause.hasInterruptsOnly(cause), (cause) =>
@@ -114,7 +157,7 @@ export const layer = (options: Options = {}): Layer.Layer<Leader, never, Members
 /** The settings of `layerVoters`. */
 export interface VoterOptions {
   /** The names of the three or five members that vote, the same on all members. Each of them must run this layer too; all others
-   * may lead, but do not vote. */
+   * may lead, but do not vote. A single voter is allowed for development. */
   readonly voters: ReadonlyArray<string>
   /** How long the voters keep the place of a leader that is silent, the same on all members, 1 second to 10 minutes. After a crash
    * the next one leads within about this time; work must end within a tenth of it when it is interrupted. Default: 5 seconds. */
@@ -136,11 +179,9 @@ const longestLease = 600_000
 const problemOf = (voters: ReadonlyArray<string>, lease: number): string | undefined => {
   const twice = voters.find((voter, i) => voters.indexOf(voter) !== i)
   if (twice !== undefined) return `"${twice}" is named twice; name three or five different members`
-  if (voters.length !== 3 && voters.length !== 5) {
-    return `${voters.length} ${
-      voters.length === 1 ? "is" : "are"
-    } named; name three or five members, so that a majority remains when one `
-      + "fails"
+  if (![1, 3, 5].includes(voters.length)) {
+    return `${voters.length} are named; name three or five members, so that a majority remains when one fails, `
+      + "or a single member for development"
   }
   const name = voters.find((voter) => voter.trim() !== voter || voter === "")
   if (name !== undefined) return `"${name}" cannot be the name of a member; remove the spaces around it`
@@ -150,8 +191,8 @@ const problemOf = (voters: ReadonlyArray<string>, lease: number): string | undef
 
 /** Elects by a majority of fixed voters: no two members lead at once, and none without a majority.
  *
- * Of three voters one may fail, of five two. A process that was stopped finishes the step that it was in when it resumes; a store
- * refuses that one by its fence. Two processes that run under one voter's name break the promise. */
+ * Of three voters one may fail, of five two. A paused process may run one more step when it resumes: guard steps with
+ * `ensureLeading`, and let the store check the fence. Two processes that run under one voter's name break the promise. */
 export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Layer.Layer<
   Leader,
   InvalidVoters,

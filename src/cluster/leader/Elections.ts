@@ -10,6 +10,7 @@ import * as Leadership from "./Leadership.ts"
 
 /** A member's part in an election, for as long as the scope lasts in which it was begun. */
 export interface Campaign {
+  /** The state now. A term that has expired by the clock is never reported. */
   readonly current: Effect.Effect<Leadership.Leadership>
   /** The state now, then after each change; a slow reader receives the newest one only. */
   readonly changes: Stream.Stream<Leadership.Leadership>
@@ -33,6 +34,8 @@ export const make = <M>(options: {
   readonly open: (name: string) => M
   /** An election has begun. */
   readonly begin: (election: Election<M>) => Effect.Effect<void>
+  /** Re-evaluates an election that this member leads. After a pause, its timer may not have fired yet. */
+  readonly refresh: (election: Election<M>) => Effect.Effect<void>
   /** Its last campaign has ended, and with it all work of a leader. */
   readonly resign: (election: Election<M>) => Effect.Effect<void>
 }): Elections<M> => {
@@ -62,7 +65,11 @@ export const make = <M>(options: {
       Effect.map(Effect.acquireRelease(join(name), leave), (election) => {
         const current = Effect.sync(() => election.state)
         return {
-          current,
+          current: Effect.suspend(() =>
+            election.state.term === undefined
+              ? current
+              : Effect.andThen(Effect.uninterruptible(options.refresh(election)), current)
+          ),
           changes: Stream.unwrap(Effect.map(PubSub.subscribe(election.hub), (news) =>
             Stream.concat(Stream.make(undefined), Stream.fromSubscription(news)))).pipe(Stream.mapEffect(() =>
               current
@@ -72,13 +79,13 @@ export const make = <M>(options: {
   }
 }
 
-const publish = <M>(election: Election<M>, state: Leadership.Leadership): Effect.Effect<void> =>
-  Effect.suspend(() => {
-    const { hub, name, state: before } = election
-    if (Leadership.equals(before, state)) return Effect.void
-    election.state = state
-    return Effect.andThen(PubSub.publish(hub, undefined), log(name, before, state))
-  })
+/** Stores the state at once, so that no other fiber can run between a machine's decision and its publication. */
+const publish = <M>(election: Election<M>, state: Leadership.Leadership): Effect.Effect<void> => {
+  const { hub, name, state: before } = election
+  if (Leadership.equals(before, state)) return Effect.void
+  election.state = state
+  return Effect.andThen(PubSub.publish(hub, undefined), log(name, before, state))
+}
 
 const log = (election: string, before: Leadership.Leadership, now: Leadership.Leadership): Effect.Effect<void> => {
   const { term, vacancy } = now

@@ -72,6 +72,7 @@ export const make = Effect.fnUntraced(function*(options: {
   const elections: Elections.Elections<Candidate.Candidate> = Elections.make<Candidate.Candidate>({
     open: () => Candidate.make({ bootId, settle, ...times() }),
     begin: step,
+    refresh: step,
     resign: ({ machine, name }) => {
       const last = Candidate.resignation(machine)
       return last === undefined ? Effect.void : Effect.ignore(membership.setItem(keyOf(name), Claim.toBytes(last)))

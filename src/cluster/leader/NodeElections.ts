@@ -25,6 +25,7 @@ export const make: Effect.Effect<Elections.Elections<void>, never, Roles | Scope
     const elections: Elections.Elections<void> = Elections.make<void>({
       open: () => undefined,
       begin: (election) => Effect.flatMap(roles.current, (now) => elections.publish(election, stateOf(now))),
+      refresh: () => Effect.void,
       resign: () => Effect.void
     })
     const follow = (now: ClusterRoles) =>

@@ -145,6 +145,7 @@ export const make = Effect.fnUntraced(function*(
         wall: clock.currentTimeMillisUnsafe()
       }),
     begin: () => Effect.sync(wake),
+    refresh: step,
     resign: (election) => {
       const { machine, name } = election
       return machine.state === "follows"
