@@ -1,58 +1,123 @@
-/** Variables from files: `NAME=value` a line, as Node and others read them.
- *
- * Job: `node:util` reads the values (quotes, `export`, comments, values of several lines); a line that it would skip
- * without a word is named here.
- * Boundary: which variables a function may have is checked by the node. */
+/** Parses env files. Values match dotenv's, but a line that dotenv would silently skip is an error, and a value that is probably not
+ * what its author meant gets a warning. Messages never quote a value. */
 import * as Effect from "effect/Effect"
-import { readFile } from "node:fs/promises"
-import { parseEnv } from "node:util"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import { createReadStream } from "node:fs"
+import { buffer } from "node:stream/consumers"
 import * as TextFile from "../node/TextFile.ts"
 import { CommandError } from "./Failure.ts"
+import { Session } from "./Session.ts"
 
-export interface Malformed {
+export interface Diagnostic {
   readonly line: number
   readonly message: string
 }
 
-const assignment = /^\s*(?:export\s+)?([^\s=]*)\s*=\s*(["'`]?)(.*)$/s
-const name = /^[A-Za-z_][A-Za-z0-9_]*$/
+export interface Parsed {
+  readonly variables: Readonly<Record<string, string>>
+  readonly warnings: ReadonlyArray<Diagnostic>
+}
 
-/** What is wrong with the first line that gives no variable. */
-const malformed = (lines: ReadonlyArray<string>): Malformed | undefined => {
-  for (let at = 0; at < lines.length; at++) {
-    const text = lines[at] ?? ""
-    if (/^\s*(?:#|$)/.test(text)) continue
-    const [, key = "", quote = "", rest = ""] = assignment.exec(text) ?? []
-    if (!name.test(key)) return { line: at + 1, message: `expected NAME=VALUE, with a name of letters, digits and _` }
-    if (quote === "" || rest.includes(quote)) continue
-    const end = lines.findIndex((line, i) => i > at && line.includes(quote))
-    if (end === -1) {
-      return { line: at + 1, message: `the value of ${key} begins with ${quote} and does not end with it` }
-    }
-    at = end
+interface Value {
+  readonly text: string
+  /** An offset on the value's last line. */
+  readonly end: number
+  readonly warning?: string
+}
+
+const maxBytes = 16 * 1024 * 1024
+const maxWarnings = 20
+const assignment = /^\s*(?:export\s+)?([A-Za-z_]\w*)\s*=\s*/
+
+const lineEnd = (source: string, from: number): number => {
+  const end = source.indexOf("\n", from)
+  return end === -1 ? source.length : end
+}
+
+/** Finds the last quote that only a comment follows, looking no further than the first unescaped one. */
+const closingQuote = (source: string, start: number): number | undefined => {
+  const quote = source.charAt(start)
+  const trailer = /[^\S\n]*(?:[#\n]|$)/y
+  let found: number | undefined
+  for (let at = source.indexOf(quote, start + 1); at !== -1; at = source.indexOf(quote, at + 1)) {
+    trailer.lastIndex = at + 1
+    if (trailer.test(source)) found = at
+    if (source[at - 1] !== "\\") break
   }
-  return undefined
+  return found
 }
 
-/** The variables of a file's text. */
-export const parse = (text: string): Readonly<Record<string, string>> | Malformed => {
-  const lines = text.replace(/^\ufeff/, "").split(/\r\n|\r|\n/)
-  const wrong = malformed(lines)
-  return wrong ??
-    Object.fromEntries(Object.entries(parseEnv(lines.join("\n"))).map(([key, value]) => [key, value ?? ""]))
+const bareValue = (source: string, start: number): Value => {
+  const end = lineEnd(source, start)
+  const [text = "", comment] = source.slice(start, end).split("#", 2)
+  return comment !== undefined && /\S/.test(source.charAt(start + text.length - 1))
+    ? { text: text.trim(), end, warning: "is cut off at #, which starts a comment; quote the value to keep it whole" }
+    : { text: text.trim(), end }
 }
 
-const isMalformed = (value: ReturnType<typeof parse>): value is Malformed => typeof value["line"] === "number"
+/** Returns undefined if the quote is never closed. */
+const quotedValue = (source: string, start: number): Value | undefined => {
+  const quote = source.charAt(start)
+  const end = closingQuote(source, start)
+  if (end !== undefined) return { text: source.slice(start + 1, end), end }
+  const next = source.indexOf(quote, start + 1)
+  if (next === -1) return undefined
+  const bare = bareValue(source, start)
+  if (next > bare.end) {
+    const warning = `spans several lines and has text after its closing ${quote}, which is ignored`
+    return { text: source.slice(start + 1, next), end: next, warning }
+  }
+  return bare.text.length > 1 && bare.text.endsWith(quote)
+    ? { ...bare, text: bare.text.slice(1, -1) }
+    : { ...bare, warning: `has text after its closing ${quote}, so it is read as unquoted` }
+}
 
+export const parse = (text: string): Result.Result<Parsed, Diagnostic> => {
+  const source = text.replace(/\r\n?/g, "\n")
+  const variables = new Map<string, string>()
+  const warnings: Array<Diagnostic> = []
+  for (let at = 0, line = 1; at < source.length; at = lineEnd(source, at) + 1, line++) {
+    const content = source.slice(at, lineEnd(source, at))
+    if (/^\s*(?:#|$)/.test(content)) continue
+    const [prefix = "", name] = assignment.exec(content) ?? []
+    if (name === undefined) {
+      return Result.fail({ line, message: "expected NAME=VALUE, with a name of letters, digits and _" })
+    }
+    const first = content.charAt(prefix.length)
+    const value = (/["'`]/.test(first) ? quotedValue : bareValue)(source, at + prefix.length)
+    if (value === undefined) return Result.fail({ line, message: `the value of ${name} has no closing ${first}` })
+    variables.set(name, first === "\"" ? value.text.replaceAll("\\n", "\n").replaceAll("\\r", "\r") : value.text)
+    if (value.warning !== undefined && warnings.length < maxWarnings) {
+      warnings.push({ line, message: `the value of ${name} ${value.warning}` })
+    }
+    line += value.text.split("\n").length - 1
+    at = value.end
+  }
+  return Result.succeed({ variables: Object.fromEntries(variables), warnings })
+}
+
+/** Reads a file's variables, and prints its warnings when running in a command. */
 export const read = Effect.fn("EnvFile.read")(function*(file: string) {
   const bytes = yield* Effect.tryPromise({
-    try: () => readFile(file),
+    try: () => buffer(createReadStream(file, { end: maxBytes })),
     catch: (cause) =>
       new CommandError({ message: `${file} cannot be read: ${cause instanceof Error ? cause.message : String(cause)}` })
   })
+  if (bytes.length > maxBytes) {
+    return yield* new CommandError({ message: `${file} exceeds the 16 MiB limit for env files` })
+  }
   const text = TextFile.decode(bytes)
-  if (text === undefined) return yield* new CommandError({ message: `${file} is not UTF-8 text: save it as UTF-8` })
-  const variables = parse(text)
-  if (!isMalformed(variables)) return variables
-  return yield* new CommandError({ message: `${file}:${variables.line} ${variables.message}` })
+  // UTF-16 without a byte order mark decodes as UTF-8 full of NULs.
+  if (text === undefined || text.slice(0, 2).includes("\0")) {
+    return yield* new CommandError({ message: `${file} is not UTF-8 text: save it as UTF-8` })
+  }
+  const describe = ({ line, message }: Diagnostic): string => `${file}:${line} ${message}`
+  const parsed = parse(text)
+  if (Result.isFailure(parsed)) return yield* new CommandError({ message: describe(parsed.failure) })
+  const session = yield* Effect.serviceOption(Session)
+  if (Option.isSome(session)) {
+    for (const warning of parsed.success.warnings) yield* session.value.complain(`warning: ${describe(warning)}\n`)
+  }
+  return parsed.success.variables
 })

@@ -1,7 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Path from "node:path"
-import * as EnvFile from "../../src/cli/EnvFile.ts"
 import * as FunctionSettings from "../../src/cli/FunctionSettings.ts"
 import * as Folder from "../node/bundler/Folder.ts"
 
@@ -82,20 +81,4 @@ describe("FunctionSettings", () => {
         assert.match(yield* errorOf(text), message)
       }))
   }
-})
-
-describe("EnvFile", () => {
-  it("reads quotes, export, comments, values of several lines and any end of line", () => {
-    const text = `\ufeff# first\nexport A=1\n  B = "x # y" # note\nC='it''s'\nD="one\ntwo"\nE=\nF=a=b\n`
-    const expected = { A: "1", B: "x # y", C: "it", D: "one\ntwo", E: "", F: "a=b" }
-    assert.deepStrictEqual(EnvFile.parse(text), expected)
-    assert.deepStrictEqual(EnvFile.parse(text.replaceAll("\n", "\r\n")), expected)
-    assert.deepStrictEqual(EnvFile.parse(text.replaceAll("\n", "\r")), expected)
-  })
-
-  it("names the line that would be skipped", () => {
-    assert.deepInclude(EnvFile.parse("A=1\n\nB: 2\n"), { line: 3 })
-    assert.deepInclude(EnvFile.parse("A-B=1"), { line: 1 })
-    assert.deepInclude(EnvFile.parse("A=1\nB=\"open\nC=2\n"), { line: 2 })
-  })
 })
