@@ -31,6 +31,7 @@ export interface Options {
 const sameSignalMillis = 250
 
 export const run = (options: Options): void => {
+  process.on("SIGUSR1", () => {}) // Log rotation sends it, and Node would open its debugger.
   const state = { serving: false, signals: 0, firstAt: 0 }
   const launch = process.env[Launched.variable] // the node takes it away
   const interactive = process.stdout.isTTY

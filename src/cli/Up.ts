@@ -14,6 +14,7 @@ import * as NodeSettings from "../node/settings/NodeSettings.ts"
 import * as TextFile from "../node/TextFile.ts"
 import { fromSettings, ofNode, UsageError } from "./Failure.ts"
 import * as KeyOption from "./KeyOption.ts"
+import * as LogFormat from "./LogFormat.ts"
 import { type Ready, Session } from "./Session.ts"
 
 export interface UpFlags extends NodeSettings.Flags, KeyOption.Flags {
@@ -23,7 +24,7 @@ export interface UpFlags extends NodeSettings.Flags, KeyOption.Flags {
 }
 
 /** One line per entry, `key=value`, on stderr. */
-export const logger = Logger.layer([Logger.withConsoleError(Logger.formatLogFmt)])
+export const logger = Logger.layer([Logger.withConsoleError(LogFormat.logfmt)])
 
 /** A node whose parent is gone may still leave in good order, but not for long. */
 const orphanLimit = "2 seconds"

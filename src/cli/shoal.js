@@ -13,6 +13,11 @@ const at = (path) => new URL(path, import.meta.url)
 const isClone = existsSync(at("./main.ts"))
 const [major, minor] = process.versions.node.split(".").map(Number)
 
+// Client commands are not blocked: only a node needs Unix sockets, process groups and directory fsync.
+if (process.platform === "win32" && ["up", "dev"].includes(process.argv[2])) {
+  fail("nodes run on Linux and macOS; on Windows, use WSL 2: https://learn.microsoft.com/windows/wsl/install")
+}
+
 if (major < 22 || (major === 22 && minor < 19)) {
   const remedy = isClone
     ? "run `npm ci` in the clone, which brings one, and start the command there as `npx shoal`"

@@ -61,6 +61,19 @@ describe("the command's launcher", () => {
     assert.strictEqual(runAmong({ "cli/main.js": says("package") }, "cli/shoal.js", "22.19.0").status, 0)
   })
 
+  it("points to WSL when a node is started on Windows", () => {
+    const onWindows = (command: string) =>
+      runAmong({
+        "cli/main.js": says("started"),
+        "disguise.cjs":
+          `Object.defineProperty(process, "platform", { value: "win32" }); process.argv.push("${command}")`
+      }, "cli/shoal.js")
+    const { status, stderr } = onWindows("up")
+    assert.strictEqual(status, 1)
+    assert.match(stderr, /^shoal: .*WSL.*\n$/)
+    assert.strictEqual(onWindows("status").stdout, "started\n")
+  })
+
   it("says which package is missing, and what a git URL installed without scripts lacks", () => {
     const missing = runAmong({ "src/cli/main.ts": `import "effect/Effect"` }, "src/cli/shoal.js")
     assert.strictEqual(missing.status, 1)

@@ -239,6 +239,18 @@ describe("shoal up", () => {
     assert.strictEqual(await left, 0)
   })
 
+  it("does not open a debugger on SIGUSR1, and leaves on SIGHUP", async () => {
+    const args = [...nodeArgs("rotated"), "--data-dir", join(folder, "rotated", "data")]
+    const node = Spawned.start(args, { env: { NODE_OPTIONS: "--inspect-port=0" } })
+    const { http } = JSON.parse((await node.until(/^\{.*"ready".*\}$/m))[0]) as { readonly http: string }
+    node.child.kill("SIGUSR1")
+    assert.strictEqual((await Spawned.run(["members", "--server", http])).code, 0)
+    node.child.kill("SIGHUP")
+    const { code, stderr } = await node.ended
+    assert.strictEqual(code, 0)
+    assert.notMatch(stderr, /debugger/i)
+  })
+
   it("ends at once on the second signal, with exit 1", async () => {
     const node = startNode("stuck", ["--tag", "stuck=yes"])
     await node.ready

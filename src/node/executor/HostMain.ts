@@ -208,7 +208,7 @@ const receive = (message: Control.ToHost): void => {
 
 process.on("disconnect", () => setTimeout(vanish, OrphanMs))
 // Service managers send their signal to every process of a node. It finishes its calls here, then ends this process.
-for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.on(signal, () => {})
+for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1"] as const) process.on(signal, () => {})
 process.on("message", receive)
 process.title = "shoal executor host"
 IdleHeap.shrink()

@@ -28,4 +28,4 @@ process.on("disconnect", () => {
   void Promise.all([...running.values()].map(({ done }) => done)).then(() => process.exit(0))
 })
 
-for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => {})
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP", "SIGUSR1"] as const) process.on(signal, () => {})

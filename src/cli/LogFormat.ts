@@ -1,0 +1,15 @@
+/** The logfmt output of a node. Functions can log any text, so control characters are escaped before they reach a terminal. */
+import * as Logger from "effect/Logger"
+
+const control = /[\p{Cc}\u2028\u2029]/gu
+const value = /=("(?:[^"\\]|\\.)*"|[^ ]*)/gs
+
+/** Effect leaves values without spaces unquoted, but logfmt only interprets escapes inside quotes. */
+const escape = (line: string): string =>
+  line.search(control) === -1 ? line : line
+    .replace(value, (field, text: string) =>
+      text.startsWith("\"") || text.search(control) === -1 ? field : `=${JSON.stringify(text)}`)
+    .replace(control, (character) =>
+      `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`)
+
+export const logfmt: Logger.Logger<unknown, string> = Logger.map(Logger.formatLogFmt, escape)
