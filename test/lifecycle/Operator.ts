@@ -1,0 +1,261 @@
+/** Performs a scenario as an operator would, and checks the cluster against the model after every step. */
+import { hash } from "node:crypto"
+import { inspect } from "node:util"
+import type * as Shapes from "../../src/admin/Shapes.ts"
+import * as Checks from "./Checks.ts"
+import { Client, keyOf, Violation } from "./Client.ts"
+import { type Driver, initialVersion } from "./Driver.ts"
+import * as Model from "./Model.ts"
+import * as Scenario from "./Scenario.ts"
+
+export interface Failure {
+  readonly violation: Violation
+  /** The number of steps that were started. */
+  readonly steps: number
+  readonly logs: string
+}
+
+/** Promotes itself after a few calls, and never without them. */
+const rolloutPlan: Shapes.Steps = { shares: [50], holdMs: 0, calls: 3 }
+
+/** Three crashes in quicker succession are a crash loop, which rightly rolls back an upgrade. */
+const crashLoopWindowMs = 35_000
+
+const machineAt = ({ machines }: Checks.Side, index: number): number => machines[index % machines.length] ?? 0
+
+class Operator {
+  readonly #driver: Driver
+  readonly #client: Client
+  readonly #cluster: Checks.Side = { machines: [], functions: new Map() }
+  #machinesAdded = 0
+  #crashes = 0
+  #writes = 0
+  #releases = 0
+  #version = initialVersion
+  /** The version that aborting the last upgrade returns to. */
+  #abortTarget: string | undefined
+
+  constructor(driver: Driver) {
+    this.#driver = driver
+    this.#client = new Client(driver)
+  }
+
+  async perform(step: Scenario.Step): Promise<void> {
+    await this.#dispatch(step)
+    await Checks.release(this.#client, this.#cluster, { version: this.#version })
+    await Checks.membership(this.#client, this.#cluster)
+    await Checks.converged(this.#client, this.#cluster)
+    await Checks.replicated(this.#client, this.#cluster)
+  }
+
+  async #dispatch(step: Scenario.Step): Promise<void> {
+    const { machines } = this.#cluster
+    switch (step.op) {
+      case "join":
+        return this.#join(Math.min(step.count, Scenario.maxMachines - machines.length))
+      case "leave":
+        return this.#leave(this.#select(step, machines.length - 1))
+      case "migrate":
+        await this.#join(step.count)
+        return this.#leave(machines)
+      case "reboot":
+        if (step.crash && ++this.#crashes % 3 === 0) await this.#driver.sleep(crashLoopWindowMs)
+        await this.#stop(this.#select(step, machines.length), step.crash)
+        return this.#start(this.#select(step, machines.length))
+      case "replace-disk":
+        for (const machine of this.#select(step, machines.length > 1 ? machines.length : 0)) {
+          await this.#stop([machine], step.crash)
+          await this.#provision(machine)
+          await this.#start([machine])
+        }
+        return
+      case "partition":
+        return this.#partition(this.#select(step, machines.length - 1), step.writes)
+      case "rotate-key":
+        return this.#rotateKey()
+      case "upgrade":
+      case "broken-upgrade":
+        return this.#upgrade(step.op === "broken-upgrade")
+      case "abort-upgrade":
+        return this.#concludeUpgrade("abort")
+      case "finalize":
+        return this.#concludeUpgrade("finalize")
+      case "call":
+        return Checks.callable(this.#client, this.#cluster)
+      default:
+        return this.#write(this.#cluster, step)
+    }
+  }
+
+  #select({ count, first }: Scenario.Selection, max: number): ReadonlyArray<number> {
+    return Array.from({ length: Math.min(count, max) }, (_, i) => machineAt(this.#cluster, first + i))
+  }
+
+  #provision(machine: number): Promise<void> {
+    // The initial version is not in the release source, so a machine that never had it cannot return to it.
+    if (this.#abortTarget === initialVersion) this.#abortTarget = undefined
+    return this.#driver.provision(machine, { version: this.#version, key: this.#client.key.text })
+  }
+
+  #start(machines: ReadonlyArray<number>): Promise<void> {
+    for (const machine of machines) {
+      this.#driver.start(machine, this.#cluster.machines.filter((peer) => peer !== machine))
+    }
+    return this.#client.eventually("available", machines, async (machine) => {
+      const { body, status } = await this.#client.request(machine, "/readyz")
+      return status === 200 ? undefined : `n${machine} is not ready: ${status} ${body}`
+    })
+  }
+
+  #stop(machines: ReadonlyArray<number>, crash: boolean): Promise<void> {
+    for (const machine of machines) this.#driver[crash ? "crash" : "stop"](machine)
+    return this.#client.eventually(
+      "stops",
+      machines,
+      (machine) => this.#driver.isRunning(machine) ? `n${machine} is still running` : undefined
+    )
+  }
+
+  async #join(count: number): Promise<void> {
+    const added = Array.from({ length: count }, () => ++this.#machinesAdded)
+    for (const machine of added) await this.#provision(machine)
+    this.#cluster.machines = [...this.#cluster.machines, ...added]
+    await this.#start(added)
+  }
+
+  #leave(machines: ReadonlyArray<number>): Promise<void> {
+    this.#cluster.machines = this.#cluster.machines.filter((machine) => !machines.includes(machine))
+    return this.#stop(machines, false)
+  }
+
+  async #partition(machines: ReadonlyArray<number>, writes: ReadonlyArray<Scenario.Write>): Promise<void> {
+    if (machines.length === 0) return
+    const { functions, machines: all } = this.#cluster
+    const isolated = { machines, functions: new Map(functions) }
+    const rest = { machines: all.filter((machine) => !machines.includes(machine)), functions: new Map(functions) }
+    this.#driver.isolate(machines)
+    for (const side of [isolated, rest]) await Checks.membership(this.#client, side)
+    for (const write of writes) {
+      const side = write.via % 2 === 0 ? isolated : rest
+      if (!await this.#hasCodeFor(side, write)) continue
+      await this.#write(side, { ...write, via: Math.floor(write.via / 2) })
+      await Checks.converged(this.#client, side)
+    }
+    this.#driver.isolate([])
+    for (const name of Scenario.functionNames) {
+      functions.set(
+        name,
+        Model.merge(isolated.functions.get(name) ?? Model.empty, rest.functions.get(name) ?? Model.empty)
+      )
+    }
+  }
+
+  /** With more than three machines, all copies of a version can be on the other side of a partition. */
+  async #hasCodeFor({ functions, machines }: Checks.Side, { name, op }: Scenario.Write): Promise<boolean> {
+    if (op !== "promote" && op !== "rollback") return true
+    const versions = Model.retained(functions.get(name) ?? Model.empty)
+    return !(await Promise.all(versions.map(({ bundle }) => this.#client.countCopies(machines, bundle)))).includes(0)
+  }
+
+  async #write(side: Checks.Side, write: Scenario.Write): Promise<void> {
+    const model = side.functions.get(write.name) ?? Model.empty
+    if (!Model.allows(model, write.op)) return
+    // "Later" is only meaningful for writes in different milliseconds.
+    await this.#driver.sleep(5)
+    side.functions.set(write.name, await this.#submit(machineAt(side, write.via), write, model))
+  }
+
+  async #submit(machine: number, { name, op }: Scenario.Write, model: Model.Model): Promise<Model.Model> {
+    const client = this.#client
+    const time = ++this.#writes
+    const path = `/system/functions/${name}`
+    switch (op) {
+      case "deploy":
+      case "rollout": {
+        const response = `${name}-v${time}`
+        const code = `export default () => new Response("${response}")`
+        const body = { service: name, bundle: btoa(code), rollout: op === "rollout" ? rolloutPlan : undefined }
+        const { version } = await client.send<Shapes.Deployed>(machine, "POST", "/system/functions", body)
+        const record = op === "deploy" ? Model.deploy : Model.rollout
+        return record(model, { id: version, bundle: hash("sha256", code), response }, time)
+      }
+      case "promote":
+        await client.eventually("converged", [machine], async () => {
+          for (let i = 0; i < 4; i++) await client.request(machine, `/function/${name}`)
+          const rollout = await client.read<Shapes.Rollout>(machine, `${path}/rollout`)
+          return rollout?.phase === "over" ? undefined : `the rollout is unfinished: ${JSON.stringify(rollout)}`
+        })
+        return Model.promote(model)
+      case "cancel":
+        await client.send(machine, "POST", `${path}/rollout`, { action: "abort" })
+        return Model.cancel(model)
+      case "rollback":
+        await client.send(machine, "POST", `${path}/rollback`, {})
+        return Model.rollback(model, time)
+      case "remove":
+        await client.send(machine, "DELETE", "/system/functions", { functionName: name })
+        return Model.remove(model)
+    }
+  }
+
+  async #rotateKey(): Promise<void> {
+    const client = this.#client
+    const old = client.key
+    const next = keyOf(old.generation + 1)
+    const apply = async (method: "POST" | "DELETE", path: string, body: object) => {
+      const machine = machineAt(this.#cluster, old.generation)
+      for (const { node, problem } of await client.send<ReadonlyArray<Shapes.Outcome>>(machine, method, path, body)) {
+        if (problem !== null) throw new Violation("available", `${method} ${path} failed on ${node}: ${problem}`)
+      }
+    }
+    await apply("POST", "/system/keys", { key: old.wrap(next.secret), wrappedWith: old.id })
+    await apply("POST", "/system/keys/use", { id: next.id })
+    client.key = next
+    await apply("DELETE", "/system/keys", { id: old.id })
+  }
+
+  async #upgrade(isBroken: boolean): Promise<void> {
+    const attempted = `1.${++this.#releases}.0`
+    await this.#driver.publish(attempted, isBroken)
+    await this.#command({ action: "apply", version: attempted })
+    this.#abortTarget = isBroken ? undefined : this.#version
+    if (!isBroken) this.#version = attempted
+    await Checks.release(this.#client, this.#cluster, { version: this.#version, attempted })
+  }
+
+  async #concludeUpgrade(action: "abort" | "finalize"): Promise<void> {
+    if (this.#abortTarget === undefined) return
+    await this.#command({ action })
+    if (action === "abort") this.#version = this.#abortTarget
+    this.#abortTarget = undefined
+  }
+
+  #command(command: typeof Shapes.ReleaseCommand.Type): Promise<unknown> {
+    return this.#client.send(machineAt(this.#cluster, this.#releases), "POST", "/system/release", command)
+  }
+}
+
+/** Runs a scenario up to its first violation, then closes the driver. */
+export const run = async (
+  scenario: Scenario.Scenario,
+  driver: Driver,
+  onStep?: (step: Scenario.Step) => void
+): Promise<Failure | undefined> => {
+  const operator = new Operator(driver)
+  let steps = 0
+  try {
+    await operator.perform({ op: "join", count: 1 })
+    await operator.perform({ op: "join", count: scenario.size - 1 })
+    for (const step of [...scenario.steps, { op: "call" } as const]) {
+      steps++
+      onStep?.(step)
+      await operator.perform(step)
+    }
+    return undefined
+  } catch (error) {
+    const violation = error instanceof Violation ? error : new Violation("defect", inspect(error))
+    return { violation, steps, logs: driver.logs() }
+  } finally {
+    await driver.close()
+  }
+}

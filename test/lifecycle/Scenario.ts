@@ -1,0 +1,162 @@
+/** Generates seeded sequences of routine operations, and shrinks the ones that fail.
+ *
+ * Steps select machines by index modulo the cluster size, and a step that does not apply is skipped, so every subsequence of a
+ * scenario is also a valid scenario. */
+import { mulberry32 } from "../../src/testing/World.ts"
+
+/** A change to one function. `promote` sends traffic to a rollout until the cluster promotes it; `cancel` aborts the rollout. */
+export interface Write {
+  readonly op: "deploy" | "rollout" | "promote" | "cancel" | "rollback" | "remove"
+  readonly name: string
+  /** The machine that receives the request. */
+  readonly via: number
+}
+
+/** `count` consecutive machines, starting at index `first`. */
+export interface Selection {
+  readonly first: number
+  readonly count: number
+}
+
+export type Step =
+  | Write
+  /** `migrate` adds machines, then stops all the old ones at once. */
+  | { readonly op: "join" | "migrate"; readonly count: number }
+  | Selection & { readonly op: "leave" }
+  /** Machines reboot together. Disks are replaced one by one, waiting only for `/readyz`. */
+  | Selection & { readonly op: "reboot" | "replace-disk"; readonly crash: boolean }
+  /** Isolates the selection, writes, and heals. An even `via` writes to the isolated side, an odd one to the rest. */
+  | Selection & { readonly op: "partition"; readonly writes: ReadonlyArray<Write> }
+  | { readonly op: "rotate-key" | "upgrade" | "broken-upgrade" | "abort-upgrade" | "finalize" | "call" }
+
+export interface Scenario {
+  /** Also seeds the timing of a simulation. */
+  readonly seed: number
+  readonly size: number
+  readonly infrastructure: "processes" | "in-place"
+  readonly steps: ReadonlyArray<Step>
+}
+
+export const functionNames = ["api", "web"] as const
+export const maxMachines = 5
+
+const minSteps = 12
+
+class Dice {
+  readonly #next: () => number
+
+  constructor(seed: number) {
+    this.#next = mulberry32(seed)
+  }
+
+  between(min: number, max: number): number {
+    return min + Math.floor(this.#next() * (max - min + 1))
+  }
+
+  pick<A>(choices: readonly [A, ...ReadonlyArray<A>]): A {
+    return choices[this.between(0, choices.length - 1)] ?? choices[0]
+  }
+
+  repeat<A>(min: number, max: number, make: () => A): ReadonlyArray<A> {
+    return Array.from({ length: this.between(min, max) }, make)
+  }
+}
+
+/** Returns a few related steps. Independent draws would rarely line up a rollout with its promotion, or an upgrade with its abort. */
+const episode = (dice: Dice): ReadonlyArray<Step> => {
+  const name = dice.pick(functionNames)
+  const write = (...ops: [Write["op"], ...Array<Write["op"]>]): Write => ({
+    op: dice.pick(ops),
+    name,
+    via: dice.between(0, 9)
+  })
+  const anyWrite = () => write("deploy", "deploy", "deploy", "rollout", "promote", "cancel", "rollback", "remove")
+  const select = (max: number): Selection => ({ first: dice.between(0, maxMachines - 1), count: dice.between(1, max) })
+  const crash = dice.pick([true, false])
+  const partition = (writes: ReadonlyArray<Write>): Step => ({ op: "partition", ...select(2), writes })
+  return dice.pick<() => ReadonlyArray<Step>>([
+    () => dice.repeat(1, 3, anyWrite),
+    () => [write("deploy"), write("rollout"), write("promote", "cancel", "rollback", "deploy")],
+    () => [{ op: "join", count: dice.between(1, 2) }],
+    () => [{ op: "leave", ...select(3) }],
+    () => [{ op: "migrate", count: dice.between(1, 3) }],
+    () => [{ op: "replace-disk", ...select(maxMachines), crash }],
+    () => [{ op: "reboot", ...select(maxMachines), crash }],
+    () => [partition(dice.repeat(2, 4, anyWrite))],
+    () => [write("rollout"), partition([...dice.repeat(0, 1, anyWrite), write("promote"), anyWrite()])],
+    () => [{ op: "rotate-key" }],
+    () => [{ op: "upgrade" }, ...dice.repeat(0, 1, (): Step => ({ op: dice.pick(["abort-upgrade", "finalize"]) }))],
+    () => [{ op: "broken-upgrade" }],
+    () => [{ op: dice.pick(["abort-upgrade", "finalize", "call"]) }]
+  ])()
+}
+
+export const generate = (seed: number): Scenario => {
+  const dice = new Dice(seed)
+  const size = dice.pick([1, 2, 3, 3, 3, 4, 5])
+  const infrastructure = dice.pick(["processes", "in-place"] as const)
+  const steps: Array<Step> = functionNames.map((name, via) => ({ op: "deploy", name, via }))
+  while (steps.length < minSteps) steps.push(...episode(dice))
+  // Whatever came before, the next upgrade must succeed and be reversible.
+  steps.push({ op: "upgrade" }, ...dice.repeat(0, 1, (): Step => ({ op: "abort-upgrade" })))
+  return { seed, size, infrastructure, steps }
+}
+
+/** A short scenario for real processes, focused on what simulation cannot cover: ports, directories and signals. */
+export const smoke: Scenario = {
+  seed: 1,
+  size: 2,
+  infrastructure: "processes",
+  steps: [
+    { op: "deploy", name: "api", via: 0 },
+    { op: "rollout", name: "api", via: 1 },
+    {
+      op: "partition",
+      first: 1,
+      count: 1,
+      writes: [{ op: "promote", name: "api", via: 0 }, { op: "deploy", name: "api", via: 1 }]
+    },
+    { op: "rotate-key" },
+    { op: "upgrade" },
+    { op: "reboot", first: 0, count: 2, crash: true },
+    { op: "broken-upgrade" },
+    { op: "upgrade" },
+    { op: "abort-upgrade" },
+    { op: "replace-disk", first: 0, count: 2, crash: true },
+    { op: "migrate", count: 1 }
+  ]
+}
+
+export const formatStep = (step: Step): string =>
+  Object.entries(step).map(([field, value]) => {
+    if (field === "writes" && step.op === "partition") return `[${step.writes.map(formatStep).join("; ")}]`
+    return typeof value === "string" ? value : `${field}=${JSON.stringify(value)}`
+  }).join(" ")
+
+function* simplifyStep(step: Step): Generator<Step> {
+  if ("count" in step && step.count > 1) yield { ...step, count: step.count - 1 }
+  if ("crash" in step && step.crash) yield { ...step, crash: false }
+  if ("writes" in step) yield* step.writes.map((_, i) => ({ ...step, writes: step.writes.toSpliced(i, 1) }))
+}
+
+function* simplify(scenario: Scenario): Generator<Scenario> {
+  const { size, steps } = scenario
+  for (let length = Math.ceil(steps.length / 2); length >= 1; length = Math.floor(length / 2)) {
+    for (let i = 0; i < steps.length; i += length) yield { ...scenario, steps: steps.toSpliced(i, length) }
+  }
+  if (size > 1) yield { ...scenario, size: size - 1 }
+  for (const [i, step] of steps.entries()) {
+    for (const simpler of simplifyStep(step)) yield { ...scenario, steps: steps.with(i, simpler) }
+  }
+}
+
+/** Simplifies a failing scenario until no simpler one fails. */
+export const shrink = async (
+  scenario: Scenario,
+  fails: (candidate: Scenario) => Promise<boolean>
+): Promise<Scenario> => {
+  for (const candidate of simplify(scenario)) {
+    if (await fails(candidate)) return shrink(candidate, fails)
+  }
+  return scenario
+}

@@ -1,0 +1,73 @@
+/** Stands in for a node's gateway and executor, which need real threads.
+ *
+ * It follows the catalog over the real link, splits calls during a rollout, and "runs" a function by reading the response out of its
+ * bundle. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import { Store } from "../../src/cluster/Store.ts"
+import * as Rollout from "../../src/deploy/Rollout.ts"
+import { Administration } from "../../src/functions/Administration.ts"
+import type * as Link from "../../src/functions/calls/Link.ts"
+import { Catalog } from "../../src/functions/catalog/Catalog.ts"
+import { FigureBook } from "../../src/functions/figures/FigureRpc.ts"
+import type { Request, Response } from "./Driver.ts"
+
+export class SimGateway {
+  readonly #splits = new Map<string, Link.Split | undefined>()
+  #send: (message: Link.ToControl) => void = () => {}
+  #hasCatalog = false
+  #hasView = false
+  #isDraining = false
+  #calls = 0
+
+  readonly port: Link.ControlPort = {
+    post: (message) => this.#receive(message),
+    onMessage: (send) => void (this.#send = send)
+  }
+
+  get isReady(): boolean {
+    return this.#hasCatalog && this.#hasView && !this.#isDraining
+  }
+
+  #receive(message: Link.ToGateway): void {
+    if (message._tag === "View") this.#hasView = true
+    if (message._tag === "Draining") this.#isDraining = true
+    if (message._tag !== "Catalog") return
+    this.#hasCatalog ||= message.whole
+    for (const { name, split } of message.functions) this.#splits.set(name, split)
+    for (const name of message.removed) this.#splits.delete(name)
+    if (message.piece !== undefined) this.#send({ _tag: "Follows", piece: message.piece })
+  }
+
+  handle(
+    { body, method, path }: Request
+  ): Effect.Effect<Response, never, Administration | Catalog | FigureBook | Store> {
+    if (path === "/readyz") return Effect.succeed({ status: this.isReady ? 200 : 503, body: "" })
+    const [, name, reference = ""] = /^\/function\/(\w+)(.*)$/.exec(path) ?? []
+    if (name !== undefined) return this.#call(name, reference)
+    const request = { method, path, query: "", callId: "", body: body === undefined ? body : Buffer.from(body) }
+    return Effect.map(Effect.flatMap(Administration, ({ handle }) => handle(request)), (reply) => ({
+      status: reply.status,
+      body: reply.body instanceof Uint8Array ? new TextDecoder().decode(reply.body) : ""
+    }))
+  }
+
+  #call(name: string, reference: string): Effect.Effect<Response, never, Catalog | FigureBook | Store> {
+    const split = reference === "" ? this.#splits.get(name) : undefined
+    const isCanary = split !== undefined && this.#calls++ % 2 === 0
+    return Effect.gen(function*() {
+      const [catalog, store, figures] = [yield* Catalog, yield* Store, yield* FigureBook]
+      const { bundle } = yield* catalog.resolve(name, isCanary ? `@${split.to}` : reference)
+      const location = yield* catalog.bundlePath(bundle)
+      const code = Option.getOrUndefined(yield* store.read(location.slice(store.location("").length)))
+      if (split !== undefined) {
+        figures.add({ name: Rollout.countsOf(split.stage)[isCanary ? 1 : 0], errors: 0, first: 0, counts: [1] })
+      }
+      return { status: 200, body: /"(.*)"/.exec(new TextDecoder().decode(code))?.[1] ?? "" }
+    }).pipe(
+      Effect.catch((error) =>
+        Effect.succeed({ status: error._tag === "NotFound" && !error.unavailable ? 404 : 502, body: error.message })
+      )
+    )
+  }
+}

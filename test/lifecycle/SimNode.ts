@@ -1,0 +1,147 @@
+/** A node in virtual time: real membership, keyring, election, catalog, rollouts, upgrades and admin routes.
+ *
+ * It starts and leaves in the same order as "src/node/Node.ts", which cannot run here because it opens sockets and threads. */
+import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
+import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Random from "effect/Random"
+import * as Result from "effect/Result"
+import * as Admin from "../../src/admin/Admin.ts"
+import * as ClusterManager from "../../src/cluster/ClusterManager.ts"
+import * as Keys from "../../src/cluster/Keys.ts"
+import * as NodeMetadata from "../../src/cluster/NodeMetadata.ts"
+import * as NodeMeta from "../../src/cluster/state/NodeMeta.ts"
+import type { Store } from "../../src/cluster/Store.ts"
+import { OwnNode } from "../../src/deploy/platform/OwnNode.ts"
+import * as Platform from "../../src/deploy/platform/Platform.ts"
+import * as Program from "../../src/deploy/platform/Program.ts"
+import * as UpgradeNode from "../../src/deploy/platform/UpgradeNode.ts"
+import { Upgrades } from "../../src/deploy/platform/Upgrades.ts"
+import * as Rollout from "../../src/deploy/Rollout.ts"
+import * as Rollouts from "../../src/deploy/Rollouts.ts"
+import * as Catalog from "../../src/functions/catalog/Catalog.ts"
+import * as CatalogNode from "../../src/functions/catalog/CatalogNode.ts"
+import { FigureBook } from "../../src/functions/figures/FigureRpc.ts"
+import * as Figures from "../../src/functions/figures/Figures.ts"
+import { Tallies } from "../../src/functions/figures/Tally.ts"
+import * as LinkServer from "../../src/functions/LinkServer.ts"
+import * as LogBook from "../../src/functions/logs/LogBook.ts"
+import * as ClusterKey from "../../src/membership/ClusterKey.ts"
+import { Keyring } from "../../src/membership/Keyring.ts"
+import * as Membership from "../../src/membership/Membership.ts"
+import * as NodeCipher from "../../src/node/NodeCipher.ts"
+import * as NodeKeyring from "../../src/node/NodeKeyring.ts"
+import * as NodeRpc from "../../src/node/NodeRpc.ts"
+import * as SavedMembers from "../../src/node/SavedMembers.ts"
+import * as Peers from "../../src/peers/Peers.ts"
+import * as PeerServer from "../../src/peers/PeerServer.ts"
+import * as Member from "../../src/swim/Member.ts"
+import type { Image, Request, Response } from "./Driver.ts"
+import { SimGateway } from "./SimGateway.ts"
+
+export type Handler = (request: Request) => Effect.Effect<Response>
+
+export interface Options {
+  readonly name: string
+  readonly ip: string
+  readonly version: string
+  readonly image: Image
+  /** The IP addresses to join. */
+  readonly seeds: ReadonlyArray<string>
+  /** Set if an upgrade started this node. */
+  readonly launch: string | undefined
+  /** Completing it makes the node leave. */
+  readonly shutdown: Deferred.Deferred<void>
+  readonly onListening: (handler: Handler) => void
+  readonly onTakeover: () => void
+}
+
+const label = "lifecycle"
+const lingerMs = 200
+const upgradeSettings: UpgradeNode.Settings = {
+  policy: "minor,announce",
+  announce: true,
+  plan: { shares: [2000], holdMs: 500, calls: 0, byHand: false, deadlineMs: 600_000 }
+}
+
+const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seeds, version }: Options) {
+  const bootId = yield* Random.nextIntBetween(1, Member.maxBootId)
+  let epoch = 0
+  const self: Peers.Self = { id: name, bootId, label, epoch: Effect.sync(() => epoch) }
+  const saved = yield* SavedMembers.load
+  const joining = seeds.length > 0 || saved?.living === true
+  const keyring = NodeKeyring.make([Result.getOrThrow(ClusterKey.parse(image.key))])
+  const metadata = NodeMeta.encode({
+    http: `${ip}:8080`,
+    rpc: `${ip}:7947`,
+    data: `${ip}:7948`,
+    release: version,
+    eligible: launch === undefined,
+    tags: {},
+    files: true
+  })
+  const join = seeds.map((seed) => `${seed}:7946`)
+  return Layer.mergeAll(NodeRpc.layer, Catalog.layer, Keys.layer, Figures.layer).pipe(
+    Layer.provideMerge(CatalogNode.layer),
+    Layer.provideMerge(ClusterManager.layer({ joining, onEpoch: (next) => void (epoch = next) })),
+    Layer.provideMerge(Layer.mergeAll(
+      Membership.layer({ name, label, bind: `${ip}:7946`, join, bootId, restore: saved?.bytes, metadata }),
+      Peers.layer(self),
+      Layer.succeed(FigureBook, new Tallies())
+    )),
+    Layer.provide([
+      PeerServer.layer({ self, bind: { host: ip, port: 7947 } }),
+      Layer.provide(Layer.effect(Keyring, Effect.flatMap(keyring, Effect.fromNullishOr)), NodeCipher.layer),
+      Layer.succeed(LogBook.LogBook, LogBook.make({ node: name, run: bootId })),
+      Layer.succeed(CatalogNode.Joining, joining),
+      Layer.succeed(CatalogNode.Kinds, [Rollout.kind, Platform.kind]),
+      NodeCrypto.layerDigest
+    ])
+  )
+}, Layer.unwrap)
+
+const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Options, gateway: SimGateway) => {
+  const leave = Effect.asVoid(Deferred.succeed(shutdown, undefined))
+  const own = Effect.map(Membership.Membership, (member) =>
+    OwnNode.of({
+      name,
+      version,
+      launch,
+      leave,
+      installed: { program: Program.installed(image.version), entry: "shoal.js" },
+      isReady: Effect.sync(() => gateway.isReady),
+      setEligible: (eligible) =>
+        Effect.orDie(member.updateMetadata((meta) => NodeMetadata.changed(meta, { eligible }))),
+      announce: () => Effect.void,
+      takeAddress: Effect.sync(onTakeover)
+    }))
+  return Layer.unwrap(Effect.gen(function*() {
+    return Admin.layer({ leave, keys: yield* Keys.Keys, rollouts: yield* Rollouts.Rollouts, upgrades: yield* Upgrades })
+  })).pipe(
+    Layer.provide([Rollouts.layer, UpgradeNode.layer(upgradeSettings)]),
+    Layer.provide(Layer.effect(OwnNode, own))
+  )
+}
+
+/** Runs a node until it has left the cluster. */
+export const run = Effect.fnUntraced(function*(options: Options) {
+  const gateway = new SimGateway()
+  const services = yield* Layer.build(
+    LinkServer.layer.pipe(Layer.provideMerge(adminLayer(options, gateway)), Layer.provideMerge(clusterLayer(options)))
+  )
+  const link = Context.get(services, LinkServer.LinkServer)
+  const member = Context.get(services, Membership.Membership)
+  const context = Context.merge(yield* Effect.context<Store>(), services)
+  yield* Effect.forkScoped(link.serve(gateway.port))
+  yield* Effect.forkScoped(SavedMembers.keep(member))
+  options.onListening((request) => Effect.provideContext(gateway.handle(request), context))
+
+  yield* Effect.raceFirst(Deferred.await(options.shutdown), member.conflict)
+  yield* SavedMembers.save(member)
+  yield* Context.get(services, ClusterManager.ClusterManager).retire
+  yield* link.drain
+  yield* member.leave
+  yield* Effect.sleep(lingerMs)
+}, Effect.scoped)

@@ -1,0 +1,66 @@
+/** Runs scenarios until one fails, then shrinks it and prints how to replay it. */
+import { isDeepStrictEqual } from "node:util"
+import * as Summary from "../tools/Summary.ts"
+import type { Driver } from "./Driver.ts"
+import * as Operator from "./Operator.ts"
+import * as Scenario from "./Scenario.ts"
+
+export interface Options {
+  readonly makeDriver: (scenario: Scenario.Scenario) => Driver
+  /** Real runs are too slow and too variable to shrink. */
+  readonly real: boolean
+  /** Prints every step, and the nodes' logs after a failure. */
+  readonly verbose: boolean
+  readonly keepGoing: boolean
+}
+
+const progressEveryMs = 5000
+
+const describe = ({ infrastructure, seed, size }: Scenario.Scenario): string =>
+  `seed ${seed} (size ${size}, ${infrastructure})`
+
+const report = async (scenario: Scenario.Scenario, failure: Operator.Failure, options: Options): Promise<void> => {
+  let { violation } = failure
+  let smallest: Scenario.Scenario = { ...scenario, steps: scenario.steps.slice(0, failure.steps) }
+  const command = `npm run test:lifecycle -- ${options.real ? "--real " : ""}--verbose`
+  if (options.verbose) console.log(failure.logs)
+  console.log(`FAILED [${violation.property}] ${describe(scenario)}, step ${failure.steps}: ${violation.message}`)
+  if (isDeepStrictEqual(scenario, Scenario.generate(scenario.seed))) {
+    console.log(`Replay: ${command} --seed ${scenario.seed}`)
+  }
+  if (options.keepGoing) return
+  if (!options.real && !options.verbose) {
+    console.log("Shrinking...")
+    smallest = await Scenario.shrink(smallest, async (candidate) => {
+      const result = await Operator.run(candidate, options.makeDriver(candidate))
+      if (result?.violation.property !== violation.property) return false
+      violation = result.violation
+      return true
+    })
+    console.log([describe(smallest), ...smallest.steps.map(Scenario.formatStep), violation.message].join("\n  "))
+  }
+  console.log(`Replay these steps: ${command} --scenario '${JSON.stringify(smallest)}'`)
+}
+
+/** Returns whether every scenario passed. */
+export const run = async (scenarios: Iterable<Scenario.Scenario>, options: Options): Promise<boolean> => {
+  const counts = { passed: 0, failed: 0, skipped: 0 }
+  const showsSteps = options.real || options.verbose
+  let reportedAt = performance.now()
+  for (const scenario of scenarios) {
+    if (showsSteps || performance.now() - reportedAt > progressEveryMs) {
+      reportedAt = performance.now()
+      console.log(`${describe(scenario)}; ${counts.passed} passed in ${Math.round(reportedAt / 1000)} s`)
+    }
+    const driver = options.makeDriver(scenario)
+    const failure = await Operator.run(scenario, driver, (step) => {
+      if (showsSteps) console.log(`${(driver.now() / 1000).toFixed(1).padStart(7)} s  ${Scenario.formatStep(step)}`)
+    })
+    counts[failure === undefined ? "passed" : "failed"]++
+    if (failure === undefined) continue
+    await report(scenario, failure, options)
+    if (!options.keepGoing) break
+  }
+  console.log(Summary.render(counts))
+  return counts.failed === 0
+}
