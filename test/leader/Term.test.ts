@@ -12,7 +12,7 @@ const voters = () => Leader.layerVoters({ voters: ["a", "b", "c"] })
 /** Starts three members and waits until one leads. */
 const start = Effect.fnUntraced(function*(
   work: (name: string, term: Leader.ActiveTerm) => Effect.Effect<unknown, string, Scope.Scope>,
-  leader = voters
+  leader: typeof voters = voters
 ) {
   const cluster = yield* TestCluster.make({
     layer: ({ name }) => Layer.provide(Leader.layerRun("job", (term) => work(name, term)), leader())
