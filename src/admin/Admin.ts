@@ -367,7 +367,13 @@ export const layer = (options: Options): Layer.Layer<Administration, never, Cata
             KeysUnready: Refusal.unready,
             OldNodes: Refusal.unready,
             HandoverRefused: Refusal.ofHandover,
-            NoMaster: () => Refusal.unavailable("no-master", "no master could be reached")
+            NoMaster: ({ reign }) =>
+              Refusal.unavailable(
+                "no-master",
+                `no master could be reached${
+                  reign === undefined ? "" : ` (last known: ${reign.id}); run \`shoal doctor\``
+                }`
+              )
           }),
           Effect.catchTag("Refusal", (refusal) => Refusal.reply(request, refusal)),
           Effect.catchCause((cause) =>

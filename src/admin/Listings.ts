@@ -70,6 +70,7 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Shapes.R
   const count = (wanted: ClusterView.MemberView["status"]) =>
     members.filter((member) => member.status === wanted).length
   const releases = [...(yield* running)].slice(0, maxReleases)
+  const replication = yield* catalog.redundancy
   const seen: Shapes.Status = {
     self,
     // a reign outlives its holder until the next claim: until then no node is master
@@ -79,6 +80,7 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Shapes.R
     members: { alive: count("alive"), suspect: count("suspect"), dead: count("dead"), left: count("left") },
     functions: yield* catalog.count,
     routes: yield* catalog.routes,
+    ...(replication === undefined ? {} : { replication }),
     rollout: releases.length === 0
       ? null
       : Object.fromEntries(releases.map(([name, release]) => [name, toShare(release)])),

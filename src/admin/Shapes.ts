@@ -50,6 +50,23 @@ export const Reign = Struct({
 })
 export type Reign = typeof Reign.Type
 
+/** How well the retained versions are replicated. */
+export const Replication = Struct({
+  /** the copies that each version should have */
+  target: Finite,
+  /** versions with at least one copy, but fewer than `target` */
+  underReplicated: Finite,
+  /** versions whose code no reachable node has */
+  unavailable: Finite,
+  /** up to three affected versions, as `NAME@VERSION` */
+  examples: Array(String),
+  /** nodes older than 0.3.0, which do not report their copies */
+  unverified: Array(String),
+  /** obstacles to repair, as `NODE: cause` */
+  problems: Array(String)
+})
+export type Replication = typeof Replication.Type
+
 /** A version that has a share of the calls of its function, in percent. */
 const Share = Struct({ version: String, share: Finite, isPaused: Boolean })
 
@@ -65,6 +82,8 @@ export const Status = Struct({
   functions: Finite,
   /** function versions that are warm, counted once for each node */
   routes: Finite,
+  /** absent until the node has counted the copies for the first time */
+  replication: optionalKey(Replication),
   /** functions that are released in steps, the first hundred; null while there are none */
   rollout: NullOr(Schema.Record(String, Share)),
   /** the node takes part in releases of Shoal itself, see `/system/release` */

@@ -31,6 +31,10 @@ export const Status = Schema.Struct({
   members: Schema.Struct({ alive: Schema.Finite, suspect: Schema.Finite, dead: Schema.Finite, left: Schema.Finite }),
   functions: Schema.Finite,
   routes: Schema.Finite,
+  /** Absent before 0.3.0. */
+  replication: Schema.optional(
+    Schema.Struct({ target: Schema.Finite, underReplicated: Schema.Finite, unavailable: Schema.Finite })
+  ),
   /** functions that are released in steps; always null before release 0.2 */
   rollout: Schema.optional(Schema.NullOr(Schema.Record(Schema.String, Schema.Struct({ share: Schema.Finite })))),
   /** The node takes part in releases of Shoal. */
@@ -61,6 +65,16 @@ export const members = (list: ReadonlyArray<Member>, style: Table.Style): string
     style
   )
 
+/** A status line about missing copies, if there are any. */
+const missingCopies = ({ replication }: Status): ReadonlyArray<readonly [string, string]> => {
+  if (replication === undefined) return []
+  const { target, unavailable, underReplicated } = replication
+  const counts = ([[unavailable, "no copy"], [underReplicated, `fewer than ${target} copies`]] as const)
+    .filter(([count]) => count > 0)
+    .map(([count, copies]) => `${count} ${count === 1 ? "version has" : "versions have"} ${copies}`)
+  return counts.length === 0 ? [] : [["copies", `${counts.join(", ")}; run \`shoal doctor\``]]
+}
+
 export const status = (value: Status, style: Table.Style): string => {
   const reign = value.reign?.master === undefined || value.reign.master === null
     ? "no reign is known"
@@ -75,6 +89,7 @@ export const status = (value: Status, style: Table.Style): string => {
     ["replicas", value.replicas.length === 0 ? "none" : value.replicas.join(", ")],
     ["members", counts.join(", ")],
     ["functions", `${value.functions}, warm in ${value.routes} ${value.routes === 1 ? "place" : "places"}`],
+    ...missingCopies(value),
     ...(steps.length === 0 ? [] : [["in steps", steps.join(", ")] as const])
   ]
   return lines.map(([name, text]) => `${Table.paint(name.padEnd(10), "dim", style)}${Table.clean(text)}`).join("\n")

@@ -4,23 +4,27 @@ import * as Layer from "effect/Layer"
 import * as RpcServer from "effect/rpc/RpcServer"
 import * as SocketServer from "effect/socket/SocketServer"
 import * as ClockRpc from "../admin/doctor/ClockRpc.ts"
+import * as ProbeRpc from "../admin/doctor/ProbeRpc.ts"
 import { ClusterRpc } from "../cluster/ClusterRpc.ts"
 import * as ClusterServer from "../cluster/ClusterServer.ts"
 import * as KeyRpc from "../cluster/KeyRpc.ts"
+import { Store } from "../cluster/Store.ts"
 import * as CatalogHandlers from "../functions/catalog/CatalogHandlers.ts"
 import { CatalogRpc } from "../functions/catalog/CatalogRpc.ts"
 import * as FigureRpc from "../functions/figures/FigureRpc.ts"
 import * as LogRpc from "../functions/logs/LogRpc.ts"
 import * as Peers from "../peers/Peers.ts"
 import * as PeerServer from "../peers/PeerServer.ts"
+import * as Machine from "./Machine.ts"
 
 /** Everything that one node may ask of another. */
 export const group = ClusterRpc.merge(CatalogRpc).merge(KeyRpc.KeyRpc).merge(LogRpc.LogRpc).merge(FigureRpc.FigureRpc)
-  .merge(ClockRpc.ClockRpc)
+  .merge(ClockRpc.ClockRpc).merge(ProbeRpc.ProbeRpc)
 
 export const layer = Layer.effectDiscard(Effect.gen(function*() {
   const { sockets } = yield* PeerServer.PeerServer
   const disableTracing = !(yield* Peers.traced)
+  const { machine } = Machine.probes((yield* Store).location(""))
   for (const { serialization, server } of sockets) {
     yield* Layer.build(Layer.fresh(
       RpcServer.layer(group, { disableFatalDefects: true, disableTracing }).pipe(
@@ -30,6 +34,7 @@ export const layer = Layer.effectDiscard(Effect.gen(function*() {
           KeyRpc.layer,
           LogRpc.layer,
           FigureRpc.layer,
+          ProbeRpc.layer(Effect.map(machine, ({ disk }) => disk?.free ?? null)),
           ClockRpc.layer
         ]),
         Layer.provide(ClusterServer.layerProtocol),

@@ -36,6 +36,8 @@ import { Pongs } from "./Pongs.ts"
 
 /** Which process to talk to. A connection belongs to one run of one member at one address. */
 export interface Peer {
+  /** @internal Selects a separate connection, for traffic that must not delay other calls. */
+  readonly lane?: string | undefined
   readonly id: string
   readonly bootId: number
   readonly rpc: Address
@@ -298,7 +300,7 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, looks: Set<Loo
 /** With the identity of the transport: when another key is used, calls move to a new connection, and the old one ends
  * when it was idle. */
 const toKey = (peer: Peer, identity: string): string =>
-  JSON.stringify([peer.id, peer.bootId, peer.rpc.host, peer.rpc.port, identity, peer.service])
+  JSON.stringify([peer.id, peer.bootId, peer.rpc.host, peer.rpc.port, identity, peer.service, peer.lane])
 
 const fromKey = (key: string): Peer => {
   const [id, bootId, host, port, , service] = JSON.parse(key) as [string, number, string, number, string, string | null]

@@ -19,6 +19,7 @@ const facts: Facts = {
   hasJoined: true,
   members: ["n1", "n2", "n3"].map((id) => ({ id, status: "alive", release: "0.2.0" })),
   peers: [peer("n2", 2), peer("n3", 92_400)],
+  replication: { target: 3, underReplicated: 0, unavailable: 0, examples: [], unverified: [], problems: [] },
   long: 1144,
   machine: {
     disk: { folder: "/var/lib/shoal", free: 120_204 * 2 ** 20 },

@@ -180,10 +180,14 @@ export class LocalCluster {
     this.options = options
   }
 
+  /** A cluster without nodes, for tests that prepare data directories first. */
+  static async empty(options: StartOptions = {}): Promise<LocalCluster> {
+    return new LocalCluster(await mkdtemp(Path.join(Os.tmpdir(), "shoal-test-")), options)
+  }
+
   /** Starts `size` nodes n1...; the first is the seed of the others. Ready when all see all and one master. */
   static async start(size: number, options: StartOptions = {}): Promise<LocalCluster> {
-    const folder = await mkdtemp(Path.join(Os.tmpdir(), "shoal-test-"))
-    const cluster = new LocalCluster(folder, options)
+    const cluster = await LocalCluster.empty(options)
     try {
       await cluster.add("n1")
       await Promise.all(Array.from({ length: size - 1 }, (_, i) => cluster.add(`n${i + 2}`)))

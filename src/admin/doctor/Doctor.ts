@@ -12,6 +12,7 @@ import * as Schema from "effect/Schema"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import type { Keys } from "../../cluster/Keys.ts"
 import * as ClusterView from "../../cluster/state/ClusterView.ts"
+import { Catalog } from "../../functions/catalog/Catalog.ts"
 import * as Broadcast from "../../membership/Broadcast.ts"
 import * as Discovery from "../../membership/Discovery.ts"
 import type { Membership } from "../../membership/Membership.ts"
@@ -22,6 +23,7 @@ import type * as Shapes from "../Shapes.ts"
 import { ClockRpc } from "./ClockRpc.ts"
 import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
+import * as PeerProbe from "./PeerProbe.ts"
 
 export interface Probes {
   readonly machine: Effect.Effect<Facts.Machine>
@@ -47,6 +49,8 @@ const head = 256
 export const make = Effect.fnUntraced(function*({ keys, membership, probes }: Options) {
   const cluster = yield* ClusterManager
   const clients = yield* Peers.clientsOf(ClockRpc)
+  const measure = yield* PeerProbe.make
+  const { inspect } = yield* Catalog
 
   /** Longer ones are tried until one fits. */
   const longest = Effect.gen(function*() {
@@ -105,11 +109,17 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes }: Op
   })
 
   const examine = Effect.fnUntraced(function*(member: ClusterView.MemberView, long: number) {
-    const [answer, isShort, isLong, closed] = yield* Effect.all(
-      [control(member), arrives(member, 1), arrives(member, long), closedAt(member)],
+    const [answer, isShort, isLong, closed, measured] = yield* Effect.all(
+      [control(member), arrives(member, 1), arrives(member, long), closedAt(member), measure(member)],
       { concurrency: "unbounded" }
     )
-    const peer: Facts.Peer = { id: member.id, ...answer, datagrams: { short: isShort, long: isLong }, closed }
+    const peer: Facts.Peer = {
+      id: member.id,
+      ...answer,
+      ...measured,
+      datagrams: { short: isShort, long: isLong },
+      closed
+    }
     return peer
   })
 
@@ -119,8 +129,9 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes }: Op
     const others = view.members.filter(({ id, meta, status }) =>
       id !== view.self && meta !== undefined && (status === "alive" || status === "suspect")
     )
-    const [peers, machine, held, joined] = yield* Effect.all([
+    const [peers, replication, machine, held, joined] = yield* Effect.all([
       Effect.forEach(others, (member) => examine(member, long), { concurrency: atOnce }),
+      inspect,
       probes.machine,
       Effect.option(keys.list),
       Effect.timeoutOption(membership.ready, answersWithin)
@@ -137,6 +148,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes }: Op
       peers,
       long,
       machine,
+      replication,
       keys: Option.getOrUndefined(held)
     })
     return { node: view.self, findings }

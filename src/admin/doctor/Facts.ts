@@ -1,4 +1,5 @@
 /** What was measured of a node and its surroundings, as data. PURE. */
+import type { Replication } from "../Shapes.ts"
 
 /** Another living node, as this one reaches it. */
 export interface Peer {
@@ -9,6 +10,10 @@ export interface Peer {
   readonly clock: { readonly ahead: number; readonly within: number } | undefined
   /** Whether a short datagram came back, and one as long as members may send. */
   readonly datagrams: { readonly short: boolean; readonly long: boolean }
+  /** Whether a message of several full-size TCP packets failed to get there and back. */
+  readonly dropsFullPackets?: boolean
+  /** Free bytes in its data directory, if it reported them. */
+  readonly freeDisk?: number | undefined
   /** Listeners of it that accept no connection from here, as `data 10.0.0.2:7948`. */
   readonly closed: ReadonlyArray<string>
 }
@@ -40,6 +45,7 @@ export interface Facts {
   /** Bytes of the long datagrams. */
   readonly long: number
   readonly machine: Machine
+  readonly replication: Replication
   /** undefined in a cluster without a key */
   readonly keys: ReadonlyArray<Keys> | undefined
 }

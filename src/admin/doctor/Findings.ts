@@ -107,26 +107,63 @@ const datagrams: Check = ({ peers }) => {
     : good("datagrams", `answered by ${counted(peers.length, "other node")}`)
 }
 
-const packetSize: Check = ({ long, peers }) => {
+const packetSize: Check = ({ long, peers, self }) => {
+  const stalled = peers.filter(({ dropsFullPackets, silent }) => silent === undefined && dropsFullPackets === true)
+  if (stalled.length > 0) {
+    return bad(
+      "packet size",
+      `full-size TCP packets are lost between ${self} and ${idsOf(stalled)}, so code cannot be copied`,
+      "Lower the MTU of these machines to that of the network between them, or allow ICMP \"fragmentation needed\"."
+    )
+  }
   const lost = peers.filter(({ datagrams }) => datagrams.short && !datagrams.long)
   return lost.length > 0
     ? bad(
       "packet size",
       `datagrams of ${long} bytes are lost on the way to ${idsOf(lost)}, shorter ones arrive`,
-      "Give all nodes a smaller --datagram-size, such as 1000, or let the network forward fragments."
+      "Give all nodes a smaller --datagram-size, such as 1200, or let the network forward fragments."
     )
-    : good("packet size", `datagrams of ${long} bytes arrive`)
+    : good("packet size", `datagrams of ${long} bytes and full-size TCP packets arrive`)
 }
 
-const disk: Check = ({ machine: { disk } }) => {
-  if (disk === undefined) return good("disk", "free space unknown")
-  return disk.free < leastDisk
+const disk: Check = ({ machine: { disk }, peers }) => {
+  const low = [
+    ...disk !== undefined && disk.free < leastDisk ? [`${sizeOf(disk.free)} free in ${disk.folder}`] : [],
+    ...peers.flatMap(({ freeDisk = Infinity, id }) => freeDisk < leastDisk ? [`${sizeOf(freeDisk)} free on ${id}`] : [])
+  ]
+  return low.length > 0
     ? bad(
       "disk",
-      `only ${sizeOf(disk.free)} free in ${disk.folder}`,
+      `only ${listed(low)}`,
       "Free some space there: with a full disk the node cannot store functions or be master."
     )
-    : good("disk", `${sizeOf(disk.free)} free`)
+    : good("disk", disk === undefined ? "free space unknown" : `${sizeOf(disk.free)} free`)
+}
+
+const replication: Check = (
+  { replication: { examples, problems, target, unavailable, underReplicated, unverified } }
+) => {
+  const details = `${examples.join(", ")}${problems.length === 0 ? "" : ` (${listed(problems)})`}`
+  if (unavailable > 0) {
+    return bad(
+      "replication",
+      `no reachable node has the code of ${counted(unavailable, "version")}, such as ${details}`,
+      "Start a node that has the code, deploy it again, or erase the version with `shoal remove NAME@VERSION`."
+    )
+  }
+  if (underReplicated > 0) {
+    return bad(
+      "replication",
+      `fewer than ${target} copies of ${counted(underReplicated, "version")}, such as ${details}`,
+      `${problems.length === 0 ? "Wait for the repair to finish" : "Fix the nodes named"} before you remove a machine.`
+    )
+  }
+  return good(
+    "replication",
+    unverified.length === 0
+      ? `every version is on ${counted(target, "disk")}`
+      : `not verified on ${listed(unverified)}: nodes before 0.3.0 do not report their copies`
+  )
 }
 
 const descriptors: Check = ({ machine: { descriptors: { limit, open } } }) => {
@@ -199,6 +236,7 @@ const checks: ReadonlyArray<Check> = [
   datagrams,
   packetSize,
   key,
+  replication,
   disk,
   descriptors,
   memory

@@ -94,6 +94,7 @@ const banner = (): ReadonlyArray<Child> => {
   if (cluster === undefined) return [lock(), Pond.view(welcome, false)]
   const { members, status } = cluster
   const health = Words.health(members)
+  const missingCopies = Words.missingCopies(status.replication)
   const [current] = status.reigns ?? []
   const calls = [...rates.values()].reduce((sum, values) => sum + (values.at(-1) ?? 0), 0)
   return [
@@ -110,6 +111,7 @@ const banner = (): ReadonlyArray<Child> => {
           ? `${status.reign.master} is master.`
           : `${Words.reign(current, Date.now())}.`
       ),
+      missingCopies !== undefined && h("p", { class: "trouble", role: "alert" }, missingCopies),
       trouble !== undefined &&
         h("p", { class: "trouble", role: "alert" }, `${trouble} Showing its last known state; retrying.`)
     ),

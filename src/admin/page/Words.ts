@@ -114,3 +114,13 @@ export const size = (bytes: number): string =>
 /** The name that a file's function gets, as `shoal deploy` names it; empty when it has no letter or digit. */
 export const functionName = (file: string): string =>
   file.replace(/\.[^.]*$/, "").toLowerCase().replace(/[^a-z0-9]+/g, "-").slice(0, 63).replace(/^-+|-+$/g, "")
+
+/** A warning about versions that lack copies, if there are any. */
+export const missingCopies = (replication: Shapes.Replication | undefined): string | undefined => {
+  if (replication === undefined) return undefined
+  const { target, unavailable, underReplicated } = replication
+  const count = unavailable || underReplicated
+  if (count === 0) return undefined
+  const copies = unavailable > 0 ? "no reachable copy" : `fewer than ${target} copies`
+  return `${amount(count)} ${count === 1 ? "version has" : "versions have"} ${copies}. Run shoal doctor for details.`
+}

@@ -18,6 +18,7 @@ const well: Facts = {
   members: ["a", "b", "c"].map((id) => ({ id, status: "alive", release: "1" })),
   peers: [peer("b"), peer("c")],
   long: 1144,
+  replication: { target: 3, underReplicated: 0, unavailable: 0, examples: [], unverified: [], problems: [] },
   machine: {
     disk: { folder: "/data", free: 1e10 },
     descriptors: { limit: 65_536, open: 60 },
@@ -59,6 +60,20 @@ describe("Findings", () => {
     only("members", /^a has reached no other member/, { hasJoined: false, peers: [], members: [a] })
     only("members", /no master/, { master: undefined })
     only("versions", "nodes run different releases: 1 on a, b; 2 on c", { members: [a, b, { ...c, release: "2" }] })
+  })
+
+  it("name versions that lack copies, and what blocks their repair", () => {
+    const replication = { ...well.replication, examples: ["f@1"], problems: ["b: disk full"], underReplicated: 2 }
+    only("replication", "fewer than 3 copies of 2 versions, such as f@1 (b: disk full)", { replication })
+    only("replication", /^no reachable node .* 1 version, such as f@1/, {
+      replication: { ...replication, unavailable: 1 }
+    })
+  })
+
+  it("name another node whose disk is full or whose network drops full-size packets", () => {
+    only("disk", "only 0 MiB free on b", { peers: [peer("b", { freeDisk: 0 }), peer("c", { freeDisk: 1e10 })] })
+    only("packet size", /between a and c,/, { peers: [peer("b"), peer("c", { dropsFullPackets: true })] })
+    only("streams", /c/, { peers: [peer("c", { dropsFullPackets: true, silent: "no answer" })] })
   })
 
   it("tell whose clock is wrong, unless the answer took too long to tell", () => {

@@ -1,0 +1,37 @@
+/** Checks that full-size packets reach another node, and how much disk space it has left. */
+import * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Result from "effect/Result"
+import type { MemberView } from "../../cluster/state/ClusterView.ts"
+import * as Discovery from "../../membership/Discovery.ts"
+import * as Peers from "../../peers/Peers.ts"
+import type * as Facts from "./Facts.ts"
+import { echoBytes, ProbeRpc } from "./ProbeRpc.ts"
+
+const timeout = "3 seconds"
+
+type Measured = Pick<Facts.Peer, "dropsFullPackets" | "freeDisk">
+
+export const make: Effect.Effect<(member: MemberView) => Effect.Effect<Measured>, never, Peers.Peers> = Effect.map(
+  Peers.clientsOf(ProbeRpc),
+  (clients) =>
+    Effect.fnUntraced(function*({ bootId, id, meta }) {
+      const rpc = Discovery.parseAddress(meta?.rpc ?? "")
+      if (Result.isFailure(rpc)) return {}
+      const peer = { id, bootId, rpc: rpc.success }
+      const attempt = <A, E, R>(request: Effect.Effect<A, E, R>) =>
+        request.pipe(Effect.scoped, Effect.timeout(timeout), Effect.exit)
+      const padding = "x".repeat(echoBytes)
+      const [disk, echo] = yield* Effect.all([
+        attempt(Effect.flatMap(clients(peer), (client) => client.ProbeDisk())),
+        // A dropped packet stalls its connection, so the echo must not share one with heartbeats.
+        attempt(Effect.flatMap(clients({ ...peer, lane: "probe" }), (client) => client.ProbeEcho({ padding })))
+      ], { concurrency: 2 })
+      return {
+        freeDisk: Exit.isSuccess(disk) ? disk.value ?? undefined : undefined,
+        // An older node that rejects the request has received all of it.
+        dropsFullPackets: Exit.isFailure(echo) && !Cause.pretty(echo.cause).includes("Unknown request tag")
+      }
+    })
+)

@@ -1,0 +1,24 @@
+/** The requests with which `doctor` examines another node. Nodes older than 0.3.0 do not know them. */
+import * as Effect from "effect/Effect"
+import type * as Layer from "effect/Layer"
+import * as Rpc from "effect/rpc/Rpc"
+import * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Schema from "effect/Schema"
+
+/** Enough to fill several packets on any network, including one with jumbo frames. */
+export const echoBytes = 32 * 1024
+
+export class ProbeRpc extends RpcGroup.make(
+  /** Returns the padding, so that full-size packets travel in both directions. */
+  Rpc.make("ProbeEcho", {
+    payload: { padding: Schema.String.check(Schema.isMaxLength(echoBytes)) },
+    success: Schema.String
+  }),
+  /** Returns the free bytes in the data directory, or null if the operating system does not report them. */
+  Rpc.make("ProbeDisk", { success: Schema.NullOr(Schema.Finite) })
+) {}
+
+export const layer = (
+  freeBytes: Effect.Effect<number | null>
+): Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof ProbeRpc>>> =>
+  ProbeRpc.toLayer(ProbeRpc.of({ ProbeEcho: ({ padding }) => Effect.succeed(padding), ProbeDisk: () => freeBytes }))
