@@ -37,7 +37,7 @@ spec:
       app: shoal
       # Tells these pods from those of the next release, which have the same services.
       turn: first
-  # One new node at a time, and only then an old one leaves: each new one gets the functions from the others.
+  # One new node at a time, and only then an old one leaves: a pod is ready once it holds its share of the code.
   minReadySeconds: 5
   strategy:
     type: RollingUpdate
@@ -50,9 +50,10 @@ spec:
         app: shoal
         turn: first
     spec:
+      # An upper bound; a pod exits as soon as it is done. 600 s to hand over code,
       # 2 s until the other nodes know, SHOAL_LINGER, the longest time limit of a function (30 s by default), 30 s for slow
       # clients, and 5 s.
-      terminationGracePeriodSeconds: 77
+      terminationGracePeriodSeconds: 677
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
@@ -128,7 +129,7 @@ spec:
             - name: tmp
               mountPath: /tmp
       volumes:
-        # Ends with its pod. Functions outlast that as long as one ready node remains.
+        # Ends with its pod. A terminating pod first hands its code over to the pods that remain.
         - name: data
           emptyDir: {}
         - name: tmp

@@ -25,6 +25,18 @@ groups:
         annotations:
           summary: A node has no master
           description: Calls continue, deploys do not. Look at the network between the nodes.
+      - alert: ShoalUnderReplicated
+        expr: max(shoal_catalog_under_replicated_versions) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $value }} versions have too few copies"
+          description: Do not remove any machine. `shoal doctor` names the nodes that block the repair.
+      - alert: ShoalCodeUnavailable
+        expr: max(shoal_catalog_unavailable_versions) > 0
+        for: 1m
+        annotations:
+          summary: "No reachable node has the code of {{ $value }} versions"
+          description: Start the nodes that are down, or deploy the versions that `shoal doctor` names again.
       - alert: ShoalCallsFail
         expr: |
           sum(rate(shoal_gateway_calls_total{outcome!~"ok|aborted"}[5m]))

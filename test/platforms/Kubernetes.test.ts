@@ -7,6 +7,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { promisify } from "node:util"
 import { afterAll } from "vitest"
+import { maxHandoverMs } from "../../src/functions/catalog/Departure.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
 import * as Drain from "../../src/node/gateway/Drain.ts"
 import * as Objects from "../../src/node/releases/infrastructure/KubernetesObjects.ts"
@@ -58,7 +59,7 @@ describe("examples/kubernetes", () => {
     assert.strictEqual(said.match(/ passed /g)?.length, 4, said)
     const { env, terminationGracePeriodSeconds } = await pod()
     const linger = Number.parseInt(env.find(({ name }) => name === "SHOAL_LINGER")?.value ?? "", 10)
-    const needed = (Drain.goodbyeMs + Manifest.defaults.timeoutMs + Drain.answersMs) / 1000 + linger
+    const needed = (maxHandoverMs + Drain.goodbyeMs + Manifest.defaults.timeoutMs + Drain.answersMs) / 1000 + linger
     assert.strictEqual(terminationGracePeriodSeconds, needed + 5)
   })
 

@@ -20,6 +20,8 @@ const promtool = async (...args: ReadonlyArray<string>) => (await promisify(exec
 
 /** Series over ten minutes, and the alerts that they set off. */
 const cases = {
+  [`shoal_catalog_under_replicated_versions{instance="a"} 2x10`]: ["ShoalUnderReplicated"],
+  [`shoal_catalog_unavailable_versions{instance="a"} 1x10`]: ["ShoalCodeUnavailable"],
   [`shoal_cluster_epoch{instance="a"} 3x10, shoal_cluster_epoch{instance="b"} 3x10`]: [],
   [`shoal_cluster_epoch{instance="a"} 3x10, shoal_cluster_epoch{instance="b"} 4x10`]: ["ShoalClusterSplit"],
   [`shoal_gateway_calls_total{outcome="ok"} 0+100x10, shoal_gateway_calls_total{outcome="timeout"} 0+1x10`]: [],
