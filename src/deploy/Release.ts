@@ -90,6 +90,8 @@ export type Release = typeof Release.Type
 export interface Observed {
   /** the version that gets the calls which are not divided */
   readonly live: string | undefined
+  /** the former version was deployed again after the release began */
+  readonly isOverruled?: boolean
   /** everybody who divides calls does so as the release says now */
   readonly isApplied: boolean
   /** the former version can serve at this moment */
@@ -179,7 +181,7 @@ export const step = (release: Release, observed: Observed, now: number): Action 
   const { from, paused, phase, plan, since, to, until } = release
   const { isApplied, live, numbers } = observed
   if (phase === "over") return wait
-  if (live !== from && live !== to) {
+  if ((live !== from && live !== to) || (observed.isOverruled === true && phase !== "returning")) {
     const { verdict = { outcome: "superseded", reason: "superseded", at: now, numbers } } = release
     return write(release, decided("over", verdict))
   }

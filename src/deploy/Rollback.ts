@@ -12,6 +12,7 @@ import * as Schema from "effect/Schema"
 import { Catalog } from "../functions/catalog/Catalog.ts"
 import { NotFound } from "../functions/catalog/CatalogRpc.ts"
 import * as CatalogState from "../functions/catalog/CatalogState.ts"
+import * as Conflicts from "../functions/catalog/Conflicts.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type { Starter } from "../functions/Trials.ts"
 import type { Rollouts } from "./Rollouts.ts"
@@ -89,8 +90,9 @@ export const rollback = Effect.fn("Rollback.rollback")(function*(options: {
     targetOf(record, next === undefined || version !== undefined ? version : live)
   )
   const former = next !== undefined && manifest.version === live ? next : live
+  const dismissesConflict = version !== undefined && Conflicts.of(record).length > 0
   // a promotion that was decided may be about to make the new version live: this write comes before it, and it is refused
-  if (live !== manifest.version || ended?.verdict?.outcome === "promoted") {
+  if (live !== manifest.version || ended?.verdict?.outcome === "promoted" || dismissesConflict) {
     const publish = catalog.point({ manifest })
     yield* starter === undefined ? publish : starter(manifest, () => publish).pipe(
       Effect.catchIf(

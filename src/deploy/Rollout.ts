@@ -2,11 +2,34 @@
  *
  * Boundary: `Release` decides, `Rollouts` carries out. */
 import type * as Link from "../functions/calls/Link.ts"
+import * as Aliases from "../functions/catalog/Aliases.ts"
+import * as CatalogState from "../functions/catalog/CatalogState.ts"
 import * as Kind from "../functions/catalog/Kind.ts"
+import * as Stamp from "../functions/catalog/Stamp.ts"
+import * as Manifest from "../functions/Manifest.ts"
 import * as Release from "./Release.ts"
 
 /** Points to the version that is, or was last, released in steps: it can be called by it before and after. */
-export const alias = "rollout"
+export const alias = Aliases.rollout
+
+/** The deploy that began a rollout. */
+export const deployOf = (record: CatalogState.FunctionRecord, { to }: Release.Release): Stamp.Stamp | undefined =>
+  record.aliases[alias]?.find(({ version }) => version === to)?.stamp
+
+/** Whether a user chose the former version again after the rollout began. */
+export const isOverruled = (record: CatalogState.FunctionRecord, release: Release.Release): boolean => {
+  const [live, deploy] = [CatalogState.current(record, Manifest.live), deployOf(record, release)]
+  return live !== undefined && deploy !== undefined && live.version === release.from && release.from !== release.to &&
+    Stamp.compare(live.stamp, deploy) > 0
+}
+
+/** The sequence at which a verdict ranks, however late it is carried out. A manual verdict ranks at the time of the command, an
+ * automatic one with the deploy that began the rollout. */
+export const rankOf = (record: CatalogState.FunctionRecord, release: Release.Release): number => {
+  const deploy = deployOf(record, release)
+  const began = deploy === undefined ? Stamp.sequenceAt(release.startedAt) : Stamp.following(deploy, "promotion")
+  return release.verdict?.reason === "by-hand" ? Math.max(began, Stamp.sequenceAt(release.verdict.at)) : began
+}
 
 /** What is counted together: the calls while one share lasts. */
 export const stageOf = ({ serial, stage, to }: Release.Release): string => `${to.slice(0, 32)}/${serial}/${stage}`

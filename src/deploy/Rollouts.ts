@@ -13,9 +13,9 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
-import type { Stamp } from "../functions/catalog/Aliases.ts"
 import { Catalog } from "../functions/catalog/Catalog.ts"
 import * as CatalogState from "../functions/catalog/CatalogState.ts"
+import * as Stamp from "../functions/catalog/Stamp.ts"
 import { Figures } from "../functions/figures/Figures.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Judgement from "./Judgement.ts"
@@ -69,6 +69,17 @@ const noRollout = (name: string): RolloutRefused =>
     detail: `${name.slice(0, 100)} is not being released in steps: begin with \`shoal deploy --share 10%\``
   })
 
+/** Records an abort in the live alias, where it outranks an automatic promotion on the other side of a partition. */
+const pinFormer = Effect.fnUntraced(function*(catalog: Catalog["Service"], name: string, release: Release.Release) {
+  const record = Option.getOrUndefined(yield* catalog.describe(name))
+  if (record === undefined) return
+  const [live, deploy] = [CatalogState.current(record, Manifest.live), Rollout.deployOf(record, release)]
+  const manifest = CatalogState.manifestOf(record, release.from)
+  if (manifest === undefined || live?.version !== release.from || deploy === undefined || !Stamp.isTimed(deploy)) return
+  // the abort itself is already durable
+  yield* Effect.ignore(catalog.point({ manifest, over: live.stamp, asOf: Stamp.following(deploy, "abort") }))
+})
+
 const make = Effect.gen(function*() {
   const catalog = yield* Catalog
   const cluster = yield* ClusterManager
@@ -93,6 +104,7 @@ const make = Effect.gen(function*() {
     if (applied.get(name) !== state && (yield* catalog.follow(name)).length === 0) applied.set(name, state)
     const observed: Release.Observed = {
       live,
+      isOverruled: record !== undefined && Rollout.isOverruled(record, release),
       isApplied: applied.get(name) === state,
       canReturn: record !== undefined && CatalogState.manifestOf(record, release.from) !== undefined,
       numbers: yield* numbersOf(release)
@@ -107,11 +119,14 @@ const make = Effect.gen(function*() {
         : Result.fail(new RolloutRefused({ reason: "decided", detail: "somebody else has changed the rollout" })))
 
   /** Unless the live version was moved by somebody else than `over` meanwhile: who returns to the former version has the last word. */
-  const serve = Effect.fnUntraced(function*(name: string, version: string, over: Stamp | undefined) {
-    const record = Option.getOrUndefined(yield* catalog.describe(name))
-    const manifest = record === undefined ? undefined : CatalogState.manifestOf(record, version)
-    if (manifest !== undefined && over !== undefined) yield* catalog.point({ manifest, over })
-  })
+  const serve = Effect.fnUntraced(
+    function*(name: string, release: Release.Release, version: string, over: Stamp.Stamp | undefined) {
+      const record = Option.getOrUndefined(yield* catalog.describe(name))
+      const manifest = record === undefined ? undefined : CatalogState.manifestOf(record, version)
+      if (record === undefined || manifest === undefined || over === undefined) return
+      yield* catalog.point({ manifest, over, asOf: Rollout.rankOf(record, release) })
+    }
+  )
 
   /** Takes the steps that can be taken now. */
   const drive = Effect.fnUntraced(function*(name: Manifest.FunctionName) {
@@ -121,7 +136,7 @@ const make = Effect.gen(function*() {
       const { move, observed } = yield* observe(name, release)
       const action = Release.step(release, observed, yield* Clock.currentTimeMillis)
       if (action._tag === "Wait") return
-      if (action._tag === "Serve") yield* serve(name, action.version, move)
+      if (action._tag === "Serve") yield* serve(name, release, action.version, move)
       else yield* Effect.andThen(write(name, release, action.release), report(name, action.release))
     }
   })
@@ -198,6 +213,7 @@ const make = Effect.gen(function*() {
             (why) => new RolloutRefused({ reason: "decided", detail: `${name}: ${why}` })
           )
       )
+      if (command._tag === "abort") yield* pinFormer(catalog, name, release)
       return yield* settled(name, release)
     }),
     end: Effect.fnUntraced(function*(name) {
@@ -211,7 +227,7 @@ const make = Effect.gen(function*() {
             ? Result.fail(noRollout(name))
             : Result.succeed(Release.end(before, now, numbers)))
       )
-      if (Option.isSome(ended)) yield* report(name, ended.value)
+      if (Option.isSome(ended)) yield* Effect.andThen(report(name, ended.value), pinFormer(catalog, name, ended.value))
       return ended
     }),
     read: Effect.fnUntraced(function*(name) {

@@ -1,28 +1,14 @@
 /** Names for versions that can be moved: `live` and others, each with its history. PURE.
  *
- * Job: the order of writes (`Stamp`), the moves of one alias as a set of bounded size whose highest element is the
+ * Job: the moves of one alias as a set of bounded size whose highest element is the
  * current one, and what a reference in a URL means.
  * Boundary: whether the version exists and who may move an alias is decided elsewhere. Merging keeps the highest
  * `maxHistory` of both sides: of two concurrent moves one wins, the other stays in the history of every node. */
 import * as Schema from "effect/Schema"
-import * as Reign from "../../cluster/state/Reign.ts"
 import * as Manifest from "../Manifest.ts"
+import { compare as compareStamps, isSameWrite, isTimed, Stamp } from "./Stamp.ts"
 
-/** The order of the catalog's writes: by epoch, then by sequence, then by the name of the master that wrote. */
-export const Stamp = Schema.Struct({
-  epoch: Schema.Finite,
-  sequence: Schema.Finite,
-  master: Schema.String
-})
-export type Stamp = typeof Stamp.Type
-
-/** Whether a later write can have a higher stamp: one that nothing is above would win for ever. */
-export const isValidStamp = ({ epoch, sequence }: Stamp): boolean =>
-  Number.isInteger(epoch) && epoch >= 0 && epoch < Reign.limit - 1 && Number.isInteger(sequence) && sequence >= 0 &&
-  sequence < Reign.limit
-
-export const compareStamps = (a: Stamp, b: Stamp): number =>
-  a.epoch - b.epoch || a.sequence - b.sequence || (a.master < b.master ? -1 : a.master > b.master ? 1 : 0)
+export { compareStamps, Stamp }
 
 export const Move = Schema.Struct({
   stamp: Stamp,
@@ -37,6 +23,9 @@ export type Move = typeof Move.Type
 /** Highest first, never empty in a record. */
 export type History = ReadonlyArray<Move>
 
+/** The alias of the version that is, or was last, rolled out. */
+export const rollout = "rollout"
+
 /** Moves remembered per alias. */
 export const maxHistory = 32
 
@@ -44,10 +33,13 @@ const compareMoves = (a: Move, b: Move): number =>
   compareStamps(b.stamp, a.stamp) || (a.version < b.version ? -1 : a.version > b.version ? 1 : 0) || a.at - b.at ||
   (a.over === undefined ? b.over === undefined ? 0 : -1 : b.over === undefined ? 1 : compareStamps(a.over, b.over))
 
+const isDuplicate = (a: Move, b: Move): boolean =>
+  isTimed(a.stamp) ? isSameWrite(a.stamp, b.stamp) : compareMoves(a, b) === 0
+
 /** The union of both, without those at or before `removed`, the highest `maxHistory` of it. */
 export const merge = (a: History, b: History, removed: Stamp | undefined): History => {
   const all = [...a, ...b].filter((move) => removed === undefined || compareStamps(move.stamp, removed) > 0)
-  return all.sort(compareMoves).filter((move, i) => i === 0 || compareMoves(all[i - 1] ?? move, move) !== 0)
+  return all.sort(compareMoves).filter((move, i) => i === 0 || !isDuplicate(all[i - 1] ?? move, move))
     .slice(0, maxHistory)
 }
 
@@ -61,17 +53,6 @@ export const line = (history: History): ReadonlyArray<string> => {
   }
   return versions
 }
-
-/** Pairs of moves over the same one: the first prevails, the second lost. */
-export const conflicts = (history: History): ReadonlyArray<readonly [Move, Move]> =>
-  history.flatMap((winner, i) =>
-    history.slice(i + 1).flatMap((loser) => {
-      const same = winner.over === undefined
-        ? loser.over === undefined
-        : loser.over !== undefined && compareStamps(winner.over, loser.over) === 0
-      return same ? [[winner, loser] as const] : []
-    })
-  )
 
 /** What a caller asks for: the version under an alias, or the one version that starts with these digits. */
 export type Reference =

@@ -23,15 +23,18 @@ import type { Carried } from "./Carried.ts"
 import { warmHere } from "./CatalogHandlers.ts"
 import { CatalogNode } from "./CatalogNode.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
-import { Invalid, type NoCopy, NotDurable, NotFound, type Put, type Warm } from "./CatalogRpc.ts"
+import { Invalid, type NoCopy, NotDurable, type NotErased, NotFound, type Put, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
+import * as Erasure from "./Erasure.ts"
+import type { FeatureUnavailable } from "./FeatureGate.ts"
 import type * as Kind from "./Kind.ts"
 import type { Redundancy } from "./Redundancy.ts"
 
 export type { Stamp } from "./Aliases.ts"
 export { OldNodes } from "./Carried.ts"
-export { Invalid, NoCopy, NotDurable, NotFound, type Warm } from "./CatalogRpc.ts"
+export { Invalid, NoCopy, NotDurable, NotErased, NotFound, type Warm } from "./CatalogRpc.ts"
 export type { FunctionRecord } from "./CatalogState.ts"
+export { FeatureUnavailable } from "./FeatureGate.ts"
 
 /** What is deployed. The bundle is one ESM file; what is left out has its default. */
 export interface Deployment {
@@ -63,6 +66,8 @@ export class Catalog extends Context.Service<Catalog, {
     readonly alias?: string | undefined
     /** only if the alias was moved by this write last */
     readonly over?: Aliases.Stamp
+    /** @internal Ranks the move at this stamp sequence instead of the current time. */
+    readonly asOf?: number
   }) => Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
   /** Completes when every node serves by what this one knows of a function or of a value of this name, or after 2 seconds with those that do not, or are not
    * known to. */
@@ -83,6 +88,10 @@ export class Catalog extends Context.Service<Catalog, {
   ) => Effect.Effect<A, E | NotDurable | NoMaster>
   /** Removes a function with all its versions. */
   readonly remove: (name: string) => Effect.Effect<void, NotFound | NotDurable | NoMaster>
+  /** Erases an unused version, given at least its first six digits, from every node. Returns the full version. */
+  readonly erase: (
+    target: { readonly name: string; readonly version: string }
+  ) => Effect.Effect<string, NotFound | NotErased | FeatureUnavailable | Invalid | NotDurable | NoMaster>
   /** The record of a function, as this node has it, if anything of it can be called. */
   readonly describe: (name: string) => Effect.Effect<Option.Option<CatalogState.FunctionRecord>>
   /** All that can be called, by name. */
@@ -197,6 +206,7 @@ interface Publication {
   /** a node that has the bundle */
   readonly holder: string
   readonly over?: Aliases.Stamp
+  readonly asOf?: number
 }
 
 /** Has the master make the version durable and move the alias to it. */
@@ -364,6 +374,25 @@ const remove = Effect.fnUntraced(function*(
   ).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
 })
 
+const erase = Effect.fn("Catalog.erase")(function*(
+  node: CatalogNode["Service"],
+  cluster: ClusterManager["Service"],
+  { name, version }: { readonly name: string; readonly version: string }
+) {
+  if (!isName(name)) return yield* new NotFound({ name, unavailable: false })
+  yield* Erasure.checkSupported(node)
+  const { self } = yield* node.peers.view
+  const target = { name, prefix: version.toLowerCase() }
+  return yield* cluster.masterCall(
+    ({ id, reign: { epoch } }) =>
+      id === self ? Erasure.erase(node, target) : Effect.tap(
+        node.peers.call({ id, within: masterTimeout }, (client) => client.CatalogErase({ ...target, epoch })),
+        (erased) => seen(node, id, name, (record) => CatalogState.manifestOf(record, erased) === undefined)
+      ),
+    { within: masterTimeout, retryOn: (error) => error._tag === "Unreachable" }
+  ).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
+})
+
 const make = Effect.gen(function*() {
   const node = yield* CatalogNode
   const cluster = yield* ClusterManager
@@ -410,6 +439,7 @@ const make = Effect.gen(function*() {
     update: (kind, name, change) => update(node, cluster, { kind, name, change }),
     remove: (name) =>
       Effect.withSpan(remove(node, cluster, name), "Catalog.remove", { attributes: { function: name } }),
+    erase: (target) => erase(node, cluster, target),
     describe: (name) =>
       Effect.sync(() => Option.filter(Option.fromUndefinedOr(ledger.get(name)), CatalogState.isVisible)),
     list: Effect.suspend(() => Turns.sorted(CatalogState.visibleIn(ledger.state))),

@@ -37,7 +37,8 @@ interface Reader {
   readonly waiting: Set<Waiting>
 }
 
-const splitOf = (state: CatalogState.CatalogState, name: string): Link.Split | undefined => {
+/** How a running rollout divides the calls of a function. */
+export const splitOf = (state: CatalogState.CatalogState, name: string): Link.Split | undefined => {
   for (const kind of state.kinds.values()) {
     const text = state.values.get(`${kind.name}/${name}`)?.value?.text
     const split = text === undefined ? undefined : kind.splitOf(text)
@@ -58,9 +59,7 @@ const canariesOf = (state: CatalogState.CatalogState): Link.Canaries | undefined
 const toListed = (record: CatalogState.FunctionRecord, split: Link.Split | undefined): Link.Function => ({
   ...(split === undefined ? {} : { split }),
   name: record.name,
-  aliases: Object.fromEntries(
-    Object.entries(record.aliases).flatMap(([alias, [move]]) => move === undefined ? [] : [[alias, move.version]])
-  ),
+  aliases: CatalogState.targets(record),
   manifests: record.versions.map((entry) => entry.manifest)
 })
 

@@ -17,6 +17,7 @@ import { Caller } from "../../peers/PeerServer.ts"
 import { CatalogNode } from "./CatalogNode.ts"
 import { CatalogRpc, NoCopy, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
+import * as Erasure from "./Erasure.ts"
 
 /** The reign's door. */
 const admit = Effect.fnUntraced(function*(reign: Reign.Reign): Effect.fn.Return<
@@ -138,6 +139,7 @@ const layerOf = Effect.gen(function*() {
   return CatalogRpc.of({
     CatalogDeploy: ({ epoch, ...options }) => Effect.andThen(stillMaster(cluster, epoch), writer.deploy(options)),
     CatalogRemove: ({ epoch, name }) => Effect.andThen(stillMaster(cluster, epoch), writer.remove(name)),
+    CatalogErase: ({ epoch, ...target }) => Effect.andThen(stillMaster(cluster, epoch), Erasure.erase(node, target)),
     CatalogPut: ({ epoch, ...put }) => Effect.andThen(stillMaster(cluster, epoch), writer.put(put)),
     CatalogPrepare: (message) => here(prepare(message)),
     CatalogPush: ({ records, reign }) =>

@@ -18,11 +18,13 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Semaphore from "effect/Semaphore"
 import { readEach, seal, type Store, type StoreError, unseal } from "../../cluster/Store.ts"
-import type * as Aliases from "./Aliases.ts"
 import { CatalogFeed } from "./CatalogFeed.ts"
 import * as CatalogMetrics from "./CatalogMetrics.ts"
 import * as CatalogState from "./CatalogState.ts"
+import * as Conflicts from "./Conflicts.ts"
+import * as EpochOrder from "./EpochOrder.ts"
 import type * as Kind from "./Kind.ts"
+import * as Stamp from "./Stamp.ts"
 
 /** Prepared changes a node keeps at most. */
 const maxPrepared = 1024
@@ -75,6 +77,30 @@ export const setAside = Effect.fnUntraced(function*(store: Store["Service"], pat
       Effect.annotateLogs({ file: store.location(path), reason, cause: moved.failure.message })
     )
 })
+
+/** Logs the conflicts that a merge has revealed. */
+const reportConflicts = (
+  before: CatalogState.CatalogRecord | undefined,
+  after: CatalogState.CatalogRecord | undefined
+): Effect.Effect<void> =>
+  Effect.forEach(
+    Conflicts.of(after).filter(({ stamp }) => !Conflicts.of(before).some((old) => Stamp.isSameWrite(old.stamp, stamp))),
+    ({ alias, lost, serving, stamp }) =>
+      Effect.logWarning(
+        lost === undefined
+          ? "a removal lost to a concurrent deploy; the function is still deployed"
+          : "a deploy lost to a concurrent deploy; its version remains available for rollback"
+      ).pipe(
+        Effect.annotateLogs({
+          function: after?.name,
+          alias,
+          serving,
+          ...(lost === undefined ? {} : { lost }),
+          master: stamp.master
+        })
+      ),
+    { discard: true }
+  )
 
 export class CatalogLedger {
   readonly state: CatalogState.CatalogState
@@ -136,14 +162,14 @@ export class CatalogLedger {
   }
 
   /** The stamp for the next write in a reign, above all that were merged or prepared here. */
-  nextStamp(epoch: number, master: string): Aliases.Stamp {
-    return CatalogState.nextStamp(this.state, { epoch, master, above: this.sequence })
+  nextStamp(epoch: number, master: string, now?: number): Stamp.Stamp {
+    return CatalogState.nextStamp(this.state, { epoch, master, above: this.sequence, now })
   }
 
   /** The highest epoch that wrote here. */
   get epoch(): number {
     const epochs = [...this.prepared.values()].map((change) => CatalogState.stampOf(change)?.epoch ?? 0)
-    return Math.max(this.state.highest?.epoch ?? 0, ...epochs)
+    return Math.max(this.state.highestByEpoch?.stamp.epoch ?? 0, ...epochs)
   }
 
   private lock<A, E>(id: string, effect: Effect.Effect<A, E>): Effect.Effect<A, E> {
@@ -155,9 +181,12 @@ export class CatalogLedger {
   learn(record: CatalogState.CatalogRecord): Effect.Effect<boolean> {
     return Effect.suspend(() => {
       if (!CatalogState.isValid(record)) return turnedAway
-      if (CatalogState.apply(this.state, record) === undefined) return Effect.succeed(false)
+      const before = this.get(CatalogState.idOf(record))
+      if (CatalogState.apply(this.state, Conflicts.resolve(this.state, record)) === undefined) {
+        return Effect.succeed(false)
+      }
       this.unwritten.add(CatalogState.idOf(record))
-      return this.changed(record)
+      return this.changed(record, before)
     })
   }
 
@@ -169,20 +198,27 @@ export class CatalogLedger {
       id,
       Effect.gen({ self: this }, function*() {
         const before = this.get(id)
-        const merged = CatalogState.mergeBy(this.state.kinds, before ?? CatalogState.emptyOf(change), change)
+        const resolved = Conflicts.resolve(this.state, change)
+        const merged = CatalogState.mergeBy(this.state.kinds, before ?? CatalogState.emptyOf(change), resolved)
         if (before !== undefined && CatalogState.canonical(before) === CatalogState.canonical(merged)) return false
         yield* this.store.replace(fileOf(id), toFile(merged))
         this.written(id, before)
-        CatalogState.apply(this.state, change)
-        return yield* this.changed(change)
+        CatalogState.apply(this.state, Conflicts.resolve(this.state, change))
+        return yield* this.changed(change, before)
       })
     )
   }
 
-  private changed({ name }: CatalogState.CatalogRecord): Effect.Effect<true> {
+  private changed(
+    change: CatalogState.CatalogRecord,
+    before: CatalogState.CatalogRecord | undefined
+  ): Effect.Effect<true> {
     this.dirty.openUnsafe()
-    this.feed.touch(name)
-    return Effect.as(Metric.update(CatalogMetrics.functions, this.state.visible), true)
+    this.feed.touch(change.name)
+    return reportConflicts(before, this.get(CatalogState.idOf(change))).pipe(
+      Effect.andThen(Metric.update(CatalogMetrics.functions, this.state.visible)),
+      Effect.as(true)
+    )
   }
 
   /** The file has what `record` has; if more was learned meanwhile, it is written again. */
@@ -231,6 +267,8 @@ export class CatalogLedger {
   /** Brings the disk up to date; what it refuses stays for the next time. */
   readonly flush: Effect.Effect<void> = this.flushes.withPermit(Effect.suspend(() => {
     this.dirty.closeUnsafe()
+    const marker = EpochOrder.clockMarker(this.state)
+    if (marker !== undefined && CatalogState.apply(this.state, marker) !== undefined) this.unwritten.add(marker.name)
     for (const id of CatalogState.takeForgotten(this.state)) this.unwritten.add(id)
     return Effect.forEach([...this.unwritten], (id) => this.writeAgain(id), { concurrency: 4, discard: true }).pipe(
       Effect.andThen(Effect.suspend(() => {

@@ -14,6 +14,7 @@ import * as Reign from "../../cluster/state/Reign.ts"
 import * as Manifest from "../Manifest.ts"
 import * as Aliases from "./Aliases.ts"
 import { CatalogRecord, FunctionRecord } from "./CatalogState.ts"
+import { FeatureUnavailable } from "./FeatureGate.ts"
 import * as Kind from "./Kind.ts"
 
 /** Bytes of a bundle in one message, well below the largest frame. */
@@ -68,6 +69,16 @@ export class NoCopy extends Schema.TaggedError<NoCopy>()("NoCopy", {
   transient: Schema.optionalKey(Schema.Boolean)
 }) {}
 
+/** A version does not exist or is still in use. State: unchanged. Retry: after following the advice in `detail`. */
+export class NotErased extends Schema.TaggedError<NotErased>()("NotErased", {
+  reason: Schema.Literals(["no-version", "in-use"]),
+  detail: Schema.String
+}) {
+  override get message(): string {
+    return this.detail
+  }
+}
+
 export const Draft = Schema.Struct({
   name: Manifest.Manifest.fields.name,
   bundle: Manifest.Manifest.fields.bundle,
@@ -102,6 +113,8 @@ export class CatalogRpc extends RpcGroup.make(
       holder: Schema.String,
       /** only if the alias was moved by this write last; a master of release 0.1.0 does not look */
       over: Schema.optionalKey(Aliases.Stamp),
+      /** the sequence to backdate the move to; masters before 0.3.0 ignore it */
+      asOf: Schema.optionalKey(Schema.Int),
       ...asked
     },
     success: Manifest.Manifest,
@@ -111,6 +124,12 @@ export class CatalogRpc extends RpcGroup.make(
   Rpc.make("CatalogRemove", {
     payload: { name: Manifest.FunctionName, ...asked },
     error: Schema.Union([NotMaster, NotDurable, NotFound])
+  }),
+  /** To the master, from feature level 1: erase the version with this prefix. Returns the full version. */
+  Rpc.make("CatalogErase", {
+    payload: { name: Manifest.FunctionName, prefix: Schema.String, ...asked },
+    success: Schema.String,
+    error: Schema.Union([NotMaster, NotDurable, NotFound, NotErased, Invalid, FeatureUnavailable])
   }),
   /** To the master: write this value, if the present one is of the write `over`. Nodes of release 0.1.0 have no values. */
   Rpc.make("CatalogPut", {

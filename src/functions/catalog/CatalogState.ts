@@ -1,6 +1,6 @@
 /** Which functions exist, in which versions, under which aliases, and which were removed; and values of other kinds. PURE.
  *
- * Job: one record per function as a lattice. Versions are only added, aliases are last-writer-wins with history, a
+ * Job: one record per function as a lattice. A version is present or erased, whichever is later; aliases are last-writer-wins with history, a
  * removal covers everything stamped at or before it; so records merge in any order, any number of times, to the same.
  * A change is a record too, with just what it adds, and takes effect by being merged. A value of another kind (`Kind`) is a record
  * with nothing but that. Digests (per function, per bucket,
@@ -15,20 +15,37 @@ import * as Schema from "effect/Schema"
 import * as Manifest from "../Manifest.ts"
 import * as Aliases from "./Aliases.ts"
 import * as Kind from "./Kind.ts"
+import * as Stamp from "./Stamp.ts"
 
 /** A version and the write that added it, or that last deployed it. */
-export const Entry = Schema.Struct({ stamp: Aliases.Stamp, manifest: Manifest.Manifest })
+export const Entry = Schema.Struct({ stamp: Stamp.Stamp, manifest: Manifest.Manifest })
 export type Entry = typeof Entry.Type
+
+/** An erased version. It takes the version's retention slot, so by the time it is dropped a stale copy would be dropped too. */
+const Tombstone = Schema.Struct({ stamp: Stamp.Stamp, version: Manifest.Digest })
+
+type Slot = Entry | typeof Tombstone.Type
+
+/** The deploys that a removal saw: all up to the sequence `since`, and each master's up to its `latest`. */
+const Observed = Schema.Struct({
+  since: Schema.Finite,
+  latest: Schema.Array(Stamp.Stamp).check(Schema.isMaxLength(4096))
+})
+export type Observed = typeof Observed.Type
 
 /** Everything about one function. Lists are sorted, highest stamp first. */
 export const FunctionRecord = Schema.Struct({
   name: Manifest.FunctionName,
   /** the last removal: nothing at or before it counts */
-  removed: Schema.optionalKey(Aliases.Stamp),
+  removed: Schema.optionalKey(Stamp.Stamp),
+  /** belongs to `removed`; not part of the digest, because older releases drop it */
+  observed: Schema.optionalKey(Observed),
   versions: Schema.Array(Entry).check(Schema.isMaxLength(256)),
+  /** from feature level 1; absent if empty */
+  erased: Schema.optionalKey(Schema.Array(Tombstone).check(Schema.isMaxLength(256))),
   aliases: Schema.Record(Schema.String, Schema.Array(Aliases.Move).check(Schema.isMaxLength(256))),
-  /** writes that failed for lack of copies: a prepared copy of them must never take effect */
-  aborted: Schema.Array(Aliases.Stamp).check(Schema.isMaxLength(256))
+  /** writes that failed for lack of copies: a prepared copy of them must never take effect; also markers (`Stamp.marker`) */
+  aborted: Schema.Array(Stamp.Stamp).check(Schema.isMaxLength(256))
 })
 export type FunctionRecord = typeof FunctionRecord.Type
 
@@ -51,7 +68,7 @@ const keptAborted = 64
 export const keptRemoved = 10_000
 export const maxAliases = 32
 
-const stampKey = (stamp: Aliases.Stamp): string => JSON.stringify([stamp.epoch, stamp.sequence, stamp.master])
+const stampKey = (stamp: Stamp.Stamp): string => JSON.stringify([stamp.epoch, stamp.sequence, stamp.master])
 
 export const empty = (name: Manifest.FunctionName): FunctionRecord => ({ name, versions: [], aliases: {}, aborted: [] })
 
@@ -59,12 +76,12 @@ export const empty = (name: Manifest.FunctionName): FunctionRecord => ({ name, v
 export const emptyOf = ({ kind, name }: CatalogRecord): CatalogRecord =>
   kind === undefined ? empty(name) : { ...empty(name), kind }
 
-const maxStamp = (a: Aliases.Stamp | undefined, b: Aliases.Stamp | undefined): Aliases.Stamp | undefined => {
-  if (a === undefined) return b
-  return b === undefined || Aliases.compareStamps(a, b) >= 0 ? a : b
-}
+const isEntry = (slot: Slot): slot is Entry => "manifest" in slot
 
-const entryKey = (entry: Entry): string => {
+const versionOf = (slot: Slot): string => isEntry(slot) ? slot.manifest.version : slot.version
+
+const entryKey = (entry: Slot): string => {
+  if (!isEntry(entry)) return "erased"
   const { manifest } = entry
   return JSON.stringify([
     entry.stamp.epoch,
@@ -75,16 +92,17 @@ const entryKey = (entry: Entry): string => {
   ])
 }
 
-const compareEntries = (a: Entry, b: Entry): number =>
-  Aliases.compareStamps(b.stamp, a.stamp) || (a.manifest.version < b.manifest.version ? -1 : 1)
+const compareEntries = (a: Slot, b: Slot): number =>
+  Stamp.compare(b.stamp, a.stamp) || (versionOf(a) < versionOf(b) ? -1 : 1)
 
-const mergeVersions = (a: FunctionRecord, b: FunctionRecord): Array<Entry> => {
-  const newest = new Map<string, Entry>()
-  for (const entry of [...a.versions, ...b.versions]) {
-    const known = newest.get(entry.manifest.version)
-    const order = known === undefined ? 1 : Aliases.compareStamps(entry.stamp, known.stamp)
+/** The latest entry or tombstone of each version in the records, highest stamp first. */
+export const slotsOf = (...records: ReadonlyArray<FunctionRecord>): ReadonlyArray<Slot> => {
+  const newest = new Map<string, Slot>()
+  for (const entry of records.flatMap(({ erased = [], versions }) => [...versions, ...erased])) {
+    const known = newest.get(versionOf(entry))
+    const order = known === undefined ? 1 : Stamp.compare(entry.stamp, known.stamp)
     if (known === undefined || order > 0 || (order === 0 && entryKey(entry) > entryKey(known))) {
-      newest.set(entry.manifest.version, entry)
+      newest.set(versionOf(entry), entry)
     }
   }
   return [...newest.values()].sort(compareEntries)
@@ -93,7 +111,7 @@ const mergeVersions = (a: FunctionRecord, b: FunctionRecord): Array<Entry> => {
 const mergeAliases = (
   a: FunctionRecord,
   b: FunctionRecord,
-  removed: Aliases.Stamp | undefined
+  removed: Stamp.Stamp | undefined
 ): Record<string, Aliases.History> => {
   const merged: Record<string, Aliases.History> = {}
   for (const alias of [...new Set([...Object.keys(a.aliases), ...Object.keys(b.aliases)])].sort()) {
@@ -112,35 +130,46 @@ export const mergeBy = (kinds: Kind.Kinds, a: CatalogRecord, b: CatalogRecord): 
   if (kind === undefined) return merged
   const value = Kind.merge(kinds.get(kind), a.value, b.value)
   const isGone = value === undefined ||
-    (merged.removed !== undefined && Aliases.compareStamps(value.stamp, merged.removed) <= 0)
+    (merged.removed !== undefined && Stamp.compare(value.stamp, merged.removed) <= 0)
   return isGone ? { ...merged, kind } : { ...merged, kind, value }
 }
 
 export const merge = (a: CatalogRecord, b: CatalogRecord): CatalogRecord => mergeBy(noKinds, a, b)
 
 const mergeFunctions = (a: FunctionRecord, b: FunctionRecord): FunctionRecord => {
-  const removed = maxStamp(a.removed, b.removed)
+  const removed = Stamp.max(a.removed, b.removed)
+  const observed = removed &&
+    [a, b].find((side) =>
+      side.observed !== undefined && side.removed !== undefined && Stamp.isSameWrite(side.removed, removed)
+    )?.observed
   const aliases = mergeAliases(a, b, removed)
   const aliased = new Set(Object.values(aliases).map((history) => history[0]?.version))
   let recent = 0
-  const versions = mergeVersions(a, b).filter((entry) => {
-    const counts = removed === undefined || Aliases.compareStamps(entry.stamp, removed) > 0
-    return (counts && recent++ < keptVersions) || aliased.has(entry.manifest.version)
+  const slots = slotsOf(a, b).filter((entry) => {
+    const counts = removed === undefined || Stamp.compare(entry.stamp, removed) > 0
+    return (counts && recent++ < keptVersions) || aliased.has(versionOf(entry))
   })
   const aborted = [...new Map([...a.aborted, ...b.aborted].map((stamp) => [stampKey(stamp), stamp])).values()]
-    .sort((x, y) => Aliases.compareStamps(y, x)).slice(0, keptAborted)
-  return removed === undefined
-    ? { name: a.name, versions, aliases, aborted }
-    : { name: a.name, removed, versions, aliases, aborted }
+    .sort((x, y) => Stamp.compare(y, x)).slice(0, keptAborted)
+  const erased = slots.filter((slot) => "version" in slot)
+  return {
+    name: a.name,
+    ...(removed === undefined ? {} : { removed }),
+    ...(observed === undefined ? {} : { observed }),
+    versions: slots.filter(isEntry),
+    ...(erased.length === 0 ? {} : { erased }),
+    aliases,
+    aborted
+  }
 }
 
 /** The change that adds a version and moves an alias to it. */
 export const deployment = (options: {
   readonly manifest: Manifest.Manifest
   readonly alias: string
-  readonly stamp: Aliases.Stamp
+  readonly stamp: Stamp.Stamp
   readonly at: number
-  readonly over: Aliases.Stamp | undefined
+  readonly over: Stamp.Stamp | undefined
 }): FunctionRecord => {
   const { alias, at, manifest, over, stamp } = options
   const move: Aliases.Move = over === undefined
@@ -150,13 +179,13 @@ export const deployment = (options: {
 }
 
 /** The change that removes a function with everything it has. */
-export const removal = (name: Manifest.FunctionName, stamp: Aliases.Stamp): FunctionRecord => ({
+export const removal = (name: Manifest.FunctionName, stamp: Stamp.Stamp): FunctionRecord => ({
   ...empty(name),
   removed: stamp
 })
 
 /** The change that says that a write failed, of a function or a value of this kind. */
-export const abortion = (name: Manifest.FunctionName, stamp: Aliases.Stamp, kind?: string): CatalogRecord => ({
+export const abortion = (name: Manifest.FunctionName, stamp: Stamp.Stamp, kind?: string): CatalogRecord => ({
   ...empty(name),
   ...(kind === undefined ? {} : { kind }),
   aborted: [stamp]
@@ -170,20 +199,20 @@ export const valuation = (kind: string, name: Manifest.FunctionName, value: Kind
 })
 
 /** The stamp of a change: the highest in it. */
-export const stampOf = (change: CatalogRecord): Aliases.Stamp | undefined => {
-  let highest = maxStamp(change.removed, change.value?.stamp)
-  for (const { stamp } of change.versions) highest = maxStamp(highest, stamp)
-  for (const history of Object.values(change.aliases)) highest = maxStamp(highest, history[0]?.stamp)
+export const stampOf = (change: CatalogRecord): Stamp.Stamp | undefined => {
+  let highest = Stamp.max(change.removed, change.value?.stamp)
+  for (const { stamp } of [...change.versions, ...change.erased ?? []]) highest = Stamp.max(highest, stamp)
+  for (const history of Object.values(change.aliases)) highest = Stamp.max(highest, history[0]?.stamp)
   return highest
 }
 
 /** Whether all stamps are within their range; a record that has another is not taken. */
 export const isValid = (record: CatalogRecord): boolean =>
-  (record.value === undefined || (record.kind !== undefined && Aliases.isValidStamp(record.value.stamp))) &&
-  (record.removed === undefined || Aliases.isValidStamp(record.removed)) &&
-  record.aborted.every(Aliases.isValidStamp) &&
-  record.versions.every(({ stamp }) => Aliases.isValidStamp(stamp)) &&
-  Object.values(record.aliases).every((history) => history.every(({ stamp }) => Aliases.isValidStamp(stamp)))
+  (record.value === undefined || (record.kind !== undefined && Stamp.isValid(record.value.stamp))) &&
+  (record.removed === undefined || Stamp.isValid(record.removed)) &&
+  record.aborted.every(Stamp.isValid) &&
+  [...record.versions, ...record.erased ?? []].every(({ stamp }) => Stamp.isValid(stamp)) &&
+  Object.values(record.aliases).every((history) => history.every(({ stamp }) => Stamp.isValid(stamp)))
 
 /** A short name for a change, the same wherever it is kept. */
 export const keyOf = (change: CatalogRecord): string => {
@@ -192,27 +221,43 @@ export const keyOf = (change: CatalogRecord): string => {
 }
 
 /** Whether a record already has a write, or knows that it failed. */
-export const verdict = (record: CatalogRecord | undefined, stamp: Aliases.Stamp): "taken" | "aborted" | "unknown" => {
+export const verdict = (record: CatalogRecord | undefined, stamp: Stamp.Stamp): "taken" | "aborted" | "unknown" => {
   if (record === undefined) return "unknown"
-  const same = (other: Aliases.Stamp): boolean => Aliases.compareStamps(other, stamp) === 0
+  const same = (other: Stamp.Stamp): boolean => Stamp.isSameWrite(other, stamp)
   if (record.aborted.some(same)) return "aborted"
-  const last = maxStamp(record.removed, record.value?.stamp)
-  const covered = last !== undefined && Aliases.compareStamps(stamp, last) <= 0
+  const last = Stamp.max(record.removed, record.value?.stamp)
+  const covered = last !== undefined && Stamp.compare(stamp, last) <= 0
   const moved = Object.values(record.aliases).some((history) => history.some((move) => same(move.stamp)))
-  return covered || moved || record.versions.some((entry) => same(entry.stamp)) ? "taken" : "unknown"
+  return covered || moved || slotsOf(record).some((entry) => same(entry.stamp)) ? "taken" : "unknown"
 }
 
 /** Whether a record has all that another has. */
 export const isCovered = (record: CatalogRecord, by: CatalogRecord): boolean =>
   canonical(merge(by, record)) === canonical(by)
 
-/** The current move of an alias. */
-export const current = (record: FunctionRecord, alias: string): Aliases.Move | undefined => record.aliases[alias]?.[0]
+/** The current move of an alias. An alias whose version was erased points nowhere, except that `live`, which can only get there
+ * through a conflict, falls back to its last retained version. */
+export const current = (record: FunctionRecord, alias: string): Aliases.Move | undefined => {
+  const history = record.aliases[alias]
+  if (record.erased === undefined) return history?.[0]
+  return history?.find(({ version }, i) =>
+    (i === 0 || alias === Manifest.live) && manifestOf(record, version) !== undefined
+  )
+}
+
+/** The version that each alias points to. */
+export const targets = (record: FunctionRecord): Record<string, string> =>
+  Object.fromEntries(
+    Object.keys(record.aliases).flatMap((alias) => {
+      const move = current(record, alias)
+      return move === undefined ? [] : [[alias, move.version]]
+    })
+  )
 
 /** The version that an alias pointed to before the present one, of those that are kept; a version that was left for an earlier one
  * does not count. */
 export const previous = (record: FunctionRecord, alias: string): Manifest.Manifest | undefined =>
-  Aliases.line(record.aliases[alias] ?? []).slice(0, -1).reverse()
+  Aliases.line(record.aliases[alias] ?? []).filter((version) => version !== current(record, alias)?.version).reverse()
     .map((version) => manifestOf(record, version)).find((manifest) => manifest !== undefined)
 
 /** Something of the function can be called. */
@@ -234,7 +279,7 @@ export const resolve = (record: FunctionRecord, reference: Aliases.Reference): O
 
 /** The text of a record: equal records, equal text. */
 export const canonical = (record: CatalogRecord): string => {
-  const stamp = (s: Aliases.Stamp | undefined) => s === undefined ? 0 : [s.epoch, s.sequence, s.master]
+  const stamp = (s: Stamp.Stamp | undefined) => s === undefined ? 0 : [s.epoch, s.sequence, s.master]
   return JSON.stringify([
     record.name,
     stamp(record.removed),
@@ -249,6 +294,7 @@ export const canonical = (record: CatalogRecord): string => {
       (record.aliases[alias] ?? []).map((move) => [stamp(move.stamp), move.version, move.at, stamp(move.over)])
     ]),
     record.aborted.map(stamp),
+    ...(record.erased ?? []).map((tombstone) => [stamp(tombstone.stamp), tombstone.version]),
     ...(record.kind === undefined ? [] : [record.kind, stamp(record.value?.stamp), record.value?.text ?? null])
   ])
 }
@@ -302,12 +348,14 @@ export interface CatalogState {
   /** how many versions of visible functions need a bundle, by its digest */
   readonly needed: Map<string, number>
   /** the functions of which nothing can be called, the values that are over, and the last that is known of each */
-  readonly gone: Map<string, Aliases.Stamp | undefined>
+  readonly gone: Map<string, Stamp.Stamp | undefined>
   readonly bucketDigests: ReadonlyArray<Words>
   /** of everything, while nothing has changed since it was asked for */
   digest: string | undefined
   readonly keptRemoved: number
-  highest: Aliases.Stamp | undefined
+  highest: Stamp.Stamp | undefined
+  /** the highest stamp in the order of older releases, and the name of its record */
+  highestByEpoch: { readonly stamp: Stamp.Stamp; readonly name: Manifest.FunctionName } | undefined
   visible: number
   /** ids that were forgotten and not yet asked for (`takeForgotten`) */
   forgotten: Array<string>
@@ -325,6 +373,7 @@ export const make = (
   digest: undefined,
   keptRemoved: options.keptRemoved ?? keptRemoved,
   highest: undefined,
+  highestByEpoch: undefined,
   visible: 0,
   forgotten: []
 })
@@ -339,8 +388,8 @@ const toggleRecord = (self: CatalogState, bucket: number, digest: Words): void =
 }
 
 /** The last that is known of a record that is gone. */
-const lastOf = (record: CatalogRecord): Aliases.Stamp | undefined =>
-  record.aborted.reduce<Aliases.Stamp | undefined>(maxStamp, stampOf(record))
+const lastOf = (record: CatalogRecord): Stamp.Stamp | undefined =>
+  record.aborted.reduce<Stamp.Stamp | undefined>(Stamp.max, stampOf(record))
 
 /** Something can be called, or follows. */
 const isPresent = ({ kinds }: CatalogState, record: CatalogRecord): boolean =>
@@ -353,9 +402,9 @@ const isPresent = ({ kinds }: CatalogState, record: CatalogRecord): boolean =>
 const forget = (self: CatalogState): void => {
   if (self.gone.size <= self.keptRemoved) return
   let first: string | undefined
-  let at: Aliases.Stamp | undefined
+  let at: Stamp.Stamp | undefined
   for (const [name, stamp] of self.gone) {
-    if (first !== undefined && maxStamp(at, stamp) === stamp) continue
+    if (first !== undefined && Stamp.max(at, stamp) === stamp) continue
     first = name
     at = stamp
   }
@@ -389,6 +438,13 @@ const count = (self: CatalogState, record: FunctionRecord | undefined, by: 1 | -
   }
 }
 
+const observe = (self: CatalogState, name: Manifest.FunctionName, stamp: Stamp.Stamp): void => {
+  self.highest = Stamp.max(self.highest, stamp)
+  if (self.highestByEpoch === undefined || Stamp.compareByEpoch(stamp, self.highestByEpoch.stamp) > 0) {
+    self.highestByEpoch = { stamp, name }
+  }
+}
+
 /** Merges a record or a change; the resulting record if it is another than before. */
 export const apply = (self: CatalogState, record: CatalogRecord): CatalogRecord | undefined => {
   const id = idOf(record)
@@ -404,8 +460,7 @@ export const apply = (self: CatalogState, record: CatalogRecord): CatalogRecord 
   self.visible += Number(isVisible(merged)) - Number(before !== undefined && isVisible(before.record))
   self.kept[bucket]?.set(id, { record: merged, digest })
   if (merged.kind !== undefined) self.values.set(id, merged)
-  self.highest = maxStamp(self.highest, stampOf(merged))
-  for (const stamp of merged.aborted) self.highest = maxStamp(self.highest, stamp)
+  for (const stamp of [stampOf(merged), ...merged.aborted]) if (stamp !== undefined) observe(self, merged.name, stamp)
   if (isPresent(self, merged)) self.gone.delete(id)
   else {
     self.gone.set(id, lastOf(merged))
@@ -414,15 +469,19 @@ export const apply = (self: CatalogState, record: CatalogRecord): CatalogRecord 
   return merged
 }
 
-/** The stamp of the next write of a master in its reign, above every stamp this state has seen. */
+/** The stamp of the next write of a master in its reign, above every stamp this state has seen. With `now` it is timed. */
 export const nextStamp = (
   self: CatalogState,
-  options: { readonly epoch: number; readonly master: string; readonly above: number }
-): Aliases.Stamp => ({
-  epoch: options.epoch,
-  sequence: Math.max(options.above, self.highest?.sequence ?? 0) + 1,
-  master: options.master
-})
+  { above, epoch, master, now }: {
+    readonly epoch: number
+    readonly master: string
+    readonly above: number
+    readonly now?: number | undefined
+  }
+): Stamp.Stamp => {
+  const latest = Math.max(above, self.highest?.sequence ?? 0)
+  return { epoch, sequence: now === undefined ? latest + 1 : Stamp.advance({ latest, now }), master }
+}
 
 export const digestOf = (self: CatalogState, id: string): string | undefined => {
   const kept = keptOf(self, id)

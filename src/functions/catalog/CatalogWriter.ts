@@ -22,10 +22,10 @@ import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import { NotMaster } from "../../cluster/ClusterError.ts"
 import type { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
 import * as Reign from "../../cluster/state/Reign.ts"
 import { type MemberId, MemberIdSchema } from "../../swim/Member.ts"
 import * as Manifest from "../Manifest.ts"
-import * as Aliases from "./Aliases.ts"
 import type { Bundles } from "./Bundles.ts"
 import type { CatalogLedger } from "./CatalogLedger.ts"
 import * as CatalogMetrics from "./CatalogMetrics.ts"
@@ -33,6 +33,9 @@ import * as CatalogPeers from "./CatalogPeers.ts"
 import { Changed, Invalid, NotDurable, NotFound, type Put } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import { type CatalogSync, copies } from "./CatalogSync.ts"
+import * as Changes from "./Changes.ts"
+import * as FeatureGate from "./FeatureGate.ts"
+import * as Stamp from "./Stamp.ts"
 
 /** For the copies to be made. */
 const deadline = "2 seconds"
@@ -44,6 +47,12 @@ const maxHedges = 6
 /** Functions a catalog has at most. */
 export const maxFunctions = 100_000
 
+/** Builds a change from the current record. `nextStamp` returns strictly increasing stamps. */
+type Build<E> = (
+  before: CatalogState.FunctionRecord | undefined,
+  nextStamp: () => Stamp.Stamp
+) => Effect.Effect<CatalogState.FunctionRecord, E>
+
 export interface CatalogWriter {
   /** The version that a deploy of this draft has. */
   readonly manifest: (draft: Manifest.Draft) => Effect.Effect<Manifest.Manifest>
@@ -51,9 +60,15 @@ export interface CatalogWriter {
     readonly draft: Manifest.Draft
     readonly alias: string
     readonly holder: string
-    readonly over?: Aliases.Stamp
+    readonly over?: Stamp.Stamp
+    readonly asOf?: number
   }) => Effect.Effect<Manifest.Manifest, NotMaster | NotDurable | Invalid>
   readonly remove: (name: Manifest.FunctionName) => Effect.Effect<void, NotMaster | NotDurable | NotFound>
+  /** Writes the change that `build` makes of a function's record, atomically. This node must have the change's bundles. */
+  readonly commit: <E = never>(
+    name: Manifest.FunctionName,
+    build: Build<E>
+  ) => Effect.Effect<void, E | NotMaster | NotDurable | Invalid>
   /** Writes a value of another kind; the record it is in. */
   readonly put: (put: Put) => Effect.Effect<CatalogState.CatalogRecord, NotMaster | NotDurable | Changed>
   /** Completes when no change is being made; whoever asks has closed the node to new ones (H1). */
@@ -113,9 +128,10 @@ const replicate = Effect.fnUntraced(function*(parts: Parts, change: Change, miss
   const ids = CatalogPeers.others(yield* parts.peers.view).slice(0, missing + maxHedges)
   const answers = yield* Queue.unbounded<{ readonly id: MemberId; readonly answer: Result.Result<void, string> }>()
   const refusals = Semaphore.makeUnsafe(0)
+  const silent = new Set<MemberId>()
   const ask = (id: MemberId) =>
     Effect.flatMap(
-      copyAt(parts, change, id),
+      Effect.andThen(Effect.sync(() => silent.add(id)), copyAt(parts, change, id)),
       (answer) =>
         Effect.andThen(
           Queue.offer(answers, { id, answer }),
@@ -131,12 +147,21 @@ const replicate = Effect.fnUntraced(function*(parts: Parts, change: Change, miss
     let expected = ids.length
     while (holders.length < missing && expected-- > 0) {
       const { answer, id } = yield* Queue.take(answers)
+      silent.delete(id)
       if (Result.isSuccess(answer)) holders.push(id)
       else reasons.push(answer.failure)
     }
   })
   yield* Effect.raceFirst(Effect.andThen(asking, Effect.never), counting).pipe(
-    Effect.timeoutOrElse({ duration: deadline, orElse: () => Effect.sync(() => void reasons.push("not in time")) })
+    Effect.timeoutOrElse({
+      duration: deadline,
+      orElse: () =>
+        Effect.sync(() =>
+          void reasons.push(
+            `${[...silent].sort().join(", ")} did not acknowledge within ${deadline}; run \`shoal doctor\``
+          )
+        )
+    })
   )
   return { holders, reasons }
 })
@@ -221,6 +246,31 @@ const begin = Effect.fnUntraced(function*({ cluster, ledger, sync }: Parts, need
   return yield* new NotMaster({ reign })
 })
 
+/** Whether writes get timed stamps. Once the catalog has one, a plain counter would only order later writes worse. */
+const usesClock = (cluster: FeatureGate.Cluster): boolean =>
+  (cluster.state.highest !== undefined && Stamp.isTimed(cluster.state.highest)) ||
+  FeatureGate.isOpen(cluster, FeatureLevel.v1)
+
+/** Returns a source of strictly increasing stamps for one write. */
+const stamper = Effect.fnUntraced(function*({ ledger, peers }: Parts, { epoch, id: master }: Reign.Reign) {
+  const now = usesClock({ view: yield* peers.view, state: ledger.state }) ? yield* Clock.currentTimeMillis : undefined
+  let last: Stamp.Stamp | undefined
+  return (): Stamp.Stamp =>
+    last = last === undefined
+      ? ledger.nextStamp(epoch, master, now)
+      : CatalogState.nextStamp(ledger.state, { epoch, master, now, above: last.sequence })
+})
+
+const freshStamp = (parts: Parts, reign: Reign.Reign): Effect.Effect<Stamp.Stamp> =>
+  Effect.map(stamper(parts, reign), (next) => next())
+
+const checkRoom = ({ ledger }: Parts, name: string): Effect.Effect<void, Invalid> => {
+  const record = ledger.get(name)
+  return (record !== undefined && CatalogState.isVisible(record)) || ledger.state.visible < maxFunctions
+    ? Effect.void
+    : Effect.fail(new Invalid({ detail: `the catalog has ${maxFunctions} functions, the most it can have` }))
+}
+
 const manifestOf = Effect.fnUntraced(function*({ digests, ledger }: Parts, draft: Manifest.Draft) {
   const version = yield* digests.digestHex(Digest.sha256, new TextEncoder().encode(Manifest.canonical(draft)))
   const record = ledger.get(draft.name)
@@ -230,18 +280,15 @@ const manifestOf = Effect.fnUntraced(function*({ digests, ledger }: Parts, draft
 
 const deploy = Effect.fnUntraced(function*(parts: Parts, options: Parameters<CatalogWriter["deploy"]>[0]) {
   const { bundles, ledger } = parts
-  const { alias, draft, holder } = options
+  const { alias, asOf, draft, holder } = options
   const reign = yield* begin(parts, "ready")
-  const before = ledger.get(draft.name)
-  const visible = before !== undefined && CatalogState.isVisible(before)
-  if (!visible && ledger.state.visible >= maxFunctions) {
-    return yield* new Invalid({ detail: `the catalog has ${maxFunctions} functions, the most it can have` })
-  }
-  const last = before === undefined ? undefined : CatalogState.current(before, alias)?.stamp
-  if (options.over !== undefined && (last === undefined || Aliases.compareStamps(last, options.over) !== 0)) {
+  const before = ledger.get(draft.name) ?? CatalogState.empty(draft.name)
+  yield* checkRoom(parts, draft.name)
+  const last = CatalogState.current(before, alias)?.stamp
+  if (options.over !== undefined && (last === undefined || !Stamp.isSameWrite(last, options.over))) {
     return yield* new Invalid({ detail: `${draft.name}:${alias} points to another version meanwhile` })
   }
-  const aliases = before === undefined ? [] : Object.keys(before.aliases)
+  const aliases = Object.keys(before.aliases)
   if (!aliases.includes(alias) && aliases.length >= CatalogState.maxAliases) {
     return yield* new Invalid({ detail: `${draft.name} has ${CatalogState.maxAliases} aliases, the most it can have` })
   }
@@ -253,10 +300,16 @@ const deploy = Effect.fnUntraced(function*(parts: Parts, options: Parameters<Cat
   }
   const manifest: Manifest.Manifest = yield* manifestOf(parts, draft)
   const at = yield* Clock.currentTimeMillis
-  const stamp = ledger.nextStamp(reign.epoch, reign.id)
+  const stamp = yield* freshStamp(parts, reign)
+  const change = Changes.deploy(before, { manifest, alias, fresh: stamp, at, asOf })
+  const extended = Changes.keepRollbackTarget(before, change, stamp)
+  // a rollback target whose bundle is lost must not block the deploy
+  const isAvailable = yield* Effect.isSuccess(
+    Effect.forEach(extended.versions.slice(1), (entry) => bundles.ensure(entry.manifest.bundle))
+  )
   const told = yield* write(parts, {
     reign,
-    record: CatalogState.deployment({ manifest, alias, stamp, at, over: last }),
+    record: isAvailable ? extended : change,
     holder: refusal === undefined ? self : holder,
     refusal: refusal?.detail
   })
@@ -279,12 +332,20 @@ const remove = Effect.fnUntraced(function*(parts: Parts, name: Manifest.Function
   if (before === undefined || !CatalogState.isVisible(before)) {
     return yield* new NotFound({ name, unavailable: !sync.isCompared() })
   }
-  const stamp = ledger.nextStamp(reign.epoch, reign.id)
-  const told = yield* write(parts, { reign, record: CatalogState.removal(name, stamp), holder: reign.id })
+  const stamp = yield* freshStamp(parts, reign)
+  const told = yield* write(parts, { reign, record: Changes.remove(before, stamp), holder: reign.id })
   yield* Effect.logInfo("a function was removed").pipe(
     Effect.annotateLogs({ function: name, epoch: stamp.epoch, sequence: stamp.sequence })
   )
   return { value: undefined, told }
+})
+
+const commit = Effect.fnUntraced(function*<E>(parts: Parts, name: Manifest.FunctionName, build: Build<E>) {
+  const reign = yield* begin(parts, "complete")
+  yield* checkRoom(parts, name)
+  const nextStamp = yield* stamper(parts, reign)
+  const record = yield* build(parts.ledger.get(name), nextStamp)
+  return { value: undefined, told: yield* write(parts, { reign, record, holder: reign.id }) }
 })
 
 const put = Effect.fnUntraced(function*(parts: Parts, { kind, name, over, text }: Put) {
@@ -294,9 +355,9 @@ const put = Effect.fnUntraced(function*(parts: Parts, { kind, name, over, text }
   const present = before?.value?.stamp
   const isSame = present === undefined
     ? over === undefined
-    : over !== undefined && Aliases.compareStamps(present, over) === 0
+    : over !== undefined && Stamp.isSameWrite(present, over)
   if (!isSame) return yield* new Changed(before === undefined ? {} : { record: before })
-  const stamp = ledger.nextStamp(reign.epoch, reign.id)
+  const stamp = yield* freshStamp(parts, reign)
   const record = CatalogState.valuation(kind, name, { stamp, text })
   const told = yield* write(parts, { reign, record, holder: reign.id })
   return { value: ledger.get(CatalogState.idOf(record)) ?? record, told }
@@ -369,6 +430,7 @@ export const make = (parts: Parts): CatalogWriter => {
     manifest: (draft) => manifestOf(parts, draft),
     deploy: (options) => giveWay(whole(deploy(parts, options))),
     remove: (name) => giveWay(whole(remove(parts, name))),
+    commit: (name, build) => giveWay(whole(commit(parts, name, build))),
     put: (options) => giveWay(whole(put(parts, options))),
     promote: (change) => turn(parts.sync.promote(change)),
     idle: one.withPermit(Effect.void),

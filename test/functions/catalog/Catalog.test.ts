@@ -7,9 +7,9 @@ import * as Stream from "effect/Stream"
 import * as Store from "../../../src/cluster/Store.ts"
 import * as Directory from "../../../src/functions/calls/Directory.ts"
 import type * as Link from "../../../src/functions/calls/Link.ts"
-import * as Aliases from "../../../src/functions/catalog/Aliases.ts"
 import * as CatalogFeed from "../../../src/functions/catalog/CatalogFeed.ts"
 import * as CatalogState from "../../../src/functions/catalog/CatalogState.ts"
+import * as Conflicts from "../../../src/functions/catalog/Conflicts.ts"
 import * as Manifest from "../../../src/functions/Manifest.ts"
 import { CatalogCluster, reignOf } from "./CatalogCluster.ts"
 
@@ -521,8 +521,8 @@ describe("two masters in a partition", () => {
       assert.strictEqual(cluster.live(id, "hello"), won)
       assert.strictEqual(cluster.live(id, "left"), left)
       const record = Option.getOrThrow(cluster.get(cluster.catalog(id).describe("hello")))
-      const pairs = Aliases.conflicts(record.aliases["live"] ?? [])
-      assert.deepStrictEqual(pairs.map((pair) => pair.map((move) => move.version)), [[won, lost]])
+      const pairs = Conflicts.of(record)
+      assert.deepStrictEqual(pairs.map(({ lost, serving }) => [serving, lost]), [[won, lost]])
       assert.isTrue(Option.isSome(CatalogState.resolve(record, { _tag: "Version", prefix: lost })))
     }
   })

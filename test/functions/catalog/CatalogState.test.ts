@@ -4,6 +4,7 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Aliases from "../../../src/functions/catalog/Aliases.ts"
 import * as CatalogState from "../../../src/functions/catalog/CatalogState.ts"
+import * as Conflicts from "../../../src/functions/catalog/Conflicts.ts"
 import * as Manifest from "../../../src/functions/Manifest.ts"
 
 const name = Manifest.FunctionName.make("hello")
@@ -107,7 +108,7 @@ describe("a record", () => {
     const record = union([right, first, left])
     assert.strictEqual(CatalogState.current(record, "live")?.version, digestOf(3))
     assert.deepStrictEqual(
-      Aliases.conflicts(record.aliases["live"] ?? []).map((pair) => pair.map((move) => move.version)),
+      Conflicts.of(record).map(({ lost, serving }) => [serving, lost]),
       [[digestOf(3), digestOf(2)]]
     )
   })

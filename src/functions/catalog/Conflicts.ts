@@ -1,0 +1,68 @@
+/** Resolves concurrent writes, and finds the acknowledged writes that lost. PURE.
+ *
+ * Conflicts are derived from the record, so every node reports the same ones, also after a restart. The next deploy or rollback
+ * dismisses them by adding a marker for each to the record's `aborted` stamps, which every release preserves. */
+import type * as Aliases from "./Aliases.ts"
+import * as CatalogState from "./CatalogState.ts"
+import * as EpochOrder from "./EpochOrder.ts"
+import * as Removal from "./Removal.ts"
+import * as Stamp from "./Stamp.ts"
+
+/** Returns the change to merge for an incoming record: the record itself, plus the repairs that a conflict calls for. */
+export const resolve = (
+  state: CatalogState.CatalogState,
+  incoming: CatalogState.CatalogRecord
+): CatalogState.CatalogRecord => {
+  const known = CatalogState.get(state, CatalogState.idOf(incoming)) ?? CatalogState.emptyOf(incoming)
+  const survivors = [...Removal.survivors(known, incoming), ...Removal.survivors(incoming, known)]
+  return EpochOrder.align(state.kinds, known, survivors.reduce(CatalogState.merge, incoming))
+}
+
+export interface Conflict {
+  readonly alias: string
+  /** The version that the alias points to. */
+  readonly serving: string
+  /** The version that lost, or undefined if a removal of the function lost. */
+  readonly lost: string | undefined
+  /** The losing write. */
+  readonly stamp: Stamp.Stamp
+}
+
+/** Whether a move was made without knowledge of an earlier write. */
+const missed = ({ over }: Aliases.Move, stamp: Stamp.Stamp): boolean =>
+  over === undefined || Stamp.compare(over, stamp) < 0
+
+const replaces = ({ over }: Aliases.Move, { stamp }: Aliases.Move): boolean =>
+  over !== undefined && Stamp.isSameWrite(over, stamp)
+
+/** The last move of each branch that lost, unless it only aborted a rollout or the winner chose the same version. */
+const losers = (moves: Aliases.History): Aliases.History =>
+  moves.filter((move, i) =>
+    !moves.some((other) => replaces(other, move) || (replaces(move, other) && isAbort(move, other))) &&
+    moves.slice(0, i).some((winner) => missed(winner, move.stamp) && winner.version !== move.version)
+  )
+
+const isAbort = (move: Aliases.Move, before: Aliases.Move): boolean =>
+  move.version === before.version && Stamp.isBackdated(move.stamp)
+
+const inAlias = (record: CatalogState.FunctionRecord, alias: string): ReadonlyArray<Conflict> => {
+  const serving = CatalogState.current(record, alias)?.version
+  if (serving === undefined) return []
+  const moves = record.aliases[alias] ?? []
+  const deploys = losers(moves.filter(({ stamp }) => !Stamp.isMarker(stamp)))
+    .filter(({ version }) => version !== serving && CatalogState.manifestOf(record, version) !== undefined)
+    .map(({ stamp, version }): Conflict => ({ alias, serving, lost: version, stamp }))
+  const { removed } = record
+  return removed !== undefined && moves.some((move) => move.over !== undefined && missed(move, removed))
+    ? [...deploys, { alias, serving, lost: undefined, stamp: removed }]
+    : deploys
+}
+
+/** The conflicts of a function that have not been dismissed. */
+export const of = (record: CatalogState.FunctionRecord | undefined): ReadonlyArray<Conflict> =>
+  record === undefined ? [] : Object.keys(record.aliases).flatMap((alias) => inAlias(record, alias))
+    .filter(({ stamp }) => !record.aborted.some((other) => Stamp.isSameWrite(other, Stamp.marker(stamp))))
+
+/** The markers that dismiss a function's conflicts. */
+export const dismissals = (record: CatalogState.FunctionRecord | undefined): ReadonlyArray<Stamp.Stamp> =>
+  of(record).map(({ stamp }) => Stamp.marker(stamp))

@@ -1,0 +1,41 @@
+/** Limits the removal of a function to the deploys that it saw. PURE.
+ *
+ * Every release drops whatever is stamped at or below a removal. A removal therefore carries a version vector, and a node that
+ * finds an unseen deploy below it restamps that deploy directly above it. All nodes derive the same stamp. */
+import * as Aliases from "./Aliases.ts"
+import * as CatalogState from "./CatalogState.ts"
+import * as Stamp from "./Stamp.ts"
+
+/** Summarizes the deploys in a record, as far back as every alias history is complete. */
+export const observe = ({ aliases }: CatalogState.FunctionRecord): CatalogState.Observed => {
+  const histories = Object.values(aliases)
+  const stamps = histories.flat().map(({ stamp }) => stamp).sort(Stamp.compare)
+  const cutoffs = histories.map((history) => history[Aliases.maxHistory - 1]?.stamp.sequence ?? 0)
+  return {
+    since: Math.max(stamps[0]?.sequence ?? 0, ...cutoffs),
+    latest: [...new Map(stamps.map((stamp) => [stamp.master, stamp])).values()]
+  }
+}
+
+/** Automatic promotions, aborts and markers add no version, so they never revive a function. */
+const isUnseen = ({ latest, since }: CatalogState.Observed, stamp: Stamp.Stamp): boolean =>
+  Stamp.isTimed(stamp) && !Stamp.isBackdated(stamp) && !Stamp.isMarker(stamp) && stamp.sequence > since &&
+  !latest.some(({ master, sequence }) => master === stamp.master && sequence >= stamp.sequence)
+
+/** The changes that keep those deploys of `record` that the removal in `other` covers but never saw. */
+export const survivors = (
+  record: CatalogState.FunctionRecord,
+  { observed, removed }: CatalogState.FunctionRecord
+): ReadonlyArray<CatalogState.FunctionRecord> => {
+  if (removed === undefined || observed === undefined) return []
+  return Object.entries(record.aliases).flatMap(([alias, history]) =>
+    history.flatMap(({ at, stamp: original, version }) => {
+      const manifest = CatalogState.manifestOf(record, version)
+      if (manifest === undefined || Stamp.compare(original, removed) > 0 || !isUnseen(observed, original)) return []
+      // survivors share one sequence, so the master field preserves their order
+      const master = `${String(original.sequence).padStart(15, "0")} ${original.master}`
+      const stamp = Stamp.marker({ epoch: removed.epoch, sequence: removed.sequence + 1, master })
+      return [CatalogState.deployment({ manifest, alias, stamp, at, over: original })]
+    })
+  )
+}
