@@ -140,8 +140,10 @@ export const run = Effect.fnUntraced(function*(options: Options) {
 
   yield* Effect.raceFirst(Deferred.await(options.shutdown), member.conflict)
   yield* SavedMembers.save(member)
-  yield* Context.get(services, ClusterManager.ClusterManager).retire
+  const { handOver } = Context.get(services, Catalog.Catalog)
+  yield* Effect.all([Context.get(services, ClusterManager.ClusterManager).retire, handOver], { concurrency: 2 })
   yield* link.drain
   yield* member.leave
   yield* Effect.sleep(lingerMs)
+  yield* handOver
 }, Effect.scoped)
