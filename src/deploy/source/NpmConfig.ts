@@ -22,12 +22,17 @@ export const read = (files: ReadonlyArray<string>, environment: Environment): Co
   for (const file of files.toReversed()) {
     for (const [name, value] of Object.entries(Ini.parse(file))) {
       if (typeof value === "string") config[expand(name, environment)] = expand(value, environment)
+      else if (Array.isArray(value) && (name === "ca" || name === "noproxy")) config[name] = value.join("\n")
     }
   }
   for (const [name, value] of Object.entries(environment)) {
     const setting = /^npm_config_(.+)$/i.exec(name)?.[1]
     if (setting !== undefined && value !== undefined && value !== "") {
-      config[setting.startsWith("//") || setting.startsWith("@") ? setting : setting.toLowerCase()] = value
+      config[
+        setting.startsWith("//") || setting.startsWith("@")
+          ? setting
+          : setting.toLowerCase().replace(/(?!^)_/g, "-")
+      ] = value
     }
   }
   return config
@@ -60,3 +65,23 @@ export const authorizationOf = (config: Config, url: string): string | undefined
   }
   return undefined
 }
+
+/** The configured registry with the same origin as `url`, preferring that of the package `name`. */
+export const registryAt = (config: Config, url: string, name = ""): string | undefined => {
+  const origin = URL.parse(url)?.origin
+  const scopes = Object.keys(config).flatMap((key) => /^(@.+):registry$/.exec(key)?.[1] ?? [])
+  return [name, "", ...scopes].map((one) => registryOf(config, one))
+    .find((registry) => origin !== undefined && URL.parse(registry ?? "")?.origin === origin)
+}
+
+const unescape = (text: string): string => Result.getOrElse(Result.try(() => decodeURIComponent(text)), () => text)
+
+/** The header for a registry, from its settings or else from the user and password in its URL. */
+export const loginOf = (config: Config, registry: string): string | undefined => {
+  const { password = "", username = "" } = URL.parse(registry) ?? {}
+  return authorizationOf(config, registry) ??
+    (username === "" && password === "" ? undefined : basic(unescape(username), unescape(password)))
+}
+
+/** Removes the user and password from a URL, so that it can be stored and shown. */
+export const withoutLogin = (url: string): string => url.replace(/^(https?:\/\/)[^/?#]*@/i, "$1")

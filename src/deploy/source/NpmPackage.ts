@@ -2,33 +2,45 @@
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as SemVer from "effect/SemVer"
+import * as NpmConfig from "./NpmConfig.ts"
 import * as Policy from "./Policy.ts"
 
 export interface Published {
   readonly version: string
   readonly tarball: string
-  /** in the form of `integrity` attributes: one or more hashes */
+  /** in the form of `integrity` attributes: any number of hashes */
   readonly integrity: string
+  /** A stable version above the `latest` tag, which its author has not promoted yet. */
+  readonly isStaged: boolean
 }
 
 const Document = Schema.Struct({ versions: Schema.Record(Schema.String, Schema.Unknown) })
 
 const Version = Schema.Struct({
-  dist: Schema.Struct({ tarball: Schema.String, integrity: Schema.String }),
+  dist: Schema.Struct({ tarball: Schema.String, integrity: Schema.optionalKey(Schema.NullOr(Schema.String)) }),
   deprecated: Schema.optionalKey(Schema.Unknown)
 })
 
 const isVersion = Schema.is(Version)
+const hasLatest = Schema.is(Schema.Struct({ "dist-tags": Schema.Struct({ latest: Schema.String }) }))
 
-/** Without what cannot be checked, and without versions that their author deprecated. */
+/** Lists the versions that have a tarball and are not deprecated. */
 export const read = (json: unknown): Result.Result<ReadonlyArray<Published>, string> => {
   const document = Schema.decodeUnknownResult(Document)(json)
   if (document._tag === "Failure") return Result.fail("is no package of an npm registry")
+  const latest = hasLatest(json) ? Policy.versionOf(json["dist-tags"].latest) : Option.none()
   return Result.succeed(
     Object.entries(document.success.versions).flatMap(([version, found]) => {
-      if (Option.isNone(Policy.versionOf(version)) || !isVersion(found)) return []
+      const parsed = Option.getOrUndefined(Policy.versionOf(version))
+      if (parsed === undefined || !isVersion(found)) return []
       const isDeprecated = found.deprecated !== undefined && found.deprecated !== false && found.deprecated !== ""
-      return isDeprecated ? [] : [{ version, ...found.dist }]
+      return isDeprecated ? [] : [{
+        version,
+        tarball: NpmConfig.withoutLogin(found.dist.tarball),
+        integrity: found.dist.integrity ?? "",
+        isStaged: !SemVer.isPrerelease(parsed) && Option.exists(latest, (tag) => SemVer.isGreaterThan(parsed, tag))
+      }]
     })
   )
 }

@@ -7,8 +7,6 @@ import * as NpmSource from "./NpmSource.ts"
 import * as OciSource from "./OciSource.ts"
 import * as Package from "./Package.ts"
 
-type Environment = Readonly<Record<string, string | undefined>>
-
 const differs = ({ digest, version }: Program, place: string, found: string) =>
   new SourceError({
     reason: "digest",
@@ -18,20 +16,20 @@ const differs = ({ digest, version }: Program, place: string, found: string) =>
 
 const inspect = (
   program: Program,
-  environment: Environment
+  access: NpmSource.Access
 ): Effect.Effect<Package.Package | { readonly image: string }, SourceError> =>
   Effect.gen(function*() {
     const { digest, location } = program
     const image = OciSource.parse(location)
     if (image !== undefined) {
-      const archive = yield* OciSource.fetchArchive({ ...image, environment }, digest)
+      const archive = yield* OciSource.fetchArchive({ ...image, environment: access.environment }, digest)
       return archive === undefined
         ? { image: `${image.host}/${image.repository}@${digest}` }
         : yield* Package.unpack(archive, `${image.host}/${image.repository}`)
     }
     if (/^https?:/i.test(location)) {
       const place = new URL(location)
-      const bytes = yield* NpmSource.fetchArchive(location, environment)
+      const bytes = yield* NpmSource.fetchArchive(location, access)
       const found = yield* Package.digestOf(bytes)
       return found === digest
         ? yield* Package.unpack(bytes, `${place.origin}${place.pathname}`)
@@ -44,10 +42,10 @@ const inspect = (
 /** The files of the release, or the reference of its image; both are what the digest says. */
 export const fetch = (
   program: Program,
-  environment: Environment
+  access: NpmSource.Access
 ): Effect.Effect<Package.Package | { readonly image: string }, SourceError> =>
   Effect.tap(
-    inspect(program, environment),
+    inspect(program, access),
     (found) =>
       "image" in found || found.version === program.version ? Effect.void : Effect.fail(Package.malformed(
         `what is offered as release ${program.version} is ${found.version} inside: correct the version where it is listed`

@@ -4,6 +4,8 @@
  * Bounded by `most` entries of the folder. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import { createHash } from "node:crypto"
+import { createReadStream } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import type { Program } from "../../../deploy/platform/Program.ts"
@@ -32,14 +34,31 @@ const unreadable = (path: string) => (cause: unknown): SourceError =>
 const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, SourceError> =>
   Effect.tryPromise({ try: run, catch: unreadable(path) })
 
-const readArchive = (path: string): Effect.Effect<Uint8Array<ArrayBuffer>, SourceError> =>
-  Effect.gen(function*() {
-    const { size } = yield* attempt(path, () => Fs.stat(path))
-    if (size > Package.maxArchive) {
-      return yield* Package.malformed(`${path} is larger than any release of Shoal: remove it`)
-    }
-    return yield* attempt(path, () => Fs.readFile(path))
+const checkSize = (path: string): Effect.Effect<void, SourceError> =>
+  Effect.flatMap(
+    attempt(path, () => Fs.stat(path)),
+    ({ size }) => size > Package.maxArchive ? Effect.fail(Package.tooLarge(path)) : Effect.void
+  )
+
+/** Undefined if the file is unreadable or larger than `maxBytes`. */
+const readSmall = (path: string, maxBytes: number): Promise<Uint8Array | undefined> =>
+  Fs.stat(path).then((stat) => stat.isFile() && stat.size <= maxBytes ? Fs.readFile(path) : undefined)
+    .catch(() => undefined)
+
+/** Streams an archive to learn what its signature covers. Nothing is extracted until that signature has been checked. */
+const identify = Effect.fnUntraced(function*(path: string): Effect.fn.Return<Program, SourceError> {
+  yield* checkSize(path)
+  yield* attempt(path, () => Fs.access(path, Fs.constants.R_OK))
+  const chunks = (): AsyncIterable<Uint8Array> => createReadStream(path, { end: Package.maxArchive })
+  // The version comes first: it fails for a file that is still being copied, whose digest would be wrong.
+  const version = yield* Package.versionOf(chunks, path)
+  const digest = yield* attempt(path, async () => {
+    const hash = createHash("sha256")
+    for await (const chunk of chunks()) hash.update(chunk)
+    return `sha256:${hash.digest("hex")}`
   })
+  return { version, digest, location: path }
+})
 
 /** A package and its digest, as they are at this moment. */
 export const read = (
@@ -50,7 +69,8 @@ export const read = (
       const found = yield* Package.readFolder(path)
       return { package: found, digest: yield* Package.digestOfFiles(found.files) }
     }
-    const bytes = yield* readArchive(path)
+    yield* checkSize(path)
+    const bytes = yield* attempt(path, () => Fs.readFile(path))
     return { package: yield* Package.unpack(bytes, path), digest: yield* Package.digestOf(bytes) }
   })
 
@@ -62,8 +82,8 @@ interface Archive {
 /** With the signature that lies beside it as `PATH.sig`. */
 const signed = (program: Program): Effect.Effect<Program> =>
   Effect.promise(async () => {
-    const bytes = await Fs.readFile(`${program.location}.sig`).catch(() => undefined)
-    return bytes === undefined || bytes.length > longestSignature
+    const bytes = await readSmall(`${program.location}.sig`, longestSignature)
+    return bytes === undefined
       ? program
       : { ...program, signature: Signature.textOf(bytes) }
   })
@@ -74,12 +94,9 @@ export const make = (source: string): List => {
   const archive = (path: string, state: string): Effect.Effect<Archive> => {
     const former = archives.get(path)
     if (former?.state === state) return Effect.succeed(former)
-    return Effect.map(Effect.result(read(path)), (result) => ({
+    return Effect.map(Effect.result(identify(path)), (result) => ({
       state,
-      release: Result.map(result, ({ digest, package: { version } }) => ({
-        version,
-        program: signed({ version, digest, location: path })
-      }))
+      release: Result.map(result, (program) => ({ version: program.version, program: signed(program) }))
     }))
   }
 
@@ -87,7 +104,7 @@ export const make = (source: string): List => {
     Effect.promise(async () => {
       for (const inside of packageFolders) {
         const own = Path.join(path, inside)
-        const manifest = await Fs.readFile(Path.join(own, "package.json")).catch(() => undefined)
+        const manifest = await readSmall(Path.join(own, "package.json"), Package.maxManifest)
         const version = manifest === undefined ? undefined : Package.describe(manifest)?.version
         if (version === undefined) continue
         const program = Effect.flatMap(read(own), ({ digest }) => signed({ version, digest, location: own }))

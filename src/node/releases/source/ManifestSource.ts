@@ -3,6 +3,7 @@
  * Boundary: `ReleaseList` reads the list; archives are fetched and checked when they are installed. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import type { Network } from "../../../deploy/source/Network.ts"
 import * as ReleaseList from "../../../deploy/source/ReleaseList.ts"
 import * as JsonText from "../../settings/JsonText.ts"
 import * as TextFile from "../../TextFile.ts"
@@ -21,19 +22,39 @@ const read = (bytes: Uint8Array, url: string): Result.Result<ReadonlyArray<Relea
     : Result.fail(`is no JSON, line ${mistake.line}: ${mistake.cause}`)
 }
 
-export const make = (url: string): List => {
+/** Relative URLs resolve against the configured URL first, because hosts such as GitHub redirect each file to a signed URL that has no
+ * siblings. If the archive is not there, they resolve against the list's URL after redirects. */
+const locate = Effect.fnUntraced(function*(
+  { configured, redirected = configured }: { readonly configured: string; readonly redirected: string | undefined },
+  network: Network
+): Effect.fn.Return<string> {
+  const exists = (url: string) =>
+    Effect.match(Http.ask({ url, network, method: "HEAD", maxBytes: 0, within: "30 seconds" }), {
+      onFailure: () => false,
+      onSuccess: ({ status }) => status === 200
+    })
+  return redirected !== configured && !(yield* exists(configured)) && (yield* exists(redirected))
+    ? redirected
+    : configured
+})
+
+export const make = (url: string, network: Network): List => {
   const ask = Http.remembering()
   return Effect.gen(function*() {
     const answer = yield* Effect.flatMap(
-      ask({ url, maxBytes, within: "30 seconds" }),
+      ask({ url, network, maxBytes, within: "30 seconds" }),
       (answer) => Http.accept(answer, "let this machine read it without a login, and sign releases instead")
     )
     const releases = yield* Effect.fromResult(
       Result.mapError(read(answer.bytes, url), (why) => malformed(`${Http.placeOf(url)} ${why}`))
     )
-    const offers = releases.map(({ digest, signature, url, version }) => ({
+    const moved = answer.url === url ? releases : Result.getOrElse(read(answer.bytes, answer.url), () => releases)
+    const offers = releases.map(({ digest, signature, url, version }, index) => ({
       version,
-      program: Effect.succeed({ version, digest, location: url, ...(signature === undefined ? {} : { signature }) })
+      program: Effect.map(
+        locate({ configured: url, redirected: moved[index]?.url }, network),
+        (location) => ({ version, digest, location, ...(signature === undefined ? {} : { signature }) })
+      )
     }))
     return { offers, problems: [] }
   })

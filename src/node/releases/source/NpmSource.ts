@@ -12,8 +12,10 @@ import * as Path from "node:path"
 import process from "node:process"
 import type { Program } from "../../../deploy/platform/Program.ts"
 import { SourceError } from "../../../deploy/platform/ReleaseSource.ts"
+import * as Network from "../../../deploy/source/Network.ts"
 import * as NpmConfig from "../../../deploy/source/NpmConfig.ts"
 import * as NpmPackage from "../../../deploy/source/NpmPackage.ts"
+import * as TextFile from "../../TextFile.ts"
 import * as Http from "./Http.ts"
 import type { List } from "./Offer.ts"
 import * as Package from "./Package.ts"
@@ -24,40 +26,63 @@ const remembered = 20
 
 const login = "log in with `npm login`, or put a token for it into .npmrc"
 
+export interface Access {
+  readonly environment: NpmConfig.Environment
+  /** The package name, if the release source is an npm registry. */
+  readonly npmPackage: string | undefined
+}
+
+/** Like npm, treats a missing file as empty. */
+const readText = (file: string): Promise<string> =>
+  Fs.readFile(file).then((bytes) => TextFile.decode(bytes) ?? bytes.toString(), () => "")
+
 /** As npm finds it for a program in this folder. */
 const configuration = (environment: NpmConfig.Environment): Effect.Effect<NpmConfig.Config> =>
   Effect.promise(async () => {
     const variable = (name: string) =>
       environment[`npm_config_${name}`] ?? environment[`NPM_CONFIG_${name.toUpperCase()}`]
     const prefix = variable("prefix") ?? Path.dirname(Path.dirname(process.execPath))
+    const home = environment["HOME"] ?? homedir()
     const files = [
       Path.resolve(".npmrc"),
-      variable("userconfig") ?? Path.join(environment["HOME"] ?? homedir(), ".npmrc"),
+      variable("userconfig") ?? Path.join(home, ".npmrc"),
       variable("globalconfig") ?? Path.join(prefix, "etc/npmrc")
     ]
-    const texts = await Promise.all(files.map((file) => Fs.readFile(file, "utf8").catch(() => "")))
-    return NpmConfig.read(texts, environment)
+    const config = NpmConfig.read(await Promise.all(files.map(readText)), environment)
+    const cafile = config["cafile"]?.replace(/^~(?=\/)/, () => home)
+    return cafile === undefined ? config : { ...config, ca: await readText(cafile) }
   })
 
-const headersFor = (config: NpmConfig.Config, url: string): Readonly<Record<string, string>> => {
-  const authorization = NpmConfig.authorizationOf(config, url)
-  return authorization === undefined ? {} : { authorization }
+/** A registry's login covers its whole origin. npm's proxy and CA do not apply to servers that are unrelated to npm. */
+const requestFor = (
+  config: NpmConfig.Config,
+  url: string,
+  { environment, npmPackage }: Access
+): Pick<Http.Request, "headers" | "network" | "url"> => {
+  const registry = NpmConfig.registryAt(config, url, npmPackage)
+  const authorization = NpmConfig.authorizationOf(config, url) ??
+    (registry === undefined ? undefined : NpmConfig.loginOf(config, registry))
+  return {
+    url,
+    headers: authorization === undefined ? {} : { authorization },
+    network: Network.read(environment, npmPackage === undefined && registry === undefined ? {} : config)
+  }
 }
 
 /** An archive from a web server, with npm's credentials where they are for that server. */
 export const fetchArchive = (
   url: string,
-  environment: NpmConfig.Environment
+  access: Access
 ): Effect.Effect<Uint8Array<ArrayBuffer>, SourceError> =>
   Effect.gen(function*() {
-    const headers = headersFor(yield* configuration(environment), url)
-    const answer = yield* Http.ask({ url, headers, maxBytes: Package.maxArchive, within: "10 minutes" })
+    const request = requestFor(yield* configuration(access.environment), url, access)
+    const answer = yield* Http.ask({ ...request, isArchive: true, maxBytes: Package.maxArchive, within: "10 minutes" })
     return (yield* Http.accept(answer, login)).bytes
   })
 
 const programOf = (
   { integrity, tarball, version }: NpmPackage.Published,
-  environment: NpmConfig.Environment
+  access: Access
 ): Effect.Effect<Program, SourceError> =>
   Effect.gen(function*() {
     const expected = NpmPackage.hashOf(integrity)
@@ -65,10 +90,11 @@ const programOf = (
     if (expected === undefined) {
       return yield* new SourceError({
         reason: "digest",
-        message: `${name} has no sha256 or stronger hash: publish it again`
+        message:
+          `${name} has no sha256 or stronger hash in the registry: publish it with a current npm, or list it in a release.json`
       })
     }
-    const bytes = yield* fetchArchive(tarball, environment)
+    const bytes = yield* fetchArchive(tarball, access)
     if (createHash(expected.algorithm).update(bytes).digest("base64") !== expected.base64) {
       return yield* new SourceError({
         reason: "digest",
@@ -79,6 +105,7 @@ const programOf = (
   })
 
 export const make = (name: string, environment: NpmConfig.Environment): List => {
+  const access = { environment, npmPackage: name }
   const ask = Http.remembering()
   const programs = new Map<string, Program>()
   return Effect.gen(function*() {
@@ -91,13 +118,14 @@ export const make = (name: string, environment: NpmConfig.Environment): List => 
           `npm's configuration names no registry for ${name}: write \`registry=URL\` into the .npmrc of the node's user`
       })
     }
-    const url = `${registry}${name.replace("/", "%2f")}`
+    const url = `${NpmConfig.withoutLogin(registry)}${name.replace("/", "%2f")}`
+    const request = requestFor(config, url, access)
     const headers = {
       accept: "application/vnd.npm.install-v1+json, application/json;q=0.8",
-      ...headersFor(config, url)
+      ...request.headers
     }
     const answer = yield* Effect.flatMap(
-      ask({ url, headers, maxBytes, within: "30 seconds" }),
+      ask({ ...request, headers, maxBytes, within: "30 seconds" }),
       (answer) => Http.accept(answer, login)
     )
     const published = yield* Effect.fromResult(Result.mapError(
@@ -112,14 +140,14 @@ export const make = (name: string, environment: NpmConfig.Environment): List => 
       const program = Effect.suspend(() => {
         const known = programs.get(key)
         return known === undefined
-          ? Effect.tap(programOf(one, environment), (found) =>
+          ? Effect.tap(programOf(one, access), (found) =>
             Effect.sync(() => {
               if (programs.size >= remembered) programs.clear()
               programs.set(key, found)
             }))
           : Effect.succeed(known)
       })
-      return { version: one.version, program }
+      return { version: one.version, isManual: one.isStaged, program }
     })
     return { offers, problems: [] }
   })

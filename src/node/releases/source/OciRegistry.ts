@@ -7,13 +7,12 @@ import * as Clock from "effect/Clock"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as Fs from "node:fs/promises"
-import { homedir } from "node:os"
-import * as Path from "node:path"
 import type { SourceError } from "../../../deploy/platform/ReleaseSource.ts"
+import * as Network from "../../../deploy/source/Network.ts"
 import * as RegistryHeaders from "../../../deploy/source/RegistryHeaders.ts"
 import * as Http from "./Http.ts"
 import { malformed } from "./Package.ts"
+import * as RegistryLogin from "./RegistryLogin.ts"
 
 /** Without the right one, a registry says that a manifest does not exist. */
 export const manifestTypes = [
@@ -23,8 +22,6 @@ export const manifestTypes = [
   "application/vnd.docker.distribution.manifest.v2+json"
 ]
 
-type Environment = Readonly<Record<string, string | undefined>>
-
 const within = "30 seconds"
 const maxToken = 1024 * 1024
 
@@ -32,37 +29,32 @@ const maxToken = 1024 * 1024
 const tokenForMs = 60_000
 const marginMs = 5000
 
-const Credentials = Schema.fromJsonString(Schema.Struct({
-  auths: Schema.Record(Schema.String, Schema.Struct({ auth: Schema.optionalKey(Schema.String) }))
-}))
-
 const Token = Schema.fromJsonString(Schema.Struct({
   token: Schema.optionalKey(Schema.String),
   access_token: Schema.optionalKey(Schema.String),
   expires_in: Schema.optionalKey(Schema.Finite)
 }))
 
-/** User and password in base64, from the files that a login leaves. */
-export const credentialsFor = (host: string, env: Environment): Effect.Effect<string | undefined> =>
-  Effect.promise(async () => {
-    const home = env["HOME"] ?? homedir()
-    const files = [
-      env["REGISTRY_AUTH_FILE"],
-      env["XDG_RUNTIME_DIR"] === undefined ? undefined : Path.join(env["XDG_RUNTIME_DIR"], "containers/auth.json"),
-      Path.join(env["DOCKER_CONFIG"] ?? Path.join(home, ".docker"), "config.json")
-    ]
-    for (const file of files) {
-      const text = file === undefined ? "" : await Fs.readFile(file, "utf8").catch(() => "")
-      const found = Schema.decodeExit(Credentials)(text)
-      if (found._tag === "Failure") continue
-      const names = host === "registry-1.docker.io"
-        ? ["https://index.docker.io/v1/", "docker.io", host]
-        : [host, `https://${host}`]
-      const auth = names.map((name) => found.value.auths[name]?.auth).find((one) => one !== undefined)
-      if (auth !== undefined) return auth
-    }
-    return undefined
-  })
+const basicOf = (login: RegistryLogin.Login | undefined): string | undefined =>
+  login !== undefined && "password" in login
+    ? `Basic ${Buffer.from(`${login.username}:${login.password}`).toString("base64")}`
+    : undefined
+
+/** A password is sent with a GET. An identity token is exchanged through OAuth 2. */
+const tokenRequest = (
+  realm: URL,
+  parameters: Readonly<Record<string, string>>,
+  login: RegistryLogin.Login | undefined
+): Pick<Http.Request, "form" | "headers" | "url"> => {
+  if (login !== undefined && "identitytoken" in login) {
+    const grant = { grant_type: "refresh_token", refresh_token: login.identitytoken, client_id: "shoal" }
+    return { url: realm.href, form: { ...parameters, ...grant } }
+  }
+  const url = new URL(realm)
+  for (const [name, value] of Object.entries(parameters)) url.searchParams.set(name, value)
+  const authorization = basicOf(login)
+  return { url: url.href, headers: authorization === undefined ? {} : { authorization } }
+}
 
 const isLoopback = (host: string): boolean => /^(?:localhost|127\.[\d.]+|\[::1\])(?::\d+)?$/.test(host)
 
@@ -71,27 +63,25 @@ export interface Registry {
     request: {
       readonly path: string
       readonly method?: "GET" | "HEAD"
+      readonly isArchive?: boolean
       readonly maxBytes: number
       readonly within?: Duration.Input
     }
   ) => Effect.Effect<Http.Answer, SourceError>
 }
 
-export interface Place {
-  readonly host: string
-  readonly repository: string
-  /** where logins are looked for */
-  readonly environment: Environment
-}
+export type Place = RegistryLogin.Repository
 
 /** `host` as in the name of an image; without encryption only on this machine. */
 export const make = ({ environment, host, repository }: Place): Registry => {
   const server = host === "docker.io" ? "registry-1.docker.io" : host
   const origin = `${isLoopback(server) ? "http" : "https"}://${server}`
   const login = `log in on this machine with \`podman login ${host}\` or \`docker login ${host}\``
+  const network = Network.read(environment)
+  let remedy = login
   let granted: { readonly header: string; readonly until: number } | undefined
 
-  const token = (asked: RegistryHeaders.Challenge, credentials: string | undefined) =>
+  const token = (asked: RegistryHeaders.Challenge, credentials: RegistryLogin.Login | undefined) =>
     Effect.gen(function*() {
       const now = yield* Clock.currentTimeMillis
       const { realm = "", scope = `repository:${repository}:pull`, service } = asked.parameters
@@ -101,12 +91,10 @@ export const make = ({ environment, host, repository }: Place): Registry => {
           `${origin} names no safe server for tokens, "${realm.slice(0, 100)}": ask whoever runs it`
         )
       }
-      if (service !== undefined) url.searchParams.set("service", service)
-      url.searchParams.set("scope", scope)
-      const headers = credentials === undefined ? {} : { authorization: `Basic ${credentials}` }
+      const request = tokenRequest(url, service === undefined ? { scope } : { service, scope }, credentials)
       const answer = yield* Effect.flatMap(
-        Http.ask({ url: url.href, headers, maxBytes: maxToken, within }),
-        (answer) => Http.accept(answer, login)
+        Http.ask({ ...request, network, maxBytes: maxToken, within }),
+        (answer) => Http.accept(answer, remedy)
       )
       const found = Schema.decodeExit(Token)(Buffer.from(answer.bytes).toString())
       const text = found._tag === "Success" ? found.value.token ?? found.value.access_token : undefined
@@ -123,23 +111,23 @@ export const make = ({ environment, host, repository }: Place): Registry => {
   const grant = (answer: Http.Answer) =>
     Effect.gen(function*() {
       const asked = RegistryHeaders.challenge(answer.headers["www-authenticate"] ?? "")
-      const credentials = yield* credentialsFor(host, environment)
-      if (asked === undefined || asked.scheme === "basic" && credentials === undefined) return undefined
-      return asked.scheme === "basic"
-        ? { header: `Basic ${credentials}`, until: Infinity }
-        : yield* token(asked, credentials)
+      const found = yield* RegistryLogin.find({ environment, host, repository })
+      remedy = found.problem ?? login
+      if (asked?.scheme === "bearer") return yield* token(asked, found.login)
+      const header = basicOf(found.login)
+      return asked === undefined || header === undefined ? undefined : { header, until: Infinity }
     })
 
-  const ask: Registry["ask"] = ({ maxBytes, method = "GET", path, within: time = within }) =>
+  const ask: Registry["ask"] = ({ path, ...request }) =>
     Effect.gen(function*() {
       const now = yield* Clock.currentTimeMillis
       if (granted !== undefined && granted.until < now) granted = undefined
       const once = Effect.suspend(() =>
         Http.ask({
           url: `${origin}${path}`,
-          method,
-          maxBytes,
-          within: time,
+          network,
+          within,
+          ...request,
           headers: {
             accept: [...manifestTypes, "*/*;q=0.1"].join(", "),
             ...(granted === undefined ? {} : { authorization: granted.header })
@@ -147,9 +135,9 @@ export const make = ({ environment, host, repository }: Place): Registry => {
         })
       )
       const first = yield* once
-      if (first.status !== 401) return yield* Http.accept(first, login)
+      if (first.status !== 401) return yield* Http.accept(first, remedy)
       granted = yield* grant(first)
-      return yield* Http.accept(granted === undefined ? first : yield* once, login)
+      return yield* Http.accept(granted === undefined ? first : yield* once, remedy)
     })
   return { ask }
 }

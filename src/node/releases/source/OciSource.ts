@@ -14,6 +14,7 @@ import type { List } from "./Offer.ts"
 import * as Package from "./Package.ts"
 
 const maxDocument = 4 * 1024 * 1024
+const pageSize = 1000
 const maxPages = 1000
 const maxTags = 100_000
 
@@ -56,18 +57,23 @@ export const make = (place: OciRegistry.Place): List => {
   const registry = OciRegistry.make(place)
   const tags = Effect.gen(function*() {
     let found: ReadonlyArray<string> = []
-    let path = `/v2/${repository}/tags/list?n=1000`
+    const firstPage = `/v2/${repository}/tags/list?n=${pageSize}`
+    let path = firstPage
     for (let page = 0; page < maxPages; page++) {
       const answer = yield* registry.ask({ path, maxBytes: maxDocument })
       const read = Schema.decodeExit(Tags)(Buffer.from(answer.bytes).toString())
       if (read._tag === "Failure") {
         return yield* Package.malformed(`${host} answers without a list of tags: check that it is an OCI registry`)
       }
-      found = found.concat(read.value.tags ?? [])
+      const tags = read.value.tags ?? []
+      const last = tags.at(-1) ?? ""
+      // A registry that ignores `last` sends the same page again.
+      const mayHaveMore = tags.length === pageSize && !found.includes(last)
+      found = found.concat(tags)
       if (found.length > maxTags) break
       const next = URL.parse(RegistryHeaders.nextPage(answer.headers["link"] ?? "", answer.url) ?? "")
-      if (next === null) return found
-      path = `${next.pathname}${next.search}`
+      if (next === null && !mayHaveMore) return [...new Set(found)]
+      path = next === null ? `${firstPage}&last=${encodeURIComponent(last)}` : `${next.pathname}${next.search}`
     }
     return yield* Package.malformed(
       `${host}/${repository} has more than ${maxTags} tags, or pages without end: remove old ones`
@@ -117,11 +123,13 @@ export const fetchArchive = (
     const { config, layers = [], manifests } = manifest.value
     if (manifests !== undefined || /\.(?:image|container\.image)\./.test(config?.mediaType ?? "")) return undefined
     const [layer] = layers
-    if (layer === undefined || layers.length > 1 || layer.size > Package.maxArchive || !isDigest(layer.digest)) {
+    if (layer === undefined || layers.length > 1 || !isDigest(layer.digest)) {
       return yield* Package.malformed(`${host}/${repository} has neither an image nor one .tgz file: push one of them`)
     }
+    if (layer.size > Package.maxArchive) return yield* Package.tooLarge(`${host}/${repository}`)
     const blob = yield* registry.ask({
       path: `/v2/${repository}/blobs/${layer.digest}`,
+      isArchive: true,
       maxBytes: Package.maxArchive,
       within: "10 minutes"
     })

@@ -5,6 +5,8 @@ import type { SourceError } from "../../../deploy/platform/ReleaseSource.ts"
 
 export interface Offer {
   readonly version: string
+  /** Installed only when requested by version, never automatically. */
+  readonly isManual?: boolean
   /** Finds out its digest, which may take requests or reading. */
   readonly program: Effect.Effect<Program, SourceError>
 }

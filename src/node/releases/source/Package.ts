@@ -1,7 +1,7 @@
 /** The package of a release: its files, its version and its digest, from an archive of `npm pack` or from a folder.
  *
- * Boundary: reads, and holds all of it in memory, which is why it is bounded; `Programs` writes it down. Everything it is given comes from
- * outside: what does not fit is a `SourceError` that names it. */
+ * Archives are untrusted. They are decompressed as streams and rejected as soon as they exceed a limit, so memory use is bounded by the
+ * files that are kept. `Programs` writes those to disk. */
 import * as Effect from "effect/Effect"
 import * as Tar from "effect/encoding/Tar"
 import * as Schema from "effect/Schema"
@@ -11,13 +11,14 @@ import * as Stream from "effect/Stream"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import process from "node:process"
-import { promisify } from "node:util"
+import { pipeline } from "node:stream"
 import * as Zlib from "node:zlib"
 import { SourceError } from "../../../deploy/platform/ReleaseSource.ts"
 
 /** The package has about 1 MB, and 4 MB unpacked. */
 export const maxArchive = 64 * 1024 * 1024
-const maxUnpacked = 256 * 1024 * 1024
+const maxUnpacked = maxArchive
+export const maxManifest = 1024 * 1024
 const maxFiles = 20_000
 
 export interface File {
@@ -34,6 +35,14 @@ export interface Package {
 }
 
 export const malformed = (message: string): SourceError => new SourceError({ reason: "malformed", message })
+
+export const tooLarge = (name: string): SourceError =>
+  malformed(
+    `${name} is too large: a release may have ${
+      maxArchive / 1024 / 1024
+    } MB, packed or unpacked, and ${maxFiles} files. ` +
+      "Replace it with the output of `npm pack`"
+  )
 
 const Manifest = Schema.fromJsonString(Schema.Struct({
   version: Schema.String,
@@ -114,36 +123,64 @@ const packageOf = (files: ReadonlyArray<File>, name: string): Effect.Effect<Pack
   )
 }
 
-const gunzip = promisify<Uint8Array, Zlib.ZlibOptions, Uint8Array>(Zlib.gunzip)
+type Chunks = () => Iterable<Uint8Array> | AsyncIterable<Uint8Array>
 
-/** An archive as `npm pack` makes it; `name` stands in messages. */
-export const unpack = (archive: Uint8Array, name: string): Effect.Effect<Package, SourceError> =>
-  Effect.gen(function*() {
-    const incomplete = () => malformed(`${name} is no complete .tgz archive: copy it again`)
-    const bytes = yield* Effect.tryPromise({
-      try: () => gunzip(archive, { maxOutputLength: maxUnpacked }),
-      catch: (cause) =>
-        cause instanceof RangeError
-          ? malformed(`${name} has more than ${maxUnpacked / 1024 / 1024} MB unpacked, which is no release of Shoal`)
-          : incomplete()
-    })
-    let count = 0
-    const files = yield* Stream.succeed(bytes).pipe(
-      Stream.pipeThroughChannel(Tar.decode<never>()),
-      Stream.mapEffect(({ body, header }): Effect.Effect<ReadonlyArray<File>, SourceError | Tar.TarError> => {
-        if (++count > maxFiles) return Effect.fail(malformed(`${name} has more than ${maxFiles} files`))
-        if (header.type === "Directory") return Effect.succeed([])
-        if (header.type !== "File") {
-          return Effect.fail(malformed(`${name} has a link, ${JSON.stringify(header.path)}: pack it with \`npm pack\``))
-        }
-        const path = header.path.replace(/^(?:\.\/)+/, "")
-        return Effect.map(Stream.runCollect(body), (parts) => [{ path, bytes: Buffer.concat(parts) }])
-      }),
-      Stream.runCollect,
-      Effect.mapError((error) => error._tag === "TarError" ? incomplete() : error)
+const incomplete = (name: string): SourceError => malformed(`${name} is no complete .tgz archive: copy it again`)
+
+/** Counts all output, including headers and padding, which belong to no file. */
+const gunzip = (chunks: Chunks, name: string): Stream.Stream<Uint8Array, SourceError> =>
+  Stream.suspend(() => {
+    let size = 0
+    // Errors surface through the iterator.
+    const output: AsyncIterable<Uint8Array> = pipeline(chunks(), Zlib.createGunzip({ chunkSize: 65_536 }), () => {})
+    return Stream.tap(
+      Stream.fromAsyncIterable(output, () => incomplete(name)),
+      (part) => (size += part.length) > maxUnpacked ? Effect.fail(tooLarge(name)) : Effect.void
     )
-    return yield* packageOf(files.flat(), name)
   })
+
+/** Files that `keep` rejects are listed without their contents. */
+const readArchive = Effect.fnUntraced(function*(
+  chunks: Chunks,
+  name: string,
+  keep: (header: Tar.Header) => boolean
+): Effect.fn.Return<Package, SourceError> {
+  const files: Array<File> = []
+  let count = 0
+  let size = 0
+  yield* gunzip(chunks, name).pipe(
+    Stream.pipeThroughChannel(Tar.decode<SourceError>()),
+    Stream.runForEach(({ body, header }): Effect.Effect<void, SourceError | Tar.TarError> => {
+      size += header.size
+      if (++count > maxFiles || size > maxUnpacked) return Effect.fail(tooLarge(name))
+      if (header.type === "Directory") return Effect.void
+      if (header.type !== "File") {
+        return Effect.fail(malformed(`${name} has a link, ${JSON.stringify(header.path)}: pack it with \`npm pack\``))
+      }
+      const bytes = new Uint8Array(keep(header) ? header.size : 0)
+      files.push({ path: header.path.replace(/^(?:\.\/)+/, ""), bytes })
+      let offset = 0
+      return bytes.length === 0 ? Effect.void : Stream.runForEach(body, (part) =>
+        Effect.sync(() => {
+          bytes.set(part, offset)
+          offset += part.length
+        }))
+    }),
+    Effect.mapError((error) => error._tag === "TarError" ? incomplete(name) : error)
+  )
+  return yield* packageOf(files, name)
+})
+
+/** Extracts an `npm pack` archive. `name` identifies it in errors. */
+export const unpack = (archive: Uint8Array, name: string): Effect.Effect<Package, SourceError> =>
+  readArchive(() => [archive], name, () => true)
+
+/** Validates an archive and returns its version, holding only its manifests in memory. */
+export const versionOf = (chunks: Chunks, name: string): Effect.Effect<string, SourceError> =>
+  Effect.map(
+    readArchive(chunks, name, ({ path, size }) => Path.posix.basename(path) === "package.json" && size <= maxManifest),
+    ({ version }) => version
+  )
 
 /** Files of a folder without the packages that are installed below it: the command has its own inside. */
 const filesIn = async (folder: string): Promise<ReadonlyArray<File>> => {
@@ -173,7 +210,9 @@ export const readFolder = (folder: string): Effect.Effect<Package, SourceError> 
     catch: (cause) =>
       malformed(
         cause instanceof RangeError
-          ? `${folder} has too many files for a release of Shoal: name the folder of the package alone`
+          ? `${folder} has more than ${
+            maxUnpacked / 1024 / 1024
+          } MB or ${maxFiles} files: name the folder of the package alone`
           : `${folder} could not be read: ${cause instanceof Error ? cause.message : String(cause)}`
       )
   }).pipe(Effect.flatMap((files) => packageOf(files, folder)))

@@ -99,7 +99,9 @@ const findIn = Effect.fnUntraced(function*(
   const bytes = yield* Effect.promise(() => Fs.readFile(file).catch(() => undefined))
   if (bytes === undefined || bytes.length === 0) return {}
   const config = decodeAuthFile(TextFile.decode(bytes) ?? "")
-  if (Option.isNone(config)) return { problem: `${file} is not a valid auth file: fix it, or remove it and log in again` }
+  if (Option.isNone(config)) {
+    return { problem: `${file} is not a valid auth file: fix it, or remove it and log in again` }
+  }
   const { auths, credHelpers, credsStore = "" } = config.value
   const name = `${normalize(host)}/${repository}`
   const [server, helper] = matching(credHelpers ?? {}, name)[0] ??

@@ -11,6 +11,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import type { Program } from "../../../deploy/platform/Program.ts"
 import { type Installed, ReleaseSource, SourceError } from "../../../deploy/platform/ReleaseSource.ts"
+import * as Network from "../../../deploy/source/Network.ts"
 import * as Policy from "../../../deploy/source/Policy.ts"
 import * as Poll from "../../../deploy/source/Poll.ts"
 import * as Delivery from "./Delivery.ts"
@@ -71,8 +72,10 @@ interface Form {
   readonly list: List
 }
 
+const npmPackageOf = (source: string): string | undefined => /^npm:(.+)$/i.exec(source)?.[1]
+
 const formOf = ({ environment = process.env, source }: Settings): Form => {
-  const npm = /^npm:(.+)$/i.exec(source)?.[1]
+  const npm = npmPackageOf(source)
   if (npm !== undefined) return { name: `npm:${npm}`, isRemote: true, list: NpmSource.make(npm, environment) }
   const oci = OciSource.parse(source)
   if (oci !== undefined) {
@@ -83,7 +86,7 @@ const formOf = ({ environment = process.env, source }: Settings): Form => {
     }
   }
   if (/^https?:/i.test(source)) {
-    return { name: Http.placeOf(source), isRemote: true, list: ManifestSource.make(source) }
+    return { name: Http.placeOf(source), isRemote: true, list: ManifestSource.make(source, Network.read(environment)) }
   }
   const path = Path.resolve(source)
   return { name: path, isRemote: false, list: LocalSource.make(path) }
@@ -106,7 +109,7 @@ const make = (settings: Settings): Effect.Effect<ReleaseSource["Service"], Sourc
       yield* checked(program)
       const installed = yield* Programs.find(folder, program)
       if (installed !== undefined) return installed
-      const found = yield* Delivery.fetch(program, environment)
+      const found = yield* Delivery.fetch(program, { environment, npmPackage: npmPackageOf(settings.source) })
       return "image" in found
         ? { program, entry: found.image }
         : yield* Programs.install(folder, program, found)
@@ -115,7 +118,8 @@ const make = (settings: Settings): Effect.Effect<ReleaseSource["Service"], Sourc
     return ReleaseSource.of({
       name,
       pauseMs: (looked) => Poll.pauseMs(isRemote, looked),
-      newest: (running) => choose((offers) => Policy.allowed(offers, { policy, running })),
+      newest: (running) =>
+        choose((offers) => Policy.allowed(offers.filter(({ isManual }) => isManual !== true), { policy, running })),
       find: (version) => choose((offers) => Policy.named(offers, version)),
       install,
       keep: (programs) => Programs.keep(folder, programs)

@@ -79,4 +79,51 @@ describe("releases in the registry of npm's configuration", () => {
         assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /^malformed: .*: check the registry in \.npmrc$/)
       }
     }))
+
+  it.live("are not taken above the latest tag unless requested by version", () =>
+    Effect.gen(function*() {
+      const { pages, source, versions } = yield* started
+      pages["/npm/shoal"] = () => ({
+        body: JSON.stringify({ versions, "dist-tags": { latest: "1.9.0", next: "1.10.0" } })
+      })
+      assert.strictEqual(Sources.versionIn(yield* source.newest("1.0.0")), "1.9.0")
+      assert.strictEqual(Sources.versionIn(yield* source.newest("1.9.0")), "none")
+      assert.strictEqual(Sources.versionIn(yield* source.find("1.10.0")), "1.10.0")
+    }))
+
+  it.live("use the registry's login for tarballs on its origin, and nowhere else", () =>
+    Effect.gen(function*() {
+      const { archive, pages, published, server, source } = yield* started
+      pages["/files/a.tgz"] = () => ({ body: archive })
+      published.dist.tarball = `${server.origin}/files/a.tgz`
+      assert.isTrue(Fs.existsSync((yield* source.install(Option.getOrThrow(yield* source.newest("1.0.0")))).entry))
+      const other = yield* Server.make
+      other.answer = () => ({ body: archive })
+      published.dist.tarball = `${other.origin}/npm/a.tgz`
+      yield* source.newest("1.0.0")
+      assert.deepStrictEqual(other.asked.map(({ headers }) => headers.authorization), [undefined])
+    }))
+
+  it.live("accept a login in the registry's URL, however .npmrc is encoded, and never record it", () =>
+    Effect.gen(function*() {
+      const { environment, pages, published, server, source } = yield* started
+      const registry = `http://ada:p%40ss@${server.host}/npm`
+      published.dist.tarball = `${registry}/shoal/-/shoal.tgz`
+      server.answer = ({ headers, url }) =>
+        headers.authorization === `Basic ${btoa("ada:p@ss")}` ? pages[url]?.() : { status: 401 }
+      for (const encoding of ["utf8", "utf16le"] as const) {
+        Fs.writeFileSync(environment.npm_config_userconfig, `\uFEFFregistry=${registry}\r\n`, encoding)
+        assert.strictEqual(
+          Option.getOrThrow(yield* source.newest("1.0.0")).location,
+          `${server.origin}/npm/shoal/-/shoal.tgz`
+        )
+      }
+    }))
+
+  it.live("report a version that has only a SHA-1 checksum", () =>
+    Effect.gen(function*() {
+      const { published, source, versions } = yield* started
+      versions["1.11.0"] = { dist: { tarball: published.dist.tarball, shasum: "0".repeat(40) } }
+      assert.match(yield* Sources.troubleOf(source.newest("1.10.0")), /1\.11\.0 has no sha256 or stronger hash/)
+    }))
 })

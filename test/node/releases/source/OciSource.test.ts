@@ -44,7 +44,9 @@ const started = Effect.gen(function*() {
     return pathname === `/v2/team/shoal/blobs/${layer.digest}` ? { body: state.archive } : { status: 404 }
   }
   server.answer = registry
-  const source = yield* Sources.of(`oci://${server.host}/team/shoal`, root, { environment: { DOCKER_CONFIG: root } })
+  const source = yield* Sources.of(`oci://${server.host}/team/shoal`, root, {
+    environment: { DOCKER_CONFIG: root, HOME: root }
+  })
   const paths = () => server.asked.map(({ method, url }) => `${method} ${url.split("?", 1)[0]}`)
   return { root, server, registry, state, digest, source, paths }
 })
@@ -147,5 +149,38 @@ describe("releases in an OCI registry", () => {
         /^malformed: .* pages without end: remove old ones/
       )
       assert.strictEqual(server.asked.length, 2)
+    }))
+
+  it.live("are found past a full page that has no Link header", () =>
+    Effect.gen(function*() {
+      const { registry, server, source } = yield* started
+      const tags = [...Array.from({ length: 1000 }, (_, i) => `0-build-${i}`), "1.10.0"]
+      server.answer = (asked) => {
+        const from = tags.indexOf(new URL(asked.url, server.origin).searchParams.get("last") ?? "") + 1
+        return asked.url.includes("/tags/")
+          ? { body: bytesOf({ tags: tags.slice(from, from + 1000) }) }
+          : registry(asked)
+      }
+      assert.strictEqual(Sources.versionIn(yield* source.newest("1.0.0")), "1.10.0")
+      // A registry that ignores `last`.
+      server.answer = (asked) =>
+        asked.url.includes("/tags/") ? { body: bytesOf({ tags: tags.slice(1) }) } : registry(asked)
+      assert.strictEqual(Sources.versionIn(yield* source.newest("1.0.0")), "1.10.0")
+    }))
+
+  it.live("name a missing credential helper, and exchange an identity token", () =>
+    Effect.gen(function*() {
+      const { registry, root, server, source } = yield* started
+      server.answer = (asked) => {
+        if (asked.headers.authorization === "Bearer access") return registry(asked)
+        return new URLSearchParams(asked.body.toString()).get("refresh_token") === "refresh"
+          ? { body: bytesOf({ access_token: "access" }) }
+          : { status: 401, headers: { "www-authenticate": `Bearer realm="${server.origin}/token"` } }
+      }
+      const save = (config: object) => Fs.writeFileSync(Path.join(root, "config.json"), bytesOf(config))
+      save({ credsStore: "missing" })
+      assert.include(yield* Sources.troubleOf(source.newest("1.0.0")), "docker-credential-missing is not installed")
+      save({ auths: { [`${server.host}/team`]: { identitytoken: "refresh" } } })
+      assert.strictEqual(Sources.versionIn(yield* source.newest("1.0.0")), "1.10.0")
     }))
 })

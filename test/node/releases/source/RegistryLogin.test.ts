@@ -19,7 +19,9 @@ const helper = (name: string, script: string) =>
 /** The password that `config` yields, or else the problem. */
 const find = async (config: unknown, host = "registry.example") => {
   save(config)
-  const { login, problem } = await Effect.runPromise(RegistryLogin.find({ host, repository: "team/shoal", environment }))
+  const { login, problem } = await Effect.runPromise(
+    RegistryLogin.find({ host, repository: "team/shoal", environment })
+  )
   return login === undefined ? problem : "password" in login ? login.password : `token ${login.identitytoken}`
 }
 

@@ -8,6 +8,7 @@ export interface Asked {
   readonly method: string
   readonly url: string
   readonly headers: Http.IncomingHttpHeaders
+  readonly body: Buffer
 }
 
 export interface Answer {
@@ -41,14 +42,18 @@ export interface Server {
 
 export const make = Effect.acquireRelease(
   Effect.callback<{ readonly server: Server; readonly http: Http.Server }>((resume) => {
-    const http = Http.createServer(({ headers, method = "", url = "" }, response) => {
-      const asked = { method, url, headers }
-      server.asked.push(asked)
-      const answer = server.answer(asked)
-      if (answer === undefined) return
-      response.writeHead(answer.status ?? 200, answer.headers)
-      if (answer.body instanceof Readable && method !== "HEAD") answer.body.pipe(response)
-      else response.end(method === "HEAD" ? undefined : answer.body)
+    const http = Http.createServer((request, response) => {
+      const parts: Array<Buffer> = []
+      request.on("data", (part: Buffer) => parts.push(part)).on("end", () => {
+        const { headers, method = "", url = "" } = request
+        const asked = { method, url, headers, body: Buffer.concat(parts) }
+        server.asked.push(asked)
+        const answer = server.answer(asked)
+        if (answer === undefined) return
+        response.writeHead(answer.status ?? 200, answer.headers)
+        if (answer.body instanceof Readable && method !== "HEAD") answer.body.pipe(response)
+        else response.end(method === "HEAD" ? undefined : answer.body)
+      })
     })
     const server: Server = { origin: "", host: "", asked: [], answer: () => ({ status: 404 }) }
     http.listen(0, "127.0.0.1", () => {

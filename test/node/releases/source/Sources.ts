@@ -21,5 +21,5 @@ export const versionIn = Option.match({
 })
 
 /** Why it fails: `reason: message`. */
-export const troubleOf = <A>(effect: Effect.Effect<A, SourceError>): Effect.Effect<string, A> =>
+export const troubleOf = <A, R>(effect: Effect.Effect<A, SourceError, R>): Effect.Effect<string, A, R> =>
   Effect.map(Effect.flip(effect), ({ message, reason }) => `${reason}: ${message}`)

@@ -51,6 +51,12 @@ const troubles: ReadonlyArray<readonly [string, () => Server.Answer, RegExp, lea
     /too many requests from here \(429\)/,
     7_200_000
   ],
+  [
+    "limits the rate with 403",
+    () => ({ status: 403, headers: { "retry-after": "7200" } }),
+    /too many requests/,
+    7_200_000
+  ],
   ["is broken", () => ({ status: 500 }), /answers with status 500: /],
   ["answers something else", () => ({ body: "<html>Welcome</html>" }), /is no JSON|without a list of tags/],
   ["never ends its answer", () => ({ body: Server.endless() }), /sends more than \d+ MB: /]
