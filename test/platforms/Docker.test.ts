@@ -68,6 +68,7 @@ describe("nodes in containers", () => {
       await podman.run("build", "--tag", `localhost/${name}`, "--file", file, shared)
     }
     const options = ["--volume", `${shared}:/shared`, "--env", "SHOAL_OWN=kept", "--network", "none"]
+    options.push("--shm-size", "8m")
     await podman.run("create", "--name", "base", ...podman.limits, ...options, "localhost/runs")
     own.socket = await podman.serve()
   })
@@ -87,6 +88,14 @@ describe("nodes in containers", () => {
   it("have the settings of the container that launched them, and what is theirs", () => {
     const [start = ""] = starts("00000000000000a1")
     assert.match(start, /^\{.*"replaces":"a".*\} a\.b 127\.0\.0\.1:2 \/data\/next kept$/)
+  })
+
+  it("keep its shared memory size", async () => {
+    const format = "{{.HostConfig.ShmSize}}"
+    assert.strictEqual(
+      (await podman?.run("inspect", "--format", format, "shoal-launch-00000000000000a1"))?.trim(),
+      "8388608"
+    )
   })
 
   it.live("are refused where there is no engine, and for a release that is no image", () =>

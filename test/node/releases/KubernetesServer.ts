@@ -80,8 +80,13 @@ const start = ({ deployment, run }: Options) => {
       phase: "Running",
       containerStatuses: [
         words === undefined
-          ? { restartCount: 0, state: { running: {} } }
-          : { restartCount: 1, state: { waiting: { reason: "CrashLoopBackOff" } }, lastState: { terminated } }
+          ? { name: "node", restartCount: 0, state: { running: {} } }
+          : {
+            name: "node",
+            restartCount: 1,
+            state: { waiting: { reason: "CrashLoopBackOff" } },
+            lastState: { terminated }
+          }
       ]
     }
   }

@@ -7,15 +7,14 @@ import * as Arguments from "./Arguments.ts"
 const Texts = Schema.optionalKey(Schema.NullOr(Schema.Array(Schema.String)))
 const Record = Schema.Record(Schema.String, Schema.Unknown)
 
-const Config = Schema.Struct({
-  Env: Texts,
-  Cmd: Texts,
-  Entrypoint: Schema.optionalKey(Schema.NullOr(Schema.Union([Schema.String, Schema.Array(Schema.String)]))),
-  User: Schema.optionalKey(Schema.String),
-  WorkingDir: Schema.optionalKey(Schema.String),
-  Labels: Schema.optionalKey(Schema.NullOr(Schema.Record(Schema.String, Schema.String))),
-  StopTimeout: Schema.optionalKey(Schema.NullOr(Schema.Finite))
-})
+const Config = Schema.StructWithRest(
+  Schema.Struct({
+    Env: Texts,
+    Cmd: Texts,
+    Labels: Schema.optionalKey(Schema.NullOr(Schema.Record(Schema.String, Schema.String)))
+  }),
+  [Record]
+)
 
 /** An image, of which only its defaults count. */
 export const Image = Schema.Struct({ Config: Schema.optionalKey(Schema.NullOr(Config)) })
@@ -31,35 +30,34 @@ export const Container = Schema.Struct({
   NetworkSettings: Schema.Struct({
     Networks: Schema.optionalKey(Schema.NullOr(Schema.Record(
       Schema.String,
-      Schema.Struct({ Aliases: Texts })
+      Schema.Struct({
+        Aliases: Texts,
+        Links: Texts,
+        DriverOpts: Schema.optionalKey(Schema.Unknown),
+        GwPriority: Schema.optionalKey(Schema.Unknown)
+      })
     )))
   })
 })
 export type Container = typeof Container.Type
 
-/** What people set for a container of a service; the rest follows from it, or differs between engines. */
-const kept = [
-  "Binds",
-  "CapAdd",
-  "CapDrop",
-  "CpuPeriod",
-  "CpuQuota",
-  "CpuShares",
-  "CpusetCpus",
-  "Dns",
-  "ExtraHosts",
-  "GroupAdd",
-  "Init",
-  "LogConfig",
-  "Memory",
-  "Mounts",
-  "NanoCpus",
-  "NetworkMode",
-  "ReadonlyRootfs",
-  "RestartPolicy",
-  "SecurityOpt",
-  "Tmpfs"
-]
+/** Settings that identify one container or its terminal, or that `copy` computes. All others are copied, even unknown ones. */
+const omitted = new Set([
+  "AttachStderr",
+  "AttachStdin",
+  "AttachStdout",
+  "AutoRemove", // the logs of a failed launch must outlive it
+  "Cmd",
+  "ConsoleSize",
+  "ContainerIDFile",
+  "Hostname",
+  "MacAddress",
+  "PortBindings",
+  "StdinOnce"
+])
+
+/** Docker reports these as null when unset, so zero or an empty list is a choice. Podman reports zero either way. */
+const nullable = new Set(["MaskedPaths", "MemorySwappiness", "ReadonlyPaths"])
 
 const isSet = (value: unknown): boolean =>
   value !== undefined && value !== null && value !== 0 && value !== "" && value !== false &&
@@ -73,6 +71,17 @@ const ulimits = (given: unknown) =>
   isUlimits(given) && given.length > 0
     ? { Ulimits: given.map((one) => ({ ...one, Name: one.Name.replace(/^RLIMIT_/, "").toLowerCase() })) }
     : {}
+
+const hostConfigOf = (given: Container["HostConfig"]): Container["HostConfig"] => {
+  // Podman reports this placeholder instead of its runtime, and keeps its own state in the annotations.
+  const isPodman = given["Runtime"] === "oci"
+  const isCopied = ([name, value]: readonly [string, unknown]) =>
+    !omitted.has(name) &&
+    (isPodman
+      ? isSet(value) && name !== "Runtime" && name !== "Annotations"
+      : isSet(value) || nullable.has(name) && value !== null)
+  return { ...Object.fromEntries(Object.entries(given).filter(isCopied)), ...ulimits(given["Ulimits"]) }
+}
 
 const same = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b)
 
@@ -94,7 +103,7 @@ export interface Next {
 }
 
 export const copy = ({ Config: own, HostConfig, Id, NetworkSettings }: Container, before: Image, next: Next) => {
-  const defaults = before.Config ?? {}
+  const defaults: Container["Config"] = before.Config ?? {}
   const given = new Map(
     (own.Env ?? []).filter((one) => !(defaults.Env ?? []).includes(one)).map((one) => {
       const at = one.indexOf("=")
@@ -103,26 +112,21 @@ export const copy = ({ Config: own, HostConfig, Id, NetworkSettings }: Container
   )
   for (const name of ["HOSTNAME", "container"]) given.delete(name) // set by the engine
   for (const [name, value] of Object.entries(next.env)) given.set(name, value)
-  const changed = <K extends keyof typeof own>(name: K) =>
-    isSet(own[name]) && !same(own[name], defaults[name]) ? { [name]: own[name] } : {}
+  const changed = Object.fromEntries(
+    Object.entries(own).filter(([name, value]) => !omitted.has(name) && isSet(value) && !same(value, defaults[name]))
+  )
   const args = Arguments.without(own.Cmd ?? [], new Set(["name", "join", "data-dir"]))
   const labels = Object.entries(own.Labels ?? {}).filter(([name, value]) => defaults.Labels?.[name] !== value)
-  const networks = Object.entries(NetworkSettings.Networks ?? {}).map(([name, { Aliases }]) =>
-    [name, { Aliases: (Aliases ?? []).filter((alias) => !Id.startsWith(alias)) }] as const
+  const networks = Object.entries(NetworkSettings.Networks ?? {}).map(([name, { Aliases, ...endpoint }]) =>
+    [name, { ...endpoint, Aliases: (Aliases ?? []).filter((alias) => !Id.startsWith(alias)) }] as const
   )
   return {
+    ...changed,
     Image: next.image,
     Env: [...given].map(([name, value]) => `${name}=${value}`),
     ...(same(own.Cmd, defaults.Cmd) ? {} : { Cmd: args }),
-    ...changed("Entrypoint"),
-    ...changed("User"),
-    ...changed("WorkingDir"),
-    ...changed("StopTimeout"),
     Labels: { ...Object.fromEntries(labels), ...next.labels },
-    HostConfig: {
-      ...Object.fromEntries(kept.filter((name) => isSet(HostConfig[name])).map((name) => [name, HostConfig[name]])),
-      ...ulimits(HostConfig["Ulimits"])
-    },
+    HostConfig: hostConfigOf(HostConfig),
     NetworkingConfig: { EndpointsConfig: Object.fromEntries(networks) }
   }
 }

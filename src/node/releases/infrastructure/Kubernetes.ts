@@ -3,6 +3,7 @@
  * Job: create, get, list, patch and delete, and no watch. Every change names the version that it is based on; where somebody else was faster
  * it is made again.
  * Boundary: `KubernetesObjects` says what is written. Services find the pods of both Deployments by the labels that they share. */
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
@@ -118,6 +119,11 @@ const repeated = <A>(change: Effect.Effect<A, Changed | InfrastructureError>): E
     Effect.catchTag("Changed", () => Effect.fail(refuse("others change the Deployments of Shoal all the time")))
   )
 
+const unknownContainer = ({ metadata }: Objects.Deployment): InfrastructureError =>
+  refuse(
+    `cannot tell which container of the Deployment ${metadata.name} runs Shoal: name it in the pod annotation ${Objects.containerAnnotation}`
+  )
+
 const make = (own: Elsewhere.Own, place: Place): Infrastructure["Service"] => {
   const api = client(place)
   const done = written(place)
@@ -125,7 +131,8 @@ const make = (own: Elsewhere.Own, place: Place): Infrastructure["Service"] => {
 
   const launch = ({ id, installed, name, replaces }: Launch) =>
     repeated(Effect.gen(function*() {
-      const { deployment, image: ownImage } = yield* self
+      const { deployment, pod } = yield* self
+      const ownImage = Objects.imageOf(pod, deployment) ?? (yield* unknownContainer(deployment))
       const image = yield* Elsewhere.imageOf({ installed }, ownImage, "--infrastructure kubernetes")
       if (!Objects.takesTurns(deployment)) {
         return yield* refuse(
@@ -137,7 +144,7 @@ const make = (own: Elsewhere.Own, place: Place): Infrastructure["Service"] => {
       if (both.some((one) => Objects.entriesOf(one).some((entry) => entry.id === id))) return
       const former = Elsewhere.isFile(own.installed.entry) ? { ...own.installed, entry: ownImage } : own.installed
       const entry: Objects.Entry = { id, replaces, name, installed: former }
-      const target = both.find(({ spec }) => Objects.imageOf(spec.template.spec) === image)
+      const target = both.find((one) => Objects.nodeOf(one)?.image === image)
       if (target !== undefined && (target === deployment || (target.spec.replicas ?? 1) > 0)) {
         const change = Objects.scale(target, 1, [...Objects.entriesOf(target), entry])
         return yield* Effect.flatMap(api.change(target.metadata.name, change), done)
@@ -154,6 +161,7 @@ const make = (own: Elsewhere.Own, place: Place): Infrastructure["Service"] => {
       const entries = Objects.entriesOf(deployment)
       if (entries.length === 0) return []
       const pods = yield* api.podsOf(deployment)
+      const now = yield* Clock.currentTimeMillis
       const taken = new Set(entries.map(({ pod }) => pod))
       const free = pods.filter(({ metadata }) => !taken.has(metadata.name))
       return entries.map(({ id, pod: name }): Found => {
@@ -163,7 +171,7 @@ const make = (own: Elsewhere.Own, place: Place): Infrastructure["Service"] => {
             ? { id, state: "running" }
             : { id, state: "ended", detail: "its pod is gone" }
         }
-        const detail = Objects.problemOf(pod)
+        const detail = Objects.problemOf(pod, deployment, now)
         return detail === undefined ? { id, state: "running" } : { id, state: "ended", detail }
       })
     })
@@ -202,7 +210,7 @@ const parts = (place: Place) => {
     const deployment = name === undefined ? undefined : yield* api.deployment(name)
     return deployment === undefined
       ? yield* refuse(`the pod ${place.pod} belongs to no Deployment`)
-      : { pod, deployment, image: Objects.imageOf(pod.spec) }
+      : { pod, deployment }
   })
   /** One pod less: this one, if it is there. What a release has made goes with its last pod. */
   const shrink = (deployment: Objects.Deployment, pod: string | undefined, id?: string) =>

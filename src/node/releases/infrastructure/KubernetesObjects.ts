@@ -17,9 +17,13 @@ const Metadata = Schema.Struct({
 })
 
 const Container = Schema.Struct({
+  name: Schema.String,
   image: Schema.String,
+  args: Schema.optionalKey(Schema.Array(Schema.String)),
+  command: Schema.optionalKey(Schema.Array(Schema.String)),
   env: Schema.optionalKey(Schema.Array(Schema.Struct({ name: Schema.String })))
 })
+type Container = typeof Container.Type
 const Spec = Schema.Struct({ containers: Schema.Array(Container) })
 
 export const Deployment = Schema.Struct({
@@ -53,7 +57,13 @@ export const Pod = Schema.Struct({
   }),
   spec: Spec,
   status: Schema.optionalKey(Schema.Struct({
+    conditions: Schema.optionalKey(Schema.Array(Schema.Struct({
+      reason: Schema.optionalKey(Schema.String),
+      message: Schema.optionalKey(Schema.String),
+      lastTransitionTime: Schema.optionalKey(Schema.NullOr(Schema.String))
+    }))),
     containerStatuses: Schema.optionalKey(Schema.Array(Schema.Struct({
+      name: Schema.String,
       restartCount: Schema.optionalKey(Schema.Finite),
       state: Ended,
       lastState: Ended
@@ -106,11 +116,31 @@ export const takesTurns = ({ spec }: Deployment): boolean =>
   spec.selector.matchLabels?.[turn] !== undefined &&
   spec.selector.matchLabels[turn] === spec.template.metadata.labels?.[turn]
 
-/** The container of the node: with settings of Shoal, or the first. */
-const nodeOf = (containers: (typeof Spec.Type)["containers"]) =>
-  containers.find(({ env = [] }) => env.some(({ name }) => name.startsWith("SHOAL_"))) ?? containers[0]
+/** The pod annotation that names the node's container. */
+export const containerAnnotation = "shoal.container"
 
-export const imageOf = ({ containers }: typeof Spec.Type): string => nodeOf(containers)?.image ?? ""
+/** Signs that a container runs the node, strongest first. A sidecar may share some: `kubectl set env` changes every container. */
+const signs: ReadonlyArray<(container: Container) => boolean> = [
+  ({ env = [] }) => env.some(({ name }) => name === variable.name),
+  ({ name }) => name === "shoal",
+  ({ image }) => /(?:^|\/)shoal(?:[:@][^/]*)?$/.test(image),
+  ({ env = [] }) => env.some(({ name }) => name.startsWith("SHOAL_") && !/^SHOAL_(?:SERVER|KEY|TOKEN)/.test(name)),
+  ({ args = [], command = [] }) => /^up(?: |$)|\bshoal(?:\.js)? up\b/.test([...command, ...args].join(" ")),
+  ({ name }) => name === "node",
+  ({ env = [] }) => env.some(({ name }) => name.startsWith("SHOAL_KEY"))
+]
+
+/** The node's container, unless that is ambiguous. Reads the template, which has no injected sidecars. */
+export const nodeOf = ({ spec: { template: { metadata, spec } } }: Deployment): Container | undefined => {
+  const named = metadata.annotations?.[containerAnnotation]
+  if (named !== undefined) return spec.containers.find(({ name }) => name === named)
+  const candidates = signs.reduce((left, sign) => left.some(sign) ? left.filter(sign) : left, spec.containers)
+  return candidates.length === 1 ? candidates[0] : undefined
+}
+
+/** The image that the node in `pod` runs. */
+export const imageOf = (pod: Pod, deployment: Deployment): string | undefined =>
+  pod.spec.containers.find(({ name }) => name === nodeOf(deployment)?.name)?.image
 
 /** How a pod learns that it has to ask which node it is. */
 export const variable = { name: "SHOAL_LAUNCH", value: "kubernetes" }
@@ -119,9 +149,10 @@ const withoutLaunch = (env: ReadonlyArray<{ readonly name: string }> = []) =>
   env.filter(({ name }) => name !== variable.name)
 
 /** The pods of the next release are like those of `own`, but for their image. */
-const templateOf = ({ spec }: Deployment, name: string, image: string) => {
+const templateOf = (own: Deployment, name: string, image: string) => {
+  const { spec } = own
   const { metadata, spec: pod } = spec.template
-  const node = nodeOf(pod.containers)
+  const node = nodeOf(own)
   return {
     ...spec.template,
     metadata: { ...metadata, labels: { ...metadata.labels, [turn]: name } },
@@ -176,17 +207,27 @@ export const expendable = { metadata: { annotations: { "controller.kubernetes.io
 /** Reasons for which a container waits that time does not heal. */
 const stuck = /^(?:ErrImage|ImagePull|InvalidImage|CreateContainer|RunContainer|CrashLoop)/
 
-/** Why it does not run, if so. */
-export const problemOf = ({ metadata, status }: Pod): string | undefined => {
+/** Gives an autoscaler time to add a machine, yet reports the scheduler's reason before the launch times out. */
+const scheduleWithinMs = 240_000
+const decodeTime = Schema.decodeUnknownOption(Schema.DateFromString)
+
+const lastLine = (message = ""): string =>
+  message.trim().split("\n").at(-1)?.replace(/\p{Cc}/gu, " ").slice(0, 200) ?? ""
+
+/** Why the pod's node is not running, if it is not. Sidecars are ignored. */
+export const problemOf = ({ metadata, status }: Pod, deployment: Deployment, now: number): string | undefined => {
   if (metadata.deletionTimestamp !== undefined) return "its pod ends"
-  for (const { lastState, restartCount = 0, state } of status?.containerStatuses ?? []) {
-    const ended = state?.terminated ?? (restartCount > 0 ? lastState?.terminated : undefined)
-    const words = (message = "") => message.trim().split("\n").at(-1)?.replace(/\p{Cc}/gu, " ").slice(0, 200) ?? ""
-    if (ended !== undefined) {
-      return `exit ${ended.exitCode ?? "unknown"}: ${words(ended.message) || ended.reason || "no words"}`
-    }
-    const { message, reason = "" } = state?.waiting ?? {}
-    if (stuck.test(reason)) return `${reason}: ${words(message)}`
+  const pending = status?.conditions?.find(({ reason }) => reason === "Unschedulable")
+  const since = decodeTime(pending?.lastTransitionTime)
+  if (Option.exists(since, (time) => now - time.getTime() >= scheduleWithinMs)) {
+    return `Unschedulable: ${lastLine(pending?.message)}`
   }
-  return undefined
+  const { lastState, restartCount = 0, state } =
+    status?.containerStatuses?.find(({ name }) => name === nodeOf(deployment)?.name) ?? {}
+  const ended = state?.terminated ?? (restartCount > 0 ? lastState?.terminated : undefined)
+  if (ended !== undefined) {
+    return `exit ${ended.exitCode ?? "unknown"}: ${lastLine(ended.message) || ended.reason || "no output"}`
+  }
+  const { message, reason = "" } = state?.waiting ?? {}
+  return stuck.test(reason) ? `${reason}: ${lastLine(message)}` : undefined
 }
