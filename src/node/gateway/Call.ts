@@ -23,6 +23,8 @@ export interface Asked {
   readonly path: ReadonlyArray<string>
   /** It came from outside, not from another node. */
   readonly entry: boolean
+  /** The path and query as the client sent them. Set only on the entry node. */
+  readonly requestUrl?: string | undefined
   /** As in `Executor.CallHead`. */
   readonly origin?: string | undefined
   readonly base?: string | undefined

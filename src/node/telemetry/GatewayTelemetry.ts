@@ -22,11 +22,10 @@ const farewell = "1 second"
 /** Undefined when it cannot begin. */
 export const open = async (settings: Settings, log: Exporters.Log): Promise<Telemetry | undefined> => {
   const { metrics, sampling, traces } = settings
-  const complain = Exporters.complainer(log)
   const scope = Scope.makeUnsafe()
   const exporters = Layer.mergeAll(
-    traces === undefined ? Layer.empty : Exporters.traces(settings, traces, complain),
-    metrics === undefined ? Layer.empty : Exporters.metrics(settings, metrics, complain)
+    traces === undefined ? Layer.empty : Exporters.traces(settings, traces, log),
+    metrics === undefined ? Layer.empty : Exporters.metrics(settings, metrics, log)
   )
   const built = await Effect.runPromiseExit(
     Effect.flatMap(Layer.buildWithScope(exporters, scope), (context) => Effect.provideContext(Effect.tracer, context))

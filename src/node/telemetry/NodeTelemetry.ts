@@ -3,7 +3,6 @@
  * Boundary: `GatewayTelemetry` exports those of the gateway, and all traces. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import process from "node:process"
 import type { NodeConfig } from "../NodeConfig.ts"
@@ -13,12 +12,10 @@ import * as OtelSettings from "./OtelSettings.ts"
 export const begin = Effect.fnUntraced(function*(
   { name, release }: Pick<NodeConfig, "name" | "release">
 ): Effect.fn.Return<OtelSettings.Settings | undefined, never, Scope.Scope> {
-  const read = OtelSettings.read(process.env, { instance: name, release })
-  if (Result.isFailure(read)) {
-    yield* Effect.annotateLogs(Effect.logWarning("no traces and metrics are exported"), { cause: read.failure })
-    return undefined
+  const { settings, warnings } = OtelSettings.read(process.env, { instance: name, release })
+  for (const cause of warnings) {
+    yield* Effect.annotateLogs(Effect.logWarning("ignoring an OpenTelemetry setting"), { cause })
   }
-  const settings = read.success
   if (settings?.metrics === undefined) return settings
   const { metrics } = settings
   const context = yield* Effect.context<never>()
@@ -26,7 +23,7 @@ export const begin = Effect.fnUntraced(function*(
     void Effect.runForkWith(context)(Effect.annotateLogs(Effect.logWarning(message), fields))
   // Loaded only where it is used.
   yield* Effect.promise(() => import("./Exporters.ts")).pipe(
-    Effect.flatMap((_) => Layer.build(_.metrics(settings, metrics, _.complainer(log)))),
+    Effect.flatMap((_) => Layer.build(_.metrics(settings, metrics, log))),
     Effect.catchCause((cause) => Effect.logWarning("the metrics of the control plane are not exported", cause))
   )
   return settings

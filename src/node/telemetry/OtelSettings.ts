@@ -6,6 +6,8 @@ import * as Result from "effect/Result"
 
 export type Protocol = "http/protobuf" | "http/json"
 
+export type Signal = "TRACES" | "METRICS"
+
 export interface Settings {
   readonly variables: Readonly<Record<string, string>>
   /** Undefined: not exported. */
@@ -26,21 +28,66 @@ export interface Sampling {
 
 type Variables = Readonly<Record<string, string | undefined>>
 
-const protocols: ReadonlyArray<string> = ["http/protobuf", "http/json"] satisfies ReadonlyArray<Protocol>
-const isProtocol = (text: string): text is Protocol => protocols.includes(text)
-
 /** Only the collector of this machine is there without being named. */
 const defaultEndpoint = "http://localhost:4318"
 
-const wholeNumbers = [
-  "OTEL_EXPORTER_OTLP_TIMEOUT",
-  "OTEL_EXPORTER_OTLP_TRACES_TIMEOUT",
-  "OTEL_EXPORTER_OTLP_METRICS_TIMEOUT",
-  "OTEL_BSP_EXPORT_TIMEOUT",
-  "OTEL_BSP_SCHEDULE_DELAY",
-  "OTEL_BSP_MAX_EXPORT_BATCH_SIZE",
-  "OTEL_METRIC_EXPORT_TIMEOUT",
-  "OTEL_METRIC_EXPORT_INTERVAL"
+interface Rule {
+  readonly names: RegExp
+  readonly expected: string
+  readonly accepts: (value: string) => boolean
+}
+
+const otlp = (option: string): RegExp => new RegExp(`^OTEL_EXPORTER_OTLP_(?:TRACES_|METRICS_)?${option}$`)
+
+const oneOf = (...values: ReadonlyArray<string>): Omit<Rule, "names"> => ({
+  expected: values.join(" or "),
+  accepts: (value) => values.includes(value)
+})
+
+const pairs: Omit<Rule, "names"> = {
+  expected: "key=value pairs with percent-encoded values (write % as %25)",
+  accepts: (value) => value.includes("=") && Result.isSuccess(Result.try(() => decodeURIComponent(value)))
+}
+
+const milliseconds: Omit<Rule, "names"> = {
+  expected: "a whole number of milliseconds",
+  accepts: (value) => /^\d{1,9}$/.test(value)
+}
+
+/** Covers every variable whose value could make Effect's exporters fail to start. */
+const rules: ReadonlyArray<Rule> = [
+  { names: /^OTEL_SDK_DISABLED$/, ...oneOf("true", "false") },
+  {
+    names: otlp("ENDPOINT"),
+    expected: `a URL such as ${defaultEndpoint}`,
+    accepts: (value) => /^https?:$/.test(URL.parse(value)?.protocol ?? "")
+  },
+  {
+    names: otlp("PROTOCOL"),
+    ...oneOf("http/protobuf", "http/json"),
+    expected: "http/protobuf or http/json, which collectors accept on port 4318"
+  },
+  { names: otlp("COMPRESSION"), ...oneOf("gzip", "none") },
+  { names: otlp("TEMPORALITY_PREFERENCE"), ...oneOf("cumulative", "delta", "lowmemory") },
+  { names: otlp("HEADERS"), ...pairs },
+  { names: /^OTEL_RESOURCE_ATTRIBUTES$/, ...pairs },
+  { names: otlp("TIMEOUT"), ...milliseconds },
+  { names: /^OTEL_(?:BSP|METRIC)_EXPORT_TIMEOUT$/, ...milliseconds },
+  {
+    names: /^OTEL_(?:BSP_SCHEDULE_DELAY|BSP_MAX_EXPORT_BATCH_SIZE|METRIC_EXPORT_INTERVAL)$/,
+    expected: "a positive whole number",
+    accepts: (value) => milliseconds.accepts(value) && Number(value) > 0
+  },
+  {
+    names: /^OTEL_TRACES_SAMPLER$/,
+    expected: "always_on, always_off or traceidratio, optionally prefixed with parentbased_",
+    accepts: (value) => /^(?:parentbased_)?(?:always_on|always_off|traceidratio)$/.test(value)
+  },
+  {
+    names: /^OTEL_TRACES_SAMPLER_ARG$/,
+    expected: "a ratio from 0 to 1",
+    accepts: (value) => Number(value) >= 0 && Number(value) <= 1
+  }
 ]
 
 /** Names and values that are compared regardless of case, as the specification wants it. */
@@ -57,76 +104,61 @@ const given = (env: Variables): Record<string, string> => {
   return found
 }
 
-/** Undefined: nothing is exported. A failure names the variable that is wrong. */
+/** The variable that sets an exporter option: the signal's own if present, or else the shared one. */
+export const variableFor = (variables: Variables, signal: Signal, option: string): string => {
+  const own = `OTEL_EXPORTER_OTLP_${signal}_${option}`
+  return own in variables ? own : `OTEL_EXPORTER_OTLP_${option}`
+}
+
+/** The timeout of one export request. Zero means no limit. */
+export const timeoutMs = ({ variables }: Settings, signal: Signal): number =>
+  Number(variables[variableFor(variables, signal, "TIMEOUT")] ?? 10_000) || Infinity
+
+/** An unusable value counts as unset, and yields a warning that does not quote it. `settings` is undefined if nothing is exported. */
 export const read = (
   env: Variables,
   self: Pick<Settings, "instance" | "release">
-): Result.Result<Settings | undefined, string> => {
-  const variables = given(env)
-  if (variables["OTEL_SDK_DISABLED"] === "true") return Result.succeed(undefined)
-  const problems: Array<string> = []
-  const protocolOf = (signal: "TRACES" | "METRICS"): Protocol | undefined => {
+): { readonly settings: Settings | undefined; readonly warnings: ReadonlyArray<string> } => {
+  const all = given(env)
+  const warnings: Array<string> = []
+  if (/^(?:true|yes|y|on|1)$/.test(all["OTEL_SDK_DISABLED"] ?? "")) return { settings: undefined, warnings }
+  const variables: Record<string, string> = {}
+  for (const [name, value] of Object.entries(all)) {
+    const broken = rules.find(({ accepts, names }) => names.test(name) && !accepts(value))
+    if (broken === undefined) variables[name] = value
+    else warnings.push(`${name}: expected ${broken.expected}`)
+  }
+  const protocolOf = (signal: Signal): Protocol | undefined => {
     const name = `OTEL_${signal}_EXPORTER`
-    const own = `OTEL_EXPORTER_OTLP_${signal}_ENDPOINT`
-    const endpoint = variables[own] ?? variables["OTEL_EXPORTER_OTLP_ENDPOINT"]
-    const exporters = (variables[name] ?? (endpoint === undefined ? "none" : "otlp")).split(",").map((_) => _.trim())
-    if (!exporters.includes("otlp")) return undefined
+    const endpoint = variableFor(all, signal, "ENDPOINT")
+    const exporters = (variables[name] ?? (endpoint in all ? "otlp" : "none")).split(",").map((_) => _.trim())
+    if (exporters.some((one) => one !== "otlp" && one !== "none")) warnings.push(`${name}: expected otlp or none`)
+    // Data and credentials meant for a mistyped endpoint must not go to another one.
+    if (!exporters.includes("otlp") || endpoint in all && !(endpoint in variables)) return undefined
     variables[name] = "otlp"
-    if (endpoint === undefined) variables[own] = `${defaultEndpoint}/v1/${signal.toLowerCase()}`
-    else if (!/^https?:$/.test(URL.canParse(endpoint) ? new URL(endpoint).protocol : "")) {
-      problems.push(
-        `${
-          variables[own] === undefined ? "OTEL_EXPORTER_OTLP_ENDPOINT" : own
-        }: expected a URL such as ${defaultEndpoint}`
-      )
+    if (!(endpoint in all)) {
+      variables[`OTEL_EXPORTER_OTLP_${signal}_ENDPOINT`] = `${defaultEndpoint}/v1/${signal.toLowerCase()}`
     }
-    const from = [`OTEL_EXPORTER_OTLP_${signal}_PROTOCOL`, "OTEL_EXPORTER_OTLP_PROTOCOL"].find((_) => _ in variables)
-    const protocol = from === undefined ? "http/protobuf" : variables[from] ?? ""
-    if (isProtocol(protocol)) return protocol
-    problems.push(`${from}: expected ${protocols.join(" or ")}, which collectors accept at port 4318`)
-    return undefined
+    return variables[variableFor(variables, signal, "PROTOCOL")] === "http/json" ? "http/json" : "http/protobuf"
   }
   const traces = protocolOf("TRACES")
   const metrics = protocolOf("METRICS")
-  for (const name of wholeNumbers) {
-    if (name in variables && !/^\d{1,9}$/.test(variables[name] ?? "")) problems.push(`${name}: expected a whole number`)
-  }
-  for (const name in variables) {
-    const value = variables[name] ?? ""
-    if (name.endsWith("_COMPRESSION") && !["gzip", "none"].includes(value)) {
-      problems.push(`${name}: expected gzip or none`)
-    }
-    if (name.endsWith("_PREFERENCE") && !["delta", "cumulative"].includes(value)) {
-      problems.push(`${name}: expected delta or cumulative`)
-    }
-  }
-  const sampling = samplingOf(variables)
-  if (sampling === undefined) {
-    problems.push("OTEL_TRACES_SAMPLER or its _ARG: no known sampler, or no ratio from 0 to 1")
-  }
-  const [problem] = problems
-  if (problem !== undefined) return Result.fail(problem)
-  if (sampling === undefined || (traces === undefined && metrics === undefined)) return Result.succeed(undefined)
+  if (traces === undefined && metrics === undefined) return { settings: undefined, warnings }
+  // For synchronous counters and histograms, lowmemory means delta.
+  const temporality = "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE"
+  if (variables[temporality] === "lowmemory") variables[temporality] = "delta"
   variables["OTEL_METRIC_EXPORT_INTERVAL"] ??= "60000"
-  if (!/(?:^|,)\s*service\.name=/.test(variables["OTEL_RESOURCE_ATTRIBUTES"] ?? "")) {
+  if (!/(?:^|,)\s*service\.name=[^,]/.test(variables["OTEL_RESOURCE_ATTRIBUTES"] ?? "")) {
     variables["OTEL_SERVICE_NAME"] ??= "shoal"
   }
-  return Result.succeed({ variables, traces, metrics, sampling, ...self })
+  return { settings: { variables, traces, metrics, sampling: samplingOf(variables), ...self }, warnings }
 }
 
-const samplingOf = (variables: Variables): Sampling | undefined => {
+const samplingOf = (variables: Variables): Sampling => {
   const sampler = variables["OTEL_TRACES_SAMPLER"] ?? "parentbased_always_on"
   const followsCaller = sampler.startsWith("parentbased_")
-  const text = variables["OTEL_TRACES_SAMPLER_ARG"] ?? "1"
-  const ratio = /^[\d.]+$/.test(text) ? Number(text) : Number.NaN
-  switch (sampler.replace("parentbased_", "")) {
-    case "always_on":
-      return { ratio: 1, followsCaller }
-    case "always_off":
-      return { ratio: 0, followsCaller }
-    case "traceidratio":
-      return ratio >= 0 && ratio <= 1 ? { ratio, followsCaller } : undefined
-    default:
-      return undefined
+  if (sampler.endsWith("traceidratio")) {
+    return { ratio: Number(variables["OTEL_TRACES_SAMPLER_ARG"] ?? 1), followsCaller }
   }
+  return { ratio: sampler.endsWith("always_off") ? 0 : 1, followsCaller }
 }
