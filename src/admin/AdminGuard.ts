@@ -1,55 +1,36 @@
-/** Who may use `/system/*`: holders of the cluster key, by its token; and, where the listener is on loopback, programs on
- * this machine that speak to it directly. PURE.
+/** Decides whether a request without a token may use `/system/*`. Only local programs that connect directly may. PURE.
  *
- * Boundary: looks at what a request says of itself; only a node with a key binds its listener beyond loopback. A page in a browser
- * gives itself away by its `Origin`, a name that was rebound to 127.0.0.1 by its `Host`, a proxy by its headers. */
+ * A web page reveals itself by its `Origin`, a DNS rebinding attack by its `Host`, and some proxies by their headers. Other proxies
+ * look exactly like a local program, so the gateway also checks which process owns the connection. */
+import { isLoopback } from "../membership/Loopback.ts"
 
-export interface Asked {
-  /** Address of the other end of the connection. */
+export interface Request {
+  /** The peer's address. */
   readonly remote: string
   readonly headers: Readonly<Record<string, unknown>>
-  /** Addresses this listener is bound to, without port. */
+  /** The addresses that the listener is bound to, without ports. */
   readonly bound: ReadonlySet<string>
-  /** Whether a token belongs to a key of the cluster; undefined when that has none. */
-  readonly authorized?: ((token: string) => boolean) | undefined
-  /** Whether a token is the one that the page of this node uses. */
-  readonly page?: ((token: string) => boolean) | undefined
 }
 
-const loopback = /^(127\.\d{1,3}\.\d{1,3}\.\d{1,3}|::1|::ffff:127\.\d{1,3}\.\d{1,3}\.\d{1,3})$/
-const isLocal = (bound: ReadonlySet<string>): boolean =>
-  [...bound].every((host) => loopback.test(host) || host === "localhost")
+const proxyHeader = /^(?:forwarded|via|x-real-ip|x-forwarded-.*)$/
 
-const local = new Set(["localhost", "127.0.0.1", "[::1]"])
-
-/** The name in a `Host` header, without its port; brackets of IPv6 stay. Undefined when it is malformed. */
-const hostName = (host: string): string | undefined => {
-  const matched = /^(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+)(:\d{1,5})?$/.exec(host)
-  return matched?.[1]?.toLowerCase()
-}
-
-/** Why the request is refused; undefined when it may pass. */
-export const refusal = (asked: Asked): string | undefined => {
-  const { authorization } = asked.headers
-  const token = typeof authorization === "string"
-    ? /^Bearer ([A-Za-z0-9_-]{1,100})$/.exec(authorization)?.[1]
-    : undefined
-  if (token !== undefined && asked.page?.(token) === true) return undefined
-  if (asked.authorized !== undefined && authorization !== undefined) {
-    return token !== undefined && asked.authorized(token) ? undefined : "the token is not of a key of this cluster"
-  }
-  if (!isLocal(asked.bound)) return "administration needs the token of the cluster key (shoal --key or SHOAL_KEY)"
-  if (!loopback.test(asked.remote)) return "administration without a cluster key is for this machine only"
-  for (const name in asked.headers) {
-    // a page of a function has the node's own origin, which browsers do not name when it only reads
-    if (name === "origin" || (name === "sec-fetch-site" && asked.headers[name] !== "none")) {
-      return "administration is not for web pages (Origin)"
+/** Explains why the headers mark a request as coming from a web page or a proxy, if they do. */
+export const indirection = (headers: Request["headers"]): string | undefined => {
+  for (const name in headers) {
+    // Pages served by functions share the node's origin, and browsers omit `Origin` from same-origin reads.
+    if (name === "origin" || (name === "sec-fetch-site" && headers[name] !== "none")) {
+      return "the request comes from a web page (Origin)"
     }
-    if (name === "forwarded" || name.startsWith("x-forwarded-")) return `administration is not forwarded (${name})`
+    if (proxyHeader.test(name)) return `the request came through a proxy (${name})`
   }
-  const host = asked.headers["host"]
-  const name = typeof host === "string" ? hostName(host) : undefined
-  if (name === undefined) return "administration needs a Host of this machine"
-  const bare = name.startsWith("[") ? name.slice(1, -1) : name
-  return local.has(name) || asked.bound.has(bare) ? undefined : "administration needs a Host of this machine"
+  return undefined
+}
+
+/** Explains why the request needs a token, or returns undefined if it needs none. */
+export const refusal = ({ bound, headers, remote }: Request): string | undefined => {
+  if (![...bound].every(isLoopback)) return "the node listens beyond loopback"
+  if (!isLoopback(remote)) return "the request comes from another machine"
+  const { host } = headers
+  const isLocal = typeof host === "string" && isLoopback(host.replace(/:\d{1,5}$/, ""))
+  return indirection(headers) ?? (isLocal ? undefined : "the Host header does not name this machine")
 }

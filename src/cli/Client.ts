@@ -10,7 +10,7 @@ import * as Schema from "effect/Schema"
 import type { IncomingMessage, request as httpRequest, RequestOptions } from "node:http"
 import type { Readable } from "node:stream"
 import * as Endpoint from "../node/settings/Endpoint.ts"
-import { Credentials } from "./Credentials.ts"
+import { authenticate } from "./Credentials.ts"
 import { CommandError, UsageError } from "./Failure.ts"
 
 export const defaultServer = "http://127.0.0.1:8080"
@@ -54,16 +54,17 @@ const replyBytes = 64 * 1024 * 1024
 
 /** The head of a reply; the body is in the message. Interruption closes the connection. */
 export const open = (server: URL, request: Request): Effect.Effect<IncomingMessage, CommandError> =>
+  authenticate(request, (authenticated) => send(server, authenticated))
+
+/** Like `open`, but adds no token. */
+export const send = (server: URL, request: Request): Effect.Effect<IncomingMessage, CommandError> =>
   Effect.flatMap(
-    Effect.all([
-      Effect.promise((): Promise<{ readonly request: typeof httpRequest }> =>
-        server.protocol === "https:"
-          ? import("node:https")
-          : import("../node/NodeHttp.ts").then(({ NodeHttp }) => NodeHttp)
-      ),
-      Credentials
-    ]),
-    ([http, token]) =>
+    Effect.promise((): Promise<{ readonly request: typeof httpRequest }> =>
+      server.protocol === "https:"
+        ? import("node:https")
+        : import("../node/NodeHttp.ts").then(({ NodeHttp }) => NodeHttp)
+    ),
+    (http) =>
       Effect.callback<IncomingMessage, CommandError>((resume) => {
         const body = typeof request.body === "string" ? new TextEncoder().encode(request.body) : request.body
         const length = body instanceof Uint8Array ? body.byteLength : request.length
@@ -75,7 +76,6 @@ export const open = (server: URL, request: Request): Effect.Effect<IncomingMessa
               "content-type": request.contentType ?? "application/octet-stream",
               ...(length === undefined ? {} : { "content-length": String(length) })
             }),
-            ...(token !== undefined && request.path.startsWith("/system/") ? { authorization: `Bearer ${token}` } : {}),
             ...request.headers
           }
         }
@@ -171,7 +171,8 @@ export const explain = ({ callId = "", component, message, reason }: PlatformErr
 }
 
 const remedies: Readonly<Record<string, string>> = {
-  forbidden: "Give the key of the cluster with --key-file FILE or SHOAL_KEY.",
+  forbidden:
+    "Pass the cluster key with --key-file FILE or SHOAL_KEY, or connect directly from the node's machine as its user or root.",
   "not-found": "`shoal functions` lists what is deployed."
 }
 

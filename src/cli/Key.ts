@@ -11,6 +11,7 @@ import { writeFile } from "node:fs/promises"
 import * as ClusterKey from "../membership/ClusterKey.ts"
 import * as SystemError from "../node/SystemError.ts"
 import * as Client from "./Client.ts"
+import { Credentials, findLocalToken } from "./Credentials.ts"
 import { CommandError, UsageError } from "./Failure.ts"
 import * as KeyOption from "./KeyOption.ts"
 import * as KeyToken from "./KeyToken.ts"
@@ -46,6 +47,21 @@ export const generate = Effect.fn("Key.generate")(function*(flags: {
       })
   })
   yield* session.print(`wrote a key of ${bits} bits to ${out}, readable by you alone\n`)
+})
+
+/** Prints the given key's token without contacting a node, or else the local token of the node at `--server`. */
+export const token = Effect.fn("Key.token")(function*(flags: Flags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const token = (yield* Credentials) ?? (yield* findLocalToken((request) => Client.send(server, request)))
+  if (token === undefined) {
+    return yield* new CommandError({
+      message: `no key was given, and ${server.origin} has no token file that this user can read`,
+      remedy: "Pass the cluster key with --key-file FILE or SHOAL_KEY. For a node with --admin-auth required, " +
+        "you can instead run this on its machine, as its user or root."
+    })
+  }
+  yield* session.print(`${flags.json ? Formatter.formatJson({ token }, { space: 2 }) : token}\n`)
 })
 
 const Held = Schema.Array(Schema.Struct({
@@ -101,14 +117,15 @@ const step = Effect.fn("Key.step")(function*(
 export const install = Effect.fn("Key.install")(function*(
   flags: Flags & { readonly newKey: string | undefined; readonly from: string | undefined }
 ) {
-  const { env } = yield* Session
+  const { complain, env } = yield* Session
   if ((flags.newKey === undefined) === (flags.from === undefined)) {
     return yield* new UsageError({ message: "give the new key either as an argument or in a file with --from FILE" })
   }
   const text = flags.newKey ?? (yield* KeyOption.readText(flags.from ?? "", "--from"))
   const secret = ClusterKey.parse(text)
-  const problem = Result.isFailure(secret) ? secret.failure : ClusterKey.doubt(secret.success)
-  if (Result.isFailure(secret) || problem !== undefined) return yield* new UsageError({ message: problem ?? "" })
+  if (Result.isFailure(secret)) return yield* new UsageError({ message: secret.failure })
+  const doubt = ClusterKey.doubt(secret.success)
+  if (doubt !== undefined) yield* complain(`shoal: warning: ${doubt}\n`)
   const body = yield* KeyToken.installBody(secret.success, flags, env)
   const id = yield* KeyToken.fingerprint(secret.success)
   yield* step(flags, { method: "POST", path: "/system/keys", body }, `installed ${id}`)

@@ -58,6 +58,7 @@ export const upFlags = {
   advertise: text(settings.advertise),
   join: texts(settings.join),
   http: text(settings.http),
+  adminAuth: text(settings.adminAuth),
   keepAlive: text(settings.keepAlive),
   fastHttp: text(settings.fastHttp),
   trustProxy: texts(settings.trustProxy),
@@ -395,6 +396,12 @@ const keyGenerate = Command.make("generate", {
   Command.withExamples([{ command: "shoal key generate --out cluster.key" }])
 )
 
+const keyToken = Command.make(
+  "token",
+  client,
+  (flags) => asClient(flags, () => import("./Key.ts"), (_) => _.token(flags))
+).pipe(Command.withDescription("Print a bearer token for the admin API, for curl and other clients"))
+
 const keyList = Command.make(
   "list",
   client,
@@ -433,7 +440,7 @@ const keyRemove = Command.make(
 
 const key = Command.make("key").pipe(
   Command.withDescription("Generate and rotate the keys of the cluster"),
-  Command.withSubcommands([keyGenerate, keyList, keyInstall, keyUse, keyRemove])
+  Command.withSubcommands([keyGenerate, keyToken, keyList, keyInstall, keyUse, keyRemove])
 )
 
 const dev = Command.make("dev", {

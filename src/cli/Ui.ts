@@ -58,6 +58,6 @@ export const ui = Effect.fn("Ui.ui")(function*(flags: Query.Flags & { readonly n
   const dim = (text: string) => Table.paint(text, "dim", Query.style(session))
   yield* print(
     `${dim("page ")}  ${url.href}${opened ? "" : dim("   open this address in a browser")}\n` +
-      `${dim("token")}  ${token}${dim("   paste it into the page; valid until the node stops")}\n`
+      `${dim("token")}  ${token}${dim("   paste it into the page; valid until the node stops or the key is removed")}\n`
   )
 })

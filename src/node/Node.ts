@@ -109,6 +109,8 @@ interface Process {
   readonly socket?: number | undefined
   /** Of the page; default: a new one. */
   readonly pageToken?: string | undefined
+  /** The configured data directory, which keeps the admin token when an upgrade moves the node to another. */
+  readonly homeDir?: string | undefined
   /** Called when the node begins to leave. */
   readonly onLeaving?: (() => void) | undefined
   /** Releases of the program that the node runs, as long as that runs. */
@@ -144,9 +146,9 @@ const open = Effect.fnUntraced(function*(
     Effect.provideContext(base),
     Effect.mapError(toNodeError)
   )
-  const { pageToken, socket } = process
+  const { homeDir, pageToken, socket } = process
   const gateway = yield* Effect.mapError(
-    NodeFunctions.make({ config, bootId, port: gatewayPort, security, thread, book, socket, pageToken }),
+    NodeFunctions.make({ config, bootId, port: gatewayPort, security, thread, book, socket, pageToken, homeDir }),
     toNodeError
   )
   yield* FolderLock.tellAddress(config.dataDir, formatAddress(gateway.addresses.http))
@@ -406,6 +408,7 @@ type Trouble =
   | NodeKeyring.KeyringDamaged
   | KeyringError
   | NodeSecurity.KeyNeeded
+  | NodeSecurity.TokenFileError
   | StoreError
   | TransportError
   | NodeFunctions.GatewayNotOpened
@@ -420,6 +423,7 @@ const reasons: Readonly<Record<Trouble["_tag"], NodeError["reason"]>> = {
   MembersFileError: "folder",
   KeyringDamaged: "folder",
   KeyringError: "folder",
+  TokenFileError: "folder",
   KeyNeeded: "configuration",
   StoreError: "folder",
   TransportError: "listener",

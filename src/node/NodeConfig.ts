@@ -59,6 +59,9 @@ export interface NodeConfig {
   /** Proxies that are believed about a caller (`X-Forwarded-For`, `-Proto` and `-Host`, or `Forwarded`): addresses,
    * networks such as `10.0.0.0/8`, `loopback`, or `none`. Default: those on this machine, without the host they name. */
   readonly trustProxy?: ReadonlyArray<string> | undefined
+  /** With `required`, the admin API demands a token on loopback too, and the node keeps one in the owner-only file `admin-token` in
+   * its data directory. Use it in production. Default: `optional`, where local programs that connect directly need no token. */
+  readonly adminAuth?: "optional" | "required" | undefined
   /** How the cluster releases Shoal itself. Default: it does not. Only a node with a process to itself uses it, as `shoal up` runs it. */
   readonly releases?: Releases | undefined
 }

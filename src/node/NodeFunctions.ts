@@ -49,10 +49,16 @@ export const make = Effect.fnUntraced(function*(options: {
   /** A socket for HTTP that listens already. */
   readonly socket: number | undefined
   readonly pageToken: string | undefined
-}): Effect.fn.Return<Functions, GatewayNotOpened | NodeSecurity.KeyNeeded, Scope.Scope> {
+  /** Holds the admin token. Default: the data directory. */
+  readonly homeDir?: string | undefined
+}): Effect.fn.Return<Functions, GatewayNotOpened | NodeSecurity.KeyNeeded | NodeSecurity.TokenFileError, Scope.Scope> {
   const { book, bootId, config, pageToken, port, security, thread } = options
   const context = yield* Effect.context<never>()
   const say = Effect.runForkWith(context)
+  const localToken = yield* NodeSecurity.localToken(config, {
+    directory: options.homeDir ?? config.dataDir,
+    hasKey: security.keyring !== undefined
+  })
   const telemetry = yield* NodeTelemetry.begin(config)
   const gateway = yield* Effect.acquireRelease(
     Effect.tryPromise({
@@ -66,7 +72,8 @@ export const make = Effect.fnUntraced(function*(options: {
             keepAliveMs: config.keepAliveMs,
             fastHttp: config.fastHttp,
             trustProxy: config.trustProxy,
-            pageToken
+            pageToken,
+            localToken
           },
           ring: security.keyring?.ring,
           link: port,

@@ -83,6 +83,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       handlers: config.handlers,
       socket,
       pageToken: home.pageToken,
+      homeDir: home.dataDir,
       onLeaving,
       releases
     })
@@ -162,9 +163,6 @@ const handedOver = Effect.gen(function*() {
       )
       return undefined
     case "Unclear":
-      return yield* new Node.NodeError({
-        reason: "configuration",
-        message: `${sockets.count} sockets were handed over; name the one for HTTP: FileDescriptorName=http`
-      })
+      return yield* new Node.NodeError({ reason: "configuration", message: sockets.message })
   }
 })

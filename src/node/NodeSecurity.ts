@@ -11,12 +11,15 @@ import type { Store, StoreError } from "../cluster/Store.ts"
 import { monotonicMillis } from "../membership/Alarm.ts"
 import { Complaints } from "../membership/Complaints.ts"
 import type * as Keyring from "../membership/Keyring.ts"
+import { isLoopback } from "../membership/Loopback.ts"
 import { formatAddress } from "../membership/Transport.ts"
 import * as PeerServer from "../peers/PeerServer.ts"
 import type { Address } from "../swim/Member.ts"
+import * as LocalToken from "./LocalToken.ts"
 import * as NodeCipher from "./NodeCipher.ts"
 import type { NodeConfig } from "./NodeConfig.ts"
 import * as NodeKeyring from "./NodeKeyring.ts"
+import * as SystemError from "./SystemError.ts"
 import * as Tcp from "./Tcp.ts"
 
 /** A listener that other machines reach, without a key. Fault: configuration. State: nothing was opened. Retry: with a
@@ -24,6 +27,16 @@ import * as Tcp from "./Tcp.ts"
 export class KeyNeeded extends Schema.TaggedError<KeyNeeded>()("KeyNeeded", { address: Schema.String }) {
   override get message(): string {
     return `${this.address} can be reached from other machines, which needs a cluster key: set one, or listen on a loopback address`
+  }
+}
+
+/** The admin token file cannot be read or created. The node did not start. Retry after fixing or deleting the file. */
+export class TokenFileError extends Schema.TaggedError<TokenFileError>()("TokenFileError", {
+  file: Schema.String,
+  detail: Schema.String
+}) {
+  override get message(): string {
+    return `cannot use the admin token file ${this.file}: ${this.detail}; the node creates a new one if it is missing`
   }
 }
 
@@ -36,14 +49,32 @@ export interface Security {
 
 const open: Security = { keyring: undefined, tcp: Tcp.plain, onRefused: () => {} }
 
-const isLoopback = ({ host }: Address): boolean =>
-  host === "::1" || host === "localhost" || /^127\.\d+\.\d+\.\d+$/.test(host)
-
 /** For listeners without a key. */
 export const refuseExposed = (addresses: ReadonlyArray<Address>): Effect.Effect<void, KeyNeeded> => {
-  const exposed = addresses.find((address) => !isLoopback(address))
+  const exposed = addresses.find(({ host }) => !isLoopback(host))
   return exposed === undefined ? Effect.void : Effect.fail(new KeyNeeded({ address: formatAddress(exposed) }))
 }
+
+/** Opens the local admin token in `directory` if the node requires authentication. Warns if a node with a key does not. */
+export const localToken = Effect.fnUntraced(function*(
+  { adminAuth = "optional" }: NodeConfig,
+  { directory, hasKey }: { readonly directory: string; readonly hasKey: boolean }
+): Effect.fn.Return<LocalToken.LocalToken | undefined, TokenFileError> {
+  if (adminAuth === "optional") {
+    if (hasKey) {
+      yield* Effect.logWarning(
+        "the admin API needs no token on a loopback listener, where a proxy could expose it; set --admin-auth required"
+      )
+    }
+    return undefined
+  }
+  const file = LocalToken.fileIn(directory)
+  yield* Effect.annotateLogs(Effect.logInfo("the admin API requires a token"), { file })
+  return yield* Effect.tryPromise({
+    try: () => LocalToken.open(directory),
+    catch: (cause) => new TokenFileError({ file, detail: SystemError.ofFile(cause, file) })
+  })
+})
 
 export const make = Effect.fnUntraced(function*(config: NodeConfig): Effect.fn.Return<
   Security,

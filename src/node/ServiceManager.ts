@@ -21,12 +21,12 @@ const take = (env: Env, name: string): string | undefined => {
   return value === "" ? undefined : value
 }
 
-/** `Foreign`: they are for another process, such as a shell around this one. `Unclear`: none of several is named `http`. */
+/** `Foreign`: they are for another process, such as a shell around this one. `Unclear`: there is no single socket for HTTP. */
 export type Sockets =
   | { readonly _tag: "None" }
   | { readonly _tag: "Http"; readonly descriptor: number }
   | { readonly _tag: "Foreign"; readonly owner: string }
-  | { readonly _tag: "Unclear"; readonly count: string }
+  | { readonly _tag: "Unclear"; readonly message: string }
 
 /** The sockets that were handed over. */
 export const sockets = (env: Env, pid: number): Sockets => {
@@ -35,7 +35,12 @@ export const sockets = (env: Env, pid: number): Sockets => {
   if (Number(owner) !== pid) return { _tag: "Foreign", owner }
   const all = names.split(":")
   const named = all.indexOf("http")
-  if (count !== "1" && (named === -1 || all.lastIndexOf("http") !== named)) return { _tag: "Unclear", count }
+  if (count !== "1" && (named === -1 || all.lastIndexOf("http") !== named)) {
+    const remedy = named === -1 && new Set(all).size > 1
+      ? "name the one for HTTP with FileDescriptorName=http"
+      : "keep a single ListenStream= line in the socket unit (ListenStream=8080 covers both IPv4 and IPv6)"
+    return { _tag: "Unclear", message: `the node inherited ${count} sockets but serves only one; ${remedy}` }
+  }
   return { _tag: "Http", descriptor: firstDescriptor + Math.max(0, named) }
 }
 

@@ -38,6 +38,8 @@ describe("AdminGuard", () => {
   it("refuses web pages and proxies", () => {
     assert.isDefined(ask({ origin: "null" }))
     assert.isDefined(ask({ origin: "http://localhost:8080" }))
+    assert.isDefined(ask({ via: "1.1 edge" }))
+    assert.isDefined(ask({ "x-real-ip": "192.0.2.1" }))
     assert.isDefined(ask({ forwarded: "for=1" }))
     assert.isDefined(ask({ "x-forwarded-for": "127.0.0.1" }))
     assert.isDefined(ask({ "x-forwarded-anything": "" }))
@@ -50,40 +52,10 @@ describe("AdminGuard", () => {
     assert.isUndefined(ask({ "sec-fetch-site": "none" }), "an address that somebody typed")
   })
 
-  it("lets the page of the node pass by its token, with a key and without", () => {
-    const page = (token: string) => token === "own"
-    for (const authorized of [undefined, () => false]) {
-      const from = (token: string, host = "127.0.0.1") =>
-        AdminGuard.refusal({
-          remote: "10.0.0.9",
-          headers: { host: "n1", origin: "null", authorization: `Bearer ${token}` },
-          bound: new Set([host]),
-          authorized,
-          page
-        })
-      assert.isUndefined(from("own"))
-      assert.isUndefined(from("own", "0.0.0.0"))
-      assert.isDefined(from("other"))
+  it("refuses local programs when the listener is reachable from other machines", () => {
+    for (const host of ["0.0.0.0", "10.0.0.1", "::"]) {
+      const request = { remote: "127.0.0.1", headers: { host: "localhost" }, bound: new Set(["127.0.0.1", host]) }
+      assert.isDefined(AdminGuard.refusal(request), host)
     }
-  })
-
-  it("lets holders of the key pass from anywhere, and only them where the listener is open to others", () => {
-    const authorized = (token: string) => token === "right"
-    const from = (headers: Record<string, string>, host: string, remote = "10.0.0.9") =>
-      AdminGuard.refusal({ remote, headers: { host: "n1", ...headers }, bound: new Set([host]), authorized })
-    for (const host of ["127.0.0.1", "0.0.0.0", "10.0.0.1", "::"]) {
-      assert.isUndefined(from({ authorization: "Bearer right", origin: "http://console.example" }, host))
-      assert.isDefined(from({ authorization: "Bearer wrong" }, host, "127.0.0.1"))
-      assert.isDefined(from({ authorization: "Basic right" }, host))
-      assert.isDefined(from({ authorization: `Bearer ${"x".repeat(200)}` }, host))
-      assert.isDefined(from({}, host))
-    }
-    assert.isDefined(from({ host: "127.0.0.1:1" }, "0.0.0.0", "127.0.0.1"))
-    assert.isUndefined(from({ host: "127.0.0.1:1" }, "127.0.0.1", "127.0.0.1"))
-  })
-
-  it("knows no token without a cluster key", () => {
-    assert.isUndefined(ask({ authorization: "Bearer anything" }))
-    assert.isDefined(ask({ authorization: "Bearer anything" }, "10.0.0.1"))
   })
 })

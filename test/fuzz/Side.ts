@@ -136,7 +136,6 @@ export class Side {
       self: "n1",
       bootId: 1,
       bound: new Set(),
-      authorized: undefined,
       placement: this.#placement,
       link,
       metrics,

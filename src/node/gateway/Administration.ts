@@ -1,15 +1,14 @@
 /** Requests below `/system` and for `/metrics`: guarded and bounded here, answered by the control plane.
  *
- * Boundary: `AdminGuard` decides who may ask, the control plane what is answered. An answer that continues is sent as fast as its
+ * Boundary: `AdminAccess` decides who may ask, the control plane what is answered. An answer that continues is sent as fast as its
  * client takes it.
  * Invariants: M5 (bodies, their number and their time are bounded, and so are answers that continue). */
-import * as AdminGuard from "../../admin/AdminGuard.ts"
 import * as Invocation from "../../functions/calls/Invocation.ts"
 import type * as Link from "../../functions/calls/Link.ts"
+import { AdminAccess, type Options as AccessOptions } from "./AdminAccess.ts"
 import type { ControlLink } from "./ControlLink.ts"
 import type * as Exchange from "./Exchange.ts"
-import type { GatewayMetrics } from "./GatewayMetrics.ts"
-import { PageAccess, tokenPath } from "./PageAccess.ts"
+import * as PageAccess from "./PageAccess.ts"
 import * as PageCall from "./PageCall.ts"
 
 /** A deployed bundle as base64 inside JSON. */
@@ -21,17 +20,11 @@ export const maxStreams = 128
 const bodyMs = 300_000
 const metricsMs = 1000
 
-export interface Options {
-  readonly bound: ReadonlySet<string>
-  /** Whether a token belongs to a key of the cluster; undefined when that has none. */
-  readonly authorized: ((token: string) => boolean) | undefined
+export interface Options extends AccessOptions {
   readonly link: ControlLink
-  readonly metrics: GatewayMetrics
   readonly adminMs: number
   /** Where this node answers clients. */
   readonly server: () => string
-  /** Default: a new one. */
-  readonly pageToken?: string | undefined
 }
 
 type Question = Omit<Link.ToControl & { readonly _tag: "Admin" }, "id">
@@ -39,13 +32,13 @@ type Reply = Link.ToGateway & { readonly _tag: "AdminReply" }
 
 export class Administration {
   readonly #options: Options
-  readonly #page: PageAccess
+  readonly #access: AdminAccess
   #requests = 0
   #streams = 0
 
   constructor(options: Options) {
     this.#options = options
-    this.#page = new PageAccess(options.pageToken)
+    this.#access = new AdminAccess(options)
   }
 
   /** Answers that continue, now. */
@@ -54,17 +47,12 @@ export class Administration {
   }
 
   accept(exchange: Exchange.Exchange, path: string, query: string): void {
-    if (this.#page.greet(exchange)) return
-    const { authorized, bound } = this.#options
-    const { authority, request } = exchange
-    const remote = request.socket.remoteAddress ?? ""
-    const headers = authority === undefined ? request.headers : { ...request.headers, host: authority }
-    const refusal = AdminGuard.refusal({ remote, headers, bound, authorized, page: this.#page.holds })
-    if (refusal !== undefined) {
-      this.#options.metrics.reject("guard")
-      return exchange.error("forbidden", { message: refusal })
-    }
-    if (path === tokenPath) return this.#page.tell(exchange)
+    if (!PageAccess.greet(exchange)) this.#access.check(exchange, () => this.#handle(exchange, path, query))
+  }
+
+  #handle(exchange: Exchange.Exchange, path: string, query: string): void {
+    const { request } = exchange
+    if (path === PageAccess.tokenPath) return PageAccess.respond(exchange, this.#access.pageToken(exchange))
     if ((exchange.bodyLength ?? 0) > maxBytes) return exchange.error("body-too-large")
     if (this.#requests >= maxRequests) return exchange.error("no-capacity")
     const done = this.#begin(exchange)
@@ -72,6 +60,9 @@ export class Administration {
     exchange.response.on("close", () => clearTimeout(timer))
     exchange.takeBody(maxBytes, (body) => {
       clearTimeout(timer)
+      if (this.#access.isRevoked(exchange)) {
+        return exchange.error("forbidden", { message: "the token's key was removed" })
+      }
       if (path === PageCall.path) return this.#call(exchange, body, done)
       const method = request.method === "HEAD" ? "GET" : request.method ?? "GET"
       this.#ask(exchange, { _tag: "Admin", method, path, query, body, callId: exchange.callId }, done)
@@ -135,7 +126,10 @@ export class Administration {
     if (!this.#admitStream(exchange)) return
     exchange.begin(answer.status, answer.contentType, headers(answer, exchange))
     link.follow(answer.id, {
-      part: (body) => void response.write(body, () => link.taken(answer.id, body.length)),
+      part: (body) => {
+        if (this.#access.isRevoked(exchange)) response.destroy()
+        else response.write(body, () => link.taken(answer.id, body.length))
+      },
       end: (whole) => void (whole ? response.end() : response.destroy())
     })
   }

@@ -11,6 +11,7 @@ import * as Headers from "../../functions/calls/Headers.ts"
 import * as Hop from "../../functions/calls/Hop.ts"
 import * as Invocation from "../../functions/calls/Invocation.ts"
 import * as Target from "../../functions/calls/Target.ts"
+import type * as AdminAccess from "./AdminAccess.ts"
 import { Administration, type Options as Administered } from "./Administration.ts"
 import * as Clients from "./Clients.ts"
 import type * as Exchange from "./Exchange.ts"
@@ -21,15 +22,13 @@ import type { Placement } from "./Placement.ts"
 import * as Proxies from "./Proxies.ts"
 
 /** What an operator may set about clients. */
-export interface Settings {
+export interface Settings extends AdminAccess.Settings {
   /** How long an idle connection is kept, milliseconds; default 620,000. */
   readonly keepAliveMs?: number | undefined
   /** Whether plain calls are answered without `node:http`; default: true. */
   readonly fastHttp?: boolean | undefined
   /** Whose word about a caller counts; default: proxies on this machine, without the host they name. */
   readonly trustProxy?: Proxies.Trusted | undefined
-  /** Of the page; default: a new one. */
-  readonly pageToken?: string | undefined
 }
 
 export interface Options extends Settings, Omit<Administered, "server"> {

@@ -92,8 +92,8 @@ export interface Options {
   readonly link: Link.GatewayPort
   readonly log: Log
   readonly tuning?: Partial<Tuning>
-  /** Who besides programs of this machine may administrate: holders of these tokens. Default: nobody. */
-  readonly authorized?: ((token: string) => boolean) | undefined
+  /** Returns the admin tokens of the cluster keys, primary first. Undefined without a key. */
+  readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
   /** What an operator may set about clients. */
   readonly clients?: Front.Settings | undefined
   /** How data connections are made; default: in clear. */
@@ -185,7 +185,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
     self: self.id,
     bootId: self.bootId,
     bound,
-    authorized: options.authorized,
+    keyTokens: options.keyTokens,
     placement,
     link,
     metrics,

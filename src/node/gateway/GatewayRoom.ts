@@ -129,7 +129,7 @@ class Room {
         link: this.#link.gateway,
         log: (line) => this.#say({ _tag: "Said", line }),
         telemetry: this.#telemetry,
-        authorized: ring === undefined ? undefined : (token) => ring.authorized(token),
+        keyTokens: ring === undefined ? undefined : () => ring.tokens(),
         tcp: ring === undefined
           ? Tcp.plain
           : Tcp.secured({ ring, onRefused: (refused) => this.#say({ _tag: "Refused", refused }) })

@@ -3,7 +3,6 @@
  *
  * Boundary: rules and files of the ring are `Keyring`'s, which stays in the agent. Keys come only by message. */
 import * as Redacted from "effect/Redacted"
-import * as Crypto from "node:crypto"
 import type { Ring } from "../../membership/Keyring.ts"
 import type * as Tcp from "../Tcp.ts"
 
@@ -25,7 +24,7 @@ export const of = (ring: Ring): ReadonlyArray<KeyCopy> => {
 }
 
 interface Held extends Tcp.Key {
-  readonly token: Redacted.Redacted<Uint8Array>
+  readonly token: Redacted.Redacted<string>
 }
 
 export class KeyCopies implements Tcp.Keys {
@@ -58,18 +57,14 @@ export class KeyCopies implements Tcp.Keys {
     this.#listeners.add(listener)
   }
 
-  /** Whether a token belongs to one of the keys. */
-  authorized(token: string): boolean {
-    const given = Buffer.from(token)
-    return this.#keys.some((key) => {
-      const own = Redacted.value(key.token)
-      return own.length === given.length && Crypto.timingSafeEqual(own, given)
-    })
+  /** The admin tokens of all keys, primary first. */
+  tokens(): ReadonlyArray<string> {
+    return this.#keys.map(({ token }) => Redacted.value(token))
   }
 }
 
 const held = ({ id, psk, token }: KeyCopy): Held => ({
   id,
   psk: Redacted.make(psk, { label: "stream key" }),
-  token: Redacted.make(Buffer.from(token), { label: "token" })
+  token: Redacted.make(token, { label: "token" })
 })

@@ -69,10 +69,13 @@ export const listen = (
       server.off("error", onError)
       server.on("error", () => {})
       const bound = server.address()
-      const address = typeof bound === "object" && bound !== null
-        ? { host: bound.address, port: bound.port }
-        : { host, port }
-      done({ ...address, descriptor: descriptorOf(server) })
+      if (typeof bound === "object" && bound?.port !== undefined) {
+        return done({ host: bound.address, port: bound.port, descriptor: descriptorOf(server) })
+      }
+      server.close()
+      const message = `the ${listener} listener: the inherited socket is a Unix socket, but a node needs TCP; ` +
+        "give the socket unit a port, such as ListenStream=127.0.0.1:8080"
+      failed(new ListenError({ reason: "failed", listener, port, message }))
     })
   })
 

@@ -1,8 +1,7 @@
-/** What lets the page at `/ui` use the administration: a token of this run of the node, and answers that it may read. The node that takes
- * its place in a release has the same one, so that a page stays open.
+/** The dashboard's access to the admin API: its token, and the CORS headers that let it read responses.
  *
- * Boundary: the token has the rights of a program on this machine at this node, and nothing else opens anything: not the origin,
- * which is `null` for the page as for every sandboxed one of anybody. So any of these may read that it was refused. */
+ * Only the token grants access. The dashboard's origin is `null`, like that of any sandboxed page, so any such page may read that it
+ * was refused. */
 import * as Crypto from "node:crypto"
 import type * as Exchange from "./Exchange.ts"
 
@@ -26,34 +25,26 @@ const permission = [
   "7200"
 ]
 
+/** Generates the seed of a node's dashboard tokens. An upgrade passes it on, so that open dashboards keep working. */
 export const make = (): string => Crypto.randomBytes(24).toString("base64url")
 
-export class PageAccess {
-  readonly #token: Buffer
+/** Derives the dashboard token for a cluster key, so that removing the key revokes it. Without a key, the seed is the token. */
+export const derive = (seed: string, keyToken: string | undefined): string =>
+  keyToken === undefined ? seed : Crypto.createHmac("sha256", keyToken).update(seed).digest("base64url").slice(0, 32)
 
-  constructor(token = make()) {
-    this.#token = Buffer.from(token)
-  }
+/** Lets a sandboxed page read the response. Returns true if the request was a preflight, which is now answered. */
+export const greet = (exchange: Exchange.Exchange): boolean => {
+  const { headers, method } = exchange.request
+  if (headers.origin !== "null") return false
+  exchange.readable = readable
+  if (method !== "OPTIONS" || headers["access-control-request-method"] === undefined) return false
+  exchange.answer(200, "text/plain", "", [...readable, ...permission])
+  return true
+}
 
-  readonly holds = (token: string): boolean => {
-    const given = Buffer.from(token)
-    return given.length === this.#token.length && Crypto.timingSafeEqual(given, this.#token)
-  }
-
-  /** Lets a sandboxed page read the answer. True when that was all: its browser has only asked for permission. */
-  greet(exchange: Exchange.Exchange): boolean {
-    const { headers, method } = exchange.request
-    if (headers.origin !== "null") return false
-    exchange.readable = readable
-    if (method !== "OPTIONS" || headers["access-control-request-method"] === undefined) return false
-    exchange.answer(200, "text/plain", "", [...readable, ...permission])
-    return true
-  }
-
-  /** Tells the token to whoever may administrate already. */
-  tell(exchange: Exchange.Exchange): void {
-    if (exchange.request.method !== "POST") return exchange.error("method-not-allowed", {}, ["Allow", "POST"])
-    const body = JSON.stringify({ token: this.#token.toString() })
-    exchange.answer(200, "application/json", body, [...exchange.readable, "Cache-Control", "no-store"])
-  }
+/** Responds to an authenticated request for the token. */
+export const respond = (exchange: Exchange.Exchange, token: string): void => {
+  if (exchange.request.method !== "POST") return exchange.error("method-not-allowed", {}, ["Allow", "POST"])
+  const body = JSON.stringify({ token })
+  exchange.answer(200, "application/json", body, [...exchange.readable, "Cache-Control", "no-store"])
 }

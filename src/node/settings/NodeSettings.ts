@@ -85,6 +85,13 @@ export const settings = {
     description: "HTTP address for function calls and administration",
     default: "127.0.0.1:8080"
   },
+  adminAuth: {
+    flag: "admin-auth",
+    env: "SHOAL_ADMIN_AUTH",
+    metavar: "MODE",
+    description: "Whether the admin API needs a token on loopback too: optional, or required for production",
+    default: "optional"
+  },
   keepAlive: {
     flag: "keep-alive",
     env: "SHOAL_KEEP_ALIVE",
@@ -233,6 +240,7 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
     const membersFile = yield* path(input, "membersFile")
     const keepAliveMs = yield* keepAlive(input)
     const fastHttp = yield* choice(input, "fastHttp", ["on", "off"], "on")
+    const adminAuth = yield* choice(input, "adminAuth", ["optional", "required"], "optional")
     const trustProxy = yield* proxies(input)
     const lingerMs = yield* linger(input)
     const datagramBytes = yield* datagramSize(input)
@@ -254,6 +262,7 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
       ...(membersFile === undefined ? {} : { membersFile }),
       ...(keepAliveMs === undefined ? {} : { keepAliveMs }),
       ...(fastHttp === "on" ? {} : { fastHttp: false }),
+      ...(adminAuth === "optional" ? {} : { adminAuth }),
       ...(trustProxy === undefined ? {} : { trustProxy }),
       ...(lingerMs === undefined ? {} : { lingerMs }),
       ...(datagramBytes === undefined ? {} : { datagramBytes }),
