@@ -24,6 +24,7 @@ import type { OldNodes } from "../functions/catalog/Carried.ts"
 import { Catalog } from "../functions/catalog/Catalog.ts"
 import type { Invalid, NotDurable, NotFound } from "../functions/catalog/CatalogRpc.ts"
 import * as CatalogState from "../functions/catalog/CatalogState.ts"
+import type { FeatureUnavailable } from "../functions/catalog/FeatureGate.ts"
 import type { Figures } from "../functions/figures/Figures.ts"
 import type { Logs } from "../functions/logs/Logs.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -251,12 +252,22 @@ type Answer = Effect.Effect<
   | RolloutRefused
   | UpgradeRefused
   | OldNodes
+  | FeatureUnavailable
   | NoMaster
   | HandoverRefused
   | KeyringError
   | KeysUnready,
   Catalog | ClusterManager
 >
+
+const loadBackup = Effect.promise(() => import("./backup/BackupRoutes.ts"))
+
+const backupRoutes = ({ body, path, query }: Request): Record<string, Answer> | undefined => {
+  if (path === "/system/backup") return { GET: Effect.flatMap(loadBackup, (_) => _.backup(query)) }
+  if (path === "/system/restore") return { POST: Effect.flatMap(loadBackup, (_) => _.restore(body)) }
+  const digest = /^\/system\/bundles\/([0-9a-f]{64})$/.exec(path)?.[1]
+  return digest === undefined ? undefined : { PUT: Effect.flatMap(loadBackup, (_) => _.receiveBundle(digest, body)) }
+}
 
 /** The methods of each path. */
 const routesOf = (request: Request, asked: Asked): Record<string, Answer> | undefined => {
@@ -309,7 +320,7 @@ const routesOf = (request: Request, asked: Asked): Record<string, Answer> | unde
     case "/metrics":
       return { GET: metrics }
     default:
-      return undefined
+      return backupRoutes(request)
   }
 }
 
@@ -366,6 +377,7 @@ export const layer = (options: Options): Layer.Layer<Administration, never, Cata
             KeyringError: Refusal.ofKeyring,
             KeysUnready: Refusal.unready,
             OldNodes: Refusal.unready,
+            FeatureUnavailable: Refusal.unready,
             HandoverRefused: Refusal.ofHandover,
             NoMaster: ({ reign }) =>
               Refusal.unavailable(

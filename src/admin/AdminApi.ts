@@ -14,6 +14,7 @@ import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as BackupShapes from "./backup/BackupShapes.ts"
 import * as Shapes from "./Shapes.ts"
 
 export * from "./Shapes.ts"
@@ -145,7 +146,24 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
     success: Shapes.Received,
     error
-  }).annotateMerge(summary("Send a file of a function"))
+  }).annotateMerge(summary("Send a file of a function")),
+  HttpApiEndpoint.get("backup", "/system/backup", {
+    query: { allowMissing: Schema.optionalKey(Schema.Boolean) },
+    success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
+    error
+  }).annotateMerge(summary("Stream a backup of all functions, including their secrets")),
+  HttpApiEndpoint.put("sendBundle", "/system/bundles/:digest", {
+    params: { digest: Schema.String },
+    payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
+    success: Shapes.Received,
+    error
+  }).annotateMerge(summary("Upload a bundle from a backup")),
+  HttpApiEndpoint.post("restore", "/system/restore", {
+    payload: BackupShapes.Restore,
+    success: BackupShapes.Restored,
+    error
+  })
+    .annotateMerge(summary("Restore one function from a backup"))
 ) {}
 
 /** Releases of Shoal itself. */

@@ -12,6 +12,7 @@ import type { RolloutRefused } from "../deploy/Rollouts.ts"
 import type { Reply, Request } from "../functions/Administration.ts"
 import type { OldNodes } from "../functions/catalog/Carried.ts"
 import type { NotFound } from "../functions/catalog/CatalogRpc.ts"
+import type { FeatureUnavailable } from "../functions/catalog/FeatureGate.ts"
 import type { KeyringError } from "../membership/Keyring.ts"
 import type { NotFailed } from "../membership/Membership.ts"
 
@@ -152,7 +153,7 @@ export const ofKeyring = (error: KeyringError): Refusal =>
     detail: error.message
   })
 
-export const unready = (error: KeysUnready | OldNodes): Refusal =>
+export const unready = (error: KeysUnready | OldNodes | FeatureUnavailable): Refusal =>
   new Refusal({
     status: 409,
     component: "admin",

@@ -9,7 +9,10 @@ import { Session } from "./Session.ts"
 const moment = "700 millis"
 const clear = "\r\u001b[K"
 
-export const during = <A, E, R>(what: string, work: Effect.Effect<A, E, R>): Effect.Effect<A, E, R | Session> =>
+/** A function is called again for each redraw. */
+type Label = string | (() => string)
+
+export const during = <A, E, R>(what: Label, work: Effect.Effect<A, E, R>): Effect.Effect<A, E, R | Session> =>
   Effect.gen(function*() {
     const { print, terminal } = yield* Session
     if (!terminal.interactive) return yield* work
@@ -18,7 +21,7 @@ export const during = <A, E, R>(what: string, work: Effect.Effect<A, E, R>): Eff
     const draw = Effect.gen(function*() {
       const seconds = Math.round((yield* Clock.currentTimeMillis) - began) / 1000
       state.shown = true
-      const text = `${what} ... ${seconds.toFixed(0)} s`
+      const text = `${typeof what === "string" ? what : what()} ... ${seconds.toFixed(0)} s`
       yield* print(`${clear}${text.slice(0, Math.max(0, (terminal.columns() || 80) - 1))}`)
     })
     const drawing = Effect.andThen(Effect.sleep(moment), Effect.forever(Effect.andThen(draw, Effect.sleep("1 second"))))
@@ -28,3 +31,9 @@ export const during = <A, E, R>(what: string, work: Effect.Effect<A, E, R>): Eff
       (fiber) => Effect.andThen(Fiber.interrupt(fiber), Effect.suspend(() => state.shown ? print(clear) : Effect.void))
     )
   })
+
+export const unless = <A, E, R>(
+  quiet: boolean,
+  what: Label,
+  work: Effect.Effect<A, E, R>
+): Effect.Effect<A, E, R | Session> => quiet ? work : during(what, work)

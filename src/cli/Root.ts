@@ -310,6 +310,28 @@ const remove = Command.make("remove", {
   Command.withDescription("Remove a function with all its versions")
 )
 
+const archive = {
+  file: Argument.String("file").pipe(Argument.withDescription("Path of the backup, a tar archive")),
+  allowMissing: toggle("allow-missing", "Skip versions whose code or assets are lost")
+}
+
+const backup = Command.make(
+  "backup",
+  { ...archive, ...client },
+  (flags) => asClient(flags, () => import("./Backup.ts"), (_) => _.backup(flags))
+).pipe(Command.withDescription("Save all functions to a file, with their versions, assets and secrets"))
+
+const restore = Command.make("restore", {
+  ...archive,
+  names: Argument.String("name").pipe(Argument.variadic(), Argument.withDescription("Restore only these functions")),
+  overwrite: toggle("overwrite", "Switch existing functions to the versions in the backup"),
+  dryRun: toggle("dry-run", "Verify the backup and show what would change"),
+  ...client
+}, (flags) => asClient(flags, () => import("./Restore.ts"), (_) => _.restore(flags))).pipe(
+  Command.withDescription("Load functions from a backup into a new or running cluster"),
+  Command.withExamples([{ command: "shoal restore shoal.tar hello", description: "Brings back one function" }])
+)
+
 const invoke = Command.make("invoke", {
   name: Argument.String("name").pipe(Argument.withDescription("NAME, NAME:ALIAS or NAME@VERSION")),
   data: Flag.withAlias(
@@ -528,6 +550,8 @@ const command = Command.make("shoal").pipe(
     rollback,
     release,
     remove,
+    backup,
+    restore,
     invoke,
     logs,
     leave,

@@ -59,6 +59,13 @@ const setup = Effect.gen(function*() {
       changes: SubscriptionRef.changes(functions),
       resolve: (name) =>
         name === "hello" ? Effect.succeed(manifest) : Effect.fail(new NotFound({ name, unavailable: name === "lost" })),
+      backup: {
+        catchUp: Effect.never,
+        read: () => Effect.never,
+        receive: () => Effect.never,
+        preview: () => Effect.never,
+        restore: () => Effect.never
+      },
       repairBundle: (digest) =>
         digest === manifest.bundle ? Effect.succeed(true) : Effect.fail(new NoCopy({ detail: "nobody has it" })),
       bundlePath: (digest) =>

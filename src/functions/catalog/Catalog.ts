@@ -20,6 +20,7 @@ import * as Manifest from "../Manifest.ts"
 import * as Turns from "../Turns.ts"
 import * as Aliases from "./Aliases.ts"
 import type { Carried } from "./Carried.ts"
+import * as CatalogBackup from "./CatalogBackup.ts"
 import { warmHere } from "./CatalogHandlers.ts"
 import { CatalogNode } from "./CatalogNode.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
@@ -122,6 +123,8 @@ export class Catalog extends Context.Service<Catalog, {
   readonly missingParts: Carried["missing"]
   /** Takes in a part, before the deploy that needs it. */
   readonly receivePart: Carried["receive"]
+  /** @internal */
+  readonly backup: CatalogBackup.CatalogBackup
 }>()("shoal/functions/catalog/Catalog") {}
 
 const masterTimeout = "10 seconds"
@@ -459,6 +462,7 @@ const make = Effect.gen(function*() {
     redundancy: Effect.sync(() => node.repair.latest),
     inspect: node.repair.inspect,
     handOver: node.departure.handOver,
+    backup: CatalogBackup.make(node, cluster),
     missingParts: carried.missing,
     receivePart: carried.receive
   })

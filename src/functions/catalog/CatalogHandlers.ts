@@ -14,6 +14,7 @@ import { type LowerReign, Malformed, NotMaster } from "../../cluster/ClusterErro
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import * as Reign from "../../cluster/state/Reign.ts"
 import { Caller } from "../../peers/PeerServer.ts"
+import * as CatalogBackup from "./CatalogBackup.ts"
 import { CatalogNode } from "./CatalogNode.ts"
 import { CatalogRpc, NoCopy, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
@@ -140,6 +141,8 @@ const layerOf = Effect.gen(function*() {
     CatalogDeploy: ({ epoch, ...options }) => Effect.andThen(stillMaster(cluster, epoch), writer.deploy(options)),
     CatalogRemove: ({ epoch, name }) => Effect.andThen(stillMaster(cluster, epoch), writer.remove(name)),
     CatalogErase: ({ epoch, ...target }) => Effect.andThen(stillMaster(cluster, epoch), Erasure.erase(node, target)),
+    CatalogRestore: ({ epoch, ...options }) =>
+      Effect.andThen(stillMaster(cluster, epoch), CatalogBackup.commit(node, options)),
     CatalogPut: ({ epoch, ...put }) => Effect.andThen(stillMaster(cluster, epoch), writer.put(put)),
     CatalogPrepare: (message) => here(prepare(message)),
     CatalogPush: ({ records, reign }) =>

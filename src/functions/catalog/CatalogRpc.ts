@@ -16,6 +16,7 @@ import * as Aliases from "./Aliases.ts"
 import { CatalogRecord, FunctionRecord } from "./CatalogState.ts"
 import { FeatureUnavailable } from "./FeatureGate.ts"
 import * as Kind from "./Kind.ts"
+import { Outcome, Snapshot } from "./Snapshot.ts"
 
 /** Bytes of a bundle in one message, well below the largest frame. */
 export const pieceBytes = 256 * 1024
@@ -131,6 +132,12 @@ export class CatalogRpc extends RpcGroup.make(
     success: Schema.String,
     error: Schema.Union([NotMaster, NotDurable, NotFound, NotErased, Invalid, FeatureUnavailable])
   }),
+  /** Asks the master to restore a function from a backup. `holder` has its bundles. Since 0.3.0. */
+  Rpc.make("CatalogRestore", {
+    payload: { snapshot: Snapshot, overwrite: Schema.Boolean, holder: Schema.String, ...asked },
+    success: Outcome,
+    error: Schema.Union([NotMaster, NotDurable, Invalid])
+  }),
   /** To the master: write this value, if the present one is of the write `over`. Nodes of release 0.1.0 have no values. */
   Rpc.make("CatalogPut", {
     payload: { ...Put.fields, ...asked },
@@ -204,7 +211,7 @@ export class CatalogRpc extends RpcGroup.make(
     payload: { digests: Schema.Array(Manifest.Digest).check(Schema.isMaxLength(maxInventory)) },
     success: Schema.Array(Manifest.Digest)
   }),
-  /** Stores a bundle of `holder`, which is leaving. Without a digest, stores its records. */
+  /** Stores a bundle of `holder`, which is leaving or restoring a backup. Without a digest, stores its records. */
   Rpc.make("CatalogAdopt", {
     payload: { holder: Schema.String, digest: Schema.optionalKey(Manifest.Digest) },
     error: NoCopy

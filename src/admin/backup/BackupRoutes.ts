@@ -1,0 +1,91 @@
+/** The admin routes for backup and restore, loaded on first use.
+ *
+ * A backup is one streamed response. A restore takes one request per blob and one per function, so each fits the gateway's body limit. */
+import * as Clock from "effect/Clock"
+import * as DateTime from "effect/DateTime"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as Release from "../../deploy/Release.ts"
+import * as Rollout from "../../deploy/Rollout.ts"
+import { RolloutRefused } from "../../deploy/Rollouts.ts"
+import type { Reply } from "../../functions/Administration.ts"
+import { Catalog, NoCopy } from "../../functions/catalog/Catalog.ts"
+import * as CatalogState from "../../functions/catalog/CatalogState.ts"
+import * as Snapshot from "../../functions/catalog/Snapshot.ts"
+import type * as Manifest from "../../functions/Manifest.ts"
+import { badRequest, decodeBody, json, unavailable } from "../Refusal.ts"
+import * as Archive from "./Archive.ts"
+import { Restore, type Restored, type SavedFunction } from "./BackupShapes.ts"
+
+/** Streams the archive. A blob that no node has aborts the response, unless the query has `allowMissing=true`. */
+export const backup = Effect.fnUntraced(function*(query: string) {
+  const catalog = yield* Catalog
+  const allowMissing = new URLSearchParams(query).get("allowMissing") === "true"
+  const { hasJoined } = yield* catalog.backup.catchUp
+  if (!hasJoined && (yield* catalog.count) === 0) {
+    return yield* unavailable("unavailable", "this node has not joined its cluster yet, so the backup would be empty")
+  }
+  const rollouts = new Map(yield* catalog.values(Rollout.kind))
+  // A function whose only aliased version was erased cannot be restored.
+  const records = (yield* catalog.list).filter((record) => Object.keys(CatalogState.targets(record)).length > 0)
+  const functions = yield* Effect.forEach(records, (record) =>
+    Effect.sync((): SavedFunction => {
+      const rollout = rollouts.get(record.name)
+      return { function: Snapshot.fromRecord(record), ...(rollout === undefined ? {} : { rollout }) }
+    }))
+  const load = Effect.fnUntraced(function*(digest: string) {
+    const bytes = yield* catalog.backup.read(digest)
+    if (Option.isSome(bytes)) return bytes
+    yield* Effect.annotateLogs(Effect.logWarning("backup is incomplete: no reachable node has a blob"), { digest })
+    return allowMissing ? bytes : yield* new NoCopy({ detail: `no reachable node has ${digest}` })
+  })
+  yield* Effect.annotateLogs(Effect.logInfo("backup started"), { functions: functions.length })
+  const body = Archive.write({ createdAt: yield* DateTime.now, functions, load }).pipe(
+    // Slices of a Node Buffer share its memory, so each one posted to the gateway would clone the whole blob.
+    Stream.map((bytes) => new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)),
+    Stream.orDie
+  )
+  return { status: 200, contentType: "application/x-tar", body } satisfies Reply
+})
+
+export const receiveBundle = Effect.fnUntraced(function*(digest: string, body: Uint8Array | undefined) {
+  yield* (yield* Catalog).backup.receive(digest, body ?? new Uint8Array(0))
+  return yield* json(200, { digest })
+})
+
+const noCalls = { calls: 0, errors: 0 }
+
+/** Restores a rollout as history. One that was in progress is not resumed: its canary may have failed since the backup. */
+const restoreRollout = Effect.fnUntraced(function*(name: Manifest.FunctionName, saved: Release.Release) {
+  const { verdict: _, ...undecided } = saved
+  const ended = Release.isOver(saved)
+    ? saved
+    : Release.end(undecided, yield* Clock.currentTimeMillis, { former: noCalls, next: noCalls })
+  yield* (yield* Catalog).update(Rollout.kind, name, (existing) => Result.succeed(existing ?? ended))
+})
+
+const RestoreBody = Schema.fromJsonString(Restore)
+
+export const restore = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
+  const catalog = yield* Catalog
+  // The schema's message could quote an environment variable.
+  const { dryRun = false, function: snapshot, overwrite = false, rollout } = yield* Effect.mapError(
+    decodeBody(RestoreBody, body, ""),
+    () => badRequest("expected the JSON of a function record from a backup (functions/NAME/record/SHA256)")
+  )
+  const { name } = snapshot
+  const { missing, outcome: expected } = yield* catalog.backup.preview({ snapshot, overwrite })
+  const existing = yield* catalog.value(Rollout.kind, name)
+  if (expected === "overwritten" && Option.isSome(existing) && !Release.isOver(existing.value)) {
+    const detail = `${name} has a rollout in progress: run \`shoal rollout ${name} abort\` first`
+    return yield* new RolloutRefused({ reason: "running", detail })
+  }
+  if (dryRun) return yield* json(200, { name, outcome: expected, missing } satisfies Restored)
+  const outcome = yield* catalog.backup.restore({ snapshot, overwrite })
+  if (outcome !== "conflict" && rollout !== undefined && Option.isNone(existing)) yield* restoreRollout(name, rollout)
+  yield* catalog.follow(name)
+  return yield* json(200, { name, outcome, missing: [] } satisfies Restored)
+})

@@ -1,0 +1,114 @@
+/** Reads, verifies and writes backup files on the local disk. */
+import * as DateTime from "effect/DateTime"
+import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import { randomUUID } from "node:crypto"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import * as Archive from "../admin/backup/Archive.ts"
+import * as DataFolder from "../node/DataFolder.ts"
+import * as SystemError from "../node/SystemError.ts"
+import { CommandError } from "./Failure.ts"
+
+export const count = (amount: number, noun: string): string => `${amount} ${noun}${amount === 1 ? "" : "s"}`
+
+/** Collects the contents of an archive as it is read. */
+export class Inventory {
+  readonly functions = new Map<string, { readonly versions: number; readonly missing: ReadonlyArray<string> }>()
+  createdAt = ""
+  #expected = 0
+  #bytes = 0
+
+  readonly add = (event: Archive.Event): Effect.Effect<void> =>
+    Effect.sync(() => {
+      if (event._tag === "Header") {
+        this.createdAt = DateTime.formatIso(event.createdAt)
+        this.#expected = event.functions
+      } else if (event._tag === "Blob") {
+        this.#bytes += event.blob.bytes.length
+      } else if (event._tag === "End") {
+        const { missing, saved: { function: { name, versions } } } = event
+        this.functions.set(name, { versions: versions.length - missing.length, missing })
+      }
+    })
+
+  get progress(): string {
+    return `${this.functions.size} of ${count(this.#expected, "function")}, ${size(this.#bytes)}`
+  }
+
+  /** Lists the incomplete versions of these functions as `NAME@VERSION`. */
+  missing(names: Iterable<string> = this.functions.keys()): ReadonlyArray<string> {
+    return [...names].flatMap((name) =>
+      this.functions.get(name)?.missing.map((id) => `${name}@${id.slice(0, 12)}`) ?? []
+    )
+  }
+}
+
+export const size = (bytes: number): string =>
+  bytes < 1e6 ? `${Math.ceil(bytes / 1e3)} kB` : `${(bytes / 1e6).toFixed(1)} MB`
+
+/** Joins the first few items for an error message. */
+export const list = (items: ReadonlyArray<string>): string =>
+  items.slice(0, 10).join(", ") + (items.length > 10 ? ` and ${items.length - 10} more` : "")
+
+const remedies: Readonly<Record<Archive.ArchiveError["reason"], string>> = {
+  "not-a-backup": "Use a file written by `shoal backup`. If it was compressed or encrypted, unpack it first.",
+  "newer-format": "Upgrade Shoal to the version that wrote it.",
+  truncated: "Copy the file again, or use another backup.",
+  corrupt: "Copy the file again, or use another backup."
+}
+
+/** Opens a backup. The stream can be run repeatedly, and reads the same file even if a newer backup replaces it. */
+export const open = Effect.fnUntraced(function*(file: string) {
+  const unreadable = (cause: unknown): CommandError =>
+    new CommandError({ message: SystemError.ofReading(cause, "the backup", file) })
+  const stats = yield* Effect.tryPromise({ try: () => Fs.stat(file), catch: unreadable })
+  if (!stats.isFile()) return yield* new CommandError({ message: `${file} is not a regular file` })
+  const handle = yield* Effect.acquireRelease(
+    Effect.tryPromise({ try: () => Fs.open(file), catch: unreadable }),
+    (handle) => Effect.promise(() => handle.close())
+  )
+  const bytes = Stream.unfold(0, (position) =>
+    Effect.map(
+      Effect.tryPromise({
+        try: () => handle.read({ buffer: new Uint8Array(256 * 1024), position }),
+        catch: unreadable
+      }),
+      ({ buffer, bytesRead }) =>
+        bytesRead === 0 ? undefined : [buffer.subarray(0, bytesRead), position + bytesRead] as const
+    ))
+  return Stream.catchTag(
+    Archive.read(bytes),
+    "ArchiveError",
+    ({ message, reason }) =>
+      Stream.fail(new CommandError({ reason, message: `${file} ${message}`, remedy: remedies[reason] }))
+  )
+})
+
+/** Starts an owner-only file that replaces `file` on `commit`. If the scope closes first, nothing is left behind. */
+export const create = Effect.fnUntraced(function*(file: string) {
+  const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
+    Effect.tryPromise({
+      try: run,
+      catch: (cause) => new CommandError({ message: `cannot write ${file}: ${SystemError.ofFile(cause, file)}` })
+    })
+  const existing = yield* Effect.orElseSucceed(attempt(() => Fs.stat(file)), () => undefined)
+  if (existing?.isFile() === false) return yield* new CommandError({ message: `${file} is not a regular file` })
+  const target = existing === undefined ? file : yield* attempt(() => Fs.realpath(file))
+  const temporary = `${target}.${randomUUID().slice(0, 8)}.tmp`
+  const handle = yield* Effect.acquireRelease(
+    attempt(() => Fs.open(temporary, "wx", 0o600)),
+    (handle) => Effect.ignore(attempt(() => handle.close().finally(() => Fs.rm(temporary, { force: true }))))
+  )
+  return {
+    append: (bytes: Uint8Array): Effect.Effect<void, CommandError> => attempt(() => handle.appendFile(bytes)),
+    /** Returns the size of the file. */
+    commit: Effect.uninterruptible(Effect.gen(function*() {
+      yield* attempt(() => handle.sync())
+      yield* attempt(() => Fs.rename(temporary, target))
+      // Some file systems cannot sync a directory.
+      yield* Effect.ignore(attempt(() => DataFolder.sync(Path.dirname(target))))
+      return (yield* attempt(() => handle.stat())).size
+    }))
+  }
+})
