@@ -135,3 +135,40 @@ describe("a rollout", () => {
     assert.match(cluster.error(of("a").begin({ name, to: next, plan })).message, /^d cannot divide calls/)
   })
 })
+
+describe("an automatic promotion on an isolated node", () => {
+  for (const action of ["fix", "redeploy", "abort"] as const) {
+    it(`does not override the ${action} on the other side`, () => {
+      const { cluster, first, next, of } = started()
+      cluster.get(of("b").begin({ name, to: next, plan }))
+      cluster.net.partition(["10.0.0.97", "10.0.0.98", "10.0.0.99"], ["10.0.0.100"])
+      cluster.tellGone(["a", "b", "c"], ["d"])
+      cluster.tellGone(["d"], ["a", "b", "c"])
+      cluster.reign(2, "d", { to: ["d"] })
+      const expected = action === "abort"
+        ? cluster.get(Effect.as(of("b").tell(name, { _tag: "abort" }), first))
+        : cluster.get(cluster.deploy("b", name, action === "fix" ? "3" : "1"))
+      cluster.world.runFor(8000)
+      assert.strictEqual(cluster.live("d", name), next)
+      cluster.net.heal()
+      cluster.tellMembers()
+      cluster.reign(3, "a")
+      cluster.world.runFor(8000)
+      for (const id of ids) assert.strictEqual(cluster.live(id, name), expected)
+      assert.lengthOf(cluster.logs.filter((line) => line.includes("a deploy lost") && line.includes(next)), ids.length)
+    })
+  }
+})
+
+describe("a canary version", () => {
+  it("can be erased only after its rollout has ended", () => {
+    const { cluster, first, next, of } = started()
+    cluster.get(of("b").begin({ name, to: next, plan }))
+    const erase = cluster.catalog("c").erase({ name, version: next })
+    assert.include(cluster.error(erase).message, "is being rolled out")
+    cluster.get(of("b").tell(name, { _tag: "abort" }))
+    cluster.get(erase)
+    const record = Option.getOrThrow(cluster.get(cluster.catalog("c").describe(name)))
+    assert.deepStrictEqual(CatalogState.targets(record), { live: first })
+  })
+})
