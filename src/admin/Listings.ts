@@ -113,13 +113,12 @@ const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: Besid
   const move = CatalogState.current(record, Manifest.live) ?? Object.values(record.aliases)[0]?.[0]
   const manifest = move === undefined ? undefined : CatalogState.manifestOf(record, move.version)
   const nodes = warm.get(move?.version ?? "")?.nodes ?? []
-  const aliases = Object.entries(record.aliases).map(([alias, [current]]) => [alias, current?.version ?? null])
   return {
     name: record.name,
     image: `shoal:${move?.version ?? ""}`,
     namespace: "",
     version: move?.version ?? null,
-    aliases: Object.fromEntries(aliases),
+    aliases: CatalogState.targets(record),
     replicas: nodes.length,
     availableReplicas: nodes.length,
     warm: nodes,

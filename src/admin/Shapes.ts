@@ -311,6 +311,10 @@ export const Remove = Struct({ functionName: String })
 export const Removed = Struct({ name: String, removed: Boolean })
 export type Removed = typeof Removed.Type
 
+/** An erased version. The `unconfirmed` nodes did not respond in time and erase it when they reconnect. */
+export const Erased = Struct({ ...Removed.fields, version: String, unconfirmed: Schema.Array(String) })
+export type Erased = typeof Erased.Type
+
 /** Digests of parts of files that belong to a function. */
 export const Parts = Struct({ digests: Array(Manifest.Digest).check(Schema.isMaxLength(Files.maxParts)) })
 /** Those that the cluster does not have. */

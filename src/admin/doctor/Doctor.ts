@@ -21,6 +21,7 @@ import * as Peers from "../../peers/Peers.ts"
 import type { Address } from "../../swim/Member.ts"
 import type * as Shapes from "../Shapes.ts"
 import { ClockRpc } from "./ClockRpc.ts"
+import * as ConflictCheck from "./ConflictCheck.ts"
 import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
 import * as PeerProbe from "./PeerProbe.ts"
@@ -48,6 +49,7 @@ const head = 256
 
 export const make = Effect.fnUntraced(function*({ keys, membership, probes }: Options) {
   const cluster = yield* ClusterManager
+  const conflicts = Effect.flatMap((yield* Catalog).list, ConflictCheck.examine)
   const clients = yield* Peers.clientsOf(ClockRpc)
   const measure = yield* PeerProbe.make
   const { inspect } = yield* Catalog
@@ -151,7 +153,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes }: Op
       replication,
       keys: Option.getOrUndefined(held)
     })
-    return { node: view.self, findings }
+    return { node: view.self, findings: [...findings, yield* conflicts] }
   })
   return { checkup }
 })

@@ -97,7 +97,8 @@ const reportConflicts = (
           serving,
           ...(lost === undefined ? {} : { lost }),
           master: stamp.master
-        })
+        }),
+        Effect.andThen(Metric.update(CatalogMetrics.conflicts, 1))
       ),
     { discard: true }
   )

@@ -25,6 +25,11 @@ export const writes = Metric.counter("shoal_catalog_writes_total", {
   incremental: true
 })
 
+export const conflicts = Metric.counter("shoal_catalog_conflicts_total", {
+  description: "Deploys and removals that lost to a concurrent deploy",
+  incremental: true
+})
+
 export const promoted = Metric.counter("shoal_catalog_promoted_total", {
   description: "Changes of an earlier reign that this node took to their end",
   incremental: true

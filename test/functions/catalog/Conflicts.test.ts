@@ -2,6 +2,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
+import * as ConflictCheck from "../../../src/admin/doctor/ConflictCheck.ts"
 import * as CatalogState from "../../../src/functions/catalog/CatalogState.ts"
 import * as Changes from "../../../src/functions/catalog/Changes.ts"
 import * as Conflicts from "../../../src/functions/catalog/Conflicts.ts"
@@ -95,8 +96,12 @@ describe("concurrent deploys", () => {
     main.deploy(4, 400)
     heal(main, cut)
     assert.deepStrictEqual([cut.live, cut.versions, cut.lost], [4, [4, 3, 2, 1], [2]])
+    const finding = () => Effect.runSync(ConflictCheck.examine([cut.record]))
+    assert.isFalse(finding().isWell)
+    assert.include(finding().remedy, "shoal rollback hello@")
     main.deploy(4, 500)
     heal(main, cut)
+    assert.isTrue(finding().isWell)
     assert.deepStrictEqual(cut.lost, [])
   })
 

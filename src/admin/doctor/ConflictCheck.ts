@@ -1,0 +1,44 @@
+/** Reports deploys and removals that lost to a concurrent deploy. */
+import * as Effect from "effect/Effect"
+import type { FunctionRecord } from "../../functions/catalog/CatalogState.ts"
+import * as Conflicts from "../../functions/catalog/Conflicts.ts"
+import * as Manifest from "../../functions/Manifest.ts"
+import type * as Shapes from "../Shapes.ts"
+
+type Conflict = Conflicts.Conflict & { readonly name: string }
+
+const check = "conflicts"
+const maxListed = 3
+/** Records examined between two turns of the event loop. */
+const batchSize = 256
+
+const short = (version: string): string => version.slice(0, 12)
+
+const describe = ({ alias, lost, name, serving }: Conflict): string => {
+  const target = alias === Manifest.live ? name : `${name}:${alias}`
+  const loser = lost === undefined ? "removal" : `deploy of ${short(lost)}`
+  return `${target} serves ${short(serving)} and a concurrent ${loser} lost`
+}
+
+const remedyFor = ({ alias, lost, name, serving }: Conflict): string => {
+  if (alias !== Manifest.live) return `Deploy or roll back ${name} to dismiss this.`
+  const other = lost === undefined
+    ? `remove the function again with \`shoal remove ${name}\``
+    : `switch with \`shoal rollback ${name}@${short(lost)}\``
+  return `Keep the winner with \`shoal rollback ${name}@${short(serving)}\`, or ${other}.`
+}
+
+export const examine = Effect.fnUntraced(function*(
+  records: ReadonlyArray<FunctionRecord>
+): Effect.fn.Return<Shapes.Finding> {
+  const conflicts: Array<Conflict> = []
+  for (const [i, record] of records.entries()) {
+    for (const conflict of Conflicts.of(record)) conflicts.push({ ...conflict, name: record.name })
+    if (i % batchSize === 0) yield* Effect.yieldNow
+  }
+  const [first] = conflicts
+  if (first === undefined) return { check, isWell: true, text: "no conflicting deploys", remedy: null }
+  const more = conflicts.length > maxListed ? [`and ${conflicts.length - maxListed} more`] : []
+  const text = [...conflicts.slice(0, maxListed).map(describe), ...more].join("; ")
+  return { check, isWell: false, text, remedy: remedyFor(first) }
+})
