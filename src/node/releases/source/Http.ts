@@ -92,8 +92,10 @@ const explain = (request: Request) => (error: HttpClientError.HttpClientError | 
     : unreachable(request.url, `cannot be reached, ${remedyOf(codeOf(error.reason))}; ${proxyHint(request)}`)
 
 /** Uses `node:http` because `fetch` takes no proxy or CA per request, and always decodes the body. */
-const clientFor = Effect.fnUntraced(function*({ ca, proxyEnv }: Network) {
+const clientFor = Effect.fnUntraced(function*({ ca, proxyEnv }: Network, within: Duration.Input) {
   const agent = yield* NodeHttpClient.makeAgent({
+    // Aborting a request does not close a socket that is still waiting for the proxy's tunnel.
+    timeout: Duration.toMillis(within),
     proxyEnv: Object.fromEntries(
       Object.entries(proxyEnv).filter(([name, value]) => name === "NO_PROXY" || isUsableProxy(value))
     ),
@@ -127,8 +129,8 @@ const bodyOf = Effect.fnUntraced(function*(
 })
 
 const send = Effect.fnUntraced(
-  function*({ form, headers, isArchive = false, method = "GET", network, url }: Request) {
-    const client = yield* clientFor(network)
+  function*({ form, headers, isArchive = false, method = "GET", network, url, within }: Request) {
+    const client = yield* clientFor(network, within)
     const options = {
       headers: { "user-agent": "shoal", accept: "*/*", "accept-encoding": isArchive ? "identity" : "gzip", ...headers }
     }

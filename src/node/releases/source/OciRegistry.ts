@@ -10,6 +10,7 @@ import * as Schema from "effect/Schema"
 import type { SourceError } from "../../../deploy/platform/ReleaseSource.ts"
 import * as Network from "../../../deploy/source/Network.ts"
 import * as RegistryHeaders from "../../../deploy/source/RegistryHeaders.ts"
+import { isLoopback } from "../../../membership/Loopback.ts"
 import * as Http from "./Http.ts"
 import { malformed } from "./Package.ts"
 import * as RegistryLogin from "./RegistryLogin.ts"
@@ -56,8 +57,6 @@ const tokenRequest = (
   return { url: url.href, headers: authorization === undefined ? {} : { authorization } }
 }
 
-const isLoopback = (host: string): boolean => /^(?:localhost|127\.[\d.]+|\[::1\])(?::\d+)?$/.test(host)
-
 export interface Registry {
   readonly ask: (
     request: {
@@ -75,7 +74,7 @@ export type Place = RegistryLogin.Repository
 /** `host` as in the name of an image; without encryption only on this machine. */
 export const make = ({ environment, host, repository }: Place): Registry => {
   const server = host === "docker.io" ? "registry-1.docker.io" : host
-  const origin = `${isLoopback(server) ? "http" : "https"}://${server}`
+  const origin = `${isLoopback(URL.parse(`http://${server}`)?.hostname ?? "") ? "http" : "https"}://${server}`
   const login = `log in on this machine with \`podman login ${host}\` or \`docker login ${host}\``
   const network = Network.read(environment)
   let remedy = login
@@ -86,7 +85,7 @@ export const make = ({ environment, host, repository }: Place): Registry => {
       const now = yield* Clock.currentTimeMillis
       const { realm = "", scope = `repository:${repository}:pull`, service } = asked.parameters
       const url = URL.parse(realm)
-      if (url === null || url.protocol !== "https:" && !isLoopback(url.host)) {
+      if (url === null || url.protocol !== "https:" && !isLoopback(url.hostname)) {
         return yield* malformed(
           `${origin} names no safe server for tokens, "${realm.slice(0, 100)}": ask whoever runs it`
         )
