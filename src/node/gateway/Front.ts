@@ -20,6 +20,7 @@ import { HttpCall } from "./HttpCall.ts"
 import * as Page from "./Page.ts"
 import type { Placement } from "./Placement.ts"
 import * as Proxies from "./Proxies.ts"
+import type { Tracing } from "./Telemetry.ts"
 
 /** What an operator may set about clients. */
 export interface Settings extends AdminAccess.Settings {
@@ -35,6 +36,7 @@ export interface Options extends Settings, Omit<Administered, "server"> {
   readonly self: string
   readonly bootId: number
   readonly placement: Placement
+  readonly tracing?: Tracing | undefined
   readonly gauges: () => Parameters<GatewayMetrics["text"]>[0]
   /** Why the node cannot take calls yet, or no longer; undefined when it can. */
   readonly missing: () => string | undefined
@@ -145,23 +147,29 @@ export class Front {
     if (headers.origin !== undefined) {
       exchange.readable = Cors.headers(this.#grants, { name: target?.name ?? "", origin: headers.origin })
     }
-    if (method === "TRACE") return exchange.error("method-not-allowed", {}, ["Allow", Clients.methods])
-    if (target === undefined) return exchange.error("not-found", { message: "no such function" })
+    if (method === "TRACE") {
+      return this.#reject(exchange, arrivedAt, "method-not-allowed", {}, ["Allow", Clients.methods])
+    }
+    if (target === undefined) return this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
     const chosen = this.#choose(exchange, target)
     if (chosen !== undefined) return this.#call(exchange, { target, arrivedAt, ...chosen })
     const { link, resolveMs } = this.#options
     link.ask({ _tag: "Resolve", name: target.name, ref: target.ref }, resolveMs, (answer) => {
       if (exchange.response.destroyed) return
       if (answer?._tag !== "Resolved") {
-        return exchange.error("unavailable", { message: "could not confirm whether the function exists" })
+        return this.#reject(exchange, arrivedAt, "unavailable", {
+          message: "could not confirm whether the function exists"
+        })
       }
       if (answer.manifest !== undefined) {
         return this.#call(exchange, { target, manifest: answer.manifest, counted: undefined, arrivedAt })
       }
       if (answer.unavailable) {
-        return exchange.error("unavailable", { message: "could not confirm whether the function exists" })
+        return this.#reject(exchange, arrivedAt, "unavailable", {
+          message: "could not confirm whether the function exists"
+        })
       }
-      exchange.error("not-found", { message: "no such function" })
+      this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
     })
   }
 
@@ -186,21 +194,27 @@ export class Front {
     const deep = request.headers["x-shoal-depth"]
     const depth = Headers.depth(typeof deep === "string" ? deep : undefined)
     if (Invocation.breach({ self, hops: 0, depth, path: [] }) !== undefined) {
-      return exchange.error("loop", {
+      return this.#reject(exchange, arrivedAt, "loop", {
         path: [self],
         message: `more than ${Invocation.maxDepth} calls inside each other`
       })
     }
     const length = exchange.bodyLength
     if (length !== undefined && length > manifest.limits.bodyBytes) {
-      return exchange.error("body-too-large", { message: `the body may have ${manifest.limits.bodyBytes} bytes` })
+      return this.#reject(exchange, arrivedAt, "body-too-large", {
+        message: `the body may have ${manifest.limits.bodyBytes} bytes`
+      })
     }
     const { headers, caller } = this.#from(exchange)
-    if (caller === undefined) return exchange.error("bad-request", { message: "the Host header is not a host" })
-    if (headers.length > Hop.maxHeaders) {
-      return exchange.error("headers-too-large", { message: `the request has more than ${Hop.maxHeaders - 1} headers` })
+    if (caller === undefined) {
+      return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is not a host" })
     }
-    if (placement.isFull) return exchange.error("no-capacity")
+    if (headers.length > Hop.maxHeaders) {
+      return this.#reject(exchange, arrivedAt, "headers-too-large", {
+        message: `the request has more than ${Hop.maxHeaders - 1} headers`
+      })
+    }
+    if (placement.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
     const { callId } = exchange
     const pool = placement.pool(manifest)
     const { canaries } = placement
@@ -214,6 +228,7 @@ export class Front {
         hops: 0,
         path: none,
         entry: true,
+        requestUrl: exchange.url,
         origin: caller.origin,
         base: target.base,
         client: caller.client,
@@ -230,6 +245,25 @@ export class Front {
     })
     response.driver = placement
     placement.begin(call)
+  }
+
+  /** Fails a request that never becomes a call, and records its span. */
+  #reject(
+    exchange: Exchange.Exchange<Exchange.Answer>,
+    arrivedAt: number,
+    ...error: Parameters<Exchange.Exchange["error"]>
+  ): void {
+    const { callId, request: { headers: { traceparent }, method = "GET" }, url } = exchange
+    this.#options.tracing?.rejected({
+      reason: error[0],
+      callId,
+      arrivedAt,
+      method,
+      origin: this.#from(exchange).caller?.origin,
+      url,
+      traceparent: typeof traceparent === "string" ? traceparent : undefined
+    })
+    exchange.error(...error)
   }
 
   /** The headers for the function, and who calls it under which address. */

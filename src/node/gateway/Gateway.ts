@@ -190,6 +190,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
     link,
     metrics,
     gauges: read,
+    tracing: options.telemetry?.tracing,
     missing: () => missing(known, executor, peers),
     isYielded: () => listeners.isYielded,
     holdUntil: http.descriptor === undefined ? undefined : now() + holdMs

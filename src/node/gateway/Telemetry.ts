@@ -2,13 +2,26 @@
  *
  * Boundary: types only, so that the gateway loads nothing for it. Without a collector there is none of this, and a call pays one
  * comparison at each of these places. */
+import type * as CallError from "../../functions/calls/CallError.ts"
 import type { Call } from "./Call.ts"
 import type { Family } from "./GatewayMetrics.ts"
+
+/** A function request that was rejected before it became a call. */
+export interface Rejection {
+  readonly reason: CallError.Reason
+  readonly callId: string
+  readonly arrivedAt: number
+  readonly method: string
+  readonly origin: string | undefined
+  readonly url: string
+  readonly traceparent: string | undefined
+}
 
 /** Follows calls. What it adds to a call's headers makes the next one part of its trace. */
 export interface Tracing {
   /** The call has arrived, from a client or another node. */
   readonly arrived: (call: Call) => void
+  readonly rejected: (rejection: Rejection) => void
   /** It is about to run on an instance here. */
   readonly runs: (call: Call) => void
   /** It is about to be sent to another node. */

@@ -11,11 +11,12 @@ import * as Option from "effect/Option"
 import type * as Tracer from "effect/Tracer"
 import * as CallError from "../../functions/calls/CallError.ts"
 import type { Call } from "../gateway/Call.ts"
-import type { Tracing } from "../gateway/Telemetry.ts"
+import type { Rejection, Tracing } from "../gateway/Telemetry.ts"
 import type { Sampling } from "./OtelSettings.ts"
 
 const parentHeader = "traceparent"
 const longestPath = 1024
+const knownMethods = new Set(["CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "QUERY", "TRACE"])
 
 interface Spans {
   /** From the arrival of the call here to its end. */
@@ -41,13 +42,13 @@ export class CallTracing implements Tracing {
   }
 
   arrived(call: Call): void {
-    const { callId, entry, method, url } = call.asked
+    const { callId, entry, headers, method, origin, requestUrl = "" } = call.asked
     const { name, version } = call.pool.manifest
-    const parent = parentOf(call)
+    const parent = parentOf(headers.find(([name]) => name === parentHeader)?.[1])
     // What other systems add to a trace belongs to theirs only.
     if (Option.isNone(parent)) drop(call, "tracestate")
     const whole = this.#begin({
-      name: entry ? `${method} /function/${name}` : `run ${name}`,
+      name: entry ? `${verbOf(method)} /function/${name}` : `run ${name}`,
       kind: "server",
       at: call.arrivedAt,
       parent,
@@ -58,9 +59,26 @@ export class CallTracing implements Tracing {
     whole.attribute("faas.version", version)
     whole.attribute("faas.invocation_id", callId)
     if (!entry) return
-    whole.attribute("http.request.method", method)
     whole.attribute("http.route", `/function/${name}`)
-    whole.attribute("url.path", `/function/${name}${url.split("?", 1)[0]}`.slice(0, longestPath))
+    describeRequest(whole, { method, origin, url: requestUrl })
+  }
+
+  rejected(request: Rejection): void {
+    const { arrivedAt: at, callId, method, reason, traceparent } = request
+    const parent = parentOf(traceparent)
+    // The client chose the function name, so it stays out of the span name.
+    const span = this.#begin({
+      name: verbOf(method),
+      kind: "server",
+      at,
+      parent,
+      sampled: this.#isSampled(parent, true)
+    })
+    const status = CallError.status(reason)
+    describeRequest(span, request)
+    span.attribute("faas.invocation_id", callId)
+    span.attribute("http.response.status_code", status)
+    end(span, status >= 500 ? reason : "ok")
   }
 
   runs(call: Call): void {
@@ -134,12 +152,25 @@ const end = (span: Tracer.Span, outcome: string): void => {
   span.end(nanos(performance.now()), Exit.fail(outcome))
 }
 
-const parentOf = ({ asked: { headers } }: Call): Option.Option<Tracer.AnySpan> => {
-  const text = headers.find(([name]) => name === parentHeader)?.[1]
-  return text === undefined
-    ? Option.none()
-    : HttpTraceContext.w3c(Headers.fromRecordUnsafe({ [parentHeader]: text }))
+const verbOf = (method: string): string => knownMethods.has(method) ? method : "HTTP"
+
+const describeRequest = (
+  span: Tracer.Span,
+  { method, origin, url }: Pick<Rejection, "method" | "origin" | "url">
+): void => {
+  span.attribute("http.request.method", knownMethods.has(method) ? method : "_OTHER")
+  if (!knownMethods.has(method)) span.attribute("http.request.method_original", method)
+  span.attribute("url.scheme", origin?.startsWith("https:") === true ? "https" : "http")
+  span.attribute("url.path", url.slice(0, longestPath).split("?", 1)[0])
 }
+
+/** Later versions of the header start with the fields of version 00, and may append more. */
+const laterVersion = /^(?!00|ff)[0-9a-f]{2}(-.{52})(?:-.*)?$/
+
+const parentOf = (header: string | undefined): Option.Option<Tracer.AnySpan> =>
+  header === undefined
+    ? Option.none()
+    : HttpTraceContext.w3c(Headers.fromRecordUnsafe({ [parentHeader]: header.replace(laterVersion, "00$1") }))
 
 const drop = ({ asked: { headers } }: Call, header: string): void => {
   const at = headers.findIndex(([name]) => name === header)

@@ -70,4 +70,47 @@ describe("CallTracing", () => {
     assert.strictEqual(spans[0]?.attributes.get("error.type"), "handler-error")
     assert.strictEqual(spans[0]?.attributes.get("http.response.status_code"), 500)
   })
+
+  it("describes the request as the client sent it", async () => {
+    const { nodes, spans } = await traced(always)
+    await using _ = nodes
+    const path = `/function/hello@${Fakes.manifestOf("hello").version}`
+    await Nodes.call(nodes.first, `${path}?secret=1`, { method: "PURGE" })
+    assert.strictEqual(spans[0]?.name, "HTTP /function/hello")
+    assert.deepInclude(Object.fromEntries(spans[0]?.attributes ?? []), {
+      "http.request.method": "_OTHER",
+      "http.request.method_original": "PURGE",
+      "url.scheme": "http",
+      "url.path": path
+    })
+  })
+
+  it("records a request for an unknown function", async () => {
+    const { nodes, spans } = await traced(always)
+    await using _ = nodes
+    await Nodes.call(nodes.first, "/function/missing", {
+      headers: { traceparent: `00-${traceId}-b7ad6b7169203331-01` }
+    })
+    assert.deepStrictEqual(spans.map((span) => [span.name, span.traceId, span.status._tag]), [[
+      "GET",
+      traceId,
+      "Ended"
+    ]])
+    assert.strictEqual(spans[0]?.attributes.get("http.response.status_code"), 404)
+    assert.isFalse(spans[0]?.attributes.has("error.type"))
+  })
+
+  it("continues a trace from a later version of the header", async () => {
+    const { nodes, received } = await traced(always)
+    await using _ = nodes
+    const cases = [["01", "", true], ["cc", "-more", true], ["cc", "x", false], ["ff", "", false], [
+      "00",
+      "-more",
+      false
+    ]] as const
+    for (const [version, rest, continues] of cases) {
+      const { traceparent = "" } = await received({ traceparent: `${version}-${traceId}-b7ad6b7169203331-01${rest}` })
+      assert.strictEqual(traceparent.startsWith(`00-${traceId}`), continues, version + rest)
+    }
+  })
 })
