@@ -40,10 +40,24 @@ const counted = (count: number, name: string): string => `${count} ${name}${coun
 const failedOf = ({ nodes }: Upgrade) => nodes.filter(({ state }) => state === "failed")
 const isReady = ({ state }: Upgrade["nodes"][number]): boolean => state === "ready" || state === "serving"
 
+/** The verdict `errors` covers failed calls, nodes that did not start, and the rollback of a release that kept crashing. */
+const reasonOf = (upgrade: Upgrade, { numbers, outcome, reason }: NonNullable<Upgrade["verdict"]>): string => {
+  if (reason === "errors") {
+    if (outcome === "promoted") return `${upgrade.from} kept crashing`
+    const last = failedOf(upgrade).findLast(({ version }) => version === upgrade.to)
+    if (numbers.next.errors === 0) {
+      return last === undefined
+        ? "its nodes did not start"
+        : `${last.name} failed: ${last.detail ?? "it did not start"}`
+    }
+  }
+  return reasons[reason] ?? reason
+}
+
 /** How it stands, in one sentence. */
 export const standing = (upgrade: Upgrade): string => {
   const { from, nodes, paused, phase, share, to, verdict } = upgrade
-  const why = verdict === null ? "" : `, because ${reasons[verdict.reason] ?? verdict.reason}`
+  const why = verdict === null ? "" : `, because ${reasonOf(upgrade, verdict)}`
   switch (phase) {
     case "growing":
       return nodes.some(isReady) ? `${to} has ${share}% of the calls` : `the first nodes of ${to} are starting`
@@ -59,7 +73,7 @@ export const standing = (upgrade: Upgrade): string => {
       return `the nodes of ${to} leave, ${from} serves${why}`
     case "over":
       return verdict === null || verdict.outcome === "promoted"
-        ? `${to} has replaced ${from}`
+        ? `${to} has replaced ${from}${verdict?.reason === "errors" ? why : ""}`
         : `${from} serves; ${to} was given up${why}`
   }
 }

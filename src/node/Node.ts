@@ -176,10 +176,10 @@ const open = Effect.fnUntraced(function*(
     )
   ).pipe(Effect.provideContext(Context.merge(base, accepting)), Effect.mapError(toNodeError))
   const member = Context.get(cluster, Membership.Membership)
-  const { conflict, self: own } = member
   const askToLeave = Effect.asVoid(Deferred.succeed(askedToLeave, undefined))
-  const gossip = (yield* own).address
-  const opened = { gossip, reachable: hostOf(config), gateway, member, askToLeave }
+  const gossip = (yield* member.self).address
+  const saveMembers = Effect.provideContext(SavedMembers.save(member), base)
+  const opened = { gossip, reachable: hostOf(config), gateway, member, askToLeave, book, saveMembers, security }
   const upgrades = yield* Effect.mapError(Effect.provideContext(released(process, opened), cluster), toNodeError)
   const link = yield* Effect.provideContext(linkServer(config, { askToLeave, upgrades }), cluster)
   const serving = yield* Effect.forkScoped(link.serve(control))
@@ -190,7 +190,7 @@ const open = Effect.fnUntraced(function*(
   const leave = yield* Effect.cached(Effect.gen(function*() {
     yield* Effect.sync(() => process.onLeaving?.())
     yield* Effect.annotateLogs(Effect.logInfo("leaving the cluster"), { lingerMs })
-    yield* Effect.provideContext(SavedMembers.save(member), base)
+    yield* saveMembers
     yield* Context.get(cluster, ClusterManager.ClusterManager).retire
     yield* link.drain
     yield* member.leave
@@ -204,7 +204,7 @@ const open = Effect.fnUntraced(function*(
     addresses: { ...gateway.addresses, rpc, gossip },
     ended: Effect.raceAllFirst([
       Deferred.await(askedToLeave),
-      Effect.mapError(conflict, toNodeError),
+      Effect.mapError(member.conflict, toNodeError),
       Effect.mapError(gateway.failed, toNodeError),
       Fiber.join(serving) // never ends while the node is well
     ]),

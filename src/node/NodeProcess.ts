@@ -41,7 +41,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
     const { program } = config
     if (config.releases !== undefined && config.release !== program.version) return yield* hidden(config)
     const told = isLaunched() ? yield* launchedFor(config.dataDir) : undefined
-    const resumed = told?.home === undefined
+    const resumed: Resume.Resumed<typeof config> = told?.home === undefined
       ? yield* Resume.resume(config, { program, args: process.argv.slice(2), env: process.env, socket })
       : { config, home: told.home }
     const launched = told?.id === resumed.launch ? undefined : told
@@ -56,6 +56,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       program,
       home,
       launched,
+      crashed: resumed.crashed,
       manager: manages,
       isWatched: launched === undefined ? isSeen : launched.isInPlace === true,
       successor
@@ -68,7 +69,8 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       onListening?.(ready)
       Compiled.keep()
       IdleHeap.shrink()
-      reporting(started(ready, manager, Effect.sync(() => onReady(ready))))
+      const watch = Effect.forkIn(resumed.onReady ?? Effect.void, scope)
+      reporting(started(ready, manager, Effect.map(watch, () => onReady(ready))))
     }
     const onLeaving = () => {
       if (manager === undefined) return
@@ -88,10 +90,12 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       releases
     })
   })
-  return Effect.andThen(
-    Effect.scoped(running),
-    Effect.suspend(() => successor.next === undefined ? Effect.void : Effect.promise(successor.next.begin))
-  )
+  return Effect.andThen(Effect.scoped(running), () => afterLeaving(successor))
+}
+
+const afterLeaving = ({ failure, next }: InPlace.Successor): Effect.Effect<void, Node.NodeError> => {
+  if (next !== undefined) return Effect.promise(next.begin)
+  return failure === undefined ? Effect.void : Effect.fail(new Node.NodeError({ reason: "stopped", message: failure }))
 }
 
 /** Most nodes take part in no release: what that needs is loaded by those that do. */

@@ -77,6 +77,7 @@ const walk = async (root: string, folder: string, prefix: string, found: Array<s
 
 const clean = async (folder: string): Promise<void> => {
   for (const entry of await Fs.readdir(folder, { withFileTypes: true })) {
+    if (entry.name === "next") continue // the data directory of another node during an upgrade
     const path = Path.join(folder, entry.name)
     if (entry.isDirectory()) await clean(path)
     else if (entry.name.startsWith(".") && entry.name.endsWith(suffix)) await Fs.rm(path, { force: true })

@@ -1,8 +1,13 @@
 /** A cluster of real nodes releases itself, under load. `npm run test:release` does it with more nodes and calls, kills nodes at every step,
  * and offers releases that are broken. */
 import { assert, describe, it } from "@effect/vitest"
+import { spawnSync } from "node:child_process"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
 import process from "node:process"
 import type { ReleaseStatus } from "../../src/admin/Shapes.ts"
+import * as Leftovers from "../tools/Leftovers.ts"
+import { request, waitUntil } from "./LocalCluster.ts"
 import * as Package from "./UpgradePackage.ts"
 import { Trial } from "./UpgradeTrial.ts"
 
@@ -84,6 +89,43 @@ describe("a cluster that finds a higher release", () => {
       await trial.until("the way back", (status) => isOver(status) && status.release?.to === "1.0.0")
       assert.strictEqual((await trial.settled()).version, "1.0.0")
     }, { size: inPlace.length, args: ["--infrastructure=in-place", "--linger=5s"] }))
+})
+
+describe("a node that has been upgraded before", () => {
+  it("upgrades again after a reboot, falls back from a crash loop, and cleans up", () =>
+    within(async (trial) => {
+      const { cluster } = trial
+      const node = cluster.node("n1")
+      const [root, poison] = [Path.join(cluster.folder, "n1"), Path.join(cluster.folder, "poison")]
+      const reaches = (version: string) =>
+        trial.until(
+          version,
+          (status) => isOver(status) && status.release?.to === version && trial.running().length === 1
+        )
+      await trial.offer("1.1.0")
+      await reaches("1.1.0")
+      await trial.reboot()
+      await trial.offer("1.2.0", Package.brokenBy(poison))
+      await trial.until("the canary", ({ release }) => release?.to === "1.2.0")
+      await trial.tell("promote")
+      assert.strictEqual((await reaches("1.2.0")).running, "1.2.0")
+
+      Fs.writeFileSync(poison, "")
+      Leftovers.end(Leftovers.processes(cluster.folder))
+      await waitUntil("the node to exit", () => trial.running().length === 0)
+      for (let start = 0; start < 3; start++) {
+        assert.strictEqual(spawnSync(process.execPath, node.process.spawnargs.slice(1), { timeout: 60_000 }).status, 1)
+      }
+      const { http } = await cluster.again(node)
+      trial.urls = [http]
+      const { failed, running } = await reaches("1.1.0")
+      assert.deepStrictEqual([running, failed.map(({ reason }) => reason)], ["1.1.0", ["1.2.0 kept crashing on n1"]])
+
+      await waitUntil("the cleanup", () => Fs.readdirSync(Path.join(root, "programs")).length === 1)
+      const idle = Fs.readdirSync(Path.join(root, "next"), { recursive: true, encoding: "utf8" })
+      assert.deepStrictEqual(idle.filter((name) => !name.startsWith(".") && name !== "logs"), [])
+      assert.strictEqual((await request(`${http}/function/work`)).status, 200)
+    }, { size: 1, args: ["--infrastructure=processes", "--label=prod"] }))
 })
 
 /** Minutes: for `npm run test:release`. */

@@ -23,6 +23,11 @@ export const failing: Changes = [
   [answer, "JSON.stringify({status:(globalThis.calls=(globalThis.calls??0)+1)%5===0?500:$1,headers:$2})"]
 ]
 export const broken: Changes = [[/^const fail = /m, "throw new Error(\"this release is broken\")\nconst fail = "]]
+/** Crashes at startup once `file` exists. */
+export const brokenBy = (file: string): Changes => [[
+  /process\.argv\.slice\(2\)/,
+  `(process.getBuiltinModule("fs").existsSync(${JSON.stringify(file)})?process.exit(1):$&)`
+]]
 
 let built: Promise<string> | undefined
 

@@ -104,7 +104,7 @@ export class Trial {
     return this.#ask("/system/release")
   }
 
-  async tell(action: "apply" | "retry" | "finalize" | "abort"): Promise<void> {
+  async tell(action: "apply" | "promote" | "retry" | "finalize" | "abort"): Promise<void> {
     await waitUntil(`the cluster to take the command ${action}`, () => this.#ask("/system/release", { action }))
   }
 

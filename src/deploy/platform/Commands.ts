@@ -2,7 +2,7 @@
  *
  * Invariants: D2 (`Release`); a program that has failed begins again by `retry` only. */
 import * as Result from "effect/Result"
-import type * as Judgement from "../Judgement.ts"
+import * as Judgement from "../Judgement.ts"
 import * as Release from "../Release.ts"
 import * as Platform from "./Platform.ts"
 import * as Program from "./Program.ts"
@@ -94,11 +94,17 @@ export const given = (platform: Platform.Platform, program: Program.Program, at:
 })
 
 /** The former program takes the place of the new one, node after node, as that one did. */
-const reversed = (platform: Platform.Platform, upgrade: Upgrade.Upgrade, { at, master, numbers }: Now) => {
+const reversed = (
+  platform: Platform.Platform,
+  upgrade: Upgrade.Upgrade,
+  { at, master, numbers }: Pick<Now, "at" | "master" | "numbers">,
+  failure?: string
+) => {
   const { former, program, release, steps } = upgrade
   const { from, plan, to } = release
   const begun = Release.begin({ from: to, to: from, plan, before: release, now: at })
-  const verdict: Release.Verdict = { outcome: "promoted", reason: "by-hand", at, numbers }
+  const reason = failure === undefined ? "by-hand" : "errors"
+  const verdict: Release.Verdict = { outcome: "promoted", reason, at, numbers }
   const next: Upgrade.Upgrade = {
     program: former,
     former: program,
@@ -113,12 +119,25 @@ const reversed = (platform: Platform.Platform, upgrade: Upgrade.Upgrade, { at, m
     steps,
     final: false
   }
-  return given(
-    { ...platform, upgrade: Upgrade.noted(next, at, `back to ${from}, as a person asked`) },
-    program,
-    at,
-    "a person asked for the way back"
-  )
+  const text = failure === undefined ? `back to ${from}, as a person asked` : `back to ${from}: ${failure}`
+  const after = { ...platform, upgrade: Upgrade.noted(next, at, text) }
+  return given(after, program, at, failure ?? "a person asked for the way back")
+}
+
+/** Rolls back a promoted release that kept crashing on a node. Fails with `settled` if there is nothing to roll back, and with `unknown`
+ * if the upgrade record has not arrived yet. */
+export const fallBack = (
+  platform: Platform.Platform,
+  { name, version }: { readonly name: string; readonly version: string },
+  now: Pick<Now, "at" | "master">
+): Result.Result<Platform.Platform, "settled" | "unknown"> => {
+  const { upgrade } = platform
+  if (upgrade === undefined) return Result.fail("unknown")
+  if (upgrade.final || upgrade.program.version !== version || Upgrade.wantedBy(upgrade) !== version) {
+    return Result.fail("settled")
+  }
+  const failure = `${version} kept crashing on ${name}`
+  return Result.succeed(reversed(platform, upgrade, { ...now, numbers: Judgement.none }, failure))
 }
 
 const apply = (platform: Platform.Platform, version: string | undefined, now: Now): Changed => {

@@ -13,6 +13,7 @@ import { OwnNode } from "./OwnNode.ts"
 import * as Program from "./Program.ts"
 import { ReleaseSource, SourceError } from "./ReleaseSource.ts"
 import type * as Upgrade from "./Upgrade.ts"
+import * as Upkeep from "./Upkeep.ts"
 
 const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
 /** Between two looks at a node that was started. */
@@ -104,6 +105,7 @@ export const duties = Effect.fnUntraced(function*(book: Book) {
   const { by, successor } = infrastructure
   const own = yield* OwnNode
   const start = yield* starts(book)
+  const cleanUp = yield* Upkeep.cleanup
   const started = yield* FiberMap.make<string>()
   const isInPlace = successor(own.name) === own.name
   let memory = Duties.start(yield* Clock.currentTimeMillis)
@@ -149,12 +151,15 @@ export const duties = Effect.fnUntraced(function*(book: Book) {
       isEligible = eligible
     }
     for (const duty of Duties.of(platform, state, seen)) yield* fulfil(duty)
-    return Commands.isRunning(platform) || (own.launch !== undefined && !memory.hasAddress)
+    const isServing = own.launch === undefined || memory.hasAddress
+    if (isServing) yield* cleanUp(platform)
+    return Commands.isRunning(platform) || !isServing
   }).pipe(
     Effect.catchCause((cause) =>
       Effect.as(Effect.logError("doing this node's part of a release of Shoal failed", cause), false)
     )
   )
   yield* Effect.ignore(book.refresh)
+  yield* Upkeep.reportCrashLoop(book)
   return yield* Effect.forever(Effect.flatMap(turn, (isBusy) => Effect.sleep(isBusy ? busyEvery : idleEvery)))
 })

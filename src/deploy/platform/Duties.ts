@@ -100,7 +100,8 @@ const launches = ({ upgrade }: Platform.Platform, own: Own, { at, by, nodes }: S
   const { dismissed = [], former, launches, program } = upgrade
   const isOwn = ({ replaces }: { readonly replaces: string }) => by === "master" ? own.isMaster : replaces === own.name
   const asked = launches.filter((launch) =>
-    isOwn(launch) && launch.state === "asked" && (launch.name !== own.name || launch.version !== own.version)
+    isOwn(launch) && launch.state === "asked" && (launch.name !== own.name || launch.version !== own.version) &&
+    launch.version === (Upgrade.wantedBy(upgrade) ?? program.version)
   )
   const stuck = dismissed.filter((one) =>
     isOwn(one) && one.name !== one.replaces && at - one.at >= leftWithinMs &&

@@ -18,6 +18,10 @@ export class OwnNode extends Context.Service<OwnNode, {
   readonly installed: Installed
   /** by which it was launched; undefined for a node that somebody started */
   readonly launch: string | undefined
+  /** The version that this node fell back from at startup, because it kept crashing. */
+  readonly crashed?: string | undefined
+  /** Updates the node's files after an upgrade has ended. Returns false if it must be called again later. */
+  readonly settle?: (upgrade: { readonly final: boolean }) => Effect.Effect<boolean>
   /** Takes calls: functions can start here. */
   readonly isReady: Effect.Effect<boolean>
   /** Whether it may become master. */

@@ -17,19 +17,22 @@ import * as UpgradeNode from "../../deploy/platform/UpgradeNode.ts"
 import type { Upgrades } from "../../deploy/platform/Upgrades.ts"
 import type { Catalog } from "../../functions/catalog/Catalog.ts"
 import type { Figures } from "../../functions/figures/Figures.ts"
+import type { LogBook } from "../../functions/logs/LogBook.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as Broadcast from "../../membership/Broadcast.ts"
 import type { Membership } from "../../membership/Membership.ts"
 import type { Address } from "../../swim/Member.ts"
 import type * as Gateway from "../gateway/Gateway.ts"
 import { defaultLingerMs, type NodeConfig, type Releases } from "../NodeConfig.ts"
+import type { Security } from "../NodeSecurity.ts"
 import * as ServiceManager from "../ServiceManager.ts"
 import * as ClientAddress from "./ClientAddress.ts"
+import * as DataSlots from "./DataSlots.ts"
 import * as External from "./infrastructure/External.ts"
 import * as InPlace from "./infrastructure/InPlace.ts"
 import type * as Launched from "./infrastructure/Launched.ts"
 import * as Processes from "./infrastructure/Processes.ts"
-import * as Served from "./Served.ts"
+import * as LocalState from "./LocalState.ts"
 import * as Source from "./source/Source.ts"
 
 /** The program that this process runs. */
@@ -43,6 +46,8 @@ export interface Process {
   readonly program: Running
   readonly home: Launched.Home
   readonly launched: Launched.Launched | undefined
+  /** The version that this node fell back from. */
+  readonly crashed: string | undefined
   /** It would be noticed that this process ends: a node that takes its place has to run in it. */
   readonly isWatched: boolean
   /** What the environment had of a service manager when this process began. */
@@ -57,6 +62,10 @@ export interface Opened {
   readonly reachable: string
   readonly gateway: Pick<Gateway.Gateway, "served" | "takeAddress" | "yieldAddress">
   readonly member: Membership["Service"]
+  readonly security: Pick<Security, "keyring">
+  readonly book: Pick<LogBook["Service"], "since">
+  /** Saves the member list now. Upgrades change addresses, so a reboot cannot rely on the seeds or on an older list. */
+  readonly saveMembers: Effect.Effect<void>
   readonly askToLeave: Effect.Effect<void>
 }
 
@@ -85,6 +94,15 @@ export const leave = (
     return external?.end === undefined ? askToLeave : Effect.catch(external.end, () => askToLeave)
   })
 
+/** Explains why a replacement node has met no other member, using the last error logged for a seed. */
+const joinFailure = ({ book, member }: Opened): Effect.Effect<string | undefined> =>
+  Effect.map(member.members, (members) => {
+    if (members.filter(({ status }) => status === "alive").length > 1) return undefined
+    const { lines } = book.since(0, { most: 500, size: 64 * 1024 })
+    const error = lines.findLast(({ fields }) => fields?.["seed"] !== undefined)?.fields?.["error"]
+    return `could not join the cluster: ${error ?? "no seed answered"}; check the key, the label and the firewall`
+  })
+
 const ownNode = (
   config: NodeConfig,
   process: Process,
@@ -99,11 +117,15 @@ const ownNode = (
     dataDir: Path.resolve(config.dataDir),
     ...(launched === undefined ? {} : { launch: launched.id })
   }
+  const slotRoot = config.releases?.infrastructure === "docker" ? DataSlots.rootOf(home.dataDir) : home.dataDir
+  let isCandidate = launched !== undefined && launched.isInPlace !== true
   return OwnNode.of({
     name: config.name,
     version: program.version,
     installed: { program: Program.installed(home.installed.version), entry: home.installed.entry },
     launch: launched?.id,
+    crashed: process.crashed,
+    settle: ({ final }) => Effect.andThen(node.saveMembers, LocalState.settle(home, served, { final, slotRoot })),
     isReady: Effect.suspend(() => isReady(node.gateway.served())),
     setEligible: (eligible) =>
       Effect.orDie(
@@ -113,9 +135,14 @@ const ownNode = (
       Effect.ignore(Effect.timeoutOption(node.member.broadcast(step, announced), announceWithin)),
     takeAddress: Effect.gen(function*() {
       if (socket !== undefined) yield* Effect.orDie(ClientAddress.take(socket, node))
-      yield* Effect.promise(() => Served.write(home.dataDir, served))
+      isCandidate = false
+      yield* node.saveMembers
+      yield* LocalState.takeOver(home, served)
     }),
-    leave: leave(node, successor, external)
+    leave: Effect.gen(function*() {
+      if (isCandidate) successor.failure = yield* joinFailure(node)
+      yield* leave(node, successor, external)
+    })
   })
 }
 
@@ -156,6 +183,7 @@ const layer = (
     config,
     gossip: node.gossip,
     installed: home.installed,
+    ring: node.security.keyring?.ring,
     patienceMs: patienceMs(config)
   })
   const words = [policy.upTo, ...policy.prerelease ? ["prerelease"] : [], ...policy.announce ? ["announce"] : []]

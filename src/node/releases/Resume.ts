@@ -6,14 +6,14 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import * as SemVer from "effect/SemVer"
+import type * as Scope from "effect/Scope"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import type process from "node:process"
-import * as Policy from "../../deploy/source/Policy.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import * as PageAccess from "../gateway/PageAccess.ts"
 import type { NodeConfig } from "../NodeConfig.ts"
+import * as CrashLoop from "./CrashLoop.ts"
 import * as Arguments from "./infrastructure/Arguments.ts"
 import * as Become from "./infrastructure/Become.ts"
 import * as Launched from "./infrastructure/Launched.ts"
@@ -24,6 +24,11 @@ const variable = "SHOAL_RESUMED"
 
 const decode = Schema.decodeUnknownOption(Schema.fromJsonString(Launched.Home.fields.installed))
 
+/** The installed program counts starts, so that a release that cannot even load is caught. 0.2.0 does not, and omits this field. */
+const decodeCounted = Schema.decodeUnknownOption(
+  Schema.fromJsonString(Schema.Struct({ counted: Schema.Literal(true) }))
+)
+
 export interface Started {
   readonly program: Launched.Home["installed"]
   /** those of the command */
@@ -32,12 +37,6 @@ export interface Started {
   /** the socket for HTTP that was handed over to this process */
   readonly socket: number | undefined
 }
-
-const isHigher = (version: string, than: string): boolean =>
-  Option.getOrElse(
-    Option.zipWith(Policy.versionOf(version), Policy.versionOf(than), SemVer.isGreaterThan),
-    () => false
-  )
 
 /** The node as its settings name it. */
 const homeOf = ({ bind, data, dataDir, name, rpc }: NodeConfig, { args, env, program }: Started): Launched.Home => ({
@@ -64,7 +63,7 @@ const becoming = async (
       args,
       env: {
         ...env,
-        [variable]: JSON.stringify(program),
+        [variable]: JSON.stringify({ ...program, counted: true }),
         ...(isKept ? Become.told : {}),
         ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) })
       }
@@ -74,26 +73,41 @@ const becoming = async (
   }
 }
 
-/** The settings with which the node runs, and the node that somebody started; does not return where another program takes over. */
+export interface Resumed<C> {
+  readonly config: C
+  readonly home: Launched.Home
+  readonly launch?: string | undefined
+  /** The version that this node fell back from. */
+  readonly crashed?: string | undefined
+  /** Must be forked once the node is ready. */
+  readonly onReady?: Effect.Effect<void>
+}
+
+/** Returns the settings to run with, or never returns if another release takes over the process. The scope must close with the node's
+ * exit. */
 export const resume = Effect.fnUntraced(function*<C extends NodeConfig>(
   config: C,
   started: Started
-): Effect.fn.Return<{ readonly config: C; readonly home: Launched.Home; readonly launch?: string | undefined }> {
+): Effect.fn.Return<Resumed<C>, never, Scope.Scope> {
   const home = homeOf(config, started)
-  const isResumed = started.env[variable] !== undefined
+  const { dataDir: root, installed } = home
+  const resumedBy = started.env[variable]
   Reflect.deleteProperty(started.env, variable)
-  const served = yield* Effect.promise(() => Served.read(home.dataDir))
-  if (served === undefined) return { config, home }
-  const { dataDir, entry, launch, name, version } = served
-  if (!isResumed && isHigher(version, started.program.version)) {
-    const problem = yield* Effect.promise(() => becoming(config, started, entry))
+  const last = yield* Effect.promise(() => Served.read(root))
+  if (last === undefined) return { config, home }
+  const mustCount = Served.isNewer(last, installed) && Option.isNone(decodeCounted(resumedBy))
+  const served = mustCount ? yield* CrashLoop.countStart(root, last) : last
+  const { entry, version } = Served.isNewer(served, installed) ? served : installed
+  if (version !== started.program.version && (resumedBy === undefined || served !== last)) {
+    const problem = yield* Effect.promise(() => becoming(config, { ...started, program: installed }, entry))
     yield* Effect.annotateLogs(
       Effect.logWarning("cannot start the release that served last, starting the installed one"),
-      {
-        version,
-        problem
-      }
+      { version, problem }
     )
   }
-  return { config: { ...config, name, dataDir }, home, launch }
+  const { crashed, dataDir, fallback, launch, name } = served
+  const resumed = { config: { ...config, name, dataDir }, home, launch, crashed }
+  if (fallback === undefined) return resumed
+  yield* Effect.addFinalizer((exit) => CrashLoop.onExit(root, exit))
+  return { ...resumed, onReady: CrashLoop.onReady(root) }
 })

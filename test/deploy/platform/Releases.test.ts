@@ -2,7 +2,10 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
+import { toStatus } from "../../../src/admin/Releases.ts"
+import * as ReleaseWords from "../../../src/admin/ReleaseWords.ts"
 import * as Metrics from "../../../src/deploy/platform/Metrics.ts"
+import * as Places from "../../../src/deploy/platform/Places.ts"
 import { programOf, ReleaseCluster } from "./ReleaseCluster.ts"
 
 const ids = ["a", "b", "c"]
@@ -78,6 +81,9 @@ describe("a cluster with a source of releases", () => {
       assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
       assert.match(cluster.platform.failed[0]?.reason ?? "", /^[BC] failed: (SyntaxError|no room)/)
       assert.strictEqual(cluster.launches.size, broken === "refused" ? 0 : 3)
+      const { release } = toStatus(cluster.status("a"))
+      assert.isNotNull(release)
+      assert.match(ReleaseWords.standing(release), /given up, because [BC] failed: (SyntaxError|no room)/)
     })
   }
 
@@ -139,6 +145,18 @@ describe("a cluster with a source of releases", () => {
     cluster.tell("a", { _tag: "abort" })
     cluster.runFor(15_000)
     assert.deepStrictEqual(cluster.alive, ["a 0.3.0", "b 0.3.0", "c 0.3.0"])
+  })
+
+  it("replaces a node that an earlier upgrade left behind, but not one that an operator upgraded", () => {
+    const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }), 25_000)
+    cluster.offered = programOf("0.4.0")
+    while (cluster.platform.upgrade?.program.version !== "0.4.0") cluster.runFor(10)
+    const { upgrade } = cluster.platform
+    const nodes = ["0.2.0", "0.4.0", "0.9.0"].map((version) => (
+      { name: `on-${version}`, version, run: 1, eligible: true, isAlive: true }
+    ))
+    const outdated = Places.othersThan("0.4.0", upgrade, { at: 0, nodes, successor: (name) => name })
+    assert.deepStrictEqual(outdated.map(({ version }) => version), ["0.2.0"])
   })
 
   it("goes back in place", () => {

@@ -1,6 +1,7 @@
 /** The script of `docs/release-nodes.md`, as it stands there but for its folder. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Redacted from "effect/Redacted"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
@@ -29,9 +30,10 @@ const script = file(
 
 const record = `import * as Fs from "node:fs"
 const { SHOAL_JOIN: join, SHOAL_LAUNCH: launch, SHOAL_NAME: name } = process.env
+const { SHOAL_ADMIN_AUTH: auth, SHOAL_KEY: key, SHOAL_LABEL: label } = process.env
 Fs.appendFileSync(${
   JSON.stringify(Path.join(folder, "starts"))
-}, JSON.stringify({ ...JSON.parse(launch), name, join }) + "\\n")
+}, JSON.stringify({ ...JSON.parse(launch), name, join, auth, key, label }) + "\\n")
 `
 const runs = file("runs.mjs", `${record}setInterval(() => {}, 1000)\n`)
 const broken = file("broken.mjs", `${record}process.stderr.write("shoal: ${complaint}\\n")\nprocess.exitCode = 1\n`)
@@ -53,12 +55,16 @@ const config: NodeConfig = {
   profile: "local",
   tags: {},
   release: "1.0.0",
-  label: "shoal"
+  label: "prod",
+  adminAuth: "required",
+  keys: [Redacted.make(new Uint8Array(32).fill(1))]
 }
 
 const installed = { version: "1.0.0", entry: "/opt/shoal.js" }
+const rotated = Redacted.make(new Uint8Array(32).fill(2))
+const ring = { primary: () => ({ secret: rotated }) }
 const layerOf = (command: string) =>
-  Command.layer({ command, config, installed, gossip: { host: "127.0.0.1", port: 2 } })
+  Command.layer({ command, config, installed, ring, gossip: { host: "127.0.0.1", port: 2 } })
 
 const launching = (entry: string) => (id: string, replaces: string): Launch => ({
   id,
@@ -76,14 +82,17 @@ describe("nodes that a command starts", () => {
     starts: (id) => starts(id).length
   })
 
-  it("know what they are for, and whom to join", () => {
+  it("get their launch, the seeds, the current key, the label and the admin auth mode", () => {
     const [start] = starts("00000000000000a1")
     assert.deepStrictEqual(start, {
       id: "00000000000000a1",
       replaces: "a",
       installed,
       name: "a.b",
-      join: "127.0.0.1:2,127.0.0.1:1"
+      join: "127.0.0.1:2,127.0.0.1:1",
+      auth: "required",
+      key: Buffer.from(Redacted.value(rotated)).toString("base64"),
+      label: "prod"
     })
   })
 

@@ -15,6 +15,7 @@ import {
   type Launch,
   type Launched
 } from "../../../deploy/platform/Infrastructure.ts"
+import * as ClusterKey from "../../../membership/ClusterKey.ts"
 import * as DataFolder from "../../DataFolder.ts"
 import { attempt, refuse } from "./Attempt.ts"
 import * as Elsewhere from "./Elsewhere.ts"
@@ -120,6 +121,7 @@ const make = (own: Own): Infrastructure["Service"] => {
       const { entry, program } = launch.installed
       yield* ask("launch", {
         ...Elsewhere.variables(own, launch),
+        ...(own.ring === undefined ? {} : { SHOAL_KEY: ClusterKey.format(own.ring.primary().secret) }),
         SHOAL_LAUNCH_ID: launch.id,
         SHOAL_REPLACES: launch.replaces,
         SHOAL_PROGRAM: entry,

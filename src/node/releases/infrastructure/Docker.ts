@@ -9,7 +9,6 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Fs from "node:fs/promises"
 import { hostname } from "node:os"
-import * as Path from "node:path"
 import process from "node:process"
 import {
   Infrastructure,
@@ -17,8 +16,11 @@ import {
   type Launch,
   type Launched
 } from "../../../deploy/platform/Infrastructure.ts"
+import * as LocalToken from "../../LocalToken.ts"
+import * as DataSlots from "../DataSlots.ts"
 import * as RegistryLogin from "../source/RegistryLogin.ts"
 import * as Api from "./Api.ts"
+import { attempt } from "./Attempt.ts"
 import * as ContainerCopy from "./ContainerCopy.ts"
 import * as Elsewhere from "./Elsewhere.ts"
 
@@ -152,10 +154,12 @@ const make = (own: Own): Infrastructure["Service"] => {
       const installed = Elsewhere.isFile(own.installed.entry)
         ? { ...own.installed, entry: container.Image }
         : own.installed
-      const env = {
-        ...Elsewhere.variables({ ...own, installed }, launch),
-        SHOAL_DATA_DIR: folderBeside(Path.resolve(own.config.dataDir))
-      }
+      const { dataDir } = own.config
+      const slots = { from: dataDir, to: DataSlots.other(DataSlots.rootOf(dataDir), dataDir) }
+      // Keys travel through the shared volume: `docker inspect` shows the environment.
+      if (own.ring !== undefined) yield* DataSlots.prepare(slots)
+      yield* attempt(() => LocalToken.copy(slots), slots.to)
+      const env = { ...Elsewhere.variables({ ...own, installed }, launch), SHOAL_DATA_DIR: slots.to }
       const body = ContainerCopy.copy(container, before, { image, env, labels: { [label]: launch.id } })
       const created = yield* ask({ method: "POST", path: `/containers/create?name=${name}`, body })
       yield* must(created, 409)
@@ -174,10 +178,6 @@ const make = (own: Own): Infrastructure["Service"] => {
     end: (id) => Effect.flatMap(stop(nameOf(id)), (answer) => must(answer, 304, 404))
   })
 }
-
-/** Two folders of one volume take turns. */
-const folderBeside = (dataDir: string): string =>
-  Path.basename(dataDir) === "next" ? Path.dirname(dataDir) : Path.join(dataDir, "next")
 
 export const layer = (own: Own): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))
 

@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
 import { Infrastructure, InfrastructureError, type Launch } from "../../../deploy/platform/Infrastructure.ts"
 import * as Program from "../../../deploy/platform/Program.ts"
-import * as ClusterKey from "../../../membership/ClusterKey.ts"
+import type { ClusterKey } from "../../../membership/ClusterKey.ts"
 import { formatAddress } from "../../../membership/Transport.ts"
 import type { Address } from "../../../swim/Member.ts"
 import type { NodeConfig, Releases } from "../../NodeConfig.ts"
@@ -18,6 +18,8 @@ export interface Own {
   /** the program that somebody installed, in the words of this infrastructure */
   readonly installed: Launched.Home["installed"]
   readonly gossip: Address
+  /** The cluster's current keys, which differ from those in `config` after a rotation. */
+  readonly ring?: { readonly primary: () => Pick<ClusterKey, "secret"> } | undefined
 }
 
 export const variables = (
@@ -25,12 +27,12 @@ export const variables = (
   { id, name, replaces }: Pick<Launch, "id" | "name" | "replaces">
 ): Readonly<Record<string, string>> => {
   const launched: Launched.Launched = { id, replaces, installed }
-  const key = config.keys?.[0]
   return {
     [Launched.variable]: JSON.stringify(launched),
     SHOAL_NAME: name,
     SHOAL_JOIN: [formatAddress(gossip), ...config.join].slice(0, 16).join(","),
-    ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) }),
+    SHOAL_LABEL: config.label,
+    ...(config.adminAuth === "required" ? { SHOAL_ADMIN_AUTH: config.adminAuth } : {}),
     ...(config.releases === undefined ? {} : releases(config.releases))
   }
 }

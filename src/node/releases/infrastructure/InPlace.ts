@@ -23,6 +23,8 @@ import * as Launched from "./Launched.ts"
 
 /** What this process becomes when its node has left. */
 export interface Successor {
+  /** The error to exit with instead, for a replacement node that could not join. */
+  failure?: string | undefined
   next?: { readonly id: string; readonly begin: () => Promise<never> } | undefined
 }
 

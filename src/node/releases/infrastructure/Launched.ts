@@ -52,6 +52,11 @@ export const take = (env: typeof process.env): Launched | undefined => {
   const given = env[variable]
   if (given === undefined) return undefined
   Reflect.deleteProperty(env, variable)
+  return read(given)
+}
+
+/** Decodes a launch from JSON text, or from the file at that path. */
+export const read = (given: string): Launched | undefined => {
   try {
     return Option.getOrUndefined(decode(isText(given) ? given : Fs.readFileSync(given, "utf8")))
   } catch {

@@ -86,11 +86,12 @@ export const install = (
     return { program, entry: Path.join(target, entry) }
   })
 
-/** Removes the others. */
+/** Removes all other versions. Compares versions, not digests, because a node only knows which version it runs. */
 export const keep = (folder: string, programs: ReadonlyArray<Program>): Effect.Effect<void> =>
   Effect.promise(async () => {
-    const kept = new Set(programs.map(nameOf))
+    const kept = new Set(programs.map(({ version }) => version))
     for (const name of await Fs.readdir(folder).catch((): ReadonlyArray<string> => [])) {
-      if (!kept.has(name) && !name.startsWith(unfinished)) await remove(Path.join(folder, name)).catch(() => undefined)
+      const version = /^(\d.*)-[0-9a-f]{16}$/.exec(name)?.[1]
+      if (version !== undefined && !kept.has(version)) await remove(Path.join(folder, name)).catch(() => undefined)
     }
   })
