@@ -84,7 +84,7 @@ export class Node extends Context.Service<Node, {
   readonly addresses: Addresses
   /** Succeeds when the node was asked over HTTP to leave; fails when the node cannot continue. */
   readonly ended: Effect.Effect<void, NodeError>
-  /** Leaves the cluster without losing a call: hands over if this node is master, announces the leave, serves for another moment
+  /** Leaves the cluster without losing a call: hands over its code and the master role, announces the leave, serves for another moment
    * (`lingerMs`) and finishes the calls in progress. May be called again; closing the layer does the same. */
   readonly leave: Effect.Effect<void>
 }>()("shoal/node/Node") {}
@@ -191,10 +191,12 @@ const open = Effect.fnUntraced(function*(
     yield* Effect.sync(() => process.onLeaving?.())
     yield* Effect.annotateLogs(Effect.logInfo("leaving the cluster"), { lingerMs })
     yield* saveMembers
-    yield* Context.get(cluster, ClusterManager.ClusterManager).retire
+    const { handOver } = Context.get(cluster, Catalog.Catalog)
+    yield* Effect.all([Context.get(cluster, ClusterManager.ClusterManager).retire, handOver], { concurrency: 2 })
     yield* link.drain
     yield* member.leave
     yield* Effect.promise(() => gateway.drain(lingerMs))
+    yield* handOver // versions that were deployed during the leave
     yield* keeper.flush
   }))
   yield* Effect.addFinalizer(() => leave)

@@ -6,6 +6,7 @@
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import process from "node:process"
+import { maxHandoverMs } from "../functions/catalog/Departure.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Compiled from "./Compiled.ts"
 import * as FolderLock from "./FolderLock.ts"
@@ -22,7 +23,7 @@ import * as Resume from "./releases/Resume.ts"
 import * as ServiceManager from "./ServiceManager.ts"
 
 /** Every call has a limit, and so has the time to linger; a node that takes longer hangs. */
-const mostLeavingMs = maxLingerMs + Manifest.longestCallMs + 60_000
+const mostLeavingMs = maxHandoverMs + maxLingerMs + Manifest.longestCallMs + 60_000
 
 /** Whether the node is ready. */
 const betweenLooks = "50 millis"

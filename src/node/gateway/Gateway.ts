@@ -246,6 +246,8 @@ const others = (
 interface Known {
   view: boolean
   catalog: boolean
+  /** Why the catalog is not ready. */
+  delayedBy?: string | undefined
   /** functions have started here */
   executor: boolean
   epoch: number
@@ -291,6 +293,7 @@ const receiver = ({ front, known, link, peers, placement, warming }: {
       known.canaries = change.canaries
       if (isDivided) divide()
       if (change.piece !== undefined) link.post({ _tag: "Follows", piece: change.piece })
+      known.delayedBy = change.delayedBy
       if (!change.whole) return
       known.catalog = true
       placement.retire(front.directory.versions)
@@ -308,7 +311,7 @@ const missing = (
   peers: PeerPool
 ): string | undefined => {
   if (!known.view) return "the node has not joined yet"
-  if (!known.catalog) return "the node has not compared its functions with the cluster yet"
+  if (!known.catalog) return known.delayedBy ?? "the node has not compared its functions with the cluster yet"
   known.executor ||= executor.isAble
   if (executor.isAble || (known.executor && peers.isOpen)) return undefined
   return known.executor
