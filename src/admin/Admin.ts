@@ -283,6 +283,8 @@ const routesOf = (request: Request, asked: Asked): Record<string, Answer> | unde
   if (way === "rollout") {
     return rollouts && { GET: RolloutRoutes.read(rollouts, name), POST: RolloutRoutes.tell(rollouts, name, body) }
   }
+  const [, owner = "", version] = /^\/system\/functions\/([^/]{1,100})\/versions\/([^/]{1,100})$/.exec(path) ?? []
+  if (version !== undefined) return { DELETE: RolloutRoutes.erase({ name: owner, version }) }
   const part = /^\/system\/files\/([0-9a-f]{64})$/.exec(path)?.[1]
   if (part !== undefined) return { PUT: receivePart(part, body) }
   switch (path) {

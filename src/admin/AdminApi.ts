@@ -139,6 +139,11 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
   }).annotateMerge(summary("Promote, pause, resume or abort a release in steps")),
   HttpApiEndpoint.delete("remove", "/system/functions", { payload: Shapes.Remove, success: Shapes.Removed, error })
     .annotateMerge(summary("Remove a function with all its versions")),
+  HttpApiEndpoint.delete("erase", "/system/functions/:name/versions/:version", {
+    params: { ...name, version: Schema.String },
+    success: Shapes.Erased,
+    error
+  }).annotateMerge(summary("Erase an unused version from every node")),
   HttpApiEndpoint.post("missingFiles", "/system/files", { payload: Shapes.Parts, success: Shapes.Missing, error })
     .annotateMerge(summary("Tell which files of a function the node lacks")),
   HttpApiEndpoint.put("sendFile", "/system/files/:digest", {

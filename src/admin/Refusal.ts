@@ -11,7 +11,7 @@ import type { NoVersion } from "../deploy/Rollback.ts"
 import type { RolloutRefused } from "../deploy/Rollouts.ts"
 import type { Reply, Request } from "../functions/Administration.ts"
 import type { OldNodes } from "../functions/catalog/Carried.ts"
-import type { NotFound } from "../functions/catalog/CatalogRpc.ts"
+import type { NotErased, NotFound } from "../functions/catalog/CatalogRpc.ts"
 import type { FeatureUnavailable } from "../functions/catalog/FeatureGate.ts"
 import type { KeyringError } from "../membership/Keyring.ts"
 import type { NotFailed } from "../membership/Membership.ts"
@@ -96,6 +96,15 @@ export const ofNoVersion = ({ message }: NoVersion): Refusal =>
     reason: "no-version",
     retryable: false,
     detail: message.slice(0, maxDetail)
+  })
+
+export const ofNotErased = ({ detail, reason }: NotErased): Refusal =>
+  new Refusal({
+    status: reason === "in-use" ? 409 : 404,
+    component: "catalog",
+    reason,
+    retryable: false,
+    detail: detail.slice(0, maxDetail)
   })
 
 export const noRollout = (name: string): Refusal =>

@@ -1,9 +1,10 @@
-/** Functions that are released in steps, and the way back, as requests and replies.
+/** Routes for the versions of a function: rollout, rollback and erase.
  *
  * Boundary: `src/deploy` does it; here are the words of programs for it, in which shares are percent. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Release from "../deploy/Release.ts"
 import * as Rollback from "../deploy/Rollback.ts"
 import type { Rollouts, Seen } from "../deploy/Rollouts.ts"
@@ -68,6 +69,18 @@ export const tell = Effect.fnUntraced(function*(rollouts: Service, name: string,
     (error) => error._tag === "RolloutRefused" && error.reason === "no-rollout" ? exists(name) : Effect.void
   )
   return yield* Refusal.json(200, toRollout(name, yield* told))
+})
+
+export const erase = Effect.fnUntraced(function*(target: { readonly name: string; readonly version: string }) {
+  const catalog = yield* Catalog
+  const version = yield* Effect.catchTags(catalog.erase(target), {
+    NotErased: Refusal.ofNotErased,
+    FeatureUnavailable: Refusal.unready
+  })
+  const { members } = yield* (yield* ClusterManager).view
+  const failed = members.filter(({ meta, status }) => status === "dead" && meta !== undefined).map(({ id }) => id)
+  const unconfirmed = [...yield* catalog.follow(target.name), ...failed]
+  return yield* Refusal.json(200, { name: target.name, version, removed: true, unconfirmed } satisfies Shapes.Erased)
 })
 
 export const rollback = Effect.fnUntraced(function*(options: {

@@ -27,6 +27,7 @@ import * as Source from "./Source.ts"
 import * as Start from "./Start.ts"
 import type * as Table from "./Table.ts"
 import * as Upload from "./Upload.ts"
+import * as Versions from "./Versions.ts"
 
 export interface DeployFlags extends Flags, Rollout.StepFlags {
   readonly paths: ReadonlyArray<string>
@@ -261,6 +262,7 @@ const describe = (server: URL, { name, started, version }: Deployed, { code, par
 }
 
 export const remove = Effect.fn("Deploy.remove")(function*(flags: Flags & { readonly name: string }) {
+  if (flags.name.includes("@")) return yield* Versions.erase(flags)
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
   const body = Formatter.formatJson({ functionName: flags.name })

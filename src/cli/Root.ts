@@ -304,10 +304,10 @@ const rollback = Command.make("rollback", {
 )
 
 const remove = Command.make("remove", {
-  name: Argument.String("name").pipe(Argument.withDescription("Name of the function")),
+  name: Argument.String("name").pipe(Argument.withDescription("Name of the function, or NAME@VERSION")),
   ...client
 }, (flags) => asClient(flags, () => import("./Deploy.ts"), (_) => _.remove(flags))).pipe(
-  Command.withDescription("Remove a function with all its versions")
+  Command.withDescription("Remove a function, or erase one of its versions")
 )
 
 const archive = {

@@ -1,4 +1,5 @@
-/** The versions of a function: `shoal versions NAME` lists them, `shoal rollback NAME` returns to an earlier one.
+/** The versions of a function: `shoal versions NAME` lists them, `shoal rollback NAME` returns to an earlier one, and
+ * `shoal remove NAME@VERSION` erases one.
  *
  * Boundary: asks one node and prints; which version a rollback means is decided there. */
 import * as Effect from "effect/Effect"
@@ -127,6 +128,29 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
   yield* session.complain(
     `shoal: ${unconfirmed.join(", ")} did not confirm it in time and may serve the former version until heard again\n`
   )
+})
+
+const Erased = Schema.Struct({ version: Schema.String, unconfirmed: Schema.Array(Schema.String) })
+
+export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const [name = "", ...rest] = flags.name.split("@")
+  const prefix = rest.join("@")
+  const path = `${yield* pathOf(name)}/versions/${prefix}`
+  if (!/^[0-9a-f]{6,64}$/i.test(prefix)) {
+    return yield* new UsageError({
+      message: `"${prefix}" is not a version: give at least 6 digits of one that \`shoal versions ${name}\` lists`
+    })
+  }
+  const value = yield* Effect.mapError(Client.json(server, { method: "DELETE", path }, patience), needsNewer)
+  if (flags.json) return yield* session.print(`${Formatter.formatJson(value)}\n`)
+  const { unconfirmed, version } = yield* Query.decode(Erased, value, "the removal")
+  yield* session.print(
+    `erased ${name}@${Report.shortVersion(version)}; code that no other version uses is deleted in about 10 minutes\n`
+  )
+  if (unconfirmed.length === 0) return
+  yield* session.complain(`shoal: ${unconfirmed.join(", ")} did not confirm and will erase it after reconnecting\n`)
 })
 
 /** An earlier version that does not start any more, as a deploy reports it. */

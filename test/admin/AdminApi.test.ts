@@ -78,6 +78,11 @@ describe("the contract of the administration", () => {
       assert.deepStrictEqual(status.reign, { epoch: 4, master: "a" })
       assert.strictEqual(first.body[0]?.version, deployed.version)
       assert.deepStrictEqual(described.versions[0]?.env, ["A"])
+      const params = { name: "hello", version: deployed.version }
+      const erase = using(ask, ({ functions }) => functions.erase({ params }))
+      assert.deepInclude(yield* Effect.flip(erase), { component: "catalog", reason: "in-use", retryable: false })
+      yield* using(ask, ({ functions }) => functions.deploy({ payload: { service, bundle } }))
+      assert.deepStrictEqual(yield* erase, { ...params, removed: true, unconfirmed: [] })
       const removed = yield* using(ask, ({ functions }) => functions.remove({ payload: { functionName: "hello" } }))
       assert.isTrue(removed.removed)
       const refused = yield* Effect.flip(

@@ -1,5 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Deploy from "../../src/cli/Deploy.ts"
 import * as Failure from "../../src/cli/Failure.ts"
 import * as KnownNames from "../../src/cli/KnownNames.ts"
 import { Session } from "../../src/cli/Session.ts"
@@ -27,6 +28,9 @@ const node = answering(({ body, method, url }) => {
   if (url === "/system/functions/hello" && method === "GET") return { body: described }
   if (url === "/system/functions/hello/rollout") return { body: { from: green, to: blue, share: 10, phase } }
   if (url === "/system/functions/old/rollback") return { status: 404, body: missing("admin", "nothing at /system") }
+  if (url === "/system/functions/hello/versions/b1b1b1" && method === "DELETE") {
+    return { body: { name: "hello", version: blue, removed: true, unconfirmed: ["n3"] } }
+  }
   if (url.startsWith("/system/functions?")) return { body: names.map((name) => ({ name })) }
   if (url !== "/system/functions/hello/rollback") return { status: 404, body: missing("catalog", "no function x") }
   const { version } = JSON.parse(body.toString() || "{}")
@@ -44,6 +48,22 @@ const run = Effect.fnUntraced(function*<E>(
 })
 const rollback = (name: string, to?: string) => (flags: { readonly server: string; readonly json: boolean }) =>
   Versions.rollback({ ...flags, name, to })
+
+describe("shoal remove NAME@VERSION", () => {
+  it.live("erases the version and names the nodes that still have it", () =>
+    Effect.gen(function*() {
+      const printed = JSON.stringify(yield* run((flags) => Deploy.remove({ ...flags, name: "hello@b1b1b1" })))
+      assert.include(printed, "erased hello@b1b1b1")
+      assert.include(printed, "n3 did not confirm")
+    }))
+
+  it.live("never takes a malformed version for the whole function", () =>
+    Effect.forEach(["hello@", "hello@b1", "hello@../..", "hello@b1b1b1@", "@b1b1b1"], (name) =>
+      Effect.map(
+        Effect.flip(run((flags) => Deploy.remove({ ...flags, name }))),
+        (error) => assert.instanceOf(error, Failure.UsageError)
+      )))
+})
 
 describe("shoal versions", () => {
   it.effect("lists the newest first, with what uses them and where a rollback goes", () =>
