@@ -28,7 +28,8 @@ const tooOld = new CommandError({
 export const render = ({ findings, node }: typeof Checkup.Type, style: Table.Style): string => {
   const width = Math.max(...findings.map(({ check }) => check.length))
   const lines = findings.flatMap(({ check, isWell, remedy, text }) => {
-    const mark = Table.paint(isWell ? "ok    " : "failed", isWell ? "green" : "red", style)
+    const passed = remedy === null ? Table.paint("ok    ", "green", style) : Table.paint("warn  ", "yellow", style)
+    const mark = isWell ? passed : Table.paint("failed", "red", style)
     const line = `${mark}  ${Table.clean(check).padEnd(width)}  ${Table.clean(text)}`
     return remedy === null
       ? [line]

@@ -247,12 +247,13 @@ const catalogOf = (joining: boolean) =>
   )
 
 /** The control plane's end of the link to the gateway. */
-const linkServer = Effect.fnUntraced(function*({ dataDir }: NodeConfig, { askToLeave, upgrades }: {
+const linkServer = Effect.fnUntraced(function*({ adminAuth, dataDir }: NodeConfig, { askToLeave, upgrades }: {
   readonly askToLeave: Effect.Effect<void>
   readonly upgrades: Upgrades["Service"] | undefined
 }) {
   const options = {
     dataDir,
+    requiresToken: adminAuth === "required",
     leave: askToLeave,
     reigns: yield* ReignRecord.make,
     rollouts: Context.get(yield* Layer.build(Rollouts.layer), Rollouts.Rollouts),

@@ -18,13 +18,14 @@ import * as TypeScript from "./TypeScript.ts"
 
 export interface Options extends Pick<Admin.Options, "leave" | "reigns" | "rollouts" | "upgrades"> {
   readonly dataDir: string
+  readonly requiresToken?: boolean | undefined
 }
 
 /** Of the node. */
 export type Services = Catalog | ClusterManager | Figures | Keys | Logs | Membership | Peers | Scope.Scope
 
 export const make = Effect.fnUntraced(function*(
-  { dataDir, ...options }: Options
+  { dataDir, requiresToken, ...options }: Options
 ): Effect.fn.Return<Administration["Service"], never, Services> {
   const [keys, membership] = [yield* Keys, yield* Membership]
   const admin = Admin.layer({
@@ -32,7 +33,7 @@ export const make = Effect.fnUntraced(function*(
     strip: TypeScript.strip,
     keys,
     membership,
-    doctor: (yield* Doctor.make({ keys, membership, probes: Machine.probes(dataDir) })).checkup,
+    doctor: (yield* Doctor.make({ keys, membership, requiresToken, probes: Machine.probes(dataDir) })).checkup,
     logs: yield* Logs,
     figures: yield* Figures
   })

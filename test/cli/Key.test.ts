@@ -126,7 +126,7 @@ describe("shoal key", () => {
         assert.notInclude(wrong.stderr, "hunter2")
         const twice = Buffer.from(two).toString("base64")
         assert.match((await run(["key", "install", twice, "--server", server])).stderr, /this key was encoded twice/)
-        assert.lengthOf(asked, 1)
+        assert.lengthOf(asked, 2, "a doubtful key is installed with a warning")
       })))
 })
 

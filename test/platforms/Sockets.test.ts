@@ -2,6 +2,7 @@
  * deployed meanwhile. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
+import * as Net from "node:net"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
@@ -33,6 +34,16 @@ const deploy = (text: string, server: string) => {
 }
 
 describe("A socket that was handed over", () => {
+  it("is rejected with the cause if it is a Unix socket", async () => {
+    const node = [process.execPath, Spawned.realEntry, "up", "--name=u", "--bind=127.0.0.1:0", `--data-dir=${at("u")}`]
+    const manager = Spawned.startCommand("systemd-socket-activate", ["-l", at("http.sock"), ...node])
+    await waitUntil("the socket", () => manager.stderr().includes("Listening"))
+    Net.connect(at("http.sock")).on("error", () => {}).end()
+    const { code, stderr } = await manager.ended
+    assert.strictEqual(code, 1)
+    assert.include(stderr, "is a Unix socket, but a node needs TCP")
+  })
+
   it("keeps calls waiting while its node restarts, loses none, and serves none what is outdated", async () => {
     const common = ["--bind", "127.0.0.1:0", "--profile", "local"]
     const other = Spawned.start([

@@ -57,7 +57,16 @@ describe("examples/systemd", () => {
     assert.strictEqual((await call(`${server}/readyz`)).status, 200)
     assert.include(await property("StatusText"), "a serves")
     Fs.writeFileSync(Path.join(folder, "able.ts"), source)
-    await shoal("deploy", Path.join(folder, "able.ts"), "--server", server)
+    assert.strictEqual((await call(`${server}/system/status`)).status, 403)
+    assert.strictEqual(JSON.parse(await systemd.run("shoal", "status", "--json", "--server", server)).self, "a")
+    await shoal(
+      "deploy",
+      Path.join(folder, "able.ts"),
+      "--server",
+      server,
+      "--key-file",
+      Path.join(folder, "cluster.key")
+    )
     const able = `${server}/function/able`
     assert.deepStrictEqual(JSON.parse((await call(able)).body), { user: "shoal", networks: true })
 

@@ -36,6 +36,7 @@ export interface Options {
   readonly membership: Membership["Service"]
   readonly keys: Keys["Service"]
   readonly probes: Probes
+  readonly requiresToken?: boolean | undefined
 }
 
 const answersWithin = "2 seconds"
@@ -47,7 +48,7 @@ const probe = Broadcast.define({ name: "shoal/probe", schema: Schema.String })
 /** What a datagram has beside such a text, at most. */
 const head = 256
 
-export const make = Effect.fnUntraced(function*({ keys, membership, probes }: Options) {
+export const make = Effect.fnUntraced(function*({ keys, membership, probes, requiresToken }: Options) {
   const cluster = yield* ClusterManager
   const conflicts = Effect.flatMap((yield* Catalog).list, ConflictCheck.examine)
   const clients = yield* Peers.clientsOf(ClockRpc)
@@ -150,6 +151,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes }: Op
       peers,
       long,
       machine,
+      requiresToken,
       replication,
       keys: Option.getOrUndefined(held)
     })

@@ -46,6 +46,8 @@ export interface Facts {
   readonly long: number
   readonly machine: Machine
   readonly replication: Replication
+  /** Whether the node runs with `--admin-auth required`. */
+  readonly requiresToken?: boolean | undefined
   /** undefined in a cluster without a key */
   readonly keys: ReadonlyArray<Keys> | undefined
 }

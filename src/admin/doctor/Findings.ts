@@ -216,6 +216,16 @@ const key: Check = ({ keys }) => {
     : good("key", `all nodes use ${first}`)
 }
 
+/** A passing check with a remedy is a warning. */
+const adminApi: Check = ({ keys, requiresToken }) => {
+  if (requiresToken === true) return good("admin API", "every request needs a token")
+  if (keys === undefined) return good("admin API", "local programs need no token")
+  return {
+    ...good("admin API", "no token is needed on a loopback listener, where a proxy could expose it"),
+    remedy: "Start the node with --admin-auth required."
+  }
+}
+
 const versions: Check = ({ members }) => {
   const here = members.filter(({ status }) => status === "alive" || status === "suspect")
   const releases = Map.groupBy(here, ({ release }) => release ?? "unknown")
@@ -236,6 +246,7 @@ const checks: ReadonlyArray<Check> = [
   datagrams,
   packetSize,
   key,
+  adminApi,
   replication,
   disk,
   descriptors,

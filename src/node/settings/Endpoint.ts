@@ -43,9 +43,7 @@ export const parse = (text: string): Result.Result<Endpoint, string> => {
 
 export const format = ({ host, port }: Endpoint): string => host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`
 
-/** True for addresses that only this machine reaches. Of names only `localhost` counts. */
-export const isLoopback = (host: string): boolean =>
-  host.toLowerCase() === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."))
+export { isLoopback } from "../../membership/Loopback.ts"
 
 export const isIPv4 = (host: string): boolean => {
   const parts = host.split(".")
