@@ -224,8 +224,9 @@ export class Api
         title: "Shoal",
         version: "1",
         description:
-          "Administration of a cluster through any of its nodes. A node without a cluster key answers programs on its own " +
-          "machine, others need the token of the key as a bearer token.",
+          "Manages a cluster through any of its nodes. Requests need a bearer token, which `shoal key token` prints. " +
+          "Local programs need none if the node listens on loopback and runs without `--admin-auth required`.",
+        servers: [{ url: "http://127.0.0.1:8080", description: "The default address of a local node" }],
         transform: (spec) => ({
           ...spec,
           components: {
@@ -238,13 +239,21 @@ export class Api
 {}
 
 /** The contract as an OpenAPI 3.1 document; a node has it at `/system/openapi.json`. */
-export const document = (): OpenApi.OpenAPISpec => OpenApi.fromApi(Api)
+export const document = (): OpenApi.OpenAPISpec => {
+  // Named schemas give generated clients one model per shape instead of one per use.
+  const names = new Map(
+    Object.entries<unknown>(Shapes).flatMap(([name, shape]) =>
+      Schema.isSchema(shape) ? [[shape.ast, name] as const] : []
+    )
+  )
+  return OpenApi.fromApi(Api, { referencePolicy: ({ ast, identifier }) => identifier ?? names.get(ast) })
+}
 
 /** Which node a client asks, and as whom. */
 export interface ClientOptions {
   /** Address of a node, such as `http://127.0.0.1:8080`, the default. */
   readonly server?: string | undefined
-  /** Token of the cluster key, where the cluster has one. */
+  /** The bearer token that `shoal key token` prints, if the node needs one. */
   readonly token?: string | undefined
 }
 
