@@ -86,20 +86,18 @@ const reportConflicts = (
   Effect.forEach(
     Conflicts.of(after).filter(({ stamp }) => !Conflicts.of(before).some((old) => Stamp.isSameWrite(old.stamp, stamp))),
     ({ alias, lost, serving, stamp }) =>
-      Effect.logWarning(
-        lost === undefined
-          ? "a removal lost to a concurrent deploy; the function is still deployed"
-          : "a deploy lost to a concurrent deploy; its version remains available for rollback"
-      ).pipe(
-        Effect.annotateLogs({
-          function: after?.name,
-          alias,
-          serving,
-          ...(lost === undefined ? {} : { lost }),
-          master: stamp.master
-        }),
-        Effect.andThen(Metric.update(CatalogMetrics.conflicts, 1))
-      ),
+      (lost === undefined
+        ? Effect.logWarning("a removal lost to a concurrent deploy")
+        : Effect.logWarning("a deploy lost to a concurrent deploy")).pipe(
+          Effect.annotateLogs({
+            function: after?.name,
+            alias,
+            serving,
+            ...(lost === undefined ? {} : { lost }),
+            master: stamp.master
+          }),
+          Effect.andThen(Metric.update(CatalogMetrics.conflicts, 1))
+        ),
     { discard: true }
   )
 

@@ -2,7 +2,8 @@
  *
  * Conflicts are derived from the record, so every node reports the same ones, also after a restart. The next deploy or rollback
  * dismisses them by adding a marker for each to the record's `aborted` stamps, which every release preserves. */
-import type * as Aliases from "./Aliases.ts"
+import * as Manifest from "../Manifest.ts"
+import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as EpochOrder from "./EpochOrder.ts"
 import * as Removal from "./Removal.ts"
@@ -15,7 +16,8 @@ export const resolve = (
 ): CatalogState.CatalogRecord => {
   const known = CatalogState.get(state, CatalogState.idOf(incoming)) ?? CatalogState.emptyOf(incoming)
   const survivors = [...Removal.survivors(known, incoming), ...Removal.survivors(incoming, known)]
-  return EpochOrder.align(state.kinds, known, survivors.reduce(CatalogState.merge, incoming))
+  const change = survivors.reduce(CatalogState.merge, incoming)
+  return EpochOrder.align(state.kinds, known, hiddenByAbort(known, change).reduce(CatalogState.merge, change))
 }
 
 export interface Conflict {
@@ -35,21 +37,54 @@ const missed = ({ over }: Aliases.Move, stamp: Stamp.Stamp): boolean =>
 const replaces = ({ over }: Aliases.Move, { stamp }: Aliases.Move): boolean =>
   over !== undefined && Stamp.isSameWrite(over, stamp)
 
+/** Whether a move only records that a rollout was aborted. */
+const isAbort = (moves: Aliases.History, move: Aliases.Move): boolean =>
+  Stamp.isBackdated(move.stamp) && moves.some((before) => before.version === move.version && replaces(move, before))
+
+/** An abort cancels the promotion of its own rollout and nothing else. Returns the change, if one is needed, that restores a
+ * concurrent deploy which the abort happens to outrank. */
+const hiddenByAbort = (
+  a: CatalogState.FunctionRecord,
+  b: CatalogState.FunctionRecord
+): ReadonlyArray<CatalogState.FunctionRecord> => {
+  const alias = Manifest.live
+  const moves = Aliases.merge(a.aliases[alias] ?? [], b.aliases[alias] ?? [], Stamp.max(a.removed, b.removed))
+  const aborts = moves.filter((move) => isAbort(moves, move))
+  const abort = aborts.find(({ stamp }) => !Stamp.isMarker(stamp))
+  const isCancelled = ({ stamp }: Aliases.Move): boolean =>
+    Stamp.isBackdated(stamp) &&
+    aborts.some((one) =>
+      Stamp.isSameTick(one.stamp, stamp) && Stamp.compare(one.stamp, stamp) > 0 && missed(one, stamp)
+    )
+  const winner = moves.find((move) => !aborts.includes(move) && !isCancelled(move))
+  if (abort === undefined || winner === undefined || winner.version === moves[0]?.version) return []
+  const manifest = CatalogState.manifestOf(CatalogState.merge(a, b), winner.version)
+  const stamp = Stamp.moveAbove(winner.stamp, { above: abort.stamp })
+  return manifest === undefined
+    ? []
+    : [CatalogState.deployment({ manifest, alias, stamp, at: winner.at, over: winner.stamp })]
+}
+
+/** Whether a later deploy knowingly replaced a move, directly or after aborted rollouts. */
+const isReplaced = (moves: Aliases.History, move: Aliases.Move): boolean =>
+  moves.some((other) =>
+    replaces(other, move) && Stamp.compare(other.stamp, move.stamp) > 0 &&
+    (!isAbort(moves, other) || isReplaced(moves, other))
+  )
+
 /** The last move of each branch that lost, unless it only aborted a rollout or the winner chose the same version. */
 const losers = (moves: Aliases.History): Aliases.History =>
   moves.filter((move, i) =>
-    !moves.some((other) => replaces(other, move) || (replaces(move, other) && isAbort(move, other))) &&
+    !Stamp.isMarker(move.stamp) && !isAbort(moves, move) &&
+    !isReplaced(moves, move) &&
     moves.slice(0, i).some((winner) => missed(winner, move.stamp) && winner.version !== move.version)
   )
-
-const isAbort = (move: Aliases.Move, before: Aliases.Move): boolean =>
-  move.version === before.version && Stamp.isBackdated(move.stamp)
 
 const inAlias = (record: CatalogState.FunctionRecord, alias: string): ReadonlyArray<Conflict> => {
   const serving = CatalogState.current(record, alias)?.version
   if (serving === undefined) return []
   const moves = record.aliases[alias] ?? []
-  const deploys = losers(moves.filter(({ stamp }) => !Stamp.isMarker(stamp)))
+  const deploys = losers(moves)
     .filter(({ version }) => version !== serving && CatalogState.manifestOf(record, version) !== undefined)
     .map(({ stamp, version }): Conflict => ({ alias, serving, lost: version, stamp }))
   const { removed } = record

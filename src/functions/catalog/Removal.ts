@@ -32,9 +32,7 @@ export const survivors = (
     history.flatMap(({ at, stamp: original, version }) => {
       const manifest = CatalogState.manifestOf(record, version)
       if (manifest === undefined || Stamp.compare(original, removed) > 0 || !isUnseen(observed, original)) return []
-      // survivors share one sequence, so the master field preserves their order
-      const master = `${String(original.sequence).padStart(15, "0")} ${original.master}`
-      const stamp = Stamp.marker({ epoch: removed.epoch, sequence: removed.sequence + 1, master })
+      const stamp = Stamp.moveAbove(original, { above: removed })
       return [CatalogState.deployment({ manifest, alias, stamp, at, over: original })]
     })
   )

@@ -8,6 +8,7 @@
 import * as Schema from "effect/Schema"
 import * as Reign from "../../cluster/state/Reign.ts"
 
+/** Identifies a catalog write and its place in the order of writes. */
 export const Stamp = Schema.Struct({
   epoch: Schema.Finite,
   sequence: Schema.Finite,
@@ -44,6 +45,8 @@ export const following = (deploy: Stamp, write: keyof typeof offsets): number =>
 
 export const isBackdated = (stamp: Stamp): boolean => isTimed(stamp) && stamp.sequence % tick !== 0
 
+export const isSameTick = (a: Stamp, b: Stamp): boolean => tickOf(a.sequence) === tickOf(b.sequence)
+
 const compareMasters = (a: Stamp, b: Stamp): number => a.master < b.master ? -1 : a.master > b.master ? 1 : 0
 
 /** The order that releases before 0.3.0 apply to all stamps. */
@@ -67,5 +70,9 @@ export const isSameWrite = (a: Stamp, b: Stamp): boolean =>
 
 /** A bookkeeping stamp that ranks directly above another and identifies no write. */
 export const marker = (stamp: Stamp): Stamp => ({ ...stamp, master: `${stamp.master}\t` })
+
+/** A marker that moves a write directly above another stamp. Writes moved above the same stamp keep their order. */
+export const moveAbove = (write: Stamp, { above }: { readonly above: Stamp }): Stamp =>
+  marker({ ...above, master: `${above.master}\t${String(write.sequence).padStart(15, "0")} ${write.master}` })
 
 export const isMarker = ({ master }: Stamp): boolean => master.endsWith("\t")

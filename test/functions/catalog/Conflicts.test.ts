@@ -113,6 +113,21 @@ describe("concurrent deploys", () => {
     assert.deepStrictEqual([cut.live, cut.lost], [3, []])
   })
 
+  it("are not decided by an aborted rollout", () => {
+    const { cut, main } = partitioned()
+    cut.deploy(9, 150)
+    main.deploy(2, 200)
+    for (const n of [3, 4]) {
+      cut.deploy(n, n * 100, "rollout")
+      cut.finish("abort", n * 100 + 50)
+    }
+    heal(main, cut)
+    assert.deepStrictEqual([main.live, cut.live, cut.lost], [2, 2, [9]])
+    main.deploy(5, 500)
+    assert.deepStrictEqual([main.live, main.lost], [5, []])
+    assert.strictEqual(CatalogState.previous(main.record, "live")?.version, digest(2))
+  })
+
   it("give an old disk no priority", () => {
     for (const time of [100, undefined]) {
       const [old, rebuilt] = [new Replica("a", 3), new Replica("b")]
