@@ -25,6 +25,8 @@ interface Request {
 /** A request without side effects. */
 const probe = { method: "GET", path: "/system/token" } as const
 
+const newNonce = (): string => crypto.randomUUID()
+
 type Send<R> = (request: R | typeof probe) => Effect.Effect<IncomingMessage, CommandError>
 
 /** Sends a request without a token. `token` is set if the node refused it and pointed to a token that this user can read. */
@@ -32,7 +34,7 @@ const challenge = Effect.fnUntraced(function*<R extends Request>(
   request: R,
   send: (request: R) => Effect.Effect<IncomingMessage, CommandError>
 ): Effect.fn.Return<{ readonly response: IncomingMessage; readonly token?: string | undefined }, CommandError> {
-  const nonce = crypto.randomUUID()
+  const nonce = newNonce()
   const response = yield* send({ ...request, headers: { ...request.headers, "x-shoal-challenge": nonce } })
   if (response.statusCode !== 403) return { response }
   // The socket forgets its addresses when it closes.
