@@ -10,6 +10,8 @@ import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { MemberId } from "../swim/Member.ts"
 
+// The public field `name` shadows `Error.name` in stack traces, so errors that have it end their message with their tag.
+
 /** The message is larger than one datagram carries; `bytes` is the size of its payload. Fault: the caller. State: unchanged,
  * nothing was queued. Retry: useless. */
 export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("MessageTooLarge", {
@@ -17,7 +19,7 @@ export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("Mess
   bytes: Schema.Finite
 }) {
   override get message(): string {
-    return `a "${this.name}" message of ${this.bytes} bytes does not fit into a datagram, send less than a kilobyte`
+    return `a "${this.name}" message of ${this.bytes} bytes does not fit into a datagram, send less than a kilobyte (${this._tag})`
   }
 }
 
@@ -31,7 +33,7 @@ export class Undelivered extends Schema.TaggedError<Undelivered>()("Undelivered"
   reason: Schema.Literals(["left", "stopped", "unknown-member", "member-gone", "queue-full", "expired"])
 }) {
   override get message(): string {
-    return `a "${this.name}" message was not delivered: ${causes[this.reason]}`
+    return `a "${this.name}" message was not delivered: ${causes[this.reason]} (${this._tag})`
   }
 }
 
@@ -42,7 +44,7 @@ export class SlowReader extends Schema.TaggedError<SlowReader>()("SlowReader", {
   waiting: Schema.Finite
 }) {
   override get message(): string {
-    return `a reader of "${this.name}" messages fell behind by ${this.waiting}; read faster or raise ReaderCapacity`
+    return `a reader of "${this.name}" messages fell behind by ${this.waiting}; read faster or raise ReaderCapacity (${this._tag})`
   }
 }
 

@@ -4,7 +4,7 @@
  * gets a new snapshot that holds everything.
  * Boundary: snapshot and publication both happen on the actor's fiber or between its steps, so that a snapshot is never
  * older than the deltas before it and no delta falls between. Invariants: M5. */
-import type { NonEmptyReadonlyArray } from "effect/Array"
+import * as Arr from "effect/Array"
 import type * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -17,7 +17,8 @@ export interface Item {
   readonly value: Uint8Array
 }
 
-/** Everything known at one moment: the first change that a reader receives, and again after it fell behind. */
+/** Everything known at one moment. A reader receives one first, and another whenever it may have missed something: it fell behind, a
+ * broadcast was lost for good, or peers had declared this member dead. State built from messages should be reloaded then. */
 export interface Snapshot {
   readonly _tag: "Snapshot"
   readonly members: ReadonlyArray<Member>
@@ -51,8 +52,11 @@ const own = (delta: Delta): Delta => {
   }
 }
 
+/** Stands for a snapshot in a queue. The snapshot is taken when it is read, so a stalled reader holds no member lists. */
+const gap = "gap"
+
 interface Reader {
-  readonly queue: Queue.Queue<Change, Cause.Done>
+  readonly queue: Queue.Queue<Change | typeof gap, Cause.Done>
   /** deltas were lost, or nothing was read yet: a snapshot is owed */
   owed: boolean
 }
@@ -78,6 +82,23 @@ export class Changes {
     }
   }
 
+  /** Sends every reader a snapshot, after the deltas that it has not read yet. */
+  reportGap(): void {
+    for (const reader of this.readers) {
+      if (!reader.owed && !Queue.offerUnsafe(reader.queue, gap)) reader.owed = true
+    }
+  }
+
+  /** Replaces gap markers with one snapshot, which must follow every delta queued so far. */
+  private resolve({ queue }: Reader, taken: ReadonlyArray<Change | typeof gap>): Arr.NonEmptyReadonlyArray<Change> {
+    const changes = taken.filter((change) => change !== gap)
+    if (changes.length === taken.length && Arr.isArrayNonEmpty(changes)) return changes
+    for (let next = Queue.takeUnsafe(queue); next?._tag === "Success"; next = Queue.takeUnsafe(queue)) {
+      if (next.value !== gap) changes.push(next.value)
+    }
+    return Arr.append(changes, this.snapshot())
+  }
+
   /** Ends all streams, with `cause` when something broke; later readers end at once. */
   end(cause: Cause.Cause<Cause.Done>): void {
     if (this.final !== undefined) return
@@ -87,7 +108,7 @@ export class Changes {
 
   readonly stream: Stream.Stream<Change> = Stream.unwrap(
     Effect.gen({ self: this }, function*() {
-      const queue = yield* Queue.dropping<Change, Cause.Done>(this.capacity)
+      const queue = yield* Queue.dropping<Change | typeof gap, Cause.Done>(this.capacity)
       const reader: Reader = { queue, owed: true }
       if (this.final !== undefined) Queue.failCauseUnsafe(queue, this.final)
       yield* Effect.acquireRelease(
@@ -95,10 +116,10 @@ export class Changes {
         () => Effect.sync(() => this.readers.delete(reader))
       )
       let first = true
-      const pull = Effect.suspend((): Effect.Effect<NonEmptyReadonlyArray<Change>, Cause.Done> => {
-        if (!reader.owed) return Queue.takeAll(queue)
-        const pending = Queue.sizeUnsafe(queue)
-        if (pending > 0) return Queue.takeN(queue, pending) as Effect.Effect<[Change, ...Array<Change>], Cause.Done>
+      const pull = Effect.suspend((): Effect.Effect<Arr.NonEmptyReadonlyArray<Change>, Cause.Done> => {
+        if (!reader.owed || Queue.sizeUnsafe(queue) > 0) {
+          return Effect.map(Queue.takeAll(queue), (taken) => this.resolve(reader, taken))
+        }
         reader.owed = false
         if (!first) this.resyncs++
         first = false

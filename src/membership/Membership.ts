@@ -15,7 +15,9 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import { maxItems } from "../swim/Items.ts"
 import { copy, maxMeta, type Member, type MemberId, StatusSchema } from "../swim/Member.ts"
 import { maxItemBytes, maxKeyBytes } from "../swim/Message.ts"
 import type { Params } from "../swim/Params.ts"
@@ -44,7 +46,7 @@ export class NameConflict extends Schema.TaggedError<NameConflict>()("NameConfli
   address: Schema.String
 }) {
   override get message(): string {
-    return `the name "${this.name}" is taken by a living member at ${this.address}, choose another one`
+    return `the name "${this.name}" is taken by a living member at ${this.address}, choose another one (${this._tag})`
   }
 }
 
@@ -52,7 +54,7 @@ export class NameConflict extends Schema.TaggedError<NameConflict>()("NameConfli
  * again; that starts a new run of the same name. */
 export class HasLeft extends Schema.TaggedError<HasLeft>()("HasLeft", { name: Schema.String }) {
   override get message(): string {
-    return `"${this.name}" has left: build its layer again to join again`
+    return `"${this.name}" has left: build its layer again to join again (${this._tag})`
   }
 }
 
@@ -64,8 +66,8 @@ export class NotFailed extends Schema.TaggedError<NotFailed>()("NotFailed", {
 }) {
   override get message(): string {
     return this.status === undefined
-      ? `no member is named "${this.name}"`
-      : `"${this.name}" is ${this.status}, and only failed members can be forgotten`
+      ? `no member is named "${this.name}" (${this._tag})`
+      : `"${this.name}" is ${this.status}, and only failed members can be forgotten (${this._tag})`
   }
 }
 
@@ -74,9 +76,14 @@ export class NotFailed extends Schema.TaggedError<NotFailed>()("NotFailed", {
 export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   what: Schema.Literals(["metadata", "item", "key"]),
   bytes: Schema.Finite,
-  limit: Schema.Finite
+  limit: Schema.Finite,
+  /** Set when the cluster already has this many item keys. There is no room for a new key of any size, so `limit` is 0. */
+  maxKeys: Schema.optionalKey(Schema.Finite)
 }) {
   override get message(): string {
+    if (this.maxKeys !== undefined) {
+      return `the cluster already has ${this.maxKeys} item keys, and keeps them until all members stop; reuse a key`
+    }
     return `the ${this.what} has ${this.bytes} bytes, at most ${this.limit} are allowed`
   }
 }
@@ -92,7 +99,7 @@ export class Membership extends Context.Service<Membership, {
   /** All known members, this one first. Suspect, dead and left ones are listed until they are forgotten. */
   readonly members: Effect.Effect<ReadonlyArray<Member>>
   /** A snapshot, then every change, also of this member's own metadata. A reader that falls behind receives a new snapshot instead
-   * of the changes it missed. Ends with the membership. */
+   * of the changes it missed. Every reader also receives one when this member may have missed broadcasts. Ends with the membership. */
   readonly changes: Stream.Stream<Changes.Change>
   /** Contacts `seeds` ("host:port", host names allowed) now and retries them indefinitely. A member keeps at most 64 seeds;
    * earlier ones that have not answered for a quarter of an hour make room. Fails after `leave`. */
@@ -110,8 +117,7 @@ export class Membership extends Context.Service<Membership, {
   /** Replaces this member's metadata by what `change` makes of it; no other change comes between. */
   readonly updateMetadata: (change: (meta: Uint8Array) => Uint8Array) => Effect.Effect<void, TooLarge>
   /** Proposes a value (at most 96 bytes) for a key (at most 64 bytes). On all members the higher value wins, compared byte by
-   * byte. A cluster has at most 32 keys: a value for a further key is ignored and counted in `statistics` as refused
-   * (`too-many-items`). */
+   * byte. A cluster has at most 32 keys over its lifetime: a further key fails with `TooLarge`. */
   readonly setItem: (key: string, value: Uint8Array) => Effect.Effect<void, TooLarge>
   /** The highest value known for `key`. */
   readonly item: (key: string) => Effect.Effect<Option.Option<Uint8Array>>
@@ -122,7 +128,8 @@ export class Membership extends Context.Service<Membership, {
    * never completes: race the program against it. */
   readonly conflict: Effect.Effect<never, NameConflict>
   /** Sends a message to all members, this one included: in order per sender, repeated for up to a minute where it was lost.
-   * Members that join later do not receive it. Waits while too much is queued. */
+   * A member that still misses it gets a new snapshot in `changes`. Members that join later do not receive it.
+   * Waits while too much is queued. */
   readonly broadcast: <A>(
     definition: Broadcast.Broadcast<A>,
     value: A
@@ -141,7 +148,7 @@ export class Membership extends Context.Service<Membership, {
   /** The known members with their ages, as bytes for the option `restore` of a later run. */
   readonly saved: Effect.Effect<Uint8Array>
   /** Changes settings of the protocol, such as `probeInterval`; what is not given stays. Most of them should be equal on all members, so
-   * change them on all. */
+   * change them on all. Completes when the new settings are in use. */
   readonly configure: (settings: Config.Changeable) => Effect.Effect<void, Config.InvalidConfig>
   /** The settings of the protocol as they are in use. */
   readonly params: Effect.Effect<Params>
@@ -208,14 +215,7 @@ const make = Effect.fnUntraced(function*(
     }),
     setMetadata: announce,
     updateMetadata: (change) => Effect.suspend(() => announce(change(announced.slice()))),
-    setItem: Effect.fnUntraced(function*(key: string, value: Uint8Array) {
-      const keyBytes = new TextEncoder().encode(key).length
-      if (keyBytes > maxKeyBytes) return yield* new TooLarge({ what: "key", bytes: keyBytes, limit: maxKeyBytes })
-      if (value.length > maxItemBytes) {
-        return yield* new TooLarge({ what: "item", bytes: value.length, limit: maxItemBytes })
-      }
-      yield* command({ _tag: "SetItem", key, value: value.slice() })
-    }),
+    setItem: setItem(shell),
     item: (key) => Effect.sync(() => Option.fromUndefinedOr(Swim.item(swim, key)?.slice())),
     ready: Deferred.await(signals.ready),
     conflict: Effect.mapError(
@@ -229,11 +229,7 @@ const make = Effect.fnUntraced(function*(
       Clock.currentTimeMillis,
       (savedAt) => Saved.encode({ savedAt, states: Swim.saved(swim) })
     ),
-    configure: (settings) =>
-      Effect.flatMap(
-        Effect.suspend(() => Effect.fromResult(Config.change(Swim.params(swim), settings))),
-        (params) => command({ _tag: "Configure", params })
-      ),
+    configure: configure(shell),
     params: Effect.sync(() => Swim.params(swim)),
     traffic: Stream.interruptWhen(shell.traffic.stream, Deferred.await(signals.ended)),
     health: Effect.sync(() => Swim.health(swim)),
@@ -242,6 +238,30 @@ const make = Effect.fnUntraced(function*(
 })
 
 const leaveMarginMs = 1000
+
+const setItem = ({ ask, post, swim }: Shell.Shell): Membership["Service"]["setItem"] =>
+  Effect.fnUntraced(function*(key, value) {
+    const bytes = new TextEncoder().encode(key).length
+    if (bytes > maxKeyBytes) return yield* new TooLarge({ what: "key", bytes, limit: maxKeyBytes })
+    if (value.length > maxItemBytes) {
+      return yield* new TooLarge({ what: "item", bytes: value.length, limit: maxItemBytes })
+    }
+    const command = { _tag: "SetItem", key, value: value.slice() } as const
+    if (Swim.item(swim, key) !== undefined) return yield* post({ _tag: "Command", command })
+    const refused = yield* ask(command)
+    if (refused === "too-many-items") return yield* new TooLarge({ what: "key", bytes, limit: 0, maxKeys: maxItems })
+  })
+
+/** Applies one call at a time, because each builds on the settings of the previous one. */
+const configure = ({ ask, swim }: Shell.Shell): Membership["Service"]["configure"] => {
+  const lock = Semaphore.makeUnsafe(1)
+  return (settings) =>
+    Effect.suspend(() => Effect.fromResult(Config.change(Swim.params(swim), settings))).pipe(
+      Effect.flatMap((params) => ask({ _tag: "Configure", params })),
+      Effect.asVoid,
+      lock.withPermits(1)
+    )
+}
 
 /** One member. Building the layer opens its sockets and joins; closing it stops the member without notice, which others see as
  * a failure: run `leave` first. Several members in one process need `Layer.fresh` or one scope each. Fails with

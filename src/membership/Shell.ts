@@ -428,11 +428,13 @@ const turns = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void> {
     const now = Alarm.monotonicMillis(clock)
     const jumped = jumps.look(now, clock.currentTimeMillisUnsafe())
     if (jumped !== undefined) yield* Reports.clockSet(jumped)
+    const { gaps } = actor.swim
     actor.take(mails, now)
     if (actor.fire(now)) {
       yield* perform(loop, reports)
       yield* drain(loop, now)
     }
+    if (actor.swim.gaps > gaps) loop.changes.reportGap()
     yield* perform(loop, reports)
   }
 })

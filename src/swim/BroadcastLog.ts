@@ -113,7 +113,12 @@ export const hear = (self: Log, lane: Lane, seq: number, now: number): void => {
   const at = recent.indexOf(lane)
   if (at >= 0) recent.splice(at, 1)
   recent.push(lane)
-  if (recent.length > maxRecent) recent.shift()
+  // Repair looks only at recent lanes, so a lane with a gap stays.
+  while (recent.length > maxRecent) {
+    const complete = recent.findIndex(({ head, next }) => next >= head)
+    if (complete < 0) return
+    recent.splice(complete, 1)
+  }
 }
 
 const keyOf = (message: Message.Broadcast): string => `${message.kind}\u0000${message.key}`

@@ -184,6 +184,7 @@ const giveUp = (core: Core.Core, lane: Log.Lane, to: number): void => {
   lane.asks = 0
   if (missed === 0) return
   core.log.missed += missed
+  core.gaps++
   Core.reject(core, "broadcasts-missed")
 }
 
@@ -321,27 +322,37 @@ export const onHave = (core: Core.Core, message: Message.Have): void => {
 const nothing: ReadonlyArray<Message.Have> = []
 
 /** The heads of some lanes that grew recently, for a member that has pinged this one. */
-export const heads = (core: Core.Core, count = headsPerAck): ReadonlyArray<Message.Have> => {
+export const heads = (core: Core.Core): ReadonlyArray<Message.Have> => {
   const { recent } = core.log
   if (recent.length === 0) return nothing
   const told: Array<Message.Have> = []
-  const start = recent.length <= count ? 0 : Prng.below(core.random, recent.length)
-  for (let i = 0; i < Math.min(count, recent.length); i++) {
+  const start = recent.length <= headsPerAck ? 0 : Prng.below(core.random, recent.length)
+  for (let i = 0; i < Math.min(headsPerAck, recent.length); i++) {
     const lane = recent[(start + i) % recent.length]
     if (lane !== undefined && core.now - lane.newsAt < core.params.broadcastAge / 2) told.push(haveOf(core, lane))
   }
   return told
 }
 
-/** How far the lanes of all living origins are, for a newcomer. */
+/** The head of every lane, for a state exchange: a newcomer starts there, and any other member learns what it missed. Lanes of
+ * departed origins are included only while their broadcasts are kept, or members would revive each other's expired lanes. */
 export const positions = (core: Core.Core): ReadonlyArray<Message.Have> => {
   const told: Array<Message.Have> = []
-  for (const lane of core.log.lanes.values()) if (lane.seen > 0 && !isOver(core, lane)) told.push(haveOf(core, lane))
+  for (const lane of core.log.lanes.values()) {
+    const isRecent = lane.entries.size > 0 && core.now - lane.newsAt < core.params.broadcastAge
+    if (lane.seen > 0 && (isRecent || !isOver(core, lane))) told.push(haveOf(core, lane))
+  }
   return told
 }
 
-/** Forgets what is too old to be asked for. */
-export const reap = (core: Core.Core): void => Log.reap(core.log, core.now, (lane) => isOver(core, lane))
+/** Forgets expired broadcasts. A failed origin may only be partitioned, so the position in its lanes is kept. */
+export const reap = (core: Core.Core): void =>
+  Log.reap(core.log, core.now, (lane) => isOver(core, lane) && !mayReturn(core, lane))
+
+const mayReturn = ({ table }: Core.Core, lane: Log.Lane): boolean => {
+  const row = Members.find(table, lane.origin)
+  return row >= 0 && Members.status(table, row) === "dead" && Members.identity(table, row).bootId === lane.bootId
+}
 
 const isOver = (core: Core.Core, lane: Log.Lane): boolean => {
   if (lane.origin === core.self.id) return lane.bootId !== core.self.bootId

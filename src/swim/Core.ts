@@ -196,6 +196,10 @@ export interface Core {
   itemSum: number
   // user messages
   readonly log: BroadcastLog.Log
+  /** Counts the times this member found that it may have missed messages: a broadcast was lost, or peers declared it dead. */
+  gaps: number
+  /** The highest incarnation at which peers declared this member dead, or -1. */
+  declaredDead: number
   repairSet: boolean
   answersLeft: number
   answersRefill: number
@@ -345,6 +349,8 @@ const speaking = (params: Params.Params) => {
     broadcasts: Gossip.make({ maxEntries: 1_000_000, maxBytes, maxAge }),
     urgent: Gossip.make({ maxEntries: 65_536, maxBytes: maxBytes / 4, maxAge }),
     log: BroadcastLog.make({ maxBytes, maxAge, maxLanes: 2 * maxMembers }),
+    gaps: 0,
+    declaredDead: -1,
     repairSet: false,
     answersLeft: 0,
     answersRefill: -Infinity,

@@ -6,7 +6,7 @@ import * as Core from "./Core.ts"
 import * as Message from "./Message.ts"
 import * as Spread from "./Spread.ts"
 
-const maxItems = 32
+export const maxItems = 32
 
 /** Bytes in lexicographic order; a prefix is lower. */
 export const compare = (a: Uint8Array, b: Uint8Array): number => {

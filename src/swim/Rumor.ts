@@ -46,6 +46,16 @@ const refute = (core: Core.Core, accused: number, from: Member.Address | undefin
   if (from !== undefined) Core.reply(core, Core.selfAlive(core))
 }
 
+/** Peers send nothing to a member they consider gone. It reports the gap, and catches up in an early state exchange. */
+const onAccused = (core: Core.Core, incarnation: number, status: Member.Status, source: Source): void => {
+  if (!Member.isActive(status) && core.status === "alive" && incarnation > core.declaredDead) {
+    core.declaredDead = incarnation
+    core.gaps++
+    core.settle = true
+  }
+  refute(core, incarnation, source.from)
+}
+
 /** Gossips this member's own state; the caller has raised the incarnation if the identity changed. */
 export const announce = (core: Core.Core, toldAll = false): void => {
   Spread.update(core, core.self.id, Core.selfAlive(core), toldAll)
@@ -214,7 +224,7 @@ const insert = (core: Core.Core, member: Member.Member, source: Source): void =>
 
 const aboutSelf = (core: Core.Core, member: Member.Member, source: Source): void => {
   if (member.bootId !== core.self.bootId) return otherSelf(core, member, source.from)
-  if (member.status !== "alive") return refute(core, member.incarnation, source.from)
+  if (member.status !== "alive") return onAccused(core, member.incarnation, member.status, source)
   // Nobody but us raises our incarnation; if somebody seems to have, go above it.
   if (member.incarnation > core.incarnation) refute(core, member.incarnation, source.from)
 }
@@ -229,7 +239,7 @@ export const claim = (
 ): void => {
   if (isForged(core, about.incarnation)) return Core.reject(core, "incarnation-too-high", source.from)
   if (about.id === core.self.id) {
-    if (about.bootId === core.self.bootId) refute(core, about.incarnation, source.from)
+    if (about.bootId === core.self.bootId) onAccused(core, about.incarnation, status, source)
     return
   }
   const row = Members.find(core.table, about.id)

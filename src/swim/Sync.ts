@@ -104,13 +104,13 @@ const stateOfSelf = (core: Core.Core): Message.State => {
   }
 }
 
-/** Sends `head`, the entries of the wanted buckets and the end, in bounded chunks. */
+/** Sends `head`, the entries of the wanted buckets, the broadcast positions and the end, in bounded chunks. */
 const sendStates = (
   core: Core.Core,
   stream: Core.Stream,
   options: {
     readonly head: ReadonlyArray<Message.Message>
-    readonly wanted: (name: number) => boolean
+    readonly wanted?: (name: number) => boolean
     readonly close: boolean
   }
 ): void => {
@@ -125,17 +125,18 @@ const sendStates = (
     }
     chunk.push(message)
   }
-  forEach(core, {
-    member: (name, _hash, row) => {
-      if (options.wanted(name)) push(row < 0 ? stateOfSelf(core) : Rumor.state(core, row))
-    },
-    item: (name, _hash, item) => {
-      if (options.wanted(name)) push(item)
-    }
-  })
-  for (const have of stream.joiner !== undefined ? Broadcasts.positions(core) : Broadcasts.heads(core, Infinity)) {
-    push(have)
+  const { wanted } = options
+  if (wanted !== undefined) {
+    forEach(core, {
+      member: (name, _hash, row) => {
+        if (wanted(name)) push(row < 0 ? stateOfSelf(core) : Rumor.state(core, row))
+      },
+      item: (name, _hash, item) => {
+        if (wanted(name)) push(item)
+      }
+    })
   }
+  for (const have of Broadcasts.positions(core)) push(have)
   chunk.push({ _tag: "SyncEnd" })
   stream.sent = true
   core.out.push({ _tag: "StreamSend", stream: stream.id, messages: chunk, end: options.close })
@@ -230,9 +231,8 @@ const onDigest = (core: Core.Core, stream: Core.Stream, message: Message.SyncDig
   }
   const own = wholeDigest(core)
   if (own.hash === message.hash && own.count === message.count) {
-    stream.sent = true
     stream.equal = true
-    return say(core, stream, [head(new Uint8Array(0)), { _tag: "SyncEnd" }], true)
+    return sendStates(core, stream, { head: [head(new Uint8Array(0))], close: true })
   }
   const sums = buckets(core, bucketCount(Math.max(own.count, Math.min(message.count, core.params.maxMembers))))
   const hashes = new Uint8Array(sums.length * 4)
