@@ -15,6 +15,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type { Membership } from "../membership/Membership.ts"
+import * as Drain from "../peers/Drain.ts"
 import { id } from "../swim/Member.ts"
 import type { Campaign } from "./leader/Elections.ts"
 import * as GossipElections from "./leader/GossipElections.ts"
@@ -102,6 +103,7 @@ const startTerm = Effect.fnUntraced(function*<E, R>({ current, failed, name, ter
   }
   const fiber = yield* Effect.suspend(() => typeof work === "function" ? work({ fence, ensureLeading }) : work).pipe(
     Scope.provide(scope),
+    Effect.provideService(Drain.DefaultTimeout, 0), // RPC handlers must not outlive the term
     Effect.annotateLogs({ election: name, fence }),
     Effect.onError(onError),
     Effect.forkDetach

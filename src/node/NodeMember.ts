@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
+import process from "node:process"
 import * as Store from "../cluster/Store.ts"
 import type * as ClusterKey from "../membership/ClusterKey.ts"
 import { InvalidConfig, type Options as MembershipOptions } from "../membership/Config.ts"
@@ -51,6 +52,7 @@ const make = Effect.fnUntraced(function*(
   const given = yield* Effect.fromResult(
     Result.mapError(ProgramSettings.secrets(keys), (problem) => new InvalidConfig({ field: "keys", problem }))
   )
+  yield* checkRuntime(given.length > 0)
   const metadata = yield* Effect.fromResult(toMetadata(tags, release))
   const { keyring, tcp } = yield* security(given)
   const address = yield* Effect.mapError(
@@ -72,6 +74,19 @@ const make = Effect.fnUntraced(function*(
   yield* Effect.addFinalizer(() => membership.leave)
   return Context.add(transport, Membership.Membership, membership)
 })
+
+/** Without this check, a member on Bun or Deno stays alone while its peers report a wrong key. */
+const checkRuntime = (hasKeys: boolean): Effect.Effect<void, InvalidConfig> => {
+  const runtime = ["Bun", "Deno"].find((name) => name.toLowerCase() in process.versions)
+  if (runtime !== undefined && hasKeys) {
+    const problem =
+      `cluster keys need TLS 1.3 with pre-shared keys, which ${runtime} does not support; run this program on Node.js`
+    return Effect.fail(new InvalidConfig({ field: "keys", problem }))
+  }
+  return runtime === "Deno"
+    ? Effect.logWarning("a member on Deno cannot act as a seed or serve calls; run this program on Node.js")
+    : Effect.void
+}
 
 const toMetadata = (tags: GivenTags.Given, release: string | undefined): Result.Result<Uint8Array, InvalidConfig> =>
   Result.mapError(

@@ -62,13 +62,14 @@ const unknownTag = "Unknown request tag: "
 
 const ended = (error: Failure): Verdict => ({ _tag: "Ended", cause: Cause.fail(error) })
 
-const judge = (target: Target, { peer, schema }: Server, cause: Cause.Cause<Fails>): Verdict => {
+const judge = (target: Target, { peer, schema }: Server, cause: Cause.Cause<Fails>, midStream: boolean): Verdict => {
   const { isIdempotent, procedure, service } = target
   const about = { service, procedure, member: peer.id }
   const error = Result.getOrUndefined(Cause.findError(cause))
   if (isUnavailable(error)) return { _tag: "Next", reason: error.detail === "" ? error.reason : error.detail }
   // a server that closes ends its calls by interruption
   if (isBroken(error) || Cause.hasInterruptsOnly(cause)) {
+    if (midStream) return ended(new PeerLost({ ...about, midStream }))
     const lost = new PeerLost(about)
     return isIdempotent ? { _tag: "Next", reason: "lost", failure: lost } : ended(lost)
   }
@@ -113,8 +114,8 @@ class Attempts {
   }
 
   /** Fails when the call has ended; completes when the next member may be tried. */
-  failed(server: Server, cause: Cause.Cause<Fails>): Effect.Effect<void, Fails> {
-    const verdict = judge(this.call.target, server, cause)
+  failed(server: Server, cause: Cause.Cause<Fails>, midStream = false): Effect.Effect<void, Fails> {
+    const verdict = judge(this.call.target, server, cause, midStream)
     if (verdict._tag === "Ended") return Effect.failCause(verdict.cause)
     this.tried.push({ member: server.peer.id, reason: verdict.reason })
     // a call that may have been done says more than one that was not begun
@@ -172,7 +173,7 @@ export const streaming = (call: Call): Method => (payload, options) => {
       ),
       Stream.catchCause((cause) =>
         Stream.unwrap(
-          Effect.as(attempts.failed(server, cause), undefined).pipe(
+          Effect.as(attempts.failed(server, cause, begun), undefined).pipe(
             Effect.map(() => begun ? Stream.fromEffect(attempts.over) : from(attempts))
           )
         )

@@ -35,9 +35,15 @@ export class NoPeer extends Schema.TaggedError<NoPeer>()("NoPeer", {
 export class PeerLost extends Schema.TaggedError<PeerLost>()("PeerLost", {
   service: Schema.String,
   procedure: Schema.String,
-  member: MemberIdSchema
+  member: MemberIdSchema,
+  /** True if a stream had already emitted elements. Such a stream is never retried. */
+  midStream: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message(): string {
+    if (this.midStream === true) {
+      return `"${this.member}" was lost while streaming "${this.procedure}" of "${this.service}". A stream is not retried after its `
+        + "first element: call it again, and resume from the last element you received"
+    }
     return `"${this.member}" was lost before it answered "${this.procedure}" of "${this.service}": the call may have been done. `
       + "Annotate the procedure with PeerRpc.Idempotent if it may be repeated"
   }

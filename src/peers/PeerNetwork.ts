@@ -16,6 +16,7 @@ import * as Discovery from "../membership/Discovery.ts"
 import { Membership } from "../membership/Membership.ts"
 import { formatAddress, type Transport, type TransportError } from "../membership/Transport.ts"
 import { type Address, type BootId, isActive, type Member, type MemberId, sameBytes } from "../swim/Member.ts"
+import { Callers } from "./Callers.ts"
 import * as PeerMeta from "./PeerMeta.ts"
 import * as Peers from "./Peers.ts"
 import * as PeerServer from "./PeerServer.ts"
@@ -155,6 +156,9 @@ const make = Effect.fnUntraced(function*(options: {
   const { connections, isNode, server } = options
   const membership = yield* Membership
   const directory = new Directory()
+  const callers = new Callers()
+  /** Includes services that are draining and no longer announced. */
+  const opened = new Set<string>()
   const served = new Map<string, string>()
   const announce = (service: string, tags: Readonly<Record<string, string>> = {}) =>
     Effect.gen(function*() {
@@ -183,7 +187,11 @@ const make = Effect.fnUntraced(function*(options: {
     return directory
   })
   yield* Effect.forkScoped(
-    Stream.runForEach(membership.changes, (change) => Effect.sync(() => directory.apply(change)))
+    Stream.runForEach(membership.changes, (change) =>
+      Effect.sync(() => {
+        directory.apply(change)
+        callers.apply(change)
+      }))
   )
   return PeerNetwork.of({
     peers: Effect.map(current, (all) => all.peers()),
@@ -191,11 +199,17 @@ const make = Effect.fnUntraced(function*(options: {
     serve: Effect.fnUntraced(function*({ open, schema, service }) {
       const size = encoder.encode(service).length
       if (size === 0 || size > maxNameBytes) return yield* new NotAnnounced({ reason: "name", service })
-      if (served.has(service)) return yield* new NotAnnounced({ reason: "twice", service })
+      if (opened.has(service)) return yield* new NotAnnounced({ reason: "twice", service })
+      opened.add(service)
+      yield* Effect.addFinalizer(() =>
+        Effect.sync(() => {
+          opened.delete(service)
+          callers.closeService(service)
+        })
+      )
+      yield* open(callers.track(service, server.socketsOf(service)))
       served.set(service, schema)
       const forget = Effect.sync(() => served.delete(service))
-      yield* Effect.addFinalizer(() => forget)
-      yield* open(server.socketsOf(service))
       // peers look for another server before this one closes
       yield* Effect.addFinalizer(() => Effect.andThen(forget, Effect.ignore(announce(service))))
       yield* announce(service)

@@ -4,6 +4,7 @@
  * member; one that may have been done is repeated only if its procedure is marked `Idempotent`.
  * Boundary: who is there and what they serve is `PeerNetwork`'s; connections are `Peers`'s, one per member and service. */
 import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -17,6 +18,7 @@ import type * as Scope from "effect/Scope"
 import * as SocketServer from "effect/socket/SocketServer"
 import type { BootId, MemberId } from "../swim/Member.ts"
 import * as Attempts from "./Attempts.ts"
+import * as Drain from "./Drain.ts"
 import type { Failure } from "./PeerFailure.ts"
 import { type NotAnnounced, type Peer, PeerNetwork } from "./PeerNetwork.ts"
 import * as Peers from "./Peers.ts"
@@ -37,10 +39,19 @@ export const caller: Effect.Effect<Option.Option<{ readonly id: MemberId; readon
   Option.map(({ bootId, id }) => ({ id: id as MemberId, bootId }))
 )
 
-/** Serves the procedures of `group` to all members under the name `service`, and announces that until the layer is closed. */
+/** The settings of `layerServer`. */
+export interface ServerOptions {
+  /** How long closing the layer waits for running calls and streams before it interrupts them. Default: 5 seconds, or 0 inside a
+   * leader's work, which must end with its term. */
+  readonly drainTimeout?: Duration.Input | undefined
+}
+
+/** Serves the procedures of `group` to all members under the name `service`. Closing the layer withdraws the service, then lets
+ * running calls finish. The handlers of a caller that fails are interrupted. */
 export const layerServer = <Rpcs extends Rpc.Any>(
   service: string,
-  group: RpcGroup.RpcGroup<Rpcs>
+  group: RpcGroup.RpcGroup<Rpcs>,
+  options: ServerOptions = {}
 ): Layer.Layer<
   never,
   NotAnnounced,
@@ -49,16 +60,24 @@ export const layerServer = <Rpcs extends Rpc.Any>(
   Layer.effectDiscard(Effect.gen(function*() {
     const { serve } = yield* PeerNetwork
     const disableTracing = !(yield* Peers.traced)
+    const drainTimeout = Duration.toMillis(options.drainTimeout ?? (yield* Drain.DefaultTimeout))
     const open = Effect.fnUntraced(function*(sockets: PeerServer.Sockets) {
+      const idle: Array<Effect.Effect<void>> = []
       for (const { serialization, server } of sockets) {
+        const protocol = Effect.map(RpcServer.makeProtocolSocketServer, (plain) => {
+          const drain = Drain.make(plain)
+          idle.push(drain.idle)
+          return drain.protocol
+        })
         yield* Layer.build(Layer.fresh(
           RpcServer.layer(group, { disableFatalDefects: true, disableTracing }).pipe(
-            Layer.provide(RpcServer.layerProtocolSocketServer),
+            Layer.provide(Layer.effect(RpcServer.Protocol, protocol)),
             Layer.provide(Layer.succeed(SocketServer.SocketServer, server)),
             Layer.provide(serialization)
           )
         ))
       }
+      if (drainTimeout > 0) yield* Effect.addFinalizer(() => Effect.timeoutOption(Effect.all(idle), drainTimeout))
     })
     yield* serve({ service, schema: SchemaDigest.digest(group), open })
   }))

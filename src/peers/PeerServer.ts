@@ -14,6 +14,7 @@ import * as Socket from "effect/socket/Socket"
 import * as SocketServer from "effect/socket/SocketServer"
 import { monotonicTime } from "../membership/Alarm.ts"
 import { Complaints } from "../membership/Complaints.ts"
+import * as LibraryLog from "../membership/LibraryLog.ts"
 import { formatAddress, Transport, type TransportError } from "../membership/Transport.ts"
 import type { Address } from "../swim/Member.ts"
 import * as Hello from "./Hello.ts"
@@ -99,6 +100,7 @@ export const layer = (options: {
       const transport = yield* Transport
       const listener = yield* transport.listen(options.bind, { unhurried: true })
       const accepted: Accepted = { handlers: new Map(), services: 0 }
+      const level = yield* LibraryLog.Level
       let open = 0
       const complaints = new Complaints()
       const refuse = (reason: string, remote: Address) =>
@@ -107,7 +109,7 @@ export const layer = (options: {
           // whoever only looks whether somebody listens says nothing; a peer that was too early comes back
           if (reason === unheard || reason === starting) return
           if (!complaints.due(remote.host, yield* monotonicTime)) return
-          yield* Effect.annotateLogs(Effect.logWarning("refused a peer connection"), {
+          yield* Effect.annotateLogs(LibraryLog.at(level, Effect.logWarning("refused a peer connection")), {
             reason: reason.slice(0, maxReason),
             from: formatAddress(remote)
           })

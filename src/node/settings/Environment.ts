@@ -1,11 +1,12 @@
 /** The settings of a node from the variables of `shoal up`, and the file that SHOAL_CONFIG names. What a
  * `ConfigProvider` of the program has for a variable wins over the environment of the process. */
 import * as ConfigProvider from "effect/ConfigProvider"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
-import * as References from "effect/References"
 import * as Result from "effect/Result"
 import { homedir, hostname } from "node:os"
 import process from "node:process"
+import * as LibraryLog from "../../membership/LibraryLog.ts"
 import * as Interfaces from "../Interfaces.ts"
 import * as TextFile from "../TextFile.ts"
 import * as ConfigurationFile from "./ConfigurationFile.ts"
@@ -51,17 +52,14 @@ const provided: Effect.Effect<Variables, SettingsError> = Effect.gen(function*()
   return found
 }).pipe(Effect.mapError(({ message }) => new SettingsError({ reason: "file", message })))
 
-/** Runs with the settings that the command would run a node with, and logs as it would where SHOAL_LOG_LEVEL says so. */
+/** Builds services with the settings that the command would use. SHOAL_LOG_LEVEL applies to them and to Shoal's layers above them. */
 export const use = <A, E, R>(
-  run: (config: Config) => Effect.Effect<A, E, R>
-): Effect.Effect<A, E | SettingsError, R> =>
-  Effect.flatMap(
-    read,
-    ({ logs, ...config }) =>
-      logs
-        ? Effect.provideService(run(config), References.MinimumLogLevel, NodeSettings.severities[config.logLevel])
-        : run(config)
-  )
+  run: (config: Config) => Effect.Effect<Context.Context<A>, E, R>
+): Effect.Effect<Context.Context<A>, E | SettingsError, R> =>
+  Effect.flatMap(read, ({ logs, ...config }) => {
+    const level = logs ? NodeSettings.severities[config.logLevel] : undefined
+    return Effect.map(LibraryLog.at(level, run(config)), (services) => Context.add(services, LibraryLog.Level, level))
+  })
 
 type Config = Omit<Effect.Success<typeof read>, "logs">
 

@@ -1,0 +1,17 @@
+/** Carries SHOAL_LOG_LEVEL from `layerFromEnv` to the Shoal layers built on it, without changing the program's own log level. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import type * as LogLevel from "effect/LogLevel"
+import * as References from "effect/References"
+
+export const Level: Context.Reference<LogLevel.LogLevel | undefined> = Context.Reference<LogLevel.LogLevel | undefined>(
+  "shoal/membership/Level",
+  { defaultValue: () => undefined }
+)
+
+/** Runs an effect at `level`, or at the program's level if there is none. */
+export const at = <A, E, R>(
+  level: LogLevel.LogLevel | undefined,
+  effect: Effect.Effect<A, E, R>
+): Effect.Effect<A, E, R> =>
+  level === undefined ? effect : Effect.provideService(effect, References.MinimumLogLevel, level)
