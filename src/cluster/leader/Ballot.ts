@@ -152,6 +152,12 @@ const ask = (self: Ballot, wish: Wish, after: number): Wish => {
   return wish
 }
 
+/** Periodic requests follow a grid that all ballots of a member share, so that they travel in one batch. */
+const repeat = (self: Ballot, wish: Wish, share: number): Wish => {
+  const period = Math.floor(share * self.lease)
+  return ask(self, wish, (Math.floor(self.now / period) + 1) * period - self.now)
+}
+
 const candidate = (self: Ballot): Wish => {
   const after = renewal * self.lease
   self.state = "asks"
@@ -176,7 +182,7 @@ const hold = (self: Ballot, { wall }: Sight): Wish | undefined => {
     if (self.state === "leads" || time >= self.patience || isTaken || self.others.size > 0) return withdraw(self)
     self.due = self.patience
   }
-  return time >= self.next ? ask(self, "hold", renewal * self.lease) : undefined
+  return time >= self.next ? repeat(self, "hold", renewal) : undefined
 }
 
 const withdraw = (self: Ballot): Wish => {
@@ -204,7 +210,7 @@ const follow = (self: Ballot, { older }: Sight): Wish | undefined => {
       return candidate(self)
     }
   }
-  return time >= self.next ? ask(self, "look", glance * lease) : undefined
+  return time >= self.next ? repeat(self, "look", glance) : undefined
 }
 
 /** Keeps those apart that ask in vain at the same time. */

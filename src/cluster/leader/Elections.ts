@@ -6,6 +6,7 @@ import * as Effect from "effect/Effect"
 import * as PubSub from "effect/PubSub"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as LibraryLog from "../../membership/LibraryLog.ts"
 import * as Leadership from "./Leadership.ts"
 
 /** A member's part in an election, for as long as the scope lasts in which it was begun. */
@@ -30,7 +31,7 @@ export interface Elections<M> {
   readonly publish: (election: Election<M>, state: Leadership.Leadership) => Effect.Effect<void>
 }
 
-export const make = <M>(options: {
+export const make = Effect.fnUntraced(function*<M>(options: {
   readonly open: (name: string) => M
   /** An election has begun. */
   readonly begin: (election: Election<M>) => Effect.Effect<void>
@@ -38,7 +39,15 @@ export const make = <M>(options: {
   readonly refresh: (election: Election<M>) => Effect.Effect<void>
   /** Its last campaign has ended, and with it all work of a leader. */
   readonly resign: (election: Election<M>) => Effect.Effect<void>
-}): Elections<M> => {
+}): Effect.fn.Return<Elections<M>> {
+  const level = yield* LibraryLog.Level
+  /** Stores the state at once, so that no other fiber can run between a machine's decision and its publication. */
+  const publish: Elections<M>["publish"] = (election, state) => {
+    const { hub, name, state: before } = election
+    if (Leadership.equals(before, state)) return Effect.void
+    election.state = state
+    return Effect.andThen(PubSub.publish(hub, undefined), LibraryLog.at(level, log(name, before, state)))
+  }
   const all = new Map<string, Election<M>>()
   const join = Effect.fnUntraced(function*(name: string) {
     const known = all.get(name)
@@ -77,15 +86,7 @@ export const make = <M>(options: {
         }
       })
   }
-}
-
-/** Stores the state at once, so that no other fiber can run between a machine's decision and its publication. */
-const publish = <M>(election: Election<M>, state: Leadership.Leadership): Effect.Effect<void> => {
-  const { hub, name, state: before } = election
-  if (Leadership.equals(before, state)) return Effect.void
-  election.state = state
-  return Effect.andThen(PubSub.publish(hub, undefined), log(name, before, state))
-}
+})
 
 const log = (election: string, before: Leadership.Leadership, now: Leadership.Leadership): Effect.Effect<void> => {
   const { term, vacancy } = now

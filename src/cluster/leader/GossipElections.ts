@@ -22,12 +22,12 @@ const look = "250 millis"
 
 const prefix = "leader/"
 const hashDigits = 8
+const encoder = new TextEncoder()
 
 /** Gossip's key of an election; long names are shortened in a way that keeps different ones apart with near certainty. */
 export const keyOf = (name: string): string => {
   const key = prefix + name
-  const bytes = new TextEncoder().encode(key)
-  if (bytes.length <= maxKeyBytes) return key
+  if (encoder.encode(key).length <= maxKeyBytes) return key
   const hash = [0, 1].map((seed) => TextHash.hash(name, seed).toString(16).padStart(hashDigits, "0")).join("")
   return prefix + hash
 }
@@ -69,7 +69,7 @@ export const make = Effect.fnUntraced(function*(options: {
     })
   })
   const all = Effect.suspend(() => Effect.forEach([...elections.all.values()], step, { discard: true }))
-  const elections: Elections.Elections<Candidate.Candidate> = Elections.make<Candidate.Candidate>({
+  const elections: Elections.Elections<Candidate.Candidate> = yield* Elections.make<Candidate.Candidate>({
     open: () => Candidate.make({ bootId, settle, ...times() }),
     begin: step,
     refresh: step,

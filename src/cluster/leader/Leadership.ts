@@ -17,7 +17,7 @@ export class TooManyElections extends Schema.TaggedError<TooManyElections>()("To
   election: Schema.String
 }) {
   override get message(): string {
-    return `no member can lead "${this.election}": gossip carries 32 values in all and has no place for another election; `
+    return `no member can lead "${this.election}": gossip carries 32 values in all, and names stay used until the whole cluster stops; `
       + "run more work under one name, or elect by voters"
   }
 }
@@ -61,7 +61,7 @@ export class NameInUse extends Schema.TaggedError<NameInUse>()("NameInUse", {
 }) {
   override get message(): string {
     return `this member neither leads nor votes: a living member at ${this.address} has its name "${this.name}"; `
-      + "end one of the two, or start this one under another name"
+      + `end one of the two, or start this one under another name (${this._tag})`
   }
 }
 

@@ -22,7 +22,7 @@ const stateOf = ({ reign, role, self }: ClusterRoles): Leadership => {
 export const make: Effect.Effect<Elections.Elections<void>, never, Roles | Scope.Scope> = Effect.gen(
   function*() {
     const roles = yield* Roles
-    const elections: Elections.Elections<void> = Elections.make<void>({
+    const elections: Elections.Elections<void> = yield* Elections.make<void>({
       open: () => undefined,
       begin: (election) => Effect.flatMap(roles.current, (now) => elections.publish(election, stateOf(now))),
       refresh: () => Effect.void,

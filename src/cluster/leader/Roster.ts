@@ -27,6 +27,10 @@ export class Roster {
     return this.active.has(id)
   }
 
+  bootId(id: MemberId): BootId | undefined {
+    return this.active.get(id)?.bootId
+  }
+
   /** The member of that run. */
   holder(bootId: BootId): MemberId | undefined {
     for (const member of this.active.values()) if (member.bootId === bootId) return member.id

@@ -9,7 +9,8 @@ import type { MemberId } from "../../swim/Member.ts"
 export type Wish = "look" | "hold" | "release"
 
 export interface Ask {
-  readonly election: string
+  /** See `VoteBatch.electionId`. */
+  readonly election: number
   /** One campaign of one process. */
   readonly candidate: number
   readonly wish: Wish
@@ -20,7 +21,6 @@ export interface Ask {
 }
 
 export interface Answer {
-  readonly election: string
   readonly candidate: number
   readonly at: number
   readonly granted: boolean
@@ -44,7 +44,7 @@ export interface Voter {
   readonly lease: number
   /** It grants nothing before this moment. */
   readonly silentUntil: number
-  readonly leases: Map<string, Lease>
+  readonly leases: Map<number, Lease>
   /** The highest fence of all elections that were forgotten. */
   floor: number
 }
@@ -60,8 +60,7 @@ export const make = (options: { readonly lease: number; readonly now: number }):
 })
 
 /** Grants nothing. */
-export const refuse = ({ at, candidate, election }: Ask): Answer => ({
-  election,
+export const refuse = ({ at, candidate }: Ask): Answer => ({
   candidate,
   at,
   granted: false,

@@ -1,6 +1,6 @@
 /** Elections by voters: fixed members that grant leases, so that no two members lead at once.
  *
- * Job: carries what `Ballot` asks and `Voter` answers, as messages of the membership; looks at every ballot in time.
+ * Job: advances every `Ballot` on time, and connects the ballots and the `Voter` to the `VoteChannel`.
  * Boundary: `Ballot` and `Voter` decide. A member that has left, or whose name is taken, neither leads nor votes. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
@@ -14,13 +14,15 @@ import * as Alarm from "../../membership/Alarm.ts"
 import * as Broadcast from "../../membership/Broadcast.ts"
 import type { Change } from "../../membership/Changes.ts"
 import { Membership } from "../../membership/Membership.ts"
-import { type MemberId, MemberIdSchema } from "../../swim/Member.ts"
+import type { Member, MemberId } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import * as Ballot from "./Ballot.ts"
 import * as Elections from "./Elections.ts"
 import { keyOf, nameInUse } from "./GossipElections.ts"
 import * as Leadership from "./Leadership.ts"
 import { Roster } from "./Roster.ts"
+import * as VoteBatch from "./VoteBatch.ts"
+import * as VoteChannel from "./VoteChannel.ts"
 import * as Voter from "./Voter.ts"
 
 export interface Options {
@@ -30,44 +32,13 @@ export interface Options {
   readonly judge?: typeof Voter.judge | undefined
 }
 
-const Ask = Broadcast.define({
-  name: "shoal/leader/ask",
-  schema: Schema.Struct({
-    election: Schema.String,
-    candidate: Schema.Finite,
-    wish: Schema.Literals(["look", "hold", "release"]),
-    at: Schema.Finite,
-    fence: Schema.Finite,
-    /** the voters and the lease that the candidate knows */
-    settings: Schema.Finite
-  }),
-  urgent: true
-})
-
-const Answer = Broadcast.define({
-  name: "shoal/leader/answer",
-  schema: Schema.Struct({
-    election: Schema.String,
-    candidate: Schema.Finite,
-    at: Schema.Finite,
-    granted: Schema.Boolean,
-    fence: Schema.Finite,
-    holder: Schema.optionalKey(MemberIdSchema),
-    left: Schema.Finite,
-    settings: Schema.Finite
-  }),
-  urgent: true
-})
-
 /** A leader has given its leases back. */
 const Vacant = Broadcast.define({ name: "shoal/leader/vacant", schema: Schema.String, urgent: true })
 
 type Election = Elections.Election<Ballot.Ballot>
 
-/** Messages to one voter that wait for their acknowledgement; beyond that it receives none but the last. */
-const maxWaiting = 4
 const resigning = "1 second"
-const maxCandidate = 2 ** 48 - 1
+const maxFirstCandidate = 2 ** 47
 
 export const make = Effect.fnUntraced(function*(
   options: Options
@@ -87,97 +58,78 @@ export const make = Effect.fnUntraced(function*(
   const wakes = yield* Queue.sliding<void>(1)
   const wake = () => void Queue.offerUnsafe(wakes, undefined)
   const alarm = Alarm.make({ clock, scope, ring: wake })
-  const waiting = new Map<string, number>()
-
-  const send = ({ machine, name }: Election, voter: MemberId, wish: Voter.Wish) =>
-    Effect.suspend(() => {
-      const key = `${voter}\n${name}`
-      const before = waiting.get(key) ?? 0
-      if (before >= maxWaiting && wish !== "release") return Effect.void
-      const { candidate, fence, time } = machine
-      waiting.set(key, before + 1)
-      return membership.send(voter, Ask, { election: keyOf(name), candidate, wish, at: time, fence, settings }).pipe(
-        Effect.ignore,
-        Effect.ensuring(Effect.sync(() => {
-          const left = (waiting.get(key) ?? 1) - 1
-          if (left > 0) waiting.set(key, left)
-          else waiting.delete(key)
-        }))
-      )
-    })
-  const ask = (election: Election, wish: Voter.Wish) =>
-    Effect.forEach(options.voters, (voter) => send(election, voter, wish), {
-      concurrency: "unbounded",
-      discard: true
-    })
-
-  const step = Effect.fnUntraced(function*(election: Election): Effect.fn.Return<void> {
-    const { machine } = election
-    const self = yield* membership.self
-    if (excluded !== undefined || self.status === "left") {
-      return yield* elections.publish(election, excluded ?? Leadership.none)
+  // Batches carry whole milliseconds, and consecutive candidate numbers pack best.
+  const times = () => ({ now: Math.floor(now()), wall: Math.floor(clock.currentTimeMillisUnsafe()) })
+  let lastCandidate = Math.floor(random.nextDoubleUnsafe() * maxFirstCandidate)
+  const ballots = new Map<number, Ballot.Ballot>()
+  const own = options.voters.includes(id) ? Voter.make({ lease, now: now() }) : undefined
+  const channel = yield* VoteChannel.make({
+    voters: options.voters,
+    settings,
+    roster,
+    votes: () => own !== undefined && excluded?.vacancy === undefined,
+    onAsk: (ask, from) => own && judge(own, ask, { from, now: now() }),
+    onAnswer: (answer, from, hasSameSettings) => {
+      const ballot = ballots.get(answer.candidate)
+      if (ballot === undefined) return
+      if (hasSameSettings) Ballot.hear(ballot, from, answer)
+      else Ballot.differs(ballot, from)
+      wake()
     }
-    const wish = Ballot.look(machine, {
-      now: now(),
-      wall: clock.currentTimeMillisUnsafe(),
-      older: roster.older(self)
-    })
+  })
+
+  const requests: Array<VoteChannel.Request> = []
+  const step = (election: Election, self: Member, older: number): Effect.Effect<void> => {
+    const { machine } = election
+    if (excluded !== undefined || self.status === "left") {
+      return elections.publish(election, excluded ?? Leadership.none)
+    }
+    const wish = Ballot.look(machine, { ...times(), older })
+    if (wish !== undefined) requests.push(requestOf(election, wish))
     const leads = machine.state === "leads"
-    yield* elections.publish(election, {
+    return elections.publish(election, {
       leader: leads ? id : Ballot.leader(machine),
       term: leads ? { fence: machine.fence } : undefined,
       vacancy: leads ? undefined : vacancyOf(election, roster)
     })
-    if (wish !== undefined) yield* Effect.forkIn(ask(election, wish), scope)
-  })
+  }
   const all = Effect.gen(function*() {
-    yield* Effect.forEach([...elections.all.values()], step, { discard: true })
-    const due = Math.min(...Array.from(elections.all.values(), ({ machine }) => machine.due - machine.time))
-    if (excluded === undefined && due < Infinity) yield* alarm.arm(now() + Math.max(0, due))
+    const self = yield* membership.self
+    const older = roster.older(self)
+    let due = Infinity
+    for (const election of elections.all.values()) {
+      yield* step(election, self, older)
+      const { machine } = election
+      due = Math.min(due, machine.now + machine.due - machine.time)
+    }
+    const outgoing = requests.splice(0).filter(({ candidate, wish }) => wish === "release" || ballots.has(candidate))
+    if (outgoing.length > 0) yield* Effect.forkIn(channel.ask(outgoing), scope)
+    if (excluded === undefined && self.status !== "left") yield* alarm.arm(Math.ceil(due))
   })
-  const elections: Elections.Elections<Ballot.Ballot> = Elections.make<Ballot.Ballot>({
-    open: () =>
-      Ballot.make({
-        candidate: 1 + Math.floor(random.nextDoubleUnsafe() * maxCandidate),
-        voters: options.voters,
-        lease,
-        now: now(),
-        wall: clock.currentTimeMillisUnsafe()
+  const elections: Elections.Elections<Ballot.Ballot> = yield* Elections.make<Ballot.Ballot>({
+    open: () => Ballot.make({ candidate: ++lastCandidate, voters: options.voters, lease, ...times() }),
+    begin: ({ machine }) =>
+      Effect.sync(() => {
+        ballots.set(machine.candidate, machine)
+        wake()
       }),
-    begin: () => Effect.sync(wake),
-    refresh: step,
+    refresh: Effect.fnUntraced(function*(election) {
+      const self = yield* membership.self
+      yield* step(election, self, roster.older(self))
+      if (requests.length > 0) wake()
+    }),
     resign: (election) => {
       const { machine, name } = election
+      ballots.delete(machine.candidate)
       return machine.state === "follows"
         ? Effect.void
-        : ask(election, "release").pipe(
+        : channel.ask([requestOf(election, "release")]).pipe(
           Effect.andThen(Effect.ignore(membership.broadcast(Vacant, keyOf(name)))),
           Effect.timeoutOption(resigning),
           Effect.asVoid
         )
     }
   })
-
-  const own = options.voters.includes(id) ? Voter.make({ lease, now: now() }) : undefined
-  const vote = Stream.runForEach(membership.messages(Ask), ({ origin, value }) =>
-    Effect.suspend(() => {
-      if (own === undefined || excluded?.vacancy !== undefined) return Effect.void
-      const answer = value.settings === settings
-        ? judge(own, value, { from: origin, now: now() })
-        : Voter.refuse(value)
-      return answer === undefined
-        ? Effect.void
-        : Effect.forkIn(Effect.ignore(membership.send(origin, Answer, { ...answer, settings })), scope)
-    }))
-  const hear = Stream.runForEach(membership.messages(Answer), ({ origin, value }) =>
-    Effect.sync(() => {
-      for (const { machine, name } of elections.all.values()) {
-        if (keyOf(name) !== value.election || machine.candidate !== value.candidate) continue
-        if (value.settings === settings) Ballot.hear(machine, origin, value)
-        else Ballot.differs(machine, origin)
-        wake()
-      }
-    }))
 
   const hurry = (isMeant: (election: Election) => boolean) =>
     Effect.sync(() => {
@@ -209,13 +161,17 @@ export const make = Effect.fnUntraced(function*(
     })
   )
   const taken = Effect.catch(membership.conflict, (conflict) => exclude(nameInUse(conflict)))
-  const reading = [vote, hear, vacated].map(Effect.eventually) // a reader that fell behind begins again
-  yield* Effect.raceAllFirst([follow, begin, taken, ...reading]).pipe(
+  yield* Effect.raceAllFirst([follow, begin, taken, channel.run, Effect.eventually(vacated)]).pipe(
     Effect.ensuring(Effect.suspend(() => exclude(excluded ?? Leadership.none))),
     Effect.forkScoped
   )
   return elections
 })
+
+const requestOf = ({ machine: { candidate, fence, time }, name }: Election, wish: Voter.Wish): VoteChannel.Request => {
+  const key = keyOf(name)
+  return { key, election: VoteBatch.electionId(key), candidate, wish, at: time, fence }
+}
 
 const endOf = (change: Change): MemberId | undefined =>
   change._tag === "Left" || change._tag === "Failed" || change._tag === "Replaced" ? change.member.id : undefined

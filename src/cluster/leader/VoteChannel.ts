@@ -1,0 +1,175 @@
+/** Carries lease requests and responses between candidates and voters.
+ *
+ * Release 0.2.0 reads only one JSON message per election. A candidate uses that form until a voter's response says that the voter's
+ * current run reads batches. A voter responds in the form of the request. */
+import * as Arr from "effect/Array"
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as Broadcast from "../../membership/Broadcast.ts"
+import { Membership } from "../../membership/Membership.ts"
+import { type BootId, type MemberId, MemberIdSchema } from "../../swim/Member.ts"
+import type { Roster } from "./Roster.ts"
+import * as VoteBatch from "./VoteBatch.ts"
+import * as Voter from "./Voter.ts"
+
+const common = {
+  election: Schema.String,
+  candidate: Schema.Finite,
+  at: Schema.Finite,
+  fence: Schema.Finite,
+  settings: Schema.Finite
+}
+
+const Ask = Broadcast.define({
+  name: "shoal/leader/ask",
+  schema: Schema.Struct({ ...common, wish: Schema.Literals(["look", "hold", "release"]) })
+})
+
+const Answer = Broadcast.define({
+  name: "shoal/leader/answer",
+  schema: Schema.Struct({
+    ...common,
+    granted: Schema.Boolean,
+    holder: Schema.optionalKey(MemberIdSchema),
+    left: Schema.Finite,
+    /** The voter's boot ID, if it reads batches. After a rollback, its next run may not. */
+    batches: Schema.optionalKey(Schema.Finite)
+  })
+})
+
+const malformed = Schema.decodeUnknownResult(Schema.Never)
+
+const binary = <A>(
+  name: string,
+  encode: (value: A) => Uint8Array,
+  decode: (bytes: Uint8Array) => A | undefined
+): Broadcast.Broadcast<A> => ({
+  name,
+  urgent: false,
+  key: () => "",
+  invalidates: () => [],
+  encode: (value) => Effect.succeed(encode(value)),
+  decode: (bytes) => {
+    const value = decode(bytes)
+    return value === undefined ? malformed(bytes) : Result.succeed(value)
+  }
+})
+
+const Asks = binary("shoal/leader/asks", VoteBatch.encodeAsks, VoteBatch.decodeAsks)
+const Answers = binary("shoal/leader/answers", VoteBatch.encodeAnswers, VoteBatch.decodeAnswers)
+
+/** About as many entries as fit a default datagram. A batch that turns out too large is split. */
+const batchSize = 80
+/** Unacknowledged requests per voter and election. Beyond that, only releases are sent. */
+const maxWaiting = 4
+const concurrently = { concurrency: "unbounded", discard: true } as const
+
+export interface Request extends Voter.Ask {
+  /** The text that `election` is derived from. */
+  readonly key: string
+}
+
+export interface Options {
+  readonly voters: ReadonlyArray<MemberId>
+  /** Hash of the voter list and the lease. */
+  readonly settings: number
+  readonly roster: Roster
+  /** Whether this member currently votes. */
+  readonly votes: () => boolean
+  readonly onAsk: (ask: Voter.Ask, from: MemberId) => Voter.Answer | undefined
+  readonly onAnswer: (answer: Voter.Answer, from: MemberId, hasSameSettings: boolean) => void
+}
+
+export interface VoteChannel {
+  /** Sends requests to every voter. Completes when each is acknowledged or undeliverable. */
+  readonly ask: (requests: ReadonlyArray<Request>) => Effect.Effect<void>
+  /** Handles incoming messages until the membership ends. */
+  readonly run: Effect.Effect<void>
+}
+
+export const make = Effect.fnUntraced(function*(
+  { onAnswer, onAsk, roster, settings, voters, votes }: Options
+): Effect.fn.Return<VoteChannel, never, Membership | Scope.Scope> {
+  const { messages, self, send } = yield* Membership
+  const { bootId } = yield* self
+  const fork = Effect.forkIn(yield* Effect.scope)
+  const batchReaders = new Map<MemberId, BootId>()
+  const sendBatches = <A>(
+    to: MemberId,
+    kind: Broadcast.Broadcast<VoteBatch.Batch<A>>,
+    all: ReadonlyArray<A>,
+    size = batchSize
+  ): Effect.Effect<void> =>
+    Effect.forEach(
+      Arr.chunksOf(all, size),
+      (entries) =>
+        Effect.catch(send(to, kind, { settings, entries }), ({ _tag }) =>
+          _tag === "MessageTooLarge" && entries.length > 1
+            ? sendBatches(to, kind, entries, Math.ceil(entries.length / 2))
+            : Effect.void),
+      concurrently
+    )
+  const senders = voters.map((voter) => {
+    const sendOne = ({ key, ...ask }: Request) => Effect.ignore(send(voter, Ask, { ...ask, election: key, settings }))
+    return limited((requests) =>
+      batchReaders.get(voter) === roster.bootId(voter)
+        ? sendBatches(voter, Asks, requests)
+        : Effect.forEach(requests, sendOne, concurrently)
+    )
+  })
+  const vote = (ask: Voter.Ask, from: MemberId, theirs: number) => {
+    if (!votes()) return undefined
+    return theirs === settings ? onAsk(ask, from) : Voter.refuse(ask)
+  }
+  // A reader that fell behind starts again.
+  const read = <A>(kind: Broadcast.Broadcast<A>, handle: (value: A, from: MemberId) => Effect.Effect<unknown>) =>
+    Effect.eventually(Stream.runForEach(messages(kind), ({ origin, value }) => handle(value, origin)))
+  return {
+    ask: (requests) => Effect.forEach(senders, (sender) => sender(requests), concurrently),
+    run: Effect.raceAllFirst([
+      read(Ask, ({ election, ...ask }, from) => {
+        const answer = vote({ ...ask, election: VoteBatch.electionId(election) }, from, ask.settings)
+        if (answer === undefined) return Effect.void
+        return fork(Effect.ignore(send(from, Answer, { ...answer, election, settings, batches: bootId })))
+      }),
+      read(
+        Asks,
+        (batch, from) =>
+          fork(sendBatches(from, Answers, batch.entries.flatMap((ask) => vote(ask, from, batch.settings) ?? [])))
+      ),
+      read(Answer, (answer, from) =>
+        Effect.sync(() => {
+          if (answer.batches !== undefined && voters.includes(from)) batchReaders.set(from, answer.batches)
+          onAnswer(answer, from, answer.settings === settings)
+        })),
+      read(
+        Answers,
+        (batch, from) =>
+          Effect.sync(() => batch.entries.forEach((answer) => onAnswer(answer, from, batch.settings === settings)))
+      )
+    ])
+  }
+})
+
+/** Keeps requests from piling up for a voter that does not acknowledge them. */
+const limited = (send: VoteChannel["ask"]): VoteChannel["ask"] => {
+  const waiting = new Map<number, number>()
+  const count = (requests: ReadonlyArray<Request>, change: number): void => {
+    for (const { election } of requests) {
+      const total = (waiting.get(election) ?? 0) + change
+      if (total > 0) waiting.set(election, total)
+      else waiting.delete(election)
+    }
+  }
+  return (requests) =>
+    Effect.suspend(() => {
+      const allowed = requests.filter(({ election, wish }) =>
+        wish === "release" || (waiting.get(election) ?? 0) < maxWaiting
+      )
+      count(allowed, 1)
+      return Effect.ensuring(send(allowed), Effect.sync(() => count(allowed, -1)))
+    })
+}
