@@ -90,12 +90,17 @@ export default () => new Response(readFileSync(new URL("./page.html", import.met
       await deploy(node, "api", "one")
       const missing = [`api@${(await deploy(node, "api", "two")).slice(0, 12)}`]
       await run(node, 0, "backup", file)
+      const lastBackup = async () =>
+        Number(/^shoal_backup_last_timestamp_seconds\S* (.+)$/m.exec((await node.call("/metrics")).body)?.[1])
+      const completedAt = await lastBackup()
+      assert.closeTo(completedAt, Date.now() / 1000, 600)
       const bundle = Path.join(node.dataDir, "bundles", hash("sha256", codeOf("two")))
       Fs.rmSync(bundle)
       assert.deepInclude(await run(node, 1, "backup", file), { reason: "incomplete", missing })
       assert.deepStrictEqual(Fs.readdirSync(cluster.folder).filter((name) => name.includes(".tar")), ["full.tar"])
       assert.instanceOf(await node.call("/system/backup").catch((error: unknown) => error), Error)
       assert.deepInclude(await run(node, 0, "backup", partial, "--allow-missing"), { missing })
+      assert.strictEqual(await lastBackup(), completedAt)
 
       assert.strictEqual(outcomes(await run(node, 0, "restore", file)), "api repaired")
       assert.strictEqual(Fs.readFileSync(bundle, "utf8"), codeOf("two"))

@@ -4,6 +4,7 @@
 import * as Clock from "effect/Clock"
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -13,6 +14,7 @@ import * as Rollout from "../../deploy/Rollout.ts"
 import { RolloutRefused } from "../../deploy/Rollouts.ts"
 import type { Reply } from "../../functions/Administration.ts"
 import { Catalog, NoCopy } from "../../functions/catalog/Catalog.ts"
+import * as CatalogMetrics from "../../functions/catalog/CatalogMetrics.ts"
 import * as CatalogState from "../../functions/catalog/CatalogState.ts"
 import * as Snapshot from "../../functions/catalog/Snapshot.ts"
 import type * as Manifest from "../../functions/Manifest.ts"
@@ -36,9 +38,15 @@ export const backup = Effect.fnUntraced(function*(query: string) {
       const rollout = rollouts.get(record.name)
       return { function: Snapshot.fromRecord(record), ...(rollout === undefined ? {} : { rollout }) }
     }))
+  let isComplete = true
+  const recordSuccess = Effect.flatMap(
+    Clock.currentTimeMillis,
+    (now) => isComplete ? Metric.update(CatalogMetrics.lastBackup, now / 1000) : Effect.void
+  )
   const load = Effect.fnUntraced(function*(digest: string) {
     const bytes = yield* catalog.backup.read(digest)
     if (Option.isSome(bytes)) return bytes
+    isComplete = false
     yield* Effect.annotateLogs(Effect.logWarning("backup is incomplete: no reachable node has a blob"), { digest })
     return allowMissing ? bytes : yield* new NoCopy({ detail: `no reachable node has ${digest}` })
   })
@@ -46,6 +54,7 @@ export const backup = Effect.fnUntraced(function*(query: string) {
   const body = Archive.write({ createdAt: yield* DateTime.now, functions, load }).pipe(
     // Slices of a Node Buffer share its memory, so each one posted to the gateway would clone the whole blob.
     Stream.map((bytes) => new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)),
+    Stream.onEnd(recordSuccess),
     Stream.orDie
   )
   return { status: 200, contentType: "application/x-tar", body } satisfies Reply

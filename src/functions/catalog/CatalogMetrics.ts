@@ -57,3 +57,7 @@ export const refused = Metric.counter("shoal_catalog_refused_total", {
   description: "Records refused because a stamp in them is out of range",
   incremental: true
 })
+
+export const lastBackup = Metric.gauge("shoal_backup_last_timestamp_seconds", {
+  description: "When this node last finished streaming a complete backup, as Unix time"
+})
