@@ -17,6 +17,7 @@ import { Membership } from "../membership/Membership.ts"
 import { formatAddress, type Transport, type TransportError } from "../membership/Transport.ts"
 import { type Address, type BootId, isActive, type Member, type MemberId, sameBytes } from "../swim/Member.ts"
 import { Callers } from "./Callers.ts"
+import { Latest } from "./Latest.ts"
 import * as PeerMeta from "./PeerMeta.ts"
 import * as Peers from "./Peers.ts"
 import * as PeerServer from "./PeerServer.ts"
@@ -67,6 +68,8 @@ export interface Server {
 export class PeerNetwork extends Context.Service<PeerNetwork, {
   /** The living members, this one included. */
   readonly peers: Effect.Effect<ReadonlyArray<Peer>>
+  /** @internal Emits `peers` now and after membership changes. */
+  readonly changes: Stream.Stream<ReadonlyArray<Peer>>
   /** @internal Those that serve `service`. */
   readonly servers: (service: string) => Effect.Effect<ReadonlyArray<Server>>
   /** @internal Announces a service until the scope closes, after `open` has made it ready. */
@@ -99,6 +102,7 @@ const toKnown = ({ address, bootId, id, meta }: Member): Known => {
 
 /** Living members by name. What they announce is read when it is asked for, because most nodes never ask. */
 class Directory {
+  readonly readers = new Latest()
   private readonly all = new Map<MemberId, () => Known>()
   private readonly found = new Map<string, ReadonlyArray<Server>>()
   private own: Member | undefined
@@ -123,6 +127,7 @@ class Directory {
     let known: Known | undefined
     if (isActive(member.status)) this.all.set(member.id, () => known ??= toKnown(current))
     else this.all.delete(member.id)
+    this.readers.notify()
   }
 
   peers(): ReadonlyArray<Peer> {
@@ -195,6 +200,7 @@ const make = Effect.fnUntraced(function*(options: {
   )
   return PeerNetwork.of({
     peers: Effect.map(current, (all) => all.peers()),
+    changes: directory.readers.stream(Effect.map(current, (all) => all.peers())),
     servers: (service) => Effect.andThen(Fiber.await(contacted), Effect.map(current, (all) => all.servers(service))),
     serve: Effect.fnUntraced(function*({ open, schema, service }) {
       const size = encoder.encode(service).length

@@ -3,12 +3,14 @@
  * Job: serves a group under a name; spreads calls over the members that serve it. A call that was never sent is tried with another
  * member; one that may have been done is repeated only if its procedure is marked `Idempotent`.
  * Boundary: who is there and what they serve is `PeerNetwork`'s; connections are `Peers`'s, one per member and service. */
+import * as Arr from "effect/Array"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Random from "effect/Random"
+import type * as Result from "effect/Result"
 import type * as Rpc from "effect/rpc/Rpc"
 import type * as RpcClient from "effect/rpc/RpcClient"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
@@ -16,11 +18,13 @@ import * as RpcSchema from "effect/rpc/RpcSchema"
 import * as RpcServer from "effect/rpc/RpcServer"
 import type * as Scope from "effect/Scope"
 import * as SocketServer from "effect/socket/SocketServer"
+import * as Stream from "effect/Stream"
 import type { BootId, MemberId } from "../swim/Member.ts"
 import * as Attempts from "./Attempts.ts"
 import * as Drain from "./Drain.ts"
+import * as KeyRing from "./KeyRing.ts"
 import type { Failure } from "./PeerFailure.ts"
-import { type NotAnnounced, type Peer, PeerNetwork } from "./PeerNetwork.ts"
+import { type NotAnnounced, type Peer, PeerNetwork, type Server } from "./PeerNetwork.ts"
 import * as Peers from "./Peers.ts"
 import * as PeerServer from "./PeerServer.ts"
 import * as SchemaDigest from "./SchemaDigest.ts"
@@ -99,19 +103,77 @@ export const client = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   never,
   PeerNetwork | Rpc.MiddlewareClient<Rpcs> | Scope.Scope
 > {
+  const { clientFor, schema, servers } = yield* connect(service, group, options)
+  return clientFor(Effect.map(
+    Effect.flatMap(servers, Random.shuffle),
+    (shuffled) => shuffled.sort((a, b) => Number(b.schema === schema) - Number(a.schema === schema))
+  ))
+})
+
+/** One server's outcome in `Router.all`. */
+export interface Reply<A, E> {
+  readonly peer: Peer
+  readonly result: Result.Result<A, E>
+}
+
+/** Directs calls to particular servers of a service. */
+export interface Router<Rpcs extends Rpc.Any> {
+  /** A client that sends each call to the current owner of `key` on a hash ring. Calls never fall back to another server: they fail
+   * with `NoPeer` until an unreachable owner is declared dead. */
+  readonly forKey: (key: string) => RpcClient.RpcClient<Rpcs, Failure>
+  /** Runs `call` for every server, 64 at a time, and collects each result or error. */
+  readonly all: <A, E, R>(
+    call: (client: RpcClient.RpcClient<Rpcs, Failure>, peer: Peer) => Effect.Effect<A, E, R>
+  ) => Effect.Effect<ReadonlyArray<Reply<A, E>>, never, R>
+}
+
+/** Creates a router for the members that serve `service`. Members agree on a key's owner when they see the same servers.
+ *
+ * @example
+ * const limits = yield* PeerRpc.router("limits", Limits)
+ * const allowed = yield* limits.forKey(user).Take({ user }) */
+export const router = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
+  service: string,
+  group: RpcGroup.RpcGroup<Rpcs>,
+  options: ClientOptions = {}
+): Effect.fn.Return<Router<Rpcs>, never, PeerNetwork | Rpc.MiddlewareClient<Rpcs> | Scope.Scope> {
+  const { clientFor, servers } = yield* connect(service, group, options)
+  const ownerOf = KeyRing.make()
+  return {
+    forKey: (key) => clientFor(Effect.map(servers, (all) => Arr.fromNullishOr(ownerOf(all, key)))),
+    all: (call) => {
+      const reply = (server: Server) =>
+        call(clientFor(Effect.succeed([server])), server.peer).pipe(
+          Effect.result,
+          Effect.map((result) => ({ peer: server.peer, result }))
+        )
+      return Effect.flatMap(servers, (all) => Effect.forEach(all, reply, { concurrency: 64 }))
+    }
+  }
+})
+
+/** Emits the living members that `where` accepts, now and whenever they, their tags or their services change. A slow reader skips to
+ * the latest list. */
+export const watchPeers = (
+  where: (peer: Peer) => boolean = () => true
+): Stream.Stream<ReadonlyArray<Peer>, never, PeerNetwork> =>
+  Stream.unwrap(PeerNetwork.useSync(({ changes }) => changes)).pipe(
+    Stream.map((peers) => peers.filter(where)),
+    Stream.changes
+  )
+
+/** Prepares a group's procedures once, so that a client for any choice of servers is cheap to create. */
+const connect = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
+  service: string,
+  group: RpcGroup.RpcGroup<Rpcs>,
+  { where = () => true }: ClientOptions
+) {
   const network = yield* PeerNetwork
   const clientOf = yield* Effect.provideService(Peers.clientsOf(group), Peers.Peers, network.connections)
   const schema = SchemaDigest.digest(group)
-  const { where = () => true } = options
-  const candidates = Effect.gen(function*() {
-    const servers = (yield* network.servers(service)).filter(({ peer }) => where(peer))
-    const shuffled = yield* Random.shuffle(servers)
-    return shuffled.sort((a, b) => Number(b.schema === schema) - Number(a.schema === schema))
-  })
+  const servers = Effect.map(network.servers(service), (all) => all.filter(({ peer }) => where(peer)))
   const announced = Effect.map(network.peers, (peers) => [...new Set(peers.flatMap(({ serves }) => serves))].sort())
-  const calls: Record<string, unknown> = {}
-  const procedures: Iterable<Rpc.Any> = group.requests.values()
-  for (const rpc of procedures) {
+  const procedures = Array.from(group.requests.values(), (rpc: Rpc.Any) => {
     const { _tag: procedure, annotations, successSchema } = rpc as Rpc.AnyWithProps
     const attempt: Attempts.Attempt = ({ peer, rpc }) =>
       Effect.map(
@@ -119,10 +181,16 @@ export const client = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
         (found) => (found as Record<string, Attempts.Method>)[procedure] ?? neverMade
       )
     const target = { service, procedure, schema, isIdempotent: Context.get(annotations, Idempotent) }
-    const make = RpcSchema.isStreamSchema(successSchema) ? Attempts.streaming : Attempts.calling
-    calls[procedure] = make({ target, candidates, attempt, announced })
+    return { target, attempt, make: RpcSchema.isStreamSchema(successSchema) ? Attempts.streaming : Attempts.calling }
+  })
+  const clientFor = (candidates: Effect.Effect<ReadonlyArray<Server>>) => {
+    const calls: Record<string, unknown> = {}
+    for (const { attempt, make, target } of procedures) {
+      calls[target.procedure] = make({ target, candidates, attempt, announced })
+    }
+    return calls as RpcClient.RpcClient<Rpcs, Failure>
   }
-  return calls as RpcClient.RpcClient<Rpcs, Failure>
+  return { clientFor, schema, servers }
 })
 
 const neverMade: Attempts.Method = () => Effect.die("the group has no such procedure")

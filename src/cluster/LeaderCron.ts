@@ -1,0 +1,101 @@
+/** Scheduled jobs that run on one member and survive failover.
+ *
+ * The leader records each finished run in a gossip item, and its successor continues from there. Runs are recorded after they finish,
+ * so a failover can repeat a run but does not skip one. */
+import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
+import * as Cron from "effect/Cron"
+import * as DateTime from "effect/DateTime"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import type * as Scope from "effect/Scope"
+import * as LibraryLog from "../membership/LibraryLog.ts"
+import { Membership, type TooLarge } from "../membership/Membership.ts"
+import * as Leader from "./Leader.ts"
+
+/** One run of a job. */
+export interface Run extends Leader.ActiveTerm {
+  /** When the run was due. A repeated run has the same time, so it works as an idempotency key. */
+  readonly scheduledAt: DateTime.Utc
+}
+
+/** The settings of `layer`. */
+export interface Options {
+  /** Names the job and its election; at most 59 bytes. */
+  readonly name: string
+  /** A cron expression in UTC, or a `Cron` with a time zone of its own. */
+  readonly cron: string | Cron.Cron
+  /** Runs that are overdue by more than this are skipped with a warning. At least 1 second. Default: 1 hour. */
+  readonly maxDelay?: Duration.Input | undefined
+}
+
+/** The wall clock may be adjusted during a sleep, so it is read again at least this often (ms). */
+const maxSleep = 60_000
+
+/** Runs `job` on the leader at every scheduled time, one run at a time and each in its own scope. A run that fails is logged and not
+ * retried. The layer fails with `TooLarge` if the name is too long or the cluster has no free item key.
+ *
+ * @example
+ * LeaderCron.layer({ name: "report", cron: "0 6 * * *" }, ({ scheduledAt }) => sendReport(scheduledAt)) */
+export const layer = <E, R>(
+  { cron: given, maxDelay = "1 hour", name }: Options,
+  job: (run: Run) => Effect.Effect<unknown, E, R>
+): Layer.Layer<never, Cron.CronParseError | TooLarge, Exclude<R, Scope.Scope> | Leader.Leader | Membership> =>
+  Layer.unwrap(Effect.gen(function*() {
+    const cron = typeof given === "string" ? yield* Effect.fromResult(Cron.parse(given, "UTC")) : given
+    const { item, setItem } = yield* Membership
+    const level = yield* LibraryLog.Level
+    const key = `cron/${name}`
+    const limit = Math.max(1000, Duration.toMillis(maxDelay))
+    const startedAt = yield* Clock.currentTimeMillis
+    yield* setItem(key, encode(-startedAt))
+    const recorded = Effect.map(item(key), (bytes) => Option.getOrElse(Option.flatMap(bytes, decode), () => startedAt))
+    const runOnce = (run: Run) =>
+      Effect.scoped(Effect.suspend(() => job(run))).pipe(
+        Effect.catchCause((cause) =>
+          Cause.hasInterruptsOnly(cause)
+            ? Effect.interrupt
+            : LibraryLog.at(level, Effect.logError("scheduled job failed", cause))
+        ),
+        Effect.annotateLogs({ scheduledAt: DateTime.formatIso(run.scheduledAt) })
+      )
+    const lead = Effect.fnUntraced(function*(term: Leader.ActiveTerm) {
+      let last = 0
+      while (true) {
+        yield* term.ensureLeading
+        last = Math.max(last, yield* recorded)
+        const now = yield* Clock.currentTimeMillis
+        const due = Cron.next(cron, last).getTime()
+        if (due > now) {
+          yield* Effect.sleep(Math.min(due - now, maxSleep))
+        } else if (due < now - limit) {
+          yield* LibraryLog.at(
+            level,
+            Effect.logWarning("skipping scheduled runs that are overdue by more than maxDelay")
+          )
+          last = now - limit
+        } else {
+          yield* runOnce({ ...term, scheduledAt: DateTime.makeUnsafe(due) })
+          last = due
+          yield* setItem(key, encode(due))
+        }
+      }
+    })
+    return Leader.layerRun(name, lead)
+  }))
+
+const zero = 2n ** 63n
+
+/** Gossip keeps the highest value. Start times are stored negated: the earliest one wins, until any finished run replaces it. */
+const encode = (time: number): Uint8Array => {
+  const bytes = new Uint8Array(8)
+  new DataView(bytes.buffer).setBigUint64(0, zero + BigInt(Math.trunc(time)))
+  return bytes
+}
+
+const decode = (bytes: Uint8Array): Option.Option<number> =>
+  bytes.length === 8
+    ? Option.some(Math.abs(Number(new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(0) - zero)))
+    : Option.none()
