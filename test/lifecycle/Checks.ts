@@ -73,7 +73,10 @@ export const callable = async (client: Client, { functions, machines }: Side): P
   ])
   for (const { expected, target } of targets) {
     for (const machine of machines) {
-      const { body, status } = await client.retrying(machine, `/function/${target}`)
+      // A lone node that cannot reach its seeds does not claim that a function is absent from the cluster.
+      const mayBeUnsure = expected === undefined && machines.length === 1
+      const { body, status } = await client[mayBeUnsure ? "request" : "retrying"](machine, `/function/${target}`)
+      if (mayBeUnsure && status === 503 && body.includes(`"reason":"unavailable"`)) continue
       if (expected === undefined ? status === 404 : status === 200 && body === expected) continue
       throw new Violation(
         "callable",

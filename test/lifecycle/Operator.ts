@@ -59,8 +59,7 @@ class Operator {
         await this.#join(step.count)
         return this.#leave(machines)
       case "reboot":
-        if (step.crash && ++this.#crashes % 3 === 0) await this.#driver.sleep(crashLoopWindowMs)
-        await this.#stop(this.#select(step, machines.length), step.crash)
+        await this.#powerOff(this.#select(step, machines.length), step.crash)
         return this.#start(this.#select(step, machines.length))
       case "replace-disk":
         for (const machine of this.#select(step, machines.length > 1 ? machines.length : 0)) {
@@ -71,6 +70,13 @@ class Operator {
         return
       case "partition":
         return this.#partition(this.#select(step, machines.length - 1), step.writes)
+      case "outage":
+        return this.#outage(this.#select(step, machines.length - 1), step)
+      case "interrupted-upgrade":
+        await this.#beginUpgrade(false)
+        await this.#driver.sleep(step.afterMs)
+        await this.#awaitReady([machineAt(this.#cluster, this.#releases)])
+        return this.#concludeUpgrade("abort")
       case "rotate-key":
         return this.#rotateKey()
       case "upgrade":
@@ -101,6 +107,10 @@ class Operator {
     for (const machine of machines) {
       this.#driver.start(machine, this.#cluster.machines.filter((peer) => peer !== machine))
     }
+    return this.#awaitReady(machines)
+  }
+
+  #awaitReady(machines: ReadonlyArray<number>): Promise<void> {
     return this.#client.eventually("available", machines, async (machine) => {
       const { body, status } = await this.#client.request(machine, "/readyz")
       return status === 200 ? undefined : `n${machine} is not ready: ${status} ${body}`
@@ -114,6 +124,26 @@ class Operator {
       machines,
       (machine) => this.#driver.isRunning(machine) ? `n${machine} is still running` : undefined
     )
+  }
+
+  /** Stops machines that will return with their disks. */
+  async #powerOff(machines: ReadonlyArray<number>, crash: boolean): Promise<void> {
+    if (crash && ++this.#crashes > 2) {
+      await this.#driver.sleep(crashLoopWindowMs)
+      this.#crashes = 1
+    }
+    await this.#stop(machines, crash)
+  }
+
+  async #outage(machines: ReadonlyArray<number>, step: Scenario.Step & { readonly op: "outage" }): Promise<void> {
+    const all = this.#cluster.machines
+    await this.#powerOff(machines, step.crash)
+    this.#cluster.machines = all.filter((machine) => !machines.includes(machine))
+    await Checks.membership(this.#client, this.#cluster)
+    for (const write of step.writes) await this.perform(write)
+    if (step.upgrade) await this.perform({ op: "upgrade" })
+    this.#cluster.machines = all
+    await this.#start(machines)
   }
 
   async #join(count: number): Promise<void> {
@@ -214,12 +244,17 @@ class Operator {
     await apply("DELETE", "/system/keys", { id: old.id })
   }
 
-  async #upgrade(isBroken: boolean): Promise<void> {
+  async #beginUpgrade(isBroken: boolean): Promise<string> {
     const attempted = `1.${++this.#releases}.0`
     await this.#driver.publish(attempted, isBroken)
     await this.#command({ action: "apply", version: attempted })
     this.#abortTarget = isBroken ? undefined : this.#version
     if (!isBroken) this.#version = attempted
+    return attempted
+  }
+
+  async #upgrade(isBroken: boolean): Promise<void> {
+    const attempted = await this.#beginUpgrade(isBroken)
     await Checks.release(this.#client, this.#cluster, { version: this.#version, attempted })
   }
 

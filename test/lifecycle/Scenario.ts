@@ -27,6 +27,15 @@ export type Step =
   | Selection & { readonly op: "reboot" | "replace-disk"; readonly crash: boolean }
   /** Isolates the selection, writes, and heals. An even `via` writes to the isolated side, an odd one to the rest. */
   | Selection & { readonly op: "partition"; readonly writes: ReadonlyArray<Write> }
+  /** Stops the selection, which misses the writes and possibly an upgrade, then starts it with its old disks. */
+  | Selection & {
+    readonly op: "outage"
+    readonly crash: boolean
+    readonly writes: ReadonlyArray<Write>
+    readonly upgrade: boolean
+  }
+  /** Starts an upgrade and aborts it at whatever stage it has reached. */
+  | { readonly op: "interrupted-upgrade"; readonly afterMs: number }
   | { readonly op: "rotate-key" | "upgrade" | "broken-upgrade" | "abort-upgrade" | "finalize" | "call" }
 
 export interface Scenario {
@@ -86,7 +95,14 @@ const episode = (dice: Dice): ReadonlyArray<Step> => {
     () => [write("rollout"), partition([...dice.repeat(0, 1, anyWrite), write("promote"), anyWrite()])],
     () => [{ op: "rotate-key" }],
     () => [{ op: "upgrade" }, ...dice.repeat(0, 1, (): Step => ({ op: dice.pick(["abort-upgrade", "finalize"]) }))],
-    () => [{ op: "broken-upgrade" }],
+    () => [dice.pick<Step>([{ op: "broken-upgrade" }, { op: "interrupted-upgrade", afterMs: dice.between(0, 6000) }])],
+    () => [{
+      op: "outage",
+      ...select(2),
+      crash,
+      writes: dice.repeat(1, 3, anyWrite),
+      upgrade: dice.between(0, 2) === 0
+    }],
     () => [{ op: dice.pick(["abort-upgrade", "finalize", "call"]) }]
   ])()
 }
@@ -129,13 +145,14 @@ export const smoke: Scenario = {
 
 export const formatStep = (step: Step): string =>
   Object.entries(step).map(([field, value]) => {
-    if (field === "writes" && step.op === "partition") return `[${step.writes.map(formatStep).join("; ")}]`
+    if (field === "writes" && "writes" in step) return `[${step.writes.map(formatStep).join("; ")}]`
     return typeof value === "string" ? value : `${field}=${JSON.stringify(value)}`
   }).join(" ")
 
 function* simplifyStep(step: Step): Generator<Step> {
   if ("count" in step && step.count > 1) yield { ...step, count: step.count - 1 }
   if ("crash" in step && step.crash) yield { ...step, crash: false }
+  if ("upgrade" in step && step.upgrade) yield { ...step, upgrade: false }
   if ("writes" in step) yield* step.writes.map((_, i) => ({ ...step, writes: step.writes.toSpliced(i, 1) }))
 }
 

@@ -12,6 +12,8 @@ import { Catalog } from "../../src/functions/catalog/Catalog.ts"
 import { FigureBook } from "../../src/functions/figures/FigureRpc.ts"
 import type { Request, Response } from "./Driver.ts"
 
+const unconfirmed: Response = { status: 503, body: JSON.stringify({ reason: "unavailable", retryable: true }) }
+
 export class SimGateway {
   readonly #splits = new Map<string, Link.Split | undefined>()
   #send: (message: Link.ToControl) => void = () => {}
@@ -65,9 +67,11 @@ export class SimGateway {
       }
       return { status: 200, body: /"(.*)"/.exec(new TextDecoder().decode(code))?.[1] ?? "" }
     }).pipe(
-      Effect.catch((error) =>
-        Effect.succeed({ status: error._tag === "NotFound" && !error.unavailable ? 404 : 502, body: error.message })
-      )
+      Effect.catchTag(
+        "NotFound",
+        ({ unavailable }) => Effect.succeed(unavailable ? unconfirmed : { status: 404, body: "" })
+      ),
+      Effect.catch((error) => Effect.succeed({ status: 502, body: error.detail }))
     )
   }
 }

@@ -104,8 +104,11 @@ const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seed
 
 const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Options, gateway: SimGateway) => {
   const leave = Effect.asVoid(Deferred.succeed(shutdown, undefined))
-  const own = Effect.map(Membership.Membership, (member) =>
-    OwnNode.of({
+  const own = Effect.gen(function*() {
+    const member = yield* Membership.Membership
+    const saveMembers = Effect.provideContext(SavedMembers.save(member), yield* Effect.context<Store>())
+    const takeAddress = Effect.map(saveMembers, onTakeover)
+    return OwnNode.of({
       name,
       version,
       launch,
@@ -115,8 +118,10 @@ const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Opti
       setEligible: (eligible) =>
         Effect.orDie(member.updateMetadata((meta) => NodeMetadata.changed(meta, { eligible }))),
       announce: () => Effect.void,
-      takeAddress: Effect.sync(onTakeover)
-    }))
+      takeAddress,
+      settle: () => Effect.as(takeAddress, true)
+    })
+  })
   return Layer.unwrap(Effect.gen(function*() {
     return Admin.layer({ leave, keys: yield* Keys.Keys, rollouts: yield* Rollouts.Rollouts, upgrades: yield* Upgrades })
   })).pipe(

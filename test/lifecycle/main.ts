@@ -5,6 +5,7 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { parseArgs } from "node:util"
+import * as Mutants from "./Mutants.ts"
 import * as Namespaces from "./Namespaces.ts"
 import * as Scenario from "./Scenario.ts"
 
@@ -17,6 +18,7 @@ Runs seeded sequences of routine operations and checks the cluster against a mod
   --minutes M      keep starting seeds for M minutes
   --scenario JSON  replay the steps that a failure printed
   --real           use real processes (Linux, as root); on its own, run one short fixed scenario
+  --mutant NAME    reintroduce a known bug, or "all" in turn, and expect a failure
   --keep-going     list every failing seed instead of shrinking the first
   --verbose        print each step, and the nodes' logs instead of shrinking a failure`
 
@@ -34,6 +36,7 @@ const parseFlags = () => {
         seed: text,
         minutes: text,
         scenario: text,
+        mutant: text,
         real: flag,
         "keep-going": flag,
         verbose: flag,
@@ -87,6 +90,11 @@ const loadDriver = async () => {
 
 const main = async (): Promise<boolean> => {
   const { "keep-going": keepGoing, real, sandboxed, verbose } = flags
+  if (flags.mutant !== undefined) {
+    const mutants = Mutants.all.filter(({ name }) => flags.mutant === name || flags.mutant === "all")
+    if (mutants.length === 0) exitWithUsage(`Choose a mutant: all, ${Mutants.all.map(({ name }) => name).join(", ")}`)
+    return Mutants.run(mutants)
+  }
   if (real && !sandboxed) return rerunInSandbox()
   const { run } = await import("./Sweep.ts")
   return run(scenarios(), { makeDriver: await loadDriver(), real, verbose, keepGoing })

@@ -1,0 +1,45 @@
+/** Tests the lifecycle harness itself. `npm run test:lifecycle` runs the scenarios. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Mutants from "./Mutants.ts"
+import * as Operator from "./Operator.ts"
+import * as Scenario from "./Scenario.ts"
+import * as SimDriver from "./SimDriver.ts"
+
+const short: Scenario.Scenario = {
+  seed: 7,
+  size: 2,
+  infrastructure: "processes",
+  steps: [{ op: "deploy", name: "api", via: 0 }, { op: "rotate-key" }, { op: "upgrade" }]
+}
+
+describe("the lifecycle harness", () => {
+  it("replays a simulated scenario exactly", async () => {
+    const [first, second] = [SimDriver.make(short), SimDriver.make(short)]
+    for (const driver of [first, second]) assert.isUndefined(await Operator.run(short, driver))
+    assert.include(first.logs(), "n2.b")
+    assert.strictEqual(first.logs(), second.logs())
+  })
+
+  it("notices a function that responds with the wrong code", async () => {
+    const driver = SimDriver.make(short)
+    const failure = await Operator.run({ ...short, steps: short.steps.slice(0, 1) }, {
+      ...driver,
+      request: async (machine, request) =>
+        request.path.startsWith("/function/api@") ? { status: 200, body: "other" } : driver.request(machine, request)
+    })
+    assert.strictEqual(failure?.violation.property, "callable")
+  })
+
+  it("shrinks a scenario to the steps that make it fail", async () => {
+    const { size, steps } = await Scenario.shrink(
+      Scenario.smoke,
+      async (candidate) => /reboot.* upgrade/.test(candidate.steps.map(({ op }) => op).join(" "))
+    )
+    assert.strictEqual(size, 1)
+    assert.deepStrictEqual(steps, [{ op: "reboot", first: 0, count: 1, crash: false }, { op: "upgrade" }])
+  })
+
+  it("has mutants that still apply to the source", () => {
+    for (const mutant of Mutants.all) assert.doesNotThrow(() => Mutants.mutate(mutant))
+  })
+})
