@@ -109,5 +109,6 @@ export const merge = (a: Model, b: Model): Model => {
     .filter(({ time }, i, all) => time !== all[i - 1]?.time && !erased.includes(time))
   const isLater = a.rollout.time === b.rollout.time ? !a.rollout.isRunning : a.rollout.time > b.rollout.time
   const merged = { entries, erased, rollout: isLater ? a.rollout : b.rollout }
-  return live(merged) === merged.rollout.from ? merged : endRollout(merged)
+  const isSuperseded = entries.some(({ state, time }) => state === "released" && time > merged.rollout.time)
+  return live(merged) === merged.rollout.from && !isSuperseded ? merged : endRollout(merged)
 }
