@@ -55,6 +55,14 @@ export const all: ReadonlyArray<Mutant> = [
     args: ["--real"]
   },
   {
+    name: "promotion-overrides-deploy",
+    file: "src/deploy/Rollouts.ts",
+    original: "over, asOf: Rollout.rankOf(record, release)",
+    replacement: "over",
+    violates: "converged",
+    args: ["--seeds=100"]
+  },
+  {
     name: "higher-epoch-wins",
     file: "src/functions/catalog/CatalogWriter.ts",
     original: "= usesClock(",

@@ -92,7 +92,11 @@ const episode = (dice: Dice): ReadonlyArray<Step> => {
     () => [{ op: "replace-disk", ...select(maxMachines), crash }],
     () => [{ op: "reboot", ...select(maxMachines), crash }],
     () => [partition(dice.repeat(2, 4, anyWrite))],
-    () => [write("rollout"), partition([...dice.repeat(0, 1, anyWrite), write("promote"), anyWrite()])],
+    () => {
+      const rival = anyWrite()
+      const promotion = { ...write("promote"), via: rival.via + 1 }
+      return [write("rollout"), partition(dice.pick([[rival, promotion], [promotion, rival]]))]
+    },
     () => [{ op: "rotate-key" }],
     () => [{ op: "upgrade" }, ...dice.repeat(0, 1, (): Step => ({ op: dice.pick(["abort-upgrade", "finalize"]) }))],
     () => [dice.pick<Step>([{ op: "broken-upgrade" }, { op: "interrupted-upgrade", afterMs: dice.between(0, 6000) }])],
@@ -130,7 +134,7 @@ export const smoke: Scenario = {
       op: "partition",
       first: 1,
       count: 1,
-      writes: [{ op: "promote", name: "api", via: 0 }, { op: "deploy", name: "api", via: 1 }]
+      writes: [{ op: "deploy", name: "api", via: 1 }, { op: "promote", name: "api", via: 0 }]
     },
     { op: "rotate-key" },
     { op: "upgrade" },
