@@ -21,6 +21,7 @@ const facts: Facts = {
   peers: [peer("n2", 2), peer("n3", 92_400)],
   replication: { target: 3, underReplicated: 0, unavailable: 0, examples: [], unverified: [], problems: [] },
   long: 1144,
+  requiresToken: true,
   machine: {
     disk: { folder: "/var/lib/shoal", free: 120_204 * 2 ** 20 },
     descriptors: { limit: 256, open: 61 },
