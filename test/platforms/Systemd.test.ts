@@ -58,7 +58,7 @@ describe("examples/systemd", () => {
     assert.include(await property("StatusText"), "a serves")
     Fs.writeFileSync(Path.join(folder, "able.ts"), source)
     assert.strictEqual((await call(`${server}/system/status`)).status, 403)
-    assert.strictEqual(JSON.parse(await systemd.run("shoal", "status", "--json", "--server", server)).self, "a")
+    assert.include(await systemd.run("shoal", "status", "--json", "--server", server), `"self": "a"`)
     await shoal(
       "deploy",
       Path.join(folder, "able.ts"),
