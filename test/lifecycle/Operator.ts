@@ -62,12 +62,7 @@ class Operator {
         await this.#powerOff(this.#select(step, machines.length), step.crash)
         return this.#start(this.#select(step, machines.length))
       case "replace-disk":
-        for (const machine of this.#select(step, machines.length > 1 ? machines.length : 0)) {
-          await this.#stop([machine], step.crash)
-          await this.#provision(machine)
-          await this.#start([machine])
-        }
-        return
+        return this.#replaceDisks(this.#select(step, machines.length > 1 ? machines.length : 0), step.crash)
       case "partition":
         return this.#partition(this.#select(step, machines.length - 1), step.writes)
       case "outage":
@@ -133,6 +128,24 @@ class Operator {
       this.#crashes = 1
     }
     await this.#stop(machines, crash)
+  }
+
+  async #replaceDisks(machines: ReadonlyArray<number>, crash: boolean): Promise<void> {
+    for (const machine of machines) {
+      await this.#stop([machine], crash)
+      await this.#provision(machine)
+      await this.#start([machine])
+    }
+    if (!crash) return
+    // A name that an upgrade assigned is lost with the disk. That member blocks key rotation until it is forgotten.
+    await Checks.membership(this.#client, this.#cluster)
+    for (const contact of this.#cluster.machines) {
+      const members = await this.#client.read<ReadonlyArray<Shapes.Member>>(contact, "/system/members") ?? []
+      for (const { id, status } of members) {
+        if (status !== "dead" || !machines.some((machine) => id === `n${machine}.b`)) continue
+        await this.#client.request(contact, "/system/forget", "POST", { name: id })
+      }
+    }
   }
 
   async #outage(machines: ReadonlyArray<number>, step: Scenario.Step & { readonly op: "outage" }): Promise<void> {

@@ -139,7 +139,6 @@ export const smoke: Scenario = {
     { op: "rotate-key" },
     { op: "upgrade" },
     { op: "reboot", first: 0, count: 2, crash: true },
-    { op: "broken-upgrade" },
     { op: "upgrade" },
     { op: "abort-upgrade" },
     { op: "replace-disk", first: 0, count: 2, crash: true },

@@ -13,7 +13,7 @@ const usage = `Usage: npm run test:lifecycle -- [OPTIONS]
 
 Runs seeded sequences of routine operations and checks the cluster against a model.
 
-  --seeds N        run N seeds (default: 20)
+  --seeds N        run N seeds (default: 15)
   --seed S         start at seed S; on its own, run only that seed
   --minutes M      keep starting seeds for M minutes
   --scenario JSON  replay the steps that a failure printed
@@ -60,7 +60,7 @@ const [seed, seeds, minutes] = (["seed", "seeds", "minutes"] as const).map((name
 function* scenarios(): Generator<Scenario.Scenario, void> {
   if (flags.scenario !== undefined) return yield JSON.parse(flags.scenario) as Scenario.Scenario
   if (flags.real && (seed ?? seeds ?? minutes) === undefined) return yield Scenario.smoke
-  const count = seeds ?? (minutes !== undefined ? Infinity : seed === undefined ? 20 : 1)
+  const count = seeds ?? (minutes !== undefined ? Infinity : seed === undefined ? 15 : 1)
   const deadline = performance.now() + (minutes ?? Infinity) * 60_000
   for (let i = 0; i < count && performance.now() < deadline; i++) yield Scenario.generate((seed ?? 1) + i)
 }

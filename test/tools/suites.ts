@@ -35,6 +35,8 @@ const suites: ReadonlyArray<Suite> = [
   { name: "unit", command: "npm", args: ["test"] },
   vitest("long"),
   vitest("clusters"),
+  { name: "lifecycle", command: process.execPath, args: ["test/lifecycle/main.ts"] },
+  { name: "lifecycle-real", command: process.execPath, args: ["test/lifecycle/main.ts", "--real"] },
   vitest("browser"),
   vitest("platforms"),
   bash("packages", "test/packages/run.sh"),
