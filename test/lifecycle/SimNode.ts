@@ -123,7 +123,13 @@ const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Opti
     })
   })
   return Layer.unwrap(Effect.gen(function*() {
-    return Admin.layer({ leave, keys: yield* Keys.Keys, rollouts: yield* Rollouts.Rollouts, upgrades: yield* Upgrades })
+    return Admin.layer({
+      leave,
+      membership: yield* Membership.Membership,
+      keys: yield* Keys.Keys,
+      rollouts: yield* Rollouts.Rollouts,
+      upgrades: yield* Upgrades
+    })
   })).pipe(
     Layer.provide([Rollouts.layer, UpgradeNode.layer(upgradeSettings)]),
     Layer.provide(Layer.effect(OwnNode, own))
