@@ -16,6 +16,7 @@ import type { SourceError } from "../../deploy/platform/ReleaseSource.ts"
 import * as UpgradeNode from "../../deploy/platform/UpgradeNode.ts"
 import type { Upgrades } from "../../deploy/platform/Upgrades.ts"
 import type { Catalog } from "../../functions/catalog/Catalog.ts"
+import { maxHandoverMs } from "../../functions/catalog/Departure.ts"
 import type { Figures } from "../../functions/figures/Figures.ts"
 import type { LogBook } from "../../functions/logs/LogBook.ts"
 import * as Manifest from "../../functions/Manifest.ts"
@@ -146,8 +147,9 @@ const ownNode = (
   })
 }
 
-/** Every call that has begun may end, and clients may notice. */
-const patienceMs = ({ lingerMs = defaultLingerMs }: NodeConfig): number => lingerMs + Manifest.longestCallMs + 60_000
+/** Long enough for a node to hand over its code, linger and finish its calls. */
+const patienceMs = ({ lingerMs = defaultLingerMs }: NodeConfig): number =>
+  maxHandoverMs + lingerMs + Manifest.longestCallMs + 60_000
 
 export type Make = (
   node: Opened
