@@ -264,10 +264,18 @@ const replace = (seen: At, upgrade: Upgrade.Upgrade, version: string, until: num
     : write(seen, launched(seen, upgrade, version, launch), startText(seen, version, launch))
 }
 
+/** A canary that joined after its launch was canceled leaves by itself, and is no reason to reopen the upgrade. */
+const isLateCanary = (node: Places.Node, { dismissed = [] }: Upgrade.Upgrade, { nodes }: At): boolean =>
+  !node.eligible &&
+  dismissed.some(({ name, replaces }) =>
+    name === node.name && name !== replaces && nodes.some((other) => other.name === replaces)
+  )
+
 /** Once it is over: a node of the other version may come back, after a partition or from a machine that was off. */
 const rest = (seen: At, upgrade: Upgrade.Upgrade): Action => {
   const { final, left = 0, release, settledAt = release.since } = upgrade
-  const others = Places.othersThan(Upgrade.wantedBy(upgrade) ?? release.from, upgrade, seen).length
+  const others = Places.othersThan(Upgrade.wantedBy(upgrade) ?? release.from, upgrade, seen)
+    .filter((node) => !isLateCanary(node, upgrade, seen)).length
   if (others > left) return write(seen, Commands.reopened(upgrade, seen.at), "a node of the other version is there")
   if (others < left) return write(seen, { ...upgrade, left: others })
   if (final || seen.at - settledAt < soakMs) return wait

@@ -159,6 +159,18 @@ describe("a cluster with a source of releases", () => {
     assert.deepStrictEqual(outdated.map(({ version }) => version), ["0.2.0"])
   })
 
+  it("stays aborted when a canary that was still starting joins afterwards", () => {
+    const cluster = new ReleaseCluster(ids)
+    cluster.offered = next
+    while (cluster.launches.size === 0) cluster.runFor(10)
+    cluster.tell("a", { _tag: "abort" })
+    cluster.runFor(3000)
+    assert.include(cluster.alive, "B 0.3.0")
+    assert.strictEqual(cluster.platform.upgrade?.release.phase, "over")
+    cluster.runFor(12_000)
+    assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+  })
+
   it("goes back in place", () => {
     const cluster = new ReleaseCluster(ids, {}, { isInPlace: true })
     cluster.errors = 0.3
