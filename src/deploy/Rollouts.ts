@@ -69,15 +69,16 @@ const noRollout = (name: string): RolloutRefused =>
     detail: `${name.slice(0, 100)} is not being released in steps: begin with \`shoal deploy --share 10%\``
   })
 
-/** Records an abort in the live alias, where it outranks an automatic promotion on the other side of a partition. */
-const pinFormer = Effect.fnUntraced(function*(catalog: Catalog["Service"], name: string, release: Release.Release) {
+/** Records an abort in the rollout alias, where it cancels an automatic promotion on the other side of a partition. */
+const recordAbort = Effect.fnUntraced(function*(catalog: Catalog["Service"], name: string, release: Release.Release) {
   const record = Option.getOrUndefined(yield* catalog.describe(name))
-  if (record === undefined) return
-  const [live, deploy] = [CatalogState.current(record, Manifest.live), Rollout.deployOf(record, release)]
-  const manifest = CatalogState.manifestOf(record, release.from)
-  if (manifest === undefined || live?.version !== release.from || deploy === undefined || !Stamp.isTimed(deploy)) return
+  if (record === undefined || CatalogState.current(record, Manifest.live)?.version !== release.from) return
+  const deploy = CatalogState.current(record, Rollout.alias)
+  const manifest = CatalogState.manifestOf(record, release.to)
+  if (manifest === undefined || deploy?.version !== release.to || !Stamp.isTimed(deploy.stamp)) return
+  const asOf = Stamp.following(deploy.stamp, "abort")
   // the abort itself is already durable
-  yield* Effect.ignore(catalog.point({ manifest, over: live.stamp, asOf: Stamp.following(deploy, "abort") }))
+  yield* Effect.ignore(catalog.point({ manifest, alias: Rollout.alias, over: deploy.stamp, asOf }))
 })
 
 const make = Effect.gen(function*() {
@@ -213,7 +214,7 @@ const make = Effect.gen(function*() {
             (why) => new RolloutRefused({ reason: "decided", detail: `${name}: ${why}` })
           )
       )
-      if (command._tag === "abort") yield* pinFormer(catalog, name, release)
+      if (command._tag === "abort") yield* recordAbort(catalog, name, release)
       return yield* settled(name, release)
     }),
     end: Effect.fnUntraced(function*(name) {
@@ -227,7 +228,9 @@ const make = Effect.gen(function*() {
             ? Result.fail(noRollout(name))
             : Result.succeed(Release.end(before, now, numbers)))
       )
-      if (Option.isSome(ended)) yield* Effect.andThen(report(name, ended.value), pinFormer(catalog, name, ended.value))
+      if (Option.isSome(ended)) {
+        yield* Effect.andThen(report(name, ended.value), recordAbort(catalog, name, ended.value))
+      }
       return ended
     }),
     read: Effect.fnUntraced(function*(name) {

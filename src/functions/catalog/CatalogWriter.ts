@@ -333,7 +333,8 @@ const remove = Effect.fnUntraced(function*(parts: Parts, name: Manifest.Function
     return yield* new NotFound({ name, unavailable: !sync.isCompared() })
   }
   const stamp = yield* freshStamp(parts, reign)
-  const told = yield* write(parts, { reign, record: Changes.remove(before, stamp), holder: reign.id })
+  const startedAt = Math.min(reign.startedAt, ...(yield* parts.peers.view).members.map((member) => member.startedAt))
+  const told = yield* write(parts, { reign, record: Changes.remove(before, stamp, startedAt), holder: reign.id })
   yield* Effect.logInfo("a function was removed").pipe(
     Effect.annotateLogs({ function: name, epoch: stamp.epoch, sequence: stamp.sequence })
   )

@@ -39,12 +39,12 @@ export const deploy = (before: FunctionRecord, { alias, asOf, at, fresh, manifes
 }
 
 /** Removes a function. The removal ranks directly above the newest deploy it saw, so a newer deploy elsewhere survives it. */
-export const remove = (before: FunctionRecord, fresh: Stamp.Stamp): FunctionRecord => {
+export const remove = (before: FunctionRecord, fresh: Stamp.Stamp, startedAt: number): FunctionRecord => {
   const newest = CatalogState.stampOf({ ...before, erased: [] }) ?? fresh
   const stamp = backdate(before, fresh, Math.max(Stamp.following(newest, "removal"), newest.sequence + 1))
   const removal = CatalogState.removal(before.name, stamp)
   return Stamp.isTimed(stamp)
-    ? { ...removal, observed: Removal.observe(before), aborted: timeMarkers(stamp, fresh) }
+    ? { ...removal, observed: Removal.observe(before, startedAt), aborted: timeMarkers(stamp, fresh) }
     : removal
 }
 

@@ -17,7 +17,7 @@ export const resolve = (
   const known = CatalogState.get(state, CatalogState.idOf(incoming)) ?? CatalogState.emptyOf(incoming)
   const survivors = [...Removal.survivors(known, incoming), ...Removal.survivors(incoming, known)]
   const change = survivors.reduce(CatalogState.merge, incoming)
-  return EpochOrder.align(state.kinds, known, hiddenByAbort(known, change).reduce(CatalogState.merge, change))
+  return EpochOrder.align(state.kinds, known, abortedPromotions(known, change).reduce(CatalogState.merge, change))
 }
 
 export interface Conflict {
@@ -37,45 +37,47 @@ const missed = ({ over }: Aliases.Move, stamp: Stamp.Stamp): boolean =>
 const replaces = ({ over }: Aliases.Move, { stamp }: Aliases.Move): boolean =>
   over !== undefined && Stamp.isSameWrite(over, stamp)
 
-/** Whether a move only records that a rollout was aborted. */
-const isAbort = (moves: Aliases.History, move: Aliases.Move): boolean =>
+/** Whether a move only repeats the one before it, to record an abort or to undo a promotion. */
+const isRepeat = (moves: Aliases.History, move: Aliases.Move): boolean =>
   Stamp.isBackdated(move.stamp) && moves.some((before) => before.version === move.version && replaces(move, before))
 
-/** An abort cancels the promotion of its own rollout and nothing else. Returns the change, if one is needed, that restores a
- * concurrent deploy which the abort happens to outrank. */
-const hiddenByAbort = (
+/** The changes that undo automatic promotions of rollouts that were concurrently aborted. */
+const abortedPromotions = (
   a: CatalogState.FunctionRecord,
   b: CatalogState.FunctionRecord
 ): ReadonlyArray<CatalogState.FunctionRecord> => {
-  const alias = Manifest.live
-  const moves = Aliases.merge(a.aliases[alias] ?? [], b.aliases[alias] ?? [], Stamp.max(a.removed, b.removed))
-  const aborts = moves.filter((move) => isAbort(moves, move))
-  const abort = aborts.find(({ stamp }) => !Stamp.isMarker(stamp))
-  const isCancelled = ({ stamp }: Aliases.Move): boolean =>
-    Stamp.isBackdated(stamp) &&
-    aborts.some((one) =>
-      Stamp.isSameTick(one.stamp, stamp) && Stamp.compare(one.stamp, stamp) > 0 && missed(one, stamp)
+  const aborts = [a, b].flatMap(({ aliases }) => aliases[Aliases.rollout] ?? []).filter(({ over, stamp }) =>
+    over !== undefined && !Stamp.isBackdated(over) && Stamp.isSameTick(over, stamp) &&
+    stamp.sequence >= Stamp.following(over, "abort")
+  )
+  if (aborts.length === 0) return []
+  const isAborted = ({ stamp, version }: Aliases.Move): boolean =>
+    Stamp.isBackdated(stamp) && !Stamp.isMarker(stamp) &&
+    aborts.some((abort) =>
+      abort.version === version && Stamp.isSameTick(abort.stamp, stamp) && stamp.sequence < abort.stamp.sequence
     )
-  const winner = moves.find((move) => !aborts.includes(move) && !isCancelled(move))
-  if (abort === undefined || winner === undefined || winner.version === moves[0]?.version) return []
-  const manifest = CatalogState.manifestOf(CatalogState.merge(a, b), winner.version)
-  const stamp = Stamp.moveAbove(winner.stamp, { above: abort.stamp })
-  return manifest === undefined
-    ? []
-    : [CatalogState.deployment({ manifest, alias, stamp, at: winner.at, over: winner.stamp })]
+  const merged = CatalogState.merge(a, b)
+  return (merged.aliases[Manifest.live] ?? []).flatMap((move, i, moves) => {
+    const former = isAborted(move) ? moves.slice(i).find((earlier) => !isAborted(earlier)) : undefined
+    const manifest = former &&
+      (CatalogState.manifestOf(a, former.version) ?? CatalogState.manifestOf(b, former.version))
+    if (former === undefined || manifest === undefined) return []
+    const stamp = Stamp.moveAbove(former.stamp, { above: move.stamp })
+    return [CatalogState.deployment({ manifest, alias: Manifest.live, stamp, at: former.at, over: former.stamp })]
+  })
 }
 
-/** Whether a later deploy knowingly replaced a move, directly or after aborted rollouts. */
+/** Whether a later deploy knowingly replaced a move, directly or after repeats. */
 const isReplaced = (moves: Aliases.History, move: Aliases.Move): boolean =>
   moves.some((other) =>
     replaces(other, move) && Stamp.compare(other.stamp, move.stamp) > 0 &&
-    (!isAbort(moves, other) || isReplaced(moves, other))
+    (!isRepeat(moves, other) || isReplaced(moves, other))
   )
 
 /** The last move of each branch that lost, unless it only aborted a rollout or the winner chose the same version. */
 const losers = (moves: Aliases.History): Aliases.History =>
   moves.filter((move, i) =>
-    !Stamp.isMarker(move.stamp) && !isAbort(moves, move) &&
+    !Stamp.isMarker(move.stamp) && !isRepeat(moves, move) &&
     !isReplaced(moves, move) &&
     moves.slice(0, i).some((winner) => missed(winner, move.stamp) && winner.version !== move.version)
   )

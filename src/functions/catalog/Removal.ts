@@ -6,13 +6,17 @@ import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Stamp from "./Stamp.ts"
 
-/** Summarizes the deploys in a record, as far back as every alias history is complete. */
-export const observe = ({ aliases }: CatalogState.FunctionRecord): CatalogState.Observed => {
+/** Summarizes the deploys in a record, as far back as every alias history is complete. Deploys that predate both the
+ * record and `startedAt`, the start of the oldest known node, count as seen: they come from the disk of a former cluster. */
+export const observe = (
+  { aliases, removed }: CatalogState.FunctionRecord,
+  startedAt: number
+): CatalogState.Observed => {
   const histories = Object.values(aliases)
   const stamps = histories.flat().map(({ stamp }) => stamp).sort(Stamp.compare)
   const cutoffs = histories.map((history) => history[Aliases.maxHistory - 1]?.stamp.sequence ?? 0)
   return {
-    since: Math.max(stamps[0]?.sequence ?? 0, ...cutoffs),
+    since: Math.max(removed?.sequence ?? Math.min(stamps[0]?.sequence ?? 0, Stamp.sequenceAt(startedAt)), ...cutoffs),
     latest: [...new Map(stamps.map((stamp) => [stamp.master, stamp])).values()]
   }
 }

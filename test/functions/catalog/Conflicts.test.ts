@@ -64,11 +64,11 @@ class Replica {
   finish(write: "promotion" | "abort", now: number): void {
     const move = CatalogState.current(this.record, "rollout")
     if (move === undefined || this.live === undefined) return
-    this.deploy(write === "abort" ? this.live : Number(move.version), now, "live", Stamp.following(move.stamp, write))
+    this.deploy(Number(move.version), now, write === "abort" ? "rollout" : "live", Stamp.following(move.stamp, write))
   }
 
-  remove(now: number): void {
-    if (CatalogState.isVisible(this.record)) this.write(now, (fresh) => Changes.remove(this.record, fresh))
+  remove(now: number, startedAt = 0): void {
+    if (CatalogState.isVisible(this.record)) this.write(now, (fresh) => Changes.remove(this.record, fresh, startedAt))
   }
 
   erase(n: number, now: number): void {
@@ -187,23 +187,42 @@ describe("a removal", () => {
     assert.deepStrictEqual(cut.versions, [])
   })
 
+  it("is not undone by an aborted rollout", () => {
+    const { cut, main } = partitioned()
+    main.remove(200)
+    cut.deploy(2, 300, "rollout")
+    cut.finish("abort", 400)
+    heal(main, cut)
+    assert.deepStrictEqual([cut.live, cut.versions], [undefined, [2]])
+  })
+
+  it("spares a function that the other side created first", () => {
+    const [main, cut] = [new Replica("a"), new Replica("b", 5)]
+    main.deploy(1, 100)
+    cut.deploy(2, 200)
+    cut.remove(300)
+    heal(main, cut)
+    assert.deepStrictEqual([cut.live, cut.versions], [1, [1]])
+  })
+
   it("holds in a rebuilt cluster when an old disk returns", () => {
     const [old, rebuilt] = [new Replica("a", 3), new Replica("b")]
     old.deploy(1, 100)
     rebuilt.deploy(2, 200)
-    rebuilt.remove(300)
+    rebuilt.remove(300, 150)
     heal(old, rebuilt)
     assert.deepStrictEqual(old.versions, [])
   })
 })
 
 describe("retention", () => {
-  it("keeps the rollback target through any number of aborted rollouts", () => {
+  it("keeps the rollback target through any number of aborted rollouts and repeated deploys", () => {
     const { main } = partitioned()
     main.deploy(2, 200)
     for (let n = 3; n < 80; n++) {
       main.deploy(n, n * 100, "rollout")
       main.finish("abort", n * 100 + 50)
+      if (n > 40) main.deploy(2, n * 100 + 60)
       assert.strictEqual(CatalogState.previous(main.record, "live")?.version, digest(1))
       assert.isAtMost(main.versions.length, CatalogState.keptVersions + 1)
       assert.deepStrictEqual(main.lost, [])
