@@ -71,7 +71,7 @@ export const Release = Schema.Struct({
   from: Schema.String,
   to: Schema.String,
   plan: Plan,
-  /** counts the releases of one thing */
+  /** increases with each release of one thing; the higher one wins a merge */
   serial: Schema.Finite,
   /** counts the writes of this one */
   revision: Schema.Finite,

@@ -12,8 +12,14 @@ import * as Release from "./Release.ts"
 /** Points to the version that is, or was last, released in steps: it can be called by it before and after. */
 export const alias = Aliases.rollout
 
+/** Begins a rollout. Its serial follows the clock, so the later of two concurrent rollouts wins on nodes of every release. */
+export const begin = (options: Parameters<typeof Release.begin>[0]): Release.Release => {
+  const release = Release.begin(options)
+  return { ...release, serial: Math.max(release.serial, Math.floor(options.now)) }
+}
+
 /** The deploy that began a rollout. */
-export const deployOf = (record: CatalogState.FunctionRecord, { to }: Release.Release): Stamp.Stamp | undefined =>
+const deployOf = (record: CatalogState.FunctionRecord, { to }: Release.Release): Stamp.Stamp | undefined =>
   record.aliases[alias]?.find(({ version }) => version === to)?.stamp
 
 /** Whether a user chose the former version again after the rollout began. */

@@ -195,7 +195,7 @@ const make = Effect.gen(function*() {
         (before) =>
           before !== undefined && !Release.isOver(before)
             ? Result.fail(isRunning(name))
-            : Result.succeed(Release.begin({ from: from ?? to, to, plan, before, now }))
+            : Result.succeed(Rollout.begin({ from: from ?? to, to, plan, before, now }))
       )
       return yield* settled(name, release)
     }),

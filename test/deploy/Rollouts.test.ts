@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
-import type * as Release from "../../src/deploy/Release.ts"
+import * as Release from "../../src/deploy/Release.ts"
 import * as Rollback from "../../src/deploy/Rollback.ts"
 import * as Rollout from "../../src/deploy/Rollout.ts"
 import * as Rollouts from "../../src/deploy/Rollouts.ts"
@@ -158,6 +158,16 @@ describe("an automatic promotion on an isolated node", () => {
       assert.lengthOf(cluster.logs.filter((line) => line.includes("a deploy lost") && line.includes(next)), ids.length)
     })
   }
+})
+
+describe("concurrent rollouts", () => {
+  it("resolve to the later one, however many the other side started", () => {
+    const begin = (now: number, before?: Release.Release) => Rollout.begin({ from: "1", to: "2", plan, before, now })
+    const later = begin(300)
+    assert.strictEqual(Release.merge(begin(200, begin(100)), later), later)
+    const skewed = begin(50, later)
+    assert.strictEqual(Release.merge(later, skewed), skewed)
+  })
 })
 
 describe("a canary version", () => {
