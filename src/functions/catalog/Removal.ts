@@ -21,7 +21,13 @@ export const observe = (
   }
 }
 
-/** Automatic promotions, aborts and markers add no version, so they never revive a function. */
+/** The write that a move counts as. An automatic promotion counts as its rollout's deploy, or as its abort if there was one. */
+const originOf = ({ aliases }: CatalogState.FunctionRecord, stamp: Stamp.Stamp): Stamp.Stamp =>
+  Stamp.isBackdated(stamp) && !Stamp.isMarker(stamp)
+    ? aliases[Aliases.rollout]?.find((move) => Stamp.isSameTick(move.stamp, stamp))?.stamp ?? stamp
+    : stamp
+
+/** Aborts and markers add no version, so they never revive a function. */
 const isUnseen = ({ latest, since }: CatalogState.Observed, stamp: Stamp.Stamp): boolean =>
   Stamp.isTimed(stamp) && !Stamp.isBackdated(stamp) && !Stamp.isMarker(stamp) && stamp.sequence > since &&
   !latest.some(({ master, sequence }) => master === stamp.master && sequence >= stamp.sequence)
@@ -35,7 +41,8 @@ export const survivors = (
   return Object.entries(record.aliases).flatMap(([alias, history]) =>
     history.flatMap(({ at, stamp: original, version }) => {
       const manifest = CatalogState.manifestOf(record, version)
-      if (manifest === undefined || Stamp.compare(original, removed) > 0 || !isUnseen(observed, original)) return []
+      if (manifest === undefined || Stamp.compare(original, removed) > 0) return []
+      if (!isUnseen(observed, originOf(record, original))) return []
       const stamp = Stamp.moveAbove(original, { above: removed })
       return [CatalogState.deployment({ manifest, alias, stamp, at, over: original })]
     })

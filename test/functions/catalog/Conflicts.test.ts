@@ -205,6 +205,16 @@ describe("a removal", () => {
     assert.deepStrictEqual([cut.live, cut.versions], [1, [1]])
   })
 
+  it("spares the promotion of a rollout it never saw", () => {
+    const { cut, main } = partitioned()
+    cut.deploy(2, 200, "rollout")
+    cut.finish("promotion", 250)
+    main.deploy(3, 300)
+    main.remove(400)
+    heal(main, cut)
+    assert.deepStrictEqual([main.live, main.versions], [2, [2]])
+  })
+
   it("holds in a rebuilt cluster when an old disk returns", () => {
     const [old, rebuilt] = [new Replica("a", 3), new Replica("b")]
     old.deploy(1, 100)
