@@ -25,7 +25,7 @@ interface Request {
 /** A request without side effects. */
 const probe = { method: "GET", path: "/system/token" } as const
 
-const newNonce = (): string => crypto.randomUUID()
+const newNonce = (): string => Buffer.from(crypto.getRandomValues(new Uint8Array(16))).toString("hex")
 
 type Send<R> = (request: R | typeof probe) => Effect.Effect<IncomingMessage, CommandError>
 
