@@ -6,19 +6,23 @@ import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Stamp from "./Stamp.ts"
 
-/** Summarizes the deploys in a record, as far back as every alias history is complete. Deploys that predate both the
- * record and `startedAt`, the start of the oldest known node, count as seen: they come from the disk of a former cluster. */
+/** Masters in one version vector. */
+const maxMasters = 64
+
+/** Summarizes the deploys in a record and its last removal, as far back as every alias history is complete. Deploys that predate
+ * both the record and `startedAt`, the start of the oldest known node, come from a former cluster and count as seen. */
 export const observe = (
-  { aliases, removed }: CatalogState.FunctionRecord,
+  { aliases, observed, removed }: CatalogState.FunctionRecord,
   startedAt: number
 ): CatalogState.Observed => {
   const histories = Object.values(aliases)
-  const stamps = histories.flat().map(({ stamp }) => stamp).sort(Stamp.compare)
-  const cutoffs = histories.map((history) => history[Aliases.maxHistory - 1]?.stamp.sequence ?? 0)
-  return {
-    since: Math.max(removed?.sequence ?? Math.min(stamps[0]?.sequence ?? 0, Stamp.sequenceAt(startedAt)), ...cutoffs),
-    latest: [...new Map(stamps.map((stamp) => [stamp.master, stamp])).values()]
-  }
+  // a restamped move names its original in `over`
+  const written = histories.flat().map(({ over, stamp }) => Stamp.isMarker(stamp) ? over ?? stamp : stamp)
+  const stamps = [...observed?.latest ?? [], ...written].sort(Stamp.compare)
+  const latest = [...new Map(stamps.map((stamp) => [stamp.master, stamp])).values()].sort(Stamp.compare)
+  const start = observed?.since ?? removed?.sequence ?? Math.min(stamps[0]?.sequence ?? 0, Stamp.sequenceAt(startedAt))
+  const cutoffs = [latest.at(-maxMasters - 1), ...histories.map((history) => history[Aliases.maxHistory - 1]?.stamp)]
+  return { since: Math.max(start, ...cutoffs.map((stamp) => stamp?.sequence ?? 0)), latest: latest.slice(-maxMasters) }
 }
 
 /** The write that a move counts as. An automatic promotion counts as its rollout's deploy, or as its abort if there was one. */

@@ -196,11 +196,13 @@ describe("a removal", () => {
     assert.deepStrictEqual([cut.live, cut.versions], [undefined, [2]])
   })
 
-  it("spares a function that the other side created first", () => {
+  it("spares a function that the other side created first, even when repeated", () => {
     const [main, cut] = [new Replica("a"), new Replica("b", 5)]
     main.deploy(1, 100)
     cut.deploy(2, 200)
     cut.remove(300)
+    cut.deploy(3, 400)
+    cut.remove(500)
     heal(main, cut)
     assert.deepStrictEqual([cut.live, cut.versions], [1, [1]])
   })
