@@ -39,10 +39,12 @@ const examples: ReadonlyArray<Example> = [
       { "src/swim/Swim.ts": `import * as Packet from "../wire/Packet.ts"` },
       { "src/wire/Packet.ts": `export type { Node } from "../node/Node.ts"` },
       { "src/cluster/Role.ts": `type Route = import("../functions/Router.ts").Route` },
-      { "src/deploy/Rollout.ts": `const node = () => import("../node/Node.ts")` },
+      { "src/rollout/Rollout.ts": `const node = () => import("../node/Node.ts")` },
+      { "src/executor/Call.ts": `import "../cluster/Store.ts"` },
+      { "src/gateway/Gateway.ts": `import "../catalog/Catalog.ts"` },
       { "src/testing/World.ts": `import "../node/Node.ts"` },
       { "src/testing/World.ts": `import "../cli/main.ts"` },
-      { "src/cli/Simulate.ts": `import * as World from "../testing/World.ts"` },
+      { "src/cli/commands/Simulate.ts": `import * as World from "../../testing/World.ts"` },
       { "src/cli/Run.ts": `const world = () => import("../testing/World.ts")` },
       { "src/node/Node.ts": `import * as Shoal from "../index.ts"` },
       { "src/node/Node.ts": `import * as Entries from "../../test/tools/Entries.ts"` },
@@ -52,9 +54,9 @@ const examples: ReadonlyArray<Example> = [
     ],
     good: [
       { "src/wire/Packet.ts": `import * as Swim from "../swim/Swim.ts"\nimport "./Frame.ts"` },
-      { "src/cli/Simulate.ts": `const world = () => import("../testing/World.ts")` },
+      { "src/cli/commands/Simulate.ts": `const world = () => import("../../testing/World.ts")` },
       { "src/cli/Version.ts": `import manifest from "../../package.json" with { type: "json" }` },
-      { "src/testing/World.ts": `import "../deploy/Rollout.ts"` },
+      { "src/testing/World.ts": `import "../rollout/Rollout.ts"` },
       { "src/index.ts": `export * as Node from "./node/Node.ts"` }
     ]
   },
@@ -62,19 +64,19 @@ const examples: ReadonlyArray<Example> = [
     rule: Architecture.knownFolders,
     holds: "src has the folders of the house only",
     bad: [{ "src/extra/Noun.ts": "" }, { "src/Noun.ts": "" }],
-    good: [{ "src/index.ts": "", "src/node/executor/HostMain.ts": "", "src/testing/World.ts": "" }]
+    good: [{ "src/index.ts": "", "src/executor/HostMain.ts": "", "src/testing/World.ts": "" }]
   },
   {
     rule: Architecture.platform,
     holds: "the platform is reached from src/node",
     bad: [
-      { "src/deploy/Source.ts": `import * as Fs from "node:fs"` },
+      { "src/rollout/Source.ts": `import * as Fs from "node:fs"` },
       { "src/wire/Seal.ts": `import * as Crypto from "node:crypto"` },
       { "src/testing/World.ts": `const load = () => import("node:fs")` },
       { "src/cli/main.ts": `import * as NodeRuntime from "@effect/platform-node/NodeRuntime"` }
     ],
     good: [
-      { "src/node/executor/HostMain.ts": `import "node:fs"\nimport "@effect/platform-node/NodeRuntime"` },
+      { "src/node/Node.ts": `import "node:fs"\nimport "@effect/platform-node/NodeRuntime"` },
       { "src/cli/main.ts": `import process from "node:process"` }
     ]
   },
@@ -108,7 +110,7 @@ const examples: ReadonlyArray<Example> = [
       { "src/swim/Prng.ts": "const seed = Math.random()" },
       { "src/cluster/Reign.ts": "/** PURE. */\nconst now = DateTime.nowUnsafe()" },
       { "src/wire/Packet.ts": "setTimeout(send, 1)" },
-      { "src/deploy/Rollout.ts": "/** PURE. */\nconst cwd = process.cwd()" }
+      { "src/rollout/Rollout.ts": "/** PURE. */\nconst cwd = process.cwd()" }
     ],
     good: [
       { "src/swim/Swim.ts": "const size = Math.max(1, state.process)" },
@@ -158,7 +160,7 @@ const examples: ReadonlyArray<Example> = [
     good: [
       { "src/index.ts": `export * as Swim from "./swim/Swim.ts"`, "src/swim/Swim.ts": `import "./Probe.ts"` },
       { "src/index.ts": "", "src/testing/index.ts": `import "./World.ts"`, "src/testing/World.ts": "" },
-      { "src/index.ts": "", "src/node/executor/HostMain.ts": "" },
+      { "src/index.ts": "", "src/executor/HostMain.ts": "" },
       {
         "src/index.ts": `const path = new URL("./node/Loop.ts", import.meta.url)`,
         "src/node/Loop.ts": `const more = () => import("./More.ts")`,
@@ -172,7 +174,7 @@ const examples: ReadonlyArray<Example> = [
     bad: ["swim", "Swim-er", "utils", "Utils", "PacketHelpers", "Types", "RouterLive", "Scheduler"].map((name) => ({
       [`src/swim/${name}.ts`]: ""
     })).concat([{ "src/swim/helpers/Probe.ts": "" }]),
-    good: [{ "src/index.ts": "", "src/cli/main.ts": "", "src/node/executor/HostMain.ts": "", "src/swim/Prng.ts": "" }]
+    good: [{ "src/index.ts": "", "src/cli/main.ts": "", "src/executor/HostMain.ts": "", "src/swim/Prng.ts": "" }]
   },
   {
     rule: Architecture.wholeTests,

@@ -3,11 +3,11 @@
  * Boundary: the node's handlers are typed by them, `AdminApi` makes the contract of them. Programs depend on every field: later
  * releases only add some. */
 import * as Schema from "effect/Schema"
-import * as Release from "../deploy/Release.ts"
 import * as Files from "../functions/Files.ts"
-import * as Event from "../functions/logs/Event.ts"
-import * as Line from "../functions/logs/Line.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as Release from "../rollout/Release.ts"
+import * as Event from "../telemetry/logs/Event.ts"
+import * as Line from "../telemetry/logs/Line.ts"
 
 // Taken from the module as a whole, they would keep all of it in a bundle.
 const [Array, Boolean, Finite, NullOr] = [Schema.Array, Schema.Boolean, Schema.Finite, Schema.NullOr]

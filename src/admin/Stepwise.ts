@@ -1,8 +1,8 @@
 /** A release in the words of programs: shares are percent, times ISO 8601. PURE. */
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
-import type * as Judgement from "../deploy/Judgement.ts"
-import * as Release from "../deploy/Release.ts"
+import type * as Judgement from "../rollout/Judgement.ts"
+import * as Release from "../rollout/Release.ts"
 import type * as Shapes from "./Shapes.ts"
 
 export const perPercent = Release.whole / 100

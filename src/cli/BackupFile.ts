@@ -6,8 +6,8 @@ import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as Archive from "../admin/backup/Archive.ts"
-import * as DataFolder from "../node/DataFolder.ts"
-import * as SystemError from "../node/SystemError.ts"
+import * as DataFolder from "../os/DataFolder.ts"
+import * as SystemError from "../os/SystemError.ts"
 import { CommandError } from "./Failure.ts"
 
 export const count = (amount: number, noun: string): string => `${amount} ${noun}${amount === 1 ? "" : "s"}`

@@ -9,7 +9,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { IncomingMessage, request as httpRequest, RequestOptions } from "node:http"
 import type { Readable } from "node:stream"
-import * as Endpoint from "../node/settings/Endpoint.ts"
+import * as Endpoint from "../config/Endpoint.ts"
 import { authenticate } from "./Credentials.ts"
 import { CommandError, UsageError } from "./Failure.ts"
 
@@ -62,7 +62,7 @@ export const send = (server: URL, request: Request): Effect.Effect<IncomingMessa
     Effect.promise((): Promise<{ readonly request: typeof httpRequest }> =>
       server.protocol === "https:"
         ? import("node:https")
-        : import("../node/NodeHttp.ts").then(({ NodeHttp }) => NodeHttp)
+        : import("../os/NodeHttp.ts").then(({ NodeHttp }) => NodeHttp)
     ),
     (http) =>
       Effect.callback<IncomingMessage, CommandError>((resume) => {

@@ -39,7 +39,7 @@ const challenge = Effect.fnUntraced(function*<R extends Request>(
   if (response.statusCode !== 403) return { response }
   // The socket forgets its addresses when it closes.
   const { localAddress = "", remoteAddress, remotePort } = response.socket
-  const { accept } = yield* Effect.promise(() => import("../node/LocalToken.ts"))
+  const { accept } = yield* Effect.promise(() => import("../config/LocalToken.ts"))
   const socket = { localAddress, remoteAddress, remotePort }
   return { response, token: accept(nonce, { headers: response.headers, socket }) }
 })

@@ -3,7 +3,7 @@
  * Boundary: commands fail with these; `Program` turns them into lines on stderr, an exit code and, with --json, an object
  * on stdout. PURE. */
 import * as Schema from "effect/Schema"
-import type { SettingsError } from "../node/settings/SettingsError.ts"
+import type { SettingsError } from "../config/SettingsError.ts"
 
 /** Wrong usage: an unknown flag, a malformed address. Fault: the caller. State: unchanged. Retry: pointless. Exit 2. */
 export class UsageError extends Schema.TaggedError<UsageError>()("UsageError", {

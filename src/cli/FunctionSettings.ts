@@ -10,7 +10,7 @@ import { readFile, stat } from "node:fs/promises"
 import { basename, dirname, join, resolve } from "node:path"
 import type * as Utilities from "rolldown/utils"
 import * as Manifest from "../functions/Manifest.ts"
-import * as TextFile from "../node/TextFile.ts"
+import * as TextFile from "../os/TextFile.ts"
 import * as EnvFile from "./EnvFile.ts"
 import { CommandError } from "./Failure.ts"
 

@@ -3,8 +3,8 @@
  * Boundary: `KeySettings` reads and judges. The arguments of a process are
  * visible to every user of the machine, which is why there are a variable and a file. */
 import * as Effect from "effect/Effect"
+import * as KeySettings from "../config/KeySettings.ts"
 import type * as ClusterKey from "../membership/ClusterKey.ts"
-import * as KeySettings from "../node/settings/KeySettings.ts"
 import type { FlagText } from "./Cli.ts"
 import { type CommandError, fromSettings, type UsageError } from "./Failure.ts"
 
@@ -37,4 +37,4 @@ export const read = (
 export const readText = (path: string, from: string): Effect.Effect<string, UsageError | CommandError> =>
   Effect.mapError(KeySettings.readText(path, from), fromSettings)
 
-export { inspect } from "../node/settings/KeySettings.ts"
+export { inspect } from "../config/KeySettings.ts"

@@ -1,7 +1,7 @@
 /** Events of the cluster's log as people read them. PURE.
  *
  * Boundary: functions write what they like; control characters, colours among them, never reach the terminal. */
-import type * as Event from "../functions/logs/Event.ts"
+import type * as Event from "../telemetry/logs/Event.ts"
 import * as Table from "./Table.ts"
 
 const colors: Readonly<Record<string, Table.Color>> = { error: "red", warn: "yellow", debug: "dim", trace: "dim" }

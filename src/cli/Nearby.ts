@@ -3,7 +3,7 @@
  * Boundary: only names it. Which cluster a command speaks to is said by a person. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import { NodeHttp } from "../node/NodeHttp.ts"
+import { NodeHttp } from "../os/NodeHttp.ts"
 
 const patienceMs = 500
 

@@ -13,8 +13,8 @@ import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import { homedir, hostname } from "node:os"
 import manifest from "../../package.json" with { type: "json" }
-import * as Launched from "../node/releases/infrastructure/Launched.ts"
-import * as SystemError from "../node/SystemError.ts"
+import * as SystemError from "../os/SystemError.ts"
+import * as Launched from "../upgrade/drivers/Launched.ts"
 import type { RunOptions } from "./Cli.ts"
 import { CommandError, exitCode, render, toJson, UsageError } from "./Failure.ts"
 import { type BundlerModule, type NodeModule, Session } from "./Session.ts"
@@ -114,7 +114,7 @@ const commandOf = (options: RunOptions) => {
   const flags = UpArguments.read(options.args)
   return flags === undefined
     ? Effect.flatMap(Effect.promise(() => import("./Root.ts")), (root) => root.run(options))
-    : Effect.flatMap(Effect.promise(() => import("./Up.ts")), ({ up }) => up(flags))
+    : Effect.flatMap(Effect.promise(() => import("./commands/Up.ts")), ({ up }) => up(flags))
 }
 
 /** Not every user of a machine has a home folder: containers run as users without a name. */

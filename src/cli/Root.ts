@@ -3,7 +3,7 @@
  * Boundary: declares names, flags and help; what a command does is in the file it names. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import { settings } from "../node/settings/NodeSettings.ts"
+import { settings } from "../config/NodeSettings.ts"
 import { Argument, Command, Flag, run as runCommand, type RunOptions, text, texts, toggle } from "./Cli.ts"
 import { authorized } from "./Credentials.ts"
 import * as KeyOption from "./KeyOption.ts"
@@ -91,7 +91,7 @@ export const upFlags = {
   dieWithParent: Flag.withHidden(toggle("die-with-parent", "Leave when stdin closes"))
 }
 
-const up = Command.make("up", upFlags, (flags) => lazily(() => import("./Up.ts"), ({ up }) => up(flags))).pipe(
+const up = Command.make("up", upFlags, (flags) => lazily(() => import("./commands/Up.ts"), ({ up }) => up(flags))).pipe(
   Command.withDescription("Start a node"),
   Command.withExamples([
     { command: "shoal up", description: "First node of a cluster" },
@@ -126,7 +126,7 @@ const agent = Command.make("agent", {
   logLevel: text(settings.logLevel),
   config,
   json: toggle("json", "Print JSON, one object per line")
-}, (flags) => lazily(() => import("./Agent.ts"), (_) => _.agent(flags))).pipe(
+}, (flags) => lazily(() => import("./commands/Agent.ts"), (_) => _.agent(flags))).pipe(
   Command.withDescription("Run a membership-only node, which prints changes and can maintain a members file"),
   Command.withExamples([
     { command: "shoal agent --bind 127.0.0.1:0 --name watcher --join 127.0.0.1:7946 --members-file members.json" }
@@ -136,7 +136,7 @@ const agent = Command.make("agent", {
 const members = Command.make(
   "members",
   client,
-  (flags) => asClient(flags, () => import("./Query.ts"), (_) => _.members(flags))
+  (flags) => asClient(flags, () => import("./commands/Query.ts"), (_) => _.members(flags))
 )
   .pipe(
     Command.withDescription("List the members of the cluster")
@@ -145,7 +145,7 @@ const members = Command.make(
 const status = Command.make(
   "status",
   client,
-  (flags) => asClient(flags, () => import("./Query.ts"), (_) => _.status(flags))
+  (flags) => asClient(flags, () => import("./commands/Query.ts"), (_) => _.status(flags))
 )
   .pipe(
     Command.withDescription("Show the state of the cluster as one node sees it")
@@ -154,13 +154,13 @@ const status = Command.make(
 const functions = Command.make(
   "functions",
   client,
-  (flags) => asClient(flags, () => import("./Query.ts"), (_) => _.functions(flags))
+  (flags) => asClient(flags, () => import("./commands/Query.ts"), (_) => _.functions(flags))
 ).pipe(Command.withDescription("List the deployed functions"))
 
 const doctor = Command.make(
   "doctor",
   client,
-  (flags) => asClient(flags, () => import("./Doctor.ts"), (_) => _.doctor(flags))
+  (flags) => asClient(flags, () => import("./commands/Doctor.ts"), (_) => _.doctor(flags))
 ).pipe(
   Command.withDescription("Examine a running node and its surroundings, and say what to do about what is wrong")
 )
@@ -168,7 +168,7 @@ const doctor = Command.make(
 const ui = Command.make("ui", {
   noOpen: toggle("no-open", "Only print the address and the token"),
   ...client
-}, (flags) => asClient(flags, () => import("./Ui.ts"), (_) => _.ui(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Ui.ts"), (_) => _.ui(flags))).pipe(
   Command.withDescription("Open the page of a node in a browser, and print the token for it")
 )
 
@@ -236,7 +236,7 @@ const deploy = Command.make("deploy", {
     default: "1h, 24h with --by-hand"
   }),
   ...client
-}, (flags) => asClient(flags, () => import("./Deploy.ts"), (_) => _.deploy(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Deploy.ts"), (_) => _.deploy(flags))).pipe(
   Command.withDescription("Deploy functions, after trying whether they start"),
   Command.withExamples([
     { command: "shoal deploy hello.ts", description: "Serves /function/hello on every node" },
@@ -249,7 +249,7 @@ const functionName = Argument.String("name").pipe(Argument.withDescription("Name
 const versions = Command.make(
   "versions",
   { name: functionName, ...client },
-  (flags) => asClient(flags, () => import("./Versions.ts"), (_) => _.versions(flags))
+  (flags) => asClient(flags, () => import("./commands/Versions.ts"), (_) => _.versions(flags))
 ).pipe(Command.withDescription("List the versions of a function, and what uses them"))
 
 const rollout = Command.make("rollout", {
@@ -266,7 +266,7 @@ const rollout = Command.make("rollout", {
     default: "the next one"
   }),
   ...client
-}, (flags) => asClient(flags, () => import("./Rollout.ts"), (_) => _.rollout(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Rollout.ts"), (_) => _.rollout(flags))).pipe(
   Command.withDescription("Show or change how a version takes over the calls of a function"),
   Command.withExamples([{ command: "shoal rollout hello promote" }])
 )
@@ -284,7 +284,7 @@ const release = Command.make("release", {
   ),
   follow: Flag.withAlias(toggle("follow", "Print each step until the release is over"), "f"),
   ...client
-}, (flags) => asClient(flags, () => import("./Release.ts"), (_) => _.release(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Release.ts"), (_) => _.release(flags))).pipe(
   Command.withDescription("Show or change how the cluster replaces its own program by a higher version"),
   Command.withExamples([{ command: "shoal release status -f" }, { command: "shoal release apply" }])
 )
@@ -298,7 +298,7 @@ const rollback = Command.make("rollback", {
     default: "the one before"
   }),
   ...client
-}, (flags) => asClient(flags, () => import("./Versions.ts"), (_) => _.rollback(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Versions.ts"), (_) => _.rollback(flags))).pipe(
   Command.withDescription("Return a function to an earlier version, with its files, limits and environment"),
   Command.withExamples([{ command: "shoal rollback hello" }])
 )
@@ -306,7 +306,7 @@ const rollback = Command.make("rollback", {
 const remove = Command.make("remove", {
   name: Argument.String("name").pipe(Argument.withDescription("Name of the function, or NAME@VERSION")),
   ...client
-}, (flags) => asClient(flags, () => import("./Deploy.ts"), (_) => _.remove(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Deploy.ts"), (_) => _.remove(flags))).pipe(
   Command.withDescription("Remove a function, or erase one of its versions")
 )
 
@@ -318,7 +318,7 @@ const archive = {
 const backup = Command.make(
   "backup",
   { ...archive, ...client },
-  (flags) => asClient(flags, () => import("./Backup.ts"), (_) => _.backup(flags))
+  (flags) => asClient(flags, () => import("./commands/Backup.ts"), (_) => _.backup(flags))
 ).pipe(Command.withDescription("Save all functions to a file, with their versions, assets and secrets"))
 
 const restore = Command.make("restore", {
@@ -327,7 +327,7 @@ const restore = Command.make("restore", {
   overwrite: toggle("overwrite", "Switch existing functions to the versions in the backup"),
   dryRun: toggle("dry-run", "Verify the backup and show what would change"),
   ...client
-}, (flags) => asClient(flags, () => import("./Restore.ts"), (_) => _.restore(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Restore.ts"), (_) => _.restore(flags))).pipe(
   Command.withDescription("Load functions from a backup into a new or running cluster"),
   Command.withExamples([{ command: "shoal restore shoal.tar hello", description: "Brings back one function" }])
 )
@@ -357,7 +357,7 @@ const invoke = Command.make("invoke", {
     "H"
   ),
   ...client
-}, (flags) => explained(flags, lazily(() => import("./Invoke.ts"), (_) => _.invoke(flags)))).pipe(
+}, (flags) => explained(flags, lazily(() => import("./commands/Invoke.ts"), (_) => _.invoke(flags)))).pipe(
   Command.withDescription("Call a function and print its response"),
   Command.withExamples([
     { command: "shoal invoke hello --data '{\"name\":\"Ada\"}'" },
@@ -381,7 +381,7 @@ const logs = Command.make("logs", {
   }),
   tail: text({ flag: "tail", metavar: "N", description: "Begin with the last N lines", default: "all that are kept" }),
   ...client
-}, (flags) => asClient(flags, () => import("./Logs.ts"), (_) => _.logs(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Logs.ts"), (_) => _.logs(flags))).pipe(
   Command.withDescription("Show what functions write, across all nodes"),
   Command.withExamples([{ command: "shoal logs hello -f" }])
 )
@@ -389,7 +389,7 @@ const logs = Command.make("logs", {
 const leave = Command.make(
   "leave",
   client,
-  (flags) => asClient(flags, () => import("./Deploy.ts"), (_) => _.leave(flags))
+  (flags) => asClient(flags, () => import("./commands/Deploy.ts"), (_) => _.leave(flags))
 ).pipe(
   Command.withDescription("Make a node leave the cluster and exit")
 )
@@ -397,7 +397,7 @@ const leave = Command.make(
 const forget = Command.make("forget", {
   name: Argument.String("name").pipe(Argument.withDescription("Name of the failed member, from `shoal members`")),
   ...client
-}, (flags) => asClient(flags, () => import("./Forget.ts"), (_) => _.forget(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Forget.ts"), (_) => _.forget(flags))).pipe(
   Command.withDescription("Treat a failed member as one that left, since it will not return"),
   Command.withExamples([{ command: "shoal forget n3" }])
 )
@@ -405,7 +405,7 @@ const forget = Command.make("forget", {
 const handover = Command.make("handover", {
   to: text({ flag: "to", metavar: "NODE", description: "Member that becomes master" }),
   ...client
-}, (flags) => asClient(flags, () => import("./Handover.ts"), (_) => _.handover(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Handover.ts"), (_) => _.handover(flags))).pipe(
   Command.withDescription("Move the master role to another member, without interrupting calls"),
   Command.withExamples([{ command: "shoal handover --to n2" }])
 )
@@ -413,7 +413,7 @@ const handover = Command.make("handover", {
 const keyGenerate = Command.make("generate", {
   bits: text({ flag: "bits", metavar: "128|192|256", description: "Length of the key", default: "256" }),
   out: text({ flag: "out", metavar: "FILE", description: "Write the key to a new file instead of stdout" })
-}, (flags) => lazily(() => import("./Key.ts"), (_) => _.generate(flags))).pipe(
+}, (flags) => lazily(() => import("./commands/Key.ts"), (_) => _.generate(flags))).pipe(
   Command.withDescription("Generate a key"),
   Command.withExamples([{ command: "shoal key generate --out cluster.key" }])
 )
@@ -421,13 +421,13 @@ const keyGenerate = Command.make("generate", {
 const keyToken = Command.make(
   "token",
   client,
-  (flags) => asClient(flags, () => import("./Key.ts"), (_) => _.token(flags))
+  (flags) => asClient(flags, () => import("./commands/Key.ts"), (_) => _.token(flags))
 ).pipe(Command.withDescription("Print a bearer token for the admin API, for curl and other clients"))
 
 const keyList = Command.make(
   "list",
   client,
-  (flags) => asClient(flags, () => import("./Key.ts"), (_) => _.list(flags))
+  (flags) => asClient(flags, () => import("./commands/Key.ts"), (_) => _.list(flags))
 ).pipe(Command.withDescription("List the installed keys, and how many members use each"))
 
 const keyInstall = Command.make("install", {
@@ -438,7 +438,7 @@ const keyInstall = Command.make("install", {
   ),
   from: text({ flag: "from", metavar: "FILE", description: "File that holds the new key" }),
   ...client
-}, (flags) => asClient(flags, () => import("./Key.ts"), (_) => _.install(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Key.ts"), (_) => _.install(flags))).pipe(
   Command.withDescription("Install a key on all members, so that they can decrypt with it")
 )
 
@@ -451,13 +451,13 @@ const keyStep = {
 const keyUse = Command.make(
   "use",
   keyStep,
-  (flags) => asClient(flags, () => import("./Key.ts"), (_) => _.use(flags))
+  (flags) => asClient(flags, () => import("./commands/Key.ts"), (_) => _.use(flags))
 ).pipe(Command.withDescription("Make all members encrypt with an installed key"))
 
 const keyRemove = Command.make(
   "remove",
   keyStep,
-  (flags) => asClient(flags, () => import("./Key.ts"), (_) => _.remove(flags))
+  (flags) => asClient(flags, () => import("./commands/Key.ts"), (_) => _.remove(flags))
 ).pipe(Command.withDescription("Remove a key from all members, and close connections that use it"))
 
 const key = Command.make("key").pipe(
@@ -492,7 +492,7 @@ const dev = Command.make("dev", {
   key: text(KeyOption.key),
   keyFile: text(KeyOption.keyFile),
   json: toggle("json", "Print JSON, one object per line")
-}, (flags) => lazily(() => import("./Dev.ts"), ({ dev }) => dev(flags))).pipe(
+}, (flags) => lazily(() => import("./dev/Dev.ts"), ({ dev }) => dev(flags))).pipe(
   Command.withDescription("Run a local cluster, and deploy functions whenever they are saved"),
   Command.withExamples([{ command: "shoal dev --nodes 5 hello.ts" }, { command: "shoal dev --upgrade" }])
 )
@@ -525,7 +525,7 @@ const simulate = Command.make("simulate", {
   fast: toggle("fast", "Skip the invariants, and stop when all views agree"),
   list: toggle("list", "List the scenarios"),
   json: toggle("json", "Print JSON")
-}, (flags) => lazily(() => import("./Simulate.ts"), ({ simulate }) => simulate(flags))).pipe(
+}, (flags) => lazily(() => import("./commands/Simulate.ts"), ({ simulate }) => simulate(flags))).pipe(
   Command.withDescription("Simulate members in virtual time, and report how fast they learn of changes"),
   Command.withExamples([
     { command: "shoal simulate --nodes 100 --runs 100" },

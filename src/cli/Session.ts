@@ -4,7 +4,7 @@
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type { Readable } from "node:stream"
-import type { UpConfig } from "../node/settings/NodeSettings.ts"
+import type { UpConfig } from "../config/NodeSettings.ts"
 import type { Sent } from "./Upload.ts"
 
 /** The addresses of a node that accepts requests. */
@@ -37,7 +37,7 @@ export interface Bundled extends Sent {
   readonly inputs?: ReadonlyArray<string>
 }
 
-/** What of `src/node/Bundler.ts` is used here. It is loaded only to deploy. */
+/** What of `src/bundler/Bundler.ts` is used here. It is loaded only to deploy. */
 export interface BundlerModule {
   /** A failure names file, line and column; `external` are packages to leave out, `files` what travels along. */
   readonly bundle: (

@@ -3,9 +3,9 @@
  * The parser of the whole command line takes a good part of a start to load. A node is mostly started with flags that
  * need none of it.
  * Boundary: whatever is not plain, such as help, an unknown flag or a missing value, is left to `Root`. */
-import { type Setting, settings } from "../node/settings/NodeSettings.ts"
+import { type Setting, settings } from "../config/NodeSettings.ts"
+import type { UpFlags } from "./commands/Up.ts"
 import * as KeyOption from "./KeyOption.ts"
-import type { UpFlags } from "./Up.ts"
 
 const toggles: ReadonlySet<string> = new Set(["json", "die-with-parent"])
 

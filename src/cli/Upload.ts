@@ -8,8 +8,8 @@ import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Client from "./Client.ts"
+import * as Query from "./commands/Query.ts"
 import { CommandError } from "./Failure.ts"
-import * as Query from "./Query.ts"
 import { Session } from "./Session.ts"
 
 /** Parts sent at once. */

@@ -13,13 +13,13 @@ const { fileURLToPath } = process.getBuiltinModule("node:url")
 const args = process.argv.slice(2)
 const isNode = args[0] === "up" && !args.includes("--help")
 // It loads beside all that follows.
-const gateway = isNode ? (await import("../node/gateway/GatewayWorker.ts")).start() : undefined
+const gateway = isNode ? (await import("../gateway/GatewayWorker.ts")).start() : undefined
 const { run } = await import("./Program.ts")
 run({
   args,
   entry: fileURLToPath(import.meta.url),
   loadNode: (dataDir) => import("../node/NodeProgram.ts").then(({ load }) => load(dataDir, gateway)),
-  loadBundler: () => import("../node/Bundler.ts")
+  loadBundler: () => import("../bundler/Bundler.ts")
 })
 
 export {}

@@ -9,8 +9,8 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
-import type * as Link from "./calls/Link.ts"
 import * as Manifest from "./Manifest.ts"
+import type * as Link from "./protocol/Link.ts"
 
 /** The version did not start. Fault: the function's, or with `capacity` and `closed` the node's. State: unchanged.
  * Retry: safe, and of use where it was the node's. */

@@ -7,7 +7,7 @@ import * as Net from "node:net"
 import * as Os from "node:os"
 import process from "node:process"
 import type { Probes } from "../admin/doctor/Doctor.ts"
-import * as OpenFiles from "./OpenFiles.ts"
+import * as OpenFiles from "../os/OpenFiles.ts"
 
 const connectMs = 2000
 

@@ -8,10 +8,10 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
+import { Folders, type ReadPart } from "../catalog/Folders.ts"
 import { StoreError } from "../cluster/Store.ts"
-import { Folders, type ReadPart } from "../functions/catalog/Folders.ts"
 import type * as Files from "../functions/Files.ts"
-import * as Platform from "./Platform.ts"
+import * as Platform from "../os/Platform.ts"
 
 const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, StoreError> =>
   Effect.uninterruptible(Effect.tryPromise({

@@ -3,15 +3,15 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
-import * as Executor from "../functions/calls/Executor.ts"
-import type * as Link from "../functions/calls/Link.ts"
-import type { LogBook } from "../functions/logs/LogBook.ts"
-import * as NodeLogger from "../functions/logs/NodeLogger.ts"
-import type * as Gateway from "./gateway/Gateway.ts"
-import { GatewayThread } from "./gateway/GatewayThread.ts"
-import type { NodeConfig } from "./NodeConfig.ts"
+import type { NodeConfig } from "../config/NodeConfig.ts"
+import * as Executor from "../functions/protocol/Executor.ts"
+import type * as Link from "../functions/protocol/Link.ts"
+import type * as Gateway from "../gateway/Gateway.ts"
+import { GatewayThread } from "../gateway/GatewayThread.ts"
+import type { LogBook } from "../telemetry/logs/LogBook.ts"
+import * as NodeLogger from "../telemetry/logs/NodeLogger.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
-import * as NodeTelemetry from "./telemetry/NodeTelemetry.ts"
+import * as NodeTelemetry from "./NodeTelemetry.ts"
 
 /** The gateway could not open its listeners. Fault: the operator's (port, rights, address). State: nothing listens.
  * Retry: after the cause is gone. */

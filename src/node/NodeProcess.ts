@@ -6,21 +6,21 @@
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import process from "node:process"
-import { maxHandoverMs } from "../functions/catalog/Departure.ts"
+import { maxHandoverMs } from "../catalog/Departure.ts"
+import { maxLingerMs, type NodeConfig } from "../config/NodeConfig.ts"
 import * as Manifest from "../functions/Manifest.ts"
-import * as Compiled from "./Compiled.ts"
-import * as FolderLock from "./FolderLock.ts"
-import type { GatewayThread } from "./gateway/GatewayThread.ts"
-import type * as Handler from "./handlers/Handler.ts"
-import * as IdleHeap from "./IdleHeap.ts"
+import type { GatewayThread } from "../gateway/GatewayThread.ts"
+import type * as Handler from "../hooks/Handler.ts"
+import * as Compiled from "../os/Compiled.ts"
+import * as FolderLock from "../os/FolderLock.ts"
+import * as IdleHeap from "../os/IdleHeap.ts"
+import * as ServiceManager from "../os/ServiceManager.ts"
+import * as Become from "../upgrade/drivers/Become.ts"
+import type * as InPlace from "../upgrade/drivers/InPlace.ts"
+import * as Launched from "../upgrade/drivers/Launched.ts"
 import * as Node from "./Node.ts"
-import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
-import * as Become from "./releases/infrastructure/Become.ts"
-import type * as InPlace from "./releases/infrastructure/InPlace.ts"
-import * as Launched from "./releases/infrastructure/Launched.ts"
-import type * as NodeReleases from "./releases/NodeReleases.ts"
-import * as Resume from "./releases/Resume.ts"
-import * as ServiceManager from "./ServiceManager.ts"
+import type * as NodeReleases from "./upgrade/NodeReleases.ts"
+import * as Resume from "./upgrade/Resume.ts"
 
 /** Every call has a limit, and so has the time to linger; a node that takes longer hangs. */
 const mostLeavingMs = maxHandoverMs + maxLingerMs + Manifest.longestCallMs + 60_000
@@ -100,12 +100,12 @@ const afterLeaving = ({ failure, next }: InPlace.Successor): Effect.Effect<void,
 }
 
 /** Most nodes take part in no release: what that needs is loaded by those that do. */
-const parts = Effect.promise(() => import("./releases/NodeReleases.ts"))
+const parts = Effect.promise(() => import("./upgrade/NodeReleases.ts"))
 
 const isLaunched = (): boolean => process.env[Launched.variable] !== undefined
 
 const launchedFor = (folder: string) =>
-  Effect.promise(() => import("./releases/infrastructure/External.ts")).pipe(
+  Effect.promise(() => import("../upgrade/drivers/External.ts")).pipe(
     Effect.flatMap((external) => external.launched(process.env, folder)),
     Effect.mapError(({ message }) => new Node.NodeError({ reason: "configuration", message }))
   )

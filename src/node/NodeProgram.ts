@@ -1,9 +1,9 @@
 /** The node as the command line loads it: its gateway and the first worker for functions begin before, so that all load side by side. */
 import type { Worker } from "node:worker_threads"
-import * as Compiled from "./Compiled.ts"
-import { GatewayThread } from "./gateway/GatewayThread.ts"
+import { GatewayThread } from "../gateway/GatewayThread.ts"
+import * as Compiled from "../os/Compiled.ts"
+import * as Served from "../upgrade/drivers/Served.ts"
 import type { Run } from "./NodeProcess.ts"
-import * as Served from "./releases/Served.ts"
 
 export const load = async (dataDir: string, worker?: Worker): Promise<{ readonly run: Run }> => {
   const thread = new GatewayThread(worker)

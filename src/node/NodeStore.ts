@@ -15,10 +15,10 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { check, isPath, maxFileBytes, type Read, Store, StoreError } from "../cluster/Store.ts"
-import * as DataFolder from "./DataFolder.ts"
-import * as FolderLock from "./FolderLock.ts"
+import * as DataFolder from "../os/DataFolder.ts"
+import * as FolderLock from "../os/FolderLock.ts"
+import * as SystemError from "../os/SystemError.ts"
 import * as FolderVersion from "./FolderVersion.ts"
-import * as SystemError from "./SystemError.ts"
 
 const suffix = ".tmp"
 /** Files a listing returns at most. */

@@ -19,10 +19,10 @@ import {
   Transport,
   TransportError
 } from "../membership/Transport.ts"
+import * as SystemError from "../os/SystemError.ts"
+import * as Tcp from "../os/Tcp.ts"
 import type { Address } from "../swim/Member.ts"
 import * as Installation from "./Installation.ts"
-import * as SystemError from "./SystemError.ts"
-import * as Tcp from "./Tcp.ts"
 import * as Udp from "./Udp.ts"
 
 const reasons: Readonly<Record<string, TransportError["reason"]>> = {

@@ -10,8 +10,8 @@ import * as Dgram from "node:dgram"
 import * as Dns from "node:dns"
 import * as Net from "node:net"
 import { type Datagrams, formatAddress, type Incoming, NotSent, TransportError } from "../membership/Transport.ts"
+import * as SystemError from "../os/SystemError.ts"
 import type { Address } from "../swim/Member.ts"
-import * as SystemError from "./SystemError.ts"
 
 /** Bytes the kernel may hold for a node that is busy for a moment; capped by the system (`net.core.rmem_max`). */
 const kernelBytes = 4 * 1024 * 1024

@@ -1,11 +1,11 @@
 /** Releases of Shoal in memory: what people say changes the record as in a cluster, and no node does anything about it. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as Commands from "../../src/deploy/platform/Commands.ts"
-import * as Platform from "../../src/deploy/platform/Platform.ts"
-import type * as Program from "../../src/deploy/platform/Program.ts"
-import type * as Upgrade from "../../src/deploy/platform/Upgrade.ts"
-import { UpgradeRefused, Upgrades } from "../../src/deploy/platform/Upgrades.ts"
+import * as Commands from "../../src/upgrade/Commands.ts"
+import * as Platform from "../../src/upgrade/Platform.ts"
+import type * as Program from "../../src/upgrade/Program.ts"
+import type * as Upgrade from "../../src/upgrade/Upgrade.ts"
+import { UpgradeRefused, Upgrades } from "../../src/upgrade/Upgrades.ts"
 
 const minutes = 60_000
 export const start = Date.UTC(2026, 0, 31, 12)

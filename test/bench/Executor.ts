@@ -2,8 +2,8 @@
  * a bare `node:http` handler in a process of its own, called by the same process in the same run. */
 import { spawn } from "node:child_process"
 import * as Path from "node:path"
-import type * as Executor from "../../src/functions/calls/Executor.ts"
-import * as ExecutorPool from "../../src/node/executor/ExecutorPool.ts"
+import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import type * as Executor from "../../src/functions/protocol/Executor.ts"
 import { load } from "./Load.ts"
 import { median, type Row, row } from "./Row.ts"
 

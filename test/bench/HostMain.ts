@@ -43,5 +43,5 @@ run({
           onReady(ready)
         })
     }),
-  loadBundler: () => import("../../src/node/Bundler.ts")
+  loadBundler: () => import("../../src/bundler/Bundler.ts")
 })

@@ -17,7 +17,7 @@ import * as Membership from "../../src/membership/Membership.ts"
 import { formatAddress, Transport } from "../../src/membership/Transport.ts"
 import * as NodeCipher from "../../src/node/NodeCipher.ts"
 import * as NodeTransport from "../../src/node/NodeTransport.ts"
-import * as Tcp from "../../src/node/Tcp.ts"
+import * as Tcp from "../../src/os/Tcp.ts"
 
 export type Order =
   | {

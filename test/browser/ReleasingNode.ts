@@ -7,10 +7,10 @@ import * as Path from "node:path"
 import * as Refusal from "../../src/admin/Refusal.ts"
 import * as AdminReleases from "../../src/admin/Releases.ts"
 import type * as Shapes from "../../src/admin/Shapes.ts"
-import * as PageBuild from "../../src/node/gateway/PageBuild.ts"
+import * as PageBuild from "../../src/gateway/admin/PageBuild.ts"
 import * as MemoryUpgrades from "../admin/MemoryUpgrades.ts"
 
-const page = Path.resolve(import.meta.dirname, "../../src/admin/page")
+const page = Path.resolve(import.meta.dirname, "../../src/dashboard")
 
 const member = (id: string, release: string, role: Shapes.Member["role"]): Shapes.Member => ({
   id,

@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Path from "node:path"
 import * as FunctionSettings from "../../src/cli/FunctionSettings.ts"
-import * as Folder from "../node/bundler/Folder.ts"
+import * as Folder from "../bundler/Folder.ts"
 
 const settingsOf = (text: string | Uint8Array, more: Record<string, string> = {}) =>
   Effect.flatMap(

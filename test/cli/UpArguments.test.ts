@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Cli from "../../src/cli/Cli.ts"
 import * as Root from "../../src/cli/Root.ts"
 import * as UpArguments from "../../src/cli/UpArguments.ts"
-import { settings } from "../../src/node/settings/NodeSettings.ts"
+import { settings } from "../../src/config/NodeSettings.ts"
 
 /** What the parser of the whole command line makes of them. */
 const whole = (args: ReadonlyArray<string>) =>

@@ -1,7 +1,7 @@
 /** What a call of a function is, whatever the shape of the function. */
 import { assert, describe, it } from "@effect/vitest"
-import type * as Executor from "../../src/functions/calls/Executor.ts"
-import * as Calls from "../node/executor/Calls.ts"
+import type * as Executor from "../../src/functions/protocol/Executor.ts"
+import * as Calls from "../executor/Calls.ts"
 
 export interface Shape {
   /** Answers as `test/fixtures/functions/shapes` do. */

@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as CallError from "../../src/functions/calls/CallError.ts"
+import * as CallError from "../../src/gateway/dispatch/CallError.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const read = (path: string): string => Fs.readFileSync(Path.join(root, path), "utf8")

@@ -3,13 +3,13 @@ import * as Metric from "effect/Metric"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
+import * as Catalog from "../../src/catalog/CatalogMetrics.ts"
 import * as Cluster from "../../src/cluster/Metrics.ts"
-import * as Releases from "../../src/deploy/platform/Metrics.ts"
-import * as Catalog from "../../src/functions/catalog/CatalogMetrics.ts"
-import * as LinkServer from "../../src/functions/LinkServer.ts"
+import { GatewayMetrics } from "../../src/gateway/metrics/GatewayMetrics.ts"
 import * as Membership from "../../src/membership/Metrics.ts"
-import { GatewayMetrics } from "../../src/node/gateway/GatewayMetrics.ts"
+import * as LinkServer from "../../src/node/LinkServer.ts"
 import * as PeerServer from "../../src/peers/PeerServer.ts"
+import * as Releases from "../../src/upgrade/Metrics.ts"
 
 const page = Path.resolve(import.meta.dirname, "../../docs/observing.md")
 

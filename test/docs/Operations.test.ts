@@ -2,7 +2,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import * as NodeSettings from "../../src/node/settings/NodeSettings.ts"
+import * as NodeSettings from "../../src/config/NodeSettings.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const read = (path: string): string => Fs.readFileSync(Path.join(root, path), "utf8")
@@ -17,12 +17,12 @@ const direct = [
 /** Messages that reach the log by a name, each file with how it writes them. */
 const named: Readonly<Record<string, RegExp>> = {
   "cluster/Replication.ts": /closedBy\(cause, "([^"]+)"/g,
-  "functions/calls/Executor.ts": /(?<=logged = .*)(?:line|failure): "([^"]+)"/g,
-  "node/NodeKeyring.ts": /^ {2}(?:removed|full): "([^"]+)"/gm,
-  "node/gateway/Admission.ts": /"(too many clients[^"]+)"/g,
-  "node/gateway/Pool.ts": /\.log\(level, "([^"]+)"/g,
-  "node/telemetry/Exporters.ts": /\blog\("([^"]+)"/g,
-  "node/telemetry/GatewayTelemetry.ts": /\blog\("([^"]+)"/g
+  "functions/protocol/Executor.ts": /(?<=logged = .*)(?:line|failure): "([^"]+)"/g,
+  "cluster/keys/NodeKeyring.ts": /^ {2}(?:removed|full): "([^"]+)"/gm,
+  "gateway/http/Admission.ts": /"(too many clients[^"]+)"/g,
+  "gateway/dispatch/Pool.ts": /\.log\(level, "([^"]+)"/g,
+  "telemetry/otel/Exporters.ts": /\blog\("([^"]+)"/g,
+  "gateway/metrics/GatewayTelemetry.ts": /\blog\("([^"]+)"/g
 }
 
 /** A message that is no literal where it is logged, and the file that has the literals. */
@@ -32,12 +32,12 @@ const indirect =
 const indirectFiles = [
   "cluster/Replication.ts",
   "node/NodeFunctions.ts", // takes what the gateway logs
-  "node/NodeKeyring.ts",
-  "node/gateway/Admission.ts",
-  "node/gateway/Gateway.ts", // passes on
-  "node/gateway/GatewayRoom.ts", // passes on what telemetry logs
-  "node/gateway/Placement.ts", // `Executor.logged`
-  "node/telemetry/NodeTelemetry.ts" // passes on
+  "cluster/keys/NodeKeyring.ts",
+  "gateway/http/Admission.ts",
+  "gateway/Gateway.ts", // passes on
+  "gateway/GatewayRoom.ts", // passes on what telemetry logs
+  "gateway/dispatch/Placement.ts", // `Executor.logged`
+  "node/NodeTelemetry.ts" // passes on
 ]
 
 type Sources = Readonly<Record<string, string>>

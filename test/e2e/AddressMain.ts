@@ -1,8 +1,8 @@
 /** A gateway in a process of its own that takes the address of another one, whose listening socket is its descriptor 3. Answers every
  * call with the word given; ends when its input does. */
 import process from "node:process"
-import * as Fakes from "../node/gateway/Fakes.ts"
-import * as Nodes from "../node/gateway/Nodes.ts"
+import * as Fakes from "../gateway/Fakes.ts"
+import * as Nodes from "../gateway/Nodes.ts"
 
 const [word = ""] = process.argv.slice(2)
 const { first } = await Nodes.start({

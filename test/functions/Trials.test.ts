@@ -6,13 +6,13 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as TestClock from "effect/testing/TestClock"
 import * as Admin from "../../src/admin/Admin.ts"
+import { Administration, type Request } from "../../src/admin/Administration.ts"
+import * as Catalog from "../../src/catalog/Catalog.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
-import { Administration, type Request } from "../../src/functions/Administration.ts"
-import * as Link from "../../src/functions/calls/Link.ts"
-import * as Catalog from "../../src/functions/catalog/Catalog.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
+import * as Link from "../../src/functions/protocol/Link.ts"
 import { NotStarted, type Starter, Trials } from "../../src/functions/Trials.ts"
-import { CatalogCluster } from "./catalog/CatalogCluster.ts"
+import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 
 const manifest: Manifest.Manifest = {
   name: Manifest.FunctionName.make("hello"),

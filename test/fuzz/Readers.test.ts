@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as PlainRequest from "../../src/functions/calls/PlainRequest.ts"
+import * as PlainRequest from "../../src/gateway/http/PlainRequest.ts"
 import * as Readers from "./Readers.ts"
 import type { Read } from "./Side.ts"
 

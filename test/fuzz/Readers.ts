@@ -2,9 +2,9 @@
  *
  * What was sent is made by `Requests`; a failure names the seed that makes it again. */
 import type * as Http from "node:http"
-import * as PlainRequest from "../../src/functions/calls/PlainRequest.ts"
-import * as Clients from "../../src/node/gateway/Clients.ts"
-import { GatewayMetrics } from "../../src/node/gateway/GatewayMetrics.ts"
+import * as Clients from "../../src/gateway/http/Clients.ts"
+import * as PlainRequest from "../../src/gateway/http/PlainRequest.ts"
+import { GatewayMetrics } from "../../src/gateway/metrics/GatewayMetrics.ts"
 import * as Prng from "../../src/swim/Prng.ts"
 import type { Report } from "./Fuzz.ts"
 import * as Requests from "./Requests.ts"

@@ -24,7 +24,7 @@ const copied = ["src", "test", "docs", "package.json", "tsconfig.json", "LICENSE
 export const all: ReadonlyArray<Mutant> = [
   {
     name: "leave-without-handover",
-    file: "src/functions/catalog/Departure.ts",
+    file: "src/catalog/Departure.ts",
     original: "if (digests.length === 0) return",
     replacement: "if (digests.length >= 0) return",
     violates: "replicated",
@@ -32,7 +32,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "ready-without-code",
-    file: "src/functions/catalog/CatalogSync.ts",
+    file: "src/catalog/CatalogSync.ts",
     original: "yield* parts.repair.fill",
     replacement: "",
     violates: "replicated",
@@ -40,7 +40,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "rollback-target-forgotten",
-    file: "src/deploy/platform/Commands.ts",
+    file: "src/upgrade/Commands.ts",
     original: "[before?.program, before?.former].find",
     replacement: "[before?.program].find",
     violates: "upgradable",
@@ -48,7 +48,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "ports-reused-after-reboot",
-    file: "src/node/releases/infrastructure/Processes.ts",
+    file: "src/upgrade/drivers/Processes.ts",
     original: "home.ports === undefined && name === home.name",
     replacement: "name === home.name",
     violates: "upgradable",
@@ -56,7 +56,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "promotion-overrides-deploy",
-    file: "src/deploy/Rollouts.ts",
+    file: "src/rollout/Rollouts.ts",
     original: "over, asOf: Rollout.rankOf(record, release)",
     replacement: "over",
     violates: "converged",
@@ -64,7 +64,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "higher-epoch-wins",
-    file: "src/functions/catalog/CatalogWriter.ts",
+    file: "src/catalog/CatalogWriter.ts",
     original: "= usesClock(",
     replacement: "= false && usesClock(",
     violates: "converged",

@@ -4,12 +4,12 @@
  * bundle. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import { Administration } from "../../src/admin/Administration.ts"
+import { Catalog } from "../../src/catalog/Catalog.ts"
 import { Store } from "../../src/cluster/Store.ts"
-import * as Rollout from "../../src/deploy/Rollout.ts"
-import { Administration } from "../../src/functions/Administration.ts"
-import type * as Link from "../../src/functions/calls/Link.ts"
-import { Catalog } from "../../src/functions/catalog/Catalog.ts"
-import { FigureBook } from "../../src/functions/figures/FigureRpc.ts"
+import type * as Link from "../../src/functions/protocol/Link.ts"
+import * as Rollout from "../../src/rollout/Rollout.ts"
+import { FigureBook } from "../../src/telemetry/stats/FigureRpc.ts"
 import type { Request, Response } from "./Driver.ts"
 
 const unconfirmed: Response = { status: 503, body: JSON.stringify({ reason: "unavailable", retryable: true }) }

@@ -5,12 +5,12 @@ import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import * as NodeMeta from "../../src/cluster/state/NodeMeta.ts"
+import type { NodeConfig } from "../../src/config/NodeConfig.ts"
+import { GatewayThread } from "../../src/gateway/GatewayThread.ts"
+import * as GatewayWorker from "../../src/gateway/GatewayWorker.ts"
 import { Membership } from "../../src/membership/Membership.ts"
 import { formatAddress, Transport } from "../../src/membership/Transport.ts"
-import { GatewayThread } from "../../src/node/gateway/GatewayThread.ts"
-import * as GatewayWorker from "../../src/node/gateway/GatewayWorker.ts"
 import * as Node from "../../src/node/Node.ts"
-import type { NodeConfig } from "../../src/node/NodeConfig.ts"
 
 const free = { host: "127.0.0.1", port: 0 }
 
@@ -68,7 +68,7 @@ describe("Node", () => {
 
   it.live("ends with the cause when its gateway does", () =>
     Effect.gen(function*() {
-      const thread = new GatewayThread(GatewayWorker.start(new URL("./gateway/BreakingMain.ts", import.meta.url)))
+      const thread = new GatewayThread(GatewayWorker.start(new URL("../gateway/BreakingMain.ts", import.meta.url)))
       const error = yield* Effect.flip(Node.run(configOf(yield* folder), () => {}, { thread }))
       assert.strictEqual(error.reason, "stopped")
       assert.strictEqual(error.message, "the gateway ended by itself: Error: broken on purpose")

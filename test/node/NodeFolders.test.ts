@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import { Folders } from "../../src/functions/catalog/Folders.ts"
+import { Folders } from "../../src/catalog/Folders.ts"
 import type * as Files from "../../src/functions/Files.ts"
 import * as NodeFolders from "../../src/node/NodeFolders.ts"
 

@@ -9,9 +9,9 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import { fileURLToPath } from "node:url"
 import * as Store from "../../src/cluster/Store.ts"
-import * as FolderLock from "../../src/node/FolderLock.ts"
-import * as HolderSocket from "../../src/node/HolderSocket.ts"
 import * as NodeStore from "../../src/node/NodeStore.ts"
+import * as FolderLock from "../../src/os/FolderLock.ts"
+import * as HolderSocket from "../../src/os/HolderSocket.ts"
 import { suiteWith } from "../conformance/Store.ts"
 
 const temporary = Effect.acquireRelease(

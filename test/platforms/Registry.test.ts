@@ -9,8 +9,8 @@ import * as Path from "node:path"
 import process from "node:process"
 import { promisify } from "node:util"
 import { afterAll } from "vitest"
-import * as Packed from "../node/releases/source/Packed.ts"
-import * as Sources from "../node/releases/source/Sources.ts"
+import * as Packed from "../upgrade/sources/Packed.ts"
+import * as Sources from "../upgrade/sources/Sources.ts"
 import * as Registry from "./Registry.ts"
 
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-registry-"))

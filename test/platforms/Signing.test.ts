@@ -5,9 +5,9 @@ import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { promisify } from "node:util"
-import * as Packed from "../node/releases/source/Packed.ts"
-import * as Server from "../node/releases/source/Server.ts"
-import * as Sources from "../node/releases/source/Sources.ts"
+import * as Packed from "../upgrade/sources/Packed.ts"
+import * as Server from "../upgrade/sources/Server.ts"
+import * as Sources from "../upgrade/sources/Sources.ts"
 import * as Built from "./Built.ts"
 
 const page = Fs.readFileSync(Path.join(Built.root, "docs/release-sources.md"), "utf8")

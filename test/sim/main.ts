@@ -2,7 +2,7 @@
  *
  * First the control plane (`--only control`): whole nodes under faults of networks, processes, disks and clocks, see
  * `control/ControlTrial`; `--trace` prints what happened. Then the scenarios of the membership.
- * Then releases of the platform (`--only releases`), see `test/deploy/platform/UpgradeTrial`.
+ * Then releases of the platform (`--only releases`), see `test/upgrade/UpgradeTrial`.
  * Every scenario gets its share of the seeds, at several sizes and under several losses; invariants M1 to M7 are checked
  * at every step. A failing seed is shrunk into `test/sim/regressions/`, which `npm test` replays from then on. */
 import * as Fs from "node:fs"
@@ -13,7 +13,7 @@ import type * as Plan from "../../src/testing/simulator/Plan.ts"
 import * as Regression from "../../src/testing/simulator/Regression.ts"
 import * as Report from "../../src/testing/simulator/Report.ts"
 import * as Scenarios from "../../src/testing/simulator/Scenarios.ts"
-import { UpgradeTrial } from "../deploy/platform/UpgradeTrial.ts"
+import { UpgradeTrial } from "../upgrade/UpgradeTrial.ts"
 import * as ControlTrial from "./control/ControlTrial.ts"
 import * as Parallel from "./control/Parallel.ts"
 import * as Sweep from "./control/Sweep.ts"

@@ -10,7 +10,20 @@ export type Files = ReadonlyMap<string, string>
 export type Rule = (files: Files) => ReadonlyArray<string>
 
 /** A folder may import itself and the folders before it. */
-const folders = ["swim", "wire", "membership", "peers", "cluster", "functions", "deploy", "admin", "node", "cli"]
+const folders = [
+  "swim os wire membership peers cluster hooks functions catalog telemetry rollout config upgrade admin",
+  "dashboard bundler executor gateway testing node cli"
+].join(" ").split(" ")
+
+/** Keeps code that runs in its own thread or process from loading the control plane. */
+const isIsolatedFrom = (from: string, to: string): boolean =>
+  from === "executor" || from === "bundler"
+    ? to !== "os" && to !== "functions"
+    : from === "gateway" && (to === "cluster" || to === "catalog")
+
+/** The folders that may use Node.js APIs. Everything else also runs in the simulator. */
+const platformFolders =
+  "os hooks telemetry/otel config upgrade/sources upgrade/drivers bundler executor gateway node cli".split(" ")
 
 const longestFile = 600
 const longestFunction = 69
@@ -34,7 +47,7 @@ const inSrc = (files: Files): ReadonlyArray<readonly [string, string]> =>
 const folderOf = (file: string): string => file.split("/").length > 2 ? file.split("/")[1] ?? "" : ""
 
 const resolve = (file: string, specifier: string): string | undefined =>
-  specifier.startsWith(".") ? Path.posix.join(Path.posix.dirname(file), specifier) : undefined
+  /^\.\.?\//.test(specifier) ? Path.posix.join(Path.posix.dirname(file), specifier) : undefined
 
 /** For each import of a file in src: the violation `check` sees in it, if any. */
 const eachImport = (
@@ -73,10 +86,13 @@ export const direction: Rule = eachImport(({ file, lazy, specifier }) => {
   const to = folderOf(target)
   if (from === to) return undefined
   if (to === "testing") {
-    return file === "src/cli/Simulate.ts" && lazy ? undefined : "only cli/Simulate.ts reaches testing, by import()"
+    return file === "src/cli/commands/Simulate.ts" && lazy
+      ? undefined
+      : "only cli/commands/Simulate.ts reaches testing, by import()"
   }
   if (from === "testing") return to === "node" || to === "cli" ? "testing runs without node and cli" : undefined
   if (from === "") return to === "cli" ? "the package does not contain the command" : undefined
+  if (isIsolatedFrom(from, to)) return `${from} must not depend on ${to}`
   return to === "" || folders.indexOf(to) > folders.indexOf(from) ? `${from} comes before ${to}` : undefined
 })
 
@@ -84,18 +100,21 @@ export const knownFolders: Rule = (files) =>
   inSrc(files).flatMap(([file]) => {
     const folder = folderOf(file)
     if (folder === "") return file === "src/index.ts" ? [] : [`${file}: belongs into a folder`]
-    return folder === "testing" || folders.includes(folder) ? [] : [`${file}: ${folder} is no folder of src`]
+    return folders.includes(folder) ? [] : [`${file}: ${folder} is no folder of src`]
   })
 
 export const platform: Rule = eachImport(({ file, specifier }) => {
   const folder = folderOf(file)
   if (specifier.startsWith("node:")) {
-    return folder === "node" || folder === "cli" ? undefined : "node:* belongs to src/node"
+    return platformFolders.some((allowed) => file.startsWith(`src/${allowed}/`))
+      ? undefined
+      : `node:* is limited to ${platformFolders.join(", ")}`
   }
-  return specifier.startsWith("@effect/platform-node") && folder !== "node" ? "belongs to src/node" : undefined
+  const mayLoadPlatform = /^src\/(node|telemetry\/otel|upgrade\/sources)\//.test(file)
+  return specifier.startsWith("@effect/platform-node") && !mayLoadPlatform ? `not allowed in ${folder}` : undefined
 })
 
-const pureRooms = ["src/swim/", "src/wire/", "src/cluster/state/", "src/functions/calls/"]
+const pureRooms = ["src/swim/", "src/wire/", "src/cluster/state/", "src/functions/protocol/"]
 
 const isPure = (file: string, text: string): boolean =>
   pureRooms.some((room) => file.startsWith(room)) ||
@@ -251,6 +270,7 @@ export const serviceKeys: Rule = eachNode((file) => file.startsWith("src/"), (no
     : undefined
   const name = isNode(node["id"]) ? node["id"]["name"] : undefined
   if (typeof key !== "string" || typeof name !== "string") return undefined
+  if (key === "shoal/functions/catalog/Catalog") return undefined // public, so it cannot follow its folder
   const expected = `shoal/${Path.posix.dirname(file).slice("src/".length)}/${name}`
   return key === expected ? undefined : `the key is ${expected}`
 })

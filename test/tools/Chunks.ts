@@ -20,11 +20,11 @@ export const groups = (src: string): Array<CodeSplittingGroup> => {
   let parts: ReadonlyMap<string, (id: string) => boolean> | undefined
   const prepare = (find: Find) => {
     const from = (...files: ReadonlyArray<string>) => reached(files.map((file) => Path.join(src, file)), find)
-    const first = from("node/gateway/GatewayWorker.ts")
-    const gateway = from("node/gateway/GatewayRoom.ts", "node/gateway/GatewayThread.ts")
+    const first = from("gateway/GatewayWorker.ts")
+    const gateway = from("gateway/GatewayRoom.ts", "gateway/GatewayThread.ts")
     const command = from("cli/Program.ts")
     const client = from("cli/Root.ts", "cli/Client.ts")
-    const node = from("cli/Up.ts", "node/NodeProgram.ts", "node/NodeProcess.ts")
+    const node = from("cli/commands/Up.ts", "node/NodeProgram.ts", "node/NodeProcess.ts")
     return new Map([
       ["first", (id: string) => first.has(id)],
       ["thread", (id: string) => gateway.has(id) && (command.has(id) || node.has(id))],

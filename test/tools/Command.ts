@@ -2,7 +2,7 @@
  * the processor time. The bundle is made once for a state of the sources. */
 import * as Effect from "effect/Effect"
 import * as Path from "node:path"
-import * as DevEntry from "../../src/cli/DevEntry.ts"
+import * as DevEntry from "../../src/cli/dev/DevEntry.ts"
 
 export const source = Path.resolve(import.meta.dirname, "../../src/cli/main.ts")
 

@@ -12,12 +12,12 @@ export const launcher = "src/cli/shoal.js"
 export const command = "src/cli/main.ts"
 
 /** Started by path as a process or worker thread of its own, and bundled with its dependencies. */
-export const executor = ["src/node/executor/HostMain.ts", "src/node/executor/WorkerMain.ts"]
-export const gateway = ["src/node/gateway/GatewayMain.ts"]
-export const handlers = ["src/node/handlers/StarterMain.ts"]
+export const executor = ["src/executor/HostMain.ts", "src/executor/WorkerMain.ts"]
+export const gateway = ["src/gateway/GatewayMain.ts"]
+export const handlers = ["src/hooks/StarterMain.ts"]
 
 /** The page that every node serves, made into one file. */
-export const page = "src/admin/page/PageMain.ts"
+export const page = "src/dashboard/PageMain.ts"
 
 export const isEntry = (file: string): boolean =>
   [...library, command, ...executor, ...gateway, ...handlers, page].includes(file)

@@ -11,7 +11,7 @@ import process from "node:process"
 import { publint } from "publint"
 import { formatMessage } from "publint/utils"
 import { build, type InputOptions, type OutputOptions, type Plugin } from "rolldown"
-import * as PageBuild from "../../src/node/gateway/PageBuild.ts"
+import * as PageBuild from "../../src/gateway/admin/PageBuild.ts"
 import * as Chunks from "./Chunks.ts"
 import * as Entries from "./Entries.ts"
 import * as Published from "./Published.ts"
@@ -76,7 +76,7 @@ const indexes = (): void => {
   }
 }
 
-/** A module that is the text of the page: `node/gateway/Page` imports it. */
+/** A module that is the text of the page: `gateway/admin/Page` imports it. */
 const page = async (): Promise<void> => {
   const file = Path.join(dist, `${Published.outputName(Entries.page)}.js`)
   const html = await PageBuild.make(Path.dirname(Path.join(root, Entries.page)))
@@ -156,8 +156,8 @@ await bundle([Entries.command, ...Entries.gateway], carried("cli"), {
 })
 for (
   const [folder, entries] of [
-    ["node/executor", Entries.executor],
-    ["node/handlers", Entries.handlers]
+    ["executor", Entries.executor],
+    ["hooks", Entries.handlers]
   ] as const
 ) {
   await bundle(entries, carried(folder), { chunkFileNames: `${folder}/[name]-[hash].js`, minify: true })

@@ -1,7 +1,7 @@
 /** Request and response bodies of the restore routes. PURE. */
 import * as Schema from "effect/Schema"
-import * as Release from "../../deploy/Release.ts"
-import * as Snapshot from "../../functions/catalog/Snapshot.ts"
+import * as Snapshot from "../../catalog/Snapshot.ts"
+import * as Release from "../../rollout/Release.ts"
 
 /** One function as a backup stores it, with its most recent rollout. */
 export const SavedFunction = Schema.Struct({

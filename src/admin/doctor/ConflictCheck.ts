@@ -1,7 +1,7 @@
 /** Reports deploys and removals that lost to a concurrent deploy. */
 import * as Effect from "effect/Effect"
-import type { FunctionRecord } from "../../functions/catalog/CatalogState.ts"
-import * as Conflicts from "../../functions/catalog/Conflicts.ts"
+import type { FunctionRecord } from "../../catalog/CatalogState.ts"
+import * as Conflicts from "../../catalog/Conflicts.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import type * as Shapes from "../Shapes.ts"
 

@@ -4,8 +4,8 @@
  * return of an isolated node; then repair, and everything must become well by itself.
  * Boundary: the same seed is the same run. `ControlChecks` judges what happens at the doors, this file what is left. */
 import * as Effect from "effect/Effect"
+import * as CatalogState from "../../../src/catalog/CatalogState.ts"
 import * as Reign from "../../../src/cluster/state/Reign.ts"
-import * as CatalogState from "../../../src/functions/catalog/CatalogState.ts"
 import * as Member from "../../../src/swim/Member.ts"
 import { ControlChecks, type Deploy, show } from "./ControlChecks.ts"
 import { ControlCluster, type Process } from "./ControlCluster.ts"

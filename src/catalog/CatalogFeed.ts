@@ -1,0 +1,180 @@
+/** Tells readers which functions can be called: first all of them, in pieces, then what changed.
+ *
+ * Job: one change costs each reader one function, however many there are; a slow reader gets the newest of each. Between
+ * two pieces the event loop turns. A reader says which piece it has taken in, so that others can wait until every reader follows
+ * a change.
+ * Boundary: the records are `CatalogLedger`'s, which says what it touched. Invariants: M5 (a reader is owed every function
+ * at most once). */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Latch from "effect/Latch"
+import * as Stream from "effect/Stream"
+import type * as Link from "../functions/protocol/Link.ts"
+import * as CatalogState from "./CatalogState.ts"
+
+/** Functions in one piece. */
+export const pieceSize = 256
+
+/** Somebody waits until a reader follows the last change of a function. */
+interface Waiting {
+  readonly name: string
+  /** the piece that has it, once it is sent */
+  piece: number | undefined
+  readonly done: Deferred.Deferred<void>
+}
+
+interface Reader {
+  /** the functions it has not been told of yet, from the time it came */
+  readonly first: Iterator<string>
+  isWhole: boolean
+  /** what changed since it was told */
+  readonly changed: Set<string>
+  readonly news: Latch.Latch
+  /** the last piece that it was sent, and whether it has taken it in */
+  sent: number
+  isTaken: boolean
+  readonly waiting: Set<Waiting>
+}
+
+/** How a running rollout divides the calls of a function. */
+export const splitOf = (state: CatalogState.CatalogState, name: string): Link.Split | undefined => {
+  for (const kind of state.kinds.values()) {
+    const text = state.values.get(`${kind.name}/${name}`)?.value?.text
+    const split = text === undefined ? undefined : kind.splitOf(text)
+    if (split !== undefined) return split
+  }
+  return undefined
+}
+
+const canariesOf = (state: CatalogState.CatalogState): Link.Canaries | undefined => {
+  for (const { canaries, name } of state.kinds.values()) {
+    const text = canaries && state.values.get(`${name}/${canaries.name}`)?.value?.text
+    const found = text === undefined ? undefined : canaries?.of(text)
+    if (found !== undefined) return found
+  }
+  return undefined
+}
+
+const toListed = (record: CatalogState.FunctionRecord, split: Link.Split | undefined): Link.Function => ({
+  ...(split === undefined ? {} : { split }),
+  name: record.name,
+  aliases: CatalogState.targets(record),
+  manifests: record.versions.map((entry) => entry.manifest)
+})
+
+export class CatalogFeed {
+  private readonly state: CatalogState.CatalogState
+  private readonly readers = new Set<Reader>()
+  private isComplete = false
+  private delayedBy: string | undefined
+  private pieces = 0
+
+  constructor(state: CatalogState.CatalogState) {
+    this.state = state
+  }
+
+  /** This node has what its cluster has, as far as it can find out: from now on readers are told that they know all. */
+  complete(): void {
+    this.isComplete = true
+    for (const reader of this.readers) reader.news.openUnsafe()
+  }
+
+  /** Tells readers why the node is not ready yet. Has no effect after `complete`. */
+  delay(reason: string): void {
+    if (this.isComplete) return
+    this.delayedBy = reason
+    for (const reader of this.readers) reader.news.openUnsafe()
+  }
+
+  /** Something of this function has changed. */
+  touch(name: string): void {
+    for (const reader of this.readers) {
+      reader.changed.add(name)
+      reader.news.openUnsafe()
+    }
+  }
+
+  /** A reader has taken in the piece of this number. */
+  taken(piece: number): void {
+    for (const reader of this.readers) {
+      if (reader.sent === piece) reader.isTaken = true
+      for (const waiting of reader.waiting) if (waiting.piece === piece) finish(reader, waiting)
+    }
+  }
+
+  /** Completes when every reader there is now follows what is known of the function now. */
+  followed(name: string): Effect.Effect<void> {
+    return Effect.suspend(() => {
+      const all = Array.from(this.readers, (reader): Effect.Effect<void> => {
+        const isSent = !reader.changed.has(name)
+        if (isSent && reader.isTaken) return Effect.void
+        const waiting = { name, piece: isSent ? reader.sent : undefined, done: Deferred.makeUnsafe<void>() }
+        reader.waiting.add(waiting)
+        return Effect.ensuring(Deferred.await(waiting.done), Effect.sync(() => reader.waiting.delete(waiting)))
+      })
+      return Effect.all(all, { concurrency: "unbounded", discard: true })
+    })
+  }
+
+  /** All that can be called, then every change. */
+  readonly changes: Stream.Stream<Link.Functions> = Stream.unwrap(Effect.gen({ self: this }, function*() {
+    const reader: Reader = {
+      first: CatalogState.names(this.state),
+      isWhole: false,
+      changed: new Set(),
+      news: Latch.makeUnsafe(true),
+      sent: 0,
+      isTaken: true,
+      waiting: new Set()
+    }
+    yield* Effect.acquireRelease(
+      Effect.sync(() => this.readers.add(reader)),
+      () =>
+        Effect.sync(() => {
+          this.readers.delete(reader)
+          for (const waiting of reader.waiting) finish(reader, waiting)
+        })
+    )
+    const next = Effect.andThen(reader.news.await, Effect.sync(() => this.piece(reader)))
+    return Stream.fromEffectRepeat(Effect.andThen(Effect.yieldNow, next))
+  }))
+
+  private piece(reader: Reader): Link.Functions {
+    const { changed, first, news } = reader
+    const functions: Array<Link.Function> = []
+    const removed: Array<string> = []
+    const tell = (name: string) => {
+      changed.delete(name)
+      const record = CatalogState.get(this.state, name)
+      if (record !== undefined && CatalogState.isVisible(record)) {
+        functions.push(toListed(record, splitOf(this.state, name)))
+      } else removed.push(name)
+    }
+    for (let n = 0; n < pieceSize && !reader.isWhole; n++) {
+      const { done, value } = first.next()
+      if (done === true) reader.isWhole = true
+      else tell(value)
+    }
+    if (reader.isWhole) {
+      for (const name of changed) {
+        if (functions.length + removed.length >= pieceSize) break
+        tell(name)
+      }
+      if (changed.size === 0) news.closeUnsafe()
+    }
+    const piece = ++this.pieces
+    reader.sent = piece
+    reader.isTaken = false
+    for (const waiting of reader.waiting) if (!changed.has(waiting.name)) waiting.piece ??= piece
+    const whole = this.isComplete && reader.isWhole && changed.size === 0
+    const canaries = canariesOf(this.state)
+    const delay = this.isComplete || this.delayedBy === undefined ? {} : { delayedBy: this.delayedBy }
+    return { functions, removed, whole, piece, ...delay, ...(canaries === undefined ? {} : { canaries }) }
+  }
+}
+
+const finish = (reader: Reader, waiting: Waiting): void => {
+  reader.waiting.delete(waiting)
+  Deferred.doneUnsafe(waiting.done, Exit.void)
+}

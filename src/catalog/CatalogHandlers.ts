@@ -1,0 +1,187 @@
+/** What a node does when another node's catalog calls.
+ *
+ * Job: the handlers of `CatalogRpc`. Control messages pass the reign's door before they touch anything, and a prepared
+ * change passes it again after it was written, because a higher reign may have arrived meanwhile.
+ * Boundary: everything is done by the parts of `CatalogNode`. Invariants: R1 (a lower reign is refused), R4 (an answer to
+ * `CatalogPrepare` means bundle and change are on the disk). */
+import * as Effect from "effect/Effect"
+import type * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import type * as Rpc from "effect/rpc/Rpc"
+import type * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Stream from "effect/Stream"
+import { type LowerReign, Malformed, NotMaster } from "../cluster/ClusterError.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as Reign from "../cluster/state/Reign.ts"
+import { Caller } from "../peers/PeerServer.ts"
+import * as CatalogBackup from "./CatalogBackup.ts"
+import { CatalogNode } from "./CatalogNode.ts"
+import { CatalogRpc, NoCopy, type Warm } from "./CatalogRpc.ts"
+import * as CatalogState from "./CatalogState.ts"
+import * as Erasure from "./Erasure.ts"
+
+/** The reign's door. */
+const admit = Effect.fnUntraced(function*(reign: Reign.Reign): Effect.fn.Return<
+  void,
+  LowerReign | Malformed,
+  ClusterManager
+> {
+  if (!Reign.isValid(reign)) return yield* new Malformed({ field: "reign" })
+  const cluster = yield* ClusterManager
+  yield* cluster.admit(reign)
+})
+
+/** Fails when this node does not reign as it did when it was asked. */
+const stillMaster = (cluster: ClusterManager["Service"], epoch: number | undefined): Effect.Effect<void, NotMaster> =>
+  Effect.flatMap(
+    cluster.mastership,
+    (reign) => epoch === undefined || epoch === reign.epoch ? Effect.void : Effect.fail(new NotMaster({ reign }))
+  )
+
+const prepare = Effect.fnUntraced(function*(
+  { change, holder, reign }: {
+    readonly reign: Reign.Reign
+    readonly change: CatalogState.CatalogRecord
+    readonly holder: string
+  }
+) {
+  const { bundles, ledger } = yield* CatalogNode
+  yield* admit(reign)
+  const stamp = CatalogState.stampOf(change)
+  if (stamp === undefined || stamp.epoch !== reign.epoch || stamp.master !== reign.id) {
+    return yield* new Malformed({ field: "change" })
+  }
+  yield* Effect.forEach(change.versions, ({ manifest }) => bundles.ensure(manifest.bundle, holder), { discard: true })
+  const kept = yield* Effect.mapError(ledger.prepare(change), (error) => new NoCopy({ detail: error.message }))
+  if (!kept) return yield* new NoCopy({ detail: "the change has failed or was taken already" })
+  yield* Effect.tapError(admit(reign), () => ledger.discard(change))
+})
+
+const summarize = Effect.fnUntraced(function*({ audit }: { readonly audit: boolean }) {
+  const { bundles, departure, ledger, repair } = yield* CatalogNode
+  if (audit) yield* bundles.audit
+  return {
+    whole: CatalogState.digest(ledger.state),
+    complete: repair.absent().length === 0,
+    leaving: departure.isLeaving(),
+    ...(repair.problem === undefined ? {} : { problem: repair.problem })
+  }
+})
+
+const adopt = Effect.fnUntraced(function*({ digest, holder }: { readonly holder: string; readonly digest?: string }) {
+  const { bundles, departure, ledger, sync } = yield* CatalogNode
+  if (digest === undefined) {
+    yield* Effect.mapError(sync.pull(holder), ({ detail }) => new NoCopy({ detail }))
+    yield* ledger.flush
+  } else yield* bundles.ensure(digest, holder)
+  // Checked last, so that this node's own handover includes every copy that it has acknowledged.
+  if (departure.isLeaving()) return yield* new NoCopy({ detail: "the node is leaving too" })
+})
+
+const digestOf = Effect.fnUntraced(function*() {
+  const { state } = (yield* CatalogNode).ledger
+  return {
+    whole: CatalogState.digest(state),
+    buckets: Array.from({ length: CatalogState.buckets }, (_, bucket) => CatalogState.bucketDigest(state, bucket))
+  }
+})
+
+/** The records of some buckets that the caller does not have. */
+const unknownTo = (
+  { state }: CatalogNode["Service"]["ledger"],
+  { buckets, known, values }: {
+    readonly buckets: ReadonlyArray<number>
+    readonly known: Readonly<Record<string, string>>
+    readonly values?: boolean
+  }
+): ReadonlyArray<CatalogState.CatalogRecord> => {
+  const wanted = [...new Set(buckets)].flatMap((bucket) => CatalogState.recordsIn(state, bucket))
+  return wanted.filter((record) => {
+    const id = CatalogState.idOf(record)
+    if (record.kind !== undefined && values !== true) return false
+    return !Object.hasOwn(known, id) || known[id] !== CatalogState.digestOf(state, id)
+  })
+}
+
+/** Versions in one message, each with at most 16 KiB of environment, and values, with at most 32 KiB. */
+const perMessage = 64
+
+/** Records as they travel together: some small ones, or one that is large. */
+const inMessages = (
+  records: ReadonlyArray<CatalogState.CatalogRecord>
+): ReadonlyArray<ReadonlyArray<CatalogState.CatalogRecord>> => {
+  const messages: Array<Array<CatalogState.CatalogRecord>> = []
+  let room = 0
+  for (const record of records) {
+    const size = Math.max(1, record.versions.length)
+    if (size > room) {
+      messages.push([])
+      room = perMessage
+    }
+    messages.at(-1)?.push(record)
+    room -= size
+  }
+  return messages
+}
+
+/** What this node's table says. */
+export const warmHere = (cluster: ClusterManager["Service"]): Effect.Effect<ReadonlyArray<Warm>> =>
+  Effect.map(
+    cluster.routesOf,
+    (routes) => routes.map(({ nodes, version }) => ({ version, nodes: nodes.map((node): string => node.id) }))
+  )
+
+const layerOf = Effect.gen(function*() {
+  const node = yield* CatalogNode
+  const cluster = yield* ClusterManager
+  const { bundles, carried, ledger, sync, writer } = node
+  const here = <A, E>(effect: Effect.Effect<A, E, CatalogNode | ClusterManager>): Effect.Effect<A, E> =>
+    effect.pipe(Effect.provideService(CatalogNode, node), Effect.provideService(ClusterManager, cluster))
+  return CatalogRpc.of({
+    CatalogDeploy: ({ epoch, ...options }) => Effect.andThen(stillMaster(cluster, epoch), writer.deploy(options)),
+    CatalogRemove: ({ epoch, name }) => Effect.andThen(stillMaster(cluster, epoch), writer.remove(name)),
+    CatalogErase: ({ epoch, ...target }) => Effect.andThen(stillMaster(cluster, epoch), Erasure.erase(node, target)),
+    CatalogRestore: ({ epoch, ...options }) =>
+      Effect.andThen(stillMaster(cluster, epoch), CatalogBackup.commit(node, options)),
+    CatalogPut: ({ epoch, ...put }) => Effect.andThen(stillMaster(cluster, epoch), writer.put(put)),
+    CatalogPrepare: (message) => here(prepare(message)),
+    CatalogPush: ({ records, reign }) =>
+      here(Effect.andThen(admit(reign), Effect.forEach(records, (record) => ledger.learn(record), { discard: true }))),
+    CatalogPromote: ({ change }) => writer.promote(change),
+    CatalogCompare: ({ whole }) =>
+      Effect.map(Effect.serviceOption(Caller), (caller) => {
+        const same = whole === CatalogState.digest(ledger.state)
+        if (!same && Option.isSome(caller)) sync.differs(caller.value.id)
+        return { same, prepared: ledger.pending.length }
+      }),
+    CatalogDigest: () => here(digestOf()),
+    CatalogRecords: (wanted) => Stream.fromArrays(...inMessages(unknownTo(ledger, wanted))),
+    CatalogPrepared: () => Stream.rechunk(Stream.fromIterable(ledger.pending), 1),
+    CatalogLookup: ({ name }) =>
+      Effect.sync(() => {
+        const record = ledger.get(name)
+        return record === undefined ? {} : { record }
+      }),
+    CatalogFollow: ({ records }) =>
+      Effect.andThen(
+        Effect.forEach(records, (record) => ledger.learn(record)),
+        Effect.forEach(new Set(records.map(({ name }) => name)), (name) => ledger.feed.followed(name), {
+          discard: true
+        })
+      ),
+    CatalogWarm: () => Stream.unwrap(Effect.map(warmHere(cluster), (all) => Stream.fromIterable(all))),
+    CatalogRoutes: () => cluster.routes,
+    CatalogKeep: ({ digests, holder }) => carried.keep(digests, holder),
+    CatalogSummary: (request) => here(summarize(request)),
+    CatalogInventory: ({ digests }) => Effect.sync(() => digests.filter(bundles.holds)),
+    CatalogAdopt: (request) => here(adopt(request)),
+    CatalogBundle: ({ digest }) => bundles.pieces(digest)
+  })
+})
+
+/** For the RPC server of the node, beside the handlers of the other groups. */
+export const layer: Layer.Layer<
+  Rpc.ToHandler<RpcGroup.Rpcs<typeof CatalogRpc>>,
+  never,
+  CatalogNode | ClusterManager
+> = CatalogRpc.toLayer(layerOf)

@@ -1,0 +1,89 @@
+/** The parts of the catalog of one node, opened from its disk and kept in step with the others.
+ *
+ * Boundary: `Catalog` is what the rest of the node uses, `CatalogHandlers` what other nodes reach; both stand on this. */
+import * as Context from "effect/Context"
+import * as Digest from "effect/crypto/Digest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import { Store, type StoreError } from "../cluster/Store.ts"
+import type * as Peers from "../peers/Peers.ts"
+import * as Bundles from "./Bundles.ts"
+import * as Carried from "./Carried.ts"
+import { CatalogLedger } from "./CatalogLedger.ts"
+import * as CatalogPeers from "./CatalogPeers.ts"
+import * as CatalogState from "./CatalogState.ts"
+import * as CatalogSync from "./CatalogSync.ts"
+import * as CatalogWriter from "./CatalogWriter.ts"
+import * as Departure from "./Departure.ts"
+import { Folders } from "./Folders.ts"
+import type * as Kind from "./Kind.ts"
+import { Repair } from "./Repair.ts"
+
+export class CatalogNode extends Context.Service<CatalogNode, {
+  readonly ledger: CatalogLedger
+  readonly bundles: Bundles.Bundles
+  readonly carried: Carried.Carried
+  readonly repair: Repair
+  readonly departure: Departure.Departure
+  readonly sync: CatalogSync.CatalogSync
+  readonly writer: CatalogWriter.CatalogWriter
+  readonly peers: CatalogPeers.CatalogPeers["Service"]
+}>()("shoal/catalog/CatalogNode") {}
+
+/** A node that ends takes this long to write what it learned from others. */
+const lastFlush = "5 seconds"
+
+/** Whether the node was told of other members when it started. */
+export const Joining = Context.Reference<boolean>("shoal/catalog/Joining", { defaultValue: () => false })
+
+/** Takes the bundles that a full disk refuses: files that need not survive the process. */
+export const Spare = Context.Reference<Store["Service"] | undefined>("shoal/catalog/Spare", {
+  defaultValue: () => undefined
+})
+
+/** The kinds of values that this node's program reads. */
+export const Kinds = Context.Reference<ReadonlyArray<Kind.Known>>("shoal/catalog/Kinds", {
+  defaultValue: () => []
+})
+
+const open = Effect.gen(function*() {
+  const store = yield* Store
+  const cluster = yield* ClusterManager
+  const peers = yield* CatalogPeers.CatalogPeers
+  const digests = yield* Digest.Digest
+  const scope = yield* Effect.scope
+  const ledger = yield* CatalogLedger.open(store, new Map((yield* Kinds).map((kind) => [kind.name, kind])))
+  const bundles = yield* Bundles.make(store, yield* Spare)
+  yield* cluster.observeEpoch(ledger.epoch)
+  yield* Effect.logInfo("the catalog was opened").pipe(
+    Effect.annotateLogs({ functions: ledger.state.visible, prepared: ledger.pending.length })
+  )
+  const repair = new Repair({ peers, ledger, bundles })
+  const departure = Departure.make({ peers, ledger, bundles })
+  const sync = CatalogSync.make({ cluster, peers, ledger, bundles, repair, joining: yield* Joining, scope })
+  const folders = Option.getOrUndefined(yield* Effect.serviceOption(Folders))
+  const carried = Carried.make({ cluster, peers, ledger, bundles, digests, folders })
+  const writer = CatalogWriter.make({ cluster, peers, ledger, bundles, sync, digests, scope })
+  yield* cluster.takesPart({
+    name: "catalog",
+    mark: Effect.sync(() => CatalogSync.markOf(ledger)),
+    heard: sync.heard,
+    calm: writer.calm,
+    close: Effect.map(writer.idle, () => CatalogState.digest(ledger.state)),
+    load: ({ from, mark }) => sync.load(from, mark)
+  })
+  // what is not written by then is on other disks, and may be very much
+  yield* Effect.addFinalizer(() => Effect.timeoutOption(Effect.interruptible(ledger.flush), lastFlush))
+  yield* Effect.forkScoped(sync.run)
+  yield* Effect.forkScoped(carried.run)
+  return CatalogNode.of({ ledger, bundles, carried, repair, departure, sync, writer, peers })
+})
+
+/** Opens the catalog and follows the others until the scope closes. */
+export const layer: Layer.Layer<
+  CatalogNode,
+  StoreError,
+  Store | ClusterManager | Peers.Peers | Digest.Digest
+> = Layer.effect(CatalogNode, open).pipe(Layer.provide(CatalogPeers.layer))

@@ -1,0 +1,440 @@
+/** The master's hand: how a change becomes durable before anybody sees it.
+ *
+ * Job: one change at a time gets its stamp, is prepared on this disk and on those of enough others (each has the bundle
+ * and the change synced and obeys no higher reign), and only then is merged, which shows it; then everybody is told.
+ * When copies are missing at the deadline the change is marked as failed here and everywhere: a prepared copy of it
+ * that turns up later takes no effect.
+ * A master whose own disk refuses what others took hands over to one of those.
+ * Boundary: `CatalogSync` makes the records complete before the first write of a reign and ends what an earlier master
+ * left prepared. A master that dies between preparing and answering leaves it to its successor whether the change takes
+ * effect; its caller has no answer. Invariants: R1, R4 (acknowledged means on min(N, 3) disks, the master's among them). */
+import * as Clock from "effect/Clock"
+import * as Digest from "effect/crypto/Digest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
+import * as Metric from "effect/Metric"
+import * as Option from "effect/Option"
+import * as Queue from "effect/Queue"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import { NotMaster } from "../cluster/ClusterError.ts"
+import type { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
+import * as Reign from "../cluster/state/Reign.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import { type MemberId, MemberIdSchema } from "../swim/Member.ts"
+import type { Bundles } from "./Bundles.ts"
+import type { CatalogLedger } from "./CatalogLedger.ts"
+import * as CatalogMetrics from "./CatalogMetrics.ts"
+import * as CatalogPeers from "./CatalogPeers.ts"
+import { Changed, Invalid, NotDurable, NotFound, type Put } from "./CatalogRpc.ts"
+import * as CatalogState from "./CatalogState.ts"
+import { type CatalogSync, copies } from "./CatalogSync.ts"
+import * as Changes from "./Changes.ts"
+import * as FeatureGate from "./FeatureGate.ts"
+import * as Stamp from "./Stamp.ts"
+
+/** For the copies to be made. */
+const deadline = "2 seconds"
+const hedgeMs = 200
+/** An acknowledgement waits this long for everybody to be told, so that a caller finds its change at any node. */
+const spreadPatience = "100 millis"
+/** Nodes asked beyond those that must answer. */
+const maxHedges = 6
+/** Functions a catalog has at most. */
+export const maxFunctions = 100_000
+
+/** Builds a change from the current record. `nextStamp` returns strictly increasing stamps. */
+type Build<E> = (
+  before: CatalogState.FunctionRecord | undefined,
+  nextStamp: () => Stamp.Stamp
+) => Effect.Effect<CatalogState.FunctionRecord, E>
+
+export interface CatalogWriter {
+  /** The version that a deploy of this draft has. */
+  readonly manifest: (draft: Manifest.Draft) => Effect.Effect<Manifest.Manifest>
+  readonly deploy: (options: {
+    readonly draft: Manifest.Draft
+    readonly alias: string
+    readonly holder: string
+    readonly over?: Stamp.Stamp
+    readonly asOf?: number
+  }) => Effect.Effect<Manifest.Manifest, NotMaster | NotDurable | Invalid>
+  readonly remove: (name: Manifest.FunctionName) => Effect.Effect<void, NotMaster | NotDurable | NotFound>
+  /** Writes the change that `build` makes of a function's record, atomically. This node must have the change's bundles. */
+  readonly commit: <E = never>(
+    name: Manifest.FunctionName,
+    build: Build<E>
+  ) => Effect.Effect<void, E | NotMaster | NotDurable | Invalid>
+  /** Writes a value of another kind; the record it is in. */
+  readonly put: (put: Put) => Effect.Effect<CatalogState.CatalogRecord, NotMaster | NotDurable | Changed>
+  /** Completes when no change is being made; whoever asks has closed the node to new ones (H1). */
+  readonly idle: Effect.Effect<void>
+  /** Completes when, beside that, everybody was told of the last change and nobody waits for the next. */
+  readonly calm: Effect.Effect<void>
+  /** A prepared change of an earlier reign, brought by its holder. */
+  readonly promote: (change: CatalogState.CatalogRecord) => Effect.Effect<void, NotMaster>
+}
+
+interface Parts {
+  readonly cluster: ClusterManager["Service"]
+  readonly peers: CatalogPeers.CatalogPeers["Service"]
+  readonly ledger: CatalogLedger
+  readonly bundles: Bundles
+  readonly sync: CatalogSync
+  readonly digests: Digest.Digest["Service"]
+  readonly scope: Scope.Scope
+}
+
+interface Change {
+  readonly reign: Reign.Reign
+  readonly record: CatalogState.CatalogRecord
+  /** Has the bundle. */
+  readonly holder: string
+  /** Why this node's disk refused the bundle. */
+  readonly refusal?: string | undefined
+}
+
+/** This master's disk refuses a change that another one took. Fault: the disk. State: unchanged. Retry: when `to` reigns. */
+class GivesWay extends Schema.TaggedError<GivesWay>()("GivesWay", {
+  to: MemberIdSchema,
+  /** of the record that was to be changed */
+  id: Schema.String,
+  failure: NotDurable
+}) {}
+
+/** One copy at another node, or why not. A node that obeys a higher reign tells us of it. */
+const copyAt = Effect.fnUntraced(function*(parts: Parts, { holder, record, reign }: Change, id: string) {
+  const { cluster, peers } = parts
+  return yield* peers.call(
+    { id, within: deadline },
+    (client) => client.CatalogPrepare({ reign, change: record, holder })
+  ).pipe(
+    Effect.tapError((error) => error._tag === "LowerReign" ? cluster.learn(error.reign) : Effect.void),
+    Effect.mapError((error) => `${id}: ${detailOf(error)}`),
+    Effect.result
+  )
+})
+
+/** Asks the others for copies: as many at once as are missing and one more, then one more every `hedgeMs`, so that a
+ * node that hangs does not use up the time, and for each that refuses at once. Stops as soon as there are enough. */
+const replicate = Effect.fnUntraced(function*(parts: Parts, change: Change, missing: number) {
+  const reasons: Array<string> = []
+  const holders: Array<MemberId> = []
+  if (missing === 0) return { holders, reasons }
+  const ids = CatalogPeers.others(yield* parts.peers.view).slice(0, missing + maxHedges)
+  const answers = yield* Queue.unbounded<{ readonly id: MemberId; readonly answer: Result.Result<void, string> }>()
+  const refusals = Semaphore.makeUnsafe(0)
+  const silent = new Set<MemberId>()
+  const ask = (id: MemberId) =>
+    Effect.flatMap(
+      Effect.andThen(Effect.sync(() => silent.add(id)), copyAt(parts, change, id)),
+      (answer) =>
+        Effect.andThen(
+          Queue.offer(answers, { id, answer }),
+          Result.isFailure(answer) ? refusals.release(1) : Effect.void
+        )
+    )
+  const asking = Effect.forEach(ids, (id, i) =>
+    Effect.andThen(
+      i > missing ? Effect.timeoutOption(refusals.take(1), hedgeMs) : Effect.void,
+      Effect.forkChild(ask(id))
+    ), { discard: true })
+  const counting = Effect.gen(function*() {
+    let expected = ids.length
+    while (holders.length < missing && expected-- > 0) {
+      const { answer, id } = yield* Queue.take(answers)
+      silent.delete(id)
+      if (Result.isSuccess(answer)) holders.push(id)
+      else reasons.push(answer.failure)
+    }
+  })
+  yield* Effect.raceFirst(Effect.andThen(asking, Effect.never), counting).pipe(
+    Effect.timeoutOrElse({
+      duration: deadline,
+      orElse: () =>
+        Effect.sync(() =>
+          void reasons.push(
+            `${[...silent].sort().join(", ")} did not acknowledge within ${deadline}; run \`shoal doctor\``
+          )
+        )
+    })
+  )
+  return { holders, reasons }
+})
+
+const detailOf = (error: { readonly _tag: string; readonly detail?: string }): string => {
+  if (error.detail !== undefined) return error.detail
+  return error._tag === "LowerReign" ? "obeys a higher reign" : error._tag
+}
+
+/** Marks the change as failed, on disk before the caller hears of it, and tells the others. A caller whose master lost
+ * its reign meanwhile is sent to the next. */
+const abort = Effect.fnUntraced(function*(parts: Parts, { record, reign }: Change, failure: NotDurable) {
+  const stamp = CatalogState.stampOf(record)
+  yield* Metric.update(Metric.withAttributes(CatalogMetrics.writes, { outcome: "not-durable" }), 1)
+  if (stamp !== undefined) {
+    const mark = CatalogState.abortion(record.name, stamp, record.kind)
+    yield* parts.ledger.merge(mark)
+    yield* Effect.forkIn(parts.sync.spread([mark]), parts.scope)
+  }
+  yield* Effect.logWarning("a change of the catalog was not durable").pipe(
+    Effect.annotateLogs({
+      function: record.name,
+      copies: failure.copies,
+      needed: failure.needed,
+      cause: failure.detail
+    })
+  )
+  const still = yield* parts.cluster.mastership
+  return yield* Reign.equals(still, reign) ? failure : new NotMaster({ reign: still })
+})
+
+/** Makes a change durable, then visible. */
+const write = Effect.fnUntraced(function*(parts: Parts, change: Change) {
+  const { cluster, ledger, peers, scope, sync } = parts
+  const { record, refusal, reign } = change
+  const view = yield* peers.view
+  const needed = Math.min(CatalogPeers.others(view).length + 1, copies)
+  const failure = (made: number, detail: string) => new NotDurable({ name: record.name, copies: made, needed, detail })
+  const own = refusal === undefined
+    ? Effect.mapError(ledger.prepare(record), ({ message }) => message)
+    : Effect.fail(refusal)
+  const [prepared, { holders, reasons }] = yield* Effect.all(
+    [Effect.result(own), replicate(parts, change, needed - 1)],
+    { concurrency: "unbounded" }
+  )
+  const made = holders.length
+  if (Result.isFailure(prepared)) {
+    const refused = failure(made, [`${view.self}: ${prepared.failure}`, ...reasons].join("; "))
+    const [to] = holders
+    return yield* Effect.mapError(
+      abort(parts, change, refused),
+      (error) =>
+        to === undefined || error._tag === "NotMaster"
+          ? error
+          : new GivesWay({ to, id: CatalogState.idOf(record), failure: error })
+    )
+  }
+  if (!prepared.success) return yield* abort(parts, change, failure(made, "too many changes are under way"))
+  if (made + 1 < needed) return yield* abort(parts, change, failure(made + 1, reasons.join("; ") || "too few nodes"))
+  const still = yield* cluster.mastership
+  if (!Reign.equals(still, reign)) return yield* new NotMaster({ reign: still })
+  // it is on this disk as well, prepared
+  yield* ledger.learn(record)
+  yield* Metric.update(Metric.withAttributes(CatalogMetrics.writes, { outcome: "durable" }), 1)
+  // the change alone: whoever lacks what was before it finds out when it compares
+  return yield* Effect.forkIn(sync.spread([record]), scope)
+})
+
+/** What a change gave, and those who are being told of it. */
+interface Done<A> {
+  readonly value: A
+  readonly told: Fiber.Fiber<void>
+}
+
+/** The reign in which a write begins now: enough is known here of what was acknowledged, and nothing here has a later
+ * stamp than what this reign gives. Else the master renews its reign, and whoever asked comes again. */
+const begin = Effect.fnUntraced(function*({ cluster, ledger, sync }: Parts, needs: "ready" | "complete") {
+  const reign = yield* cluster.mastership
+  yield* sync[needs](reign)
+  if (ledger.epoch <= reign.epoch) return reign
+  yield* cluster.observeEpoch(ledger.epoch)
+  return yield* new NotMaster({ reign })
+})
+
+/** Whether writes get timed stamps. Once the catalog has one, a plain counter would only order later writes worse. */
+const usesClock = (cluster: FeatureGate.Cluster): boolean =>
+  (cluster.state.highest !== undefined && Stamp.isTimed(cluster.state.highest)) ||
+  FeatureGate.isOpen(cluster, FeatureLevel.v1)
+
+/** Returns a source of strictly increasing stamps for one write. */
+const stamper = Effect.fnUntraced(function*({ ledger, peers }: Parts, { epoch, id: master }: Reign.Reign) {
+  const now = usesClock({ view: yield* peers.view, state: ledger.state }) ? yield* Clock.currentTimeMillis : undefined
+  let last: Stamp.Stamp | undefined
+  return (): Stamp.Stamp =>
+    last = last === undefined
+      ? ledger.nextStamp(epoch, master, now)
+      : CatalogState.nextStamp(ledger.state, { epoch, master, now, above: last.sequence })
+})
+
+const freshStamp = (parts: Parts, reign: Reign.Reign): Effect.Effect<Stamp.Stamp> =>
+  Effect.map(stamper(parts, reign), (next) => next())
+
+const checkRoom = ({ ledger }: Parts, name: string): Effect.Effect<void, Invalid> => {
+  const record = ledger.get(name)
+  return (record !== undefined && CatalogState.isVisible(record)) || ledger.state.visible < maxFunctions
+    ? Effect.void
+    : Effect.fail(new Invalid({ detail: `the catalog has ${maxFunctions} functions, the most it can have` }))
+}
+
+const manifestOf = Effect.fnUntraced(function*({ digests, ledger }: Parts, draft: Manifest.Draft) {
+  const version = yield* digests.digestHex(Digest.sha256, new TextEncoder().encode(Manifest.canonical(draft)))
+  const record = ledger.get(draft.name)
+  const known = record === undefined ? undefined : CatalogState.manifestOf(record, version)
+  return known ?? { ...draft, version, createdAt: yield* Clock.currentTimeMillis }
+})
+
+const deploy = Effect.fnUntraced(function*(parts: Parts, options: Parameters<CatalogWriter["deploy"]>[0]) {
+  const { bundles, ledger } = parts
+  const { alias, asOf, draft, holder } = options
+  const reign = yield* begin(parts, "ready")
+  const before = ledger.get(draft.name) ?? CatalogState.empty(draft.name)
+  yield* checkRoom(parts, draft.name)
+  const last = CatalogState.current(before, alias)?.stamp
+  if (options.over !== undefined && (last === undefined || !Stamp.isSameWrite(last, options.over))) {
+    return yield* new Invalid({ detail: `${draft.name}:${alias} points to another version meanwhile` })
+  }
+  const aliases = Object.keys(before.aliases)
+  if (!aliases.includes(alias) && aliases.length >= CatalogState.maxAliases) {
+    return yield* new Invalid({ detail: `${draft.name} has ${CatalogState.maxAliases} aliases, the most it can have` })
+  }
+  const { self } = yield* parts.peers.view
+  const kept = yield* Effect.result(bundles.ensure(draft.bundle, holder))
+  const refusal = Result.isFailure(kept) ? kept.failure : undefined
+  if (refusal !== undefined && refusal.disk !== true) {
+    return yield* new NotDurable({ name: draft.name, copies: 0, needed: 1, detail: `${self}: ${refusal.detail}` })
+  }
+  const manifest: Manifest.Manifest = yield* manifestOf(parts, draft)
+  const at = yield* Clock.currentTimeMillis
+  const stamp = yield* freshStamp(parts, reign)
+  const change = Changes.deploy(before, { manifest, alias, fresh: stamp, at, asOf })
+  const extended = Changes.keepRollbackTarget(before, change, stamp)
+  // a rollback target whose bundle is lost must not block the deploy
+  const isAvailable = yield* Effect.isSuccess(
+    Effect.forEach(extended.versions.slice(1), (entry) => bundles.ensure(entry.manifest.bundle))
+  )
+  const told = yield* write(parts, {
+    reign,
+    record: isAvailable ? extended : change,
+    holder: refusal === undefined ? self : holder,
+    refusal: refusal?.detail
+  })
+  yield* Effect.logInfo("a function was deployed").pipe(
+    Effect.annotateLogs({
+      function: manifest.name,
+      version: manifest.version,
+      alias,
+      epoch: stamp.epoch,
+      sequence: stamp.sequence
+    })
+  )
+  return { value: manifest, told }
+})
+
+const remove = Effect.fnUntraced(function*(parts: Parts, name: Manifest.FunctionName) {
+  const { ledger, sync } = parts
+  const reign = yield* begin(parts, "complete")
+  const before = ledger.get(name)
+  if (before === undefined || !CatalogState.isVisible(before)) {
+    return yield* new NotFound({ name, unavailable: !sync.isCompared() })
+  }
+  const stamp = yield* freshStamp(parts, reign)
+  const startedAt = Math.min(reign.startedAt, ...(yield* parts.peers.view).members.map((member) => member.startedAt))
+  const told = yield* write(parts, { reign, record: Changes.remove(before, stamp, startedAt), holder: reign.id })
+  yield* Effect.logInfo("a function was removed").pipe(
+    Effect.annotateLogs({ function: name, epoch: stamp.epoch, sequence: stamp.sequence })
+  )
+  return { value: undefined, told }
+})
+
+const commit = Effect.fnUntraced(function*<E>(parts: Parts, name: Manifest.FunctionName, build: Build<E>) {
+  const reign = yield* begin(parts, "complete")
+  yield* checkRoom(parts, name)
+  const nextStamp = yield* stamper(parts, reign)
+  const record = yield* build(parts.ledger.get(name), nextStamp)
+  return { value: undefined, told: yield* write(parts, { reign, record, holder: reign.id }) }
+})
+
+const put = Effect.fnUntraced(function*(parts: Parts, { kind, name, over, text }: Put) {
+  const { ledger } = parts
+  const reign = yield* begin(parts, "complete")
+  const before = ledger.get(CatalogState.idOf({ kind, name }))
+  const present = before?.value?.stamp
+  const isSame = present === undefined
+    ? over === undefined
+    : over !== undefined && Stamp.isSameWrite(present, over)
+  if (!isSame) return yield* new Changed(before === undefined ? {} : { record: before })
+  const stamp = yield* freshStamp(parts, reign)
+  const record = CatalogState.valuation(kind, name, { stamp, text })
+  const told = yield* write(parts, { reign, record, holder: reign.id })
+  return { value: ledger.get(CatalogState.idOf(record)) ?? record, told }
+})
+
+/** Lets the node reign that has room for what this one's disk refuses: whoever asked comes again, to the next master. */
+const givingWay = ({ cluster, ledger, peers, sync }: Parts) => {
+  const one = Semaphore.makeUnsafe(1)
+  const handOver = Effect.fnUntraced(function*({ failure, id, to }: GivesWay) {
+    if (Result.isSuccess(yield* Effect.result(cluster.mastership))) {
+      yield* Effect.logWarning("disk refuses writes; handing over to a master that has room").pipe(
+        Effect.annotateLogs({ to, cause: failure.detail })
+      )
+      // The next master would finish what it holds prepared, unless it knows that this has failed.
+      const record = ledger.get(id)
+      if (record !== undefined) yield* Effect.timeoutOption(sync.spread([record]), spreadPatience)
+      yield* Effect.ignore(cluster.handover(to))
+    }
+    const still = yield* Effect.result(cluster.mastership)
+    return yield* Result.isSuccess(still) ? failure : new NotMaster({ reign: (yield* peers.view).reign })
+  })
+  return <A, E>(write: Effect.Effect<A, E>) =>
+    Effect.catchIf(write, isGivesWay<E>, (error) => one.withPermit(handOver(error)))
+}
+
+const is = Schema.is(GivesWay)
+const isGivesWay = <E>(error: E): error is Extract<E, GivesWay> => is(error)
+
+export const make = (parts: Parts): CatalogWriter => {
+  const giveWay = givingWay(parts)
+  const one = Semaphore.makeUnsafe(1)
+  const { cluster } = parts
+  const calm = Latch.makeUnsafe(true)
+  let callers = 0
+  const enter = Effect.sync(() => {
+    callers++
+    calm.closeUnsafe()
+  })
+  const leave = Effect.sync(() => {
+    if (--callers === 0) calm.openUnsafe()
+  })
+  /** A change begins only while this master is open (H1); one whose turn comes when it is closed waits again. It begins
+   * only in the time of office in which it was asked for: when another reigned meanwhile, whoever asked has asked there too,
+   * and what was done since must not be undone. */
+  const turn = <A, E>(effect: Effect.Effect<A, E>): Effect.Effect<A, E | NotMaster> =>
+    Effect.flatMap(cluster.tenure, (asked) => {
+      const begun = Effect.gen(function*() {
+        if ((yield* cluster.tenure) !== asked) return yield* new NotMaster({ reign: (yield* parts.peers.view).reign })
+        return (yield* cluster.isOpen) ? Option.some(yield* effect) : Option.none()
+      })
+      const waiting: Effect.Effect<A, E | NotMaster> = cluster.writable.pipe(
+        Effect.andThen(one.withPermit(begun)),
+        Effect.flatMap((done) => Option.isSome(done) ? Effect.succeed(done.value) : Effect.suspend(() => waiting))
+      )
+      return waiting
+    })
+  /** A caller that goes away does not leave a change half written. It waits a moment for everybody to be told, while the
+   * next change is made. */
+  const whole = <A, E>(effect: Effect.Effect<Done<A>, E>): Effect.Effect<A, E | NotMaster> =>
+    Effect.acquireUseRelease(
+      enter,
+      () =>
+        Effect.forkIn(turn(effect), parts.scope, { startImmediately: true }).pipe(
+          Effect.flatMap(Fiber.join),
+          Effect.flatMap(({ told, value }) => Effect.as(Effect.timeoutOption(Fiber.await(told), spreadPatience), value))
+        ),
+      () => leave
+    )
+  return {
+    manifest: (draft) => manifestOf(parts, draft),
+    deploy: (options) => giveWay(whole(deploy(parts, options))),
+    remove: (name) => giveWay(whole(remove(parts, name))),
+    commit: (name, build) => giveWay(whole(commit(parts, name, build))),
+    put: (options) => giveWay(whole(put(parts, options))),
+    promote: (change) => turn(parts.sync.promote(change)),
+    idle: one.withPermit(Effect.void),
+    calm: calm.await
+  }
+}

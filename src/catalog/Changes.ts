@@ -1,0 +1,82 @@
+/** Builds the changes that a master writes to a function's record. PURE.
+ *
+ * The merge only knows that higher stamps win. The rules that users see come from the stamps chosen here: a removal and an
+ * automatic promotion are backdated, and the rollback target is restamped before retention would drop it. */
+import * as Manifest from "../functions/Manifest.ts"
+import * as Aliases from "./Aliases.ts"
+import * as CatalogState from "./CatalogState.ts"
+import * as Conflicts from "./Conflicts.ts"
+import * as Removal from "./Removal.ts"
+import * as Stamp from "./Stamp.ts"
+
+type FunctionRecord = CatalogState.FunctionRecord
+
+/** The first unused stamp from `sequence` on. Plain counters cannot be backdated. */
+const backdate = (record: FunctionRecord, fresh: Stamp.Stamp, sequence: number): Stamp.Stamp => {
+  for (let next = sequence; Stamp.isTimed(fresh) && next < fresh.sequence; next++) {
+    const stamp = { ...fresh, sequence: next }
+    if (CatalogState.verdict(record, stamp) === "unknown") return stamp
+  }
+  return fresh
+}
+
+/** Records when a backdated write really happened, which advances every node's clock. */
+const timeMarkers = (stamp: Stamp.Stamp, fresh: Stamp.Stamp): ReadonlyArray<Stamp.Stamp> =>
+  stamp === fresh ? [] : [Stamp.marker(fresh)]
+
+/** Moves an alias to a version. With `asOf`, the move ranks at that sequence, or directly above the move that it replaces. */
+export const deploy = (before: FunctionRecord, { alias, asOf, at, fresh, manifest }: {
+  readonly manifest: Manifest.Manifest
+  readonly alias: string
+  readonly fresh: Stamp.Stamp
+  readonly at: number
+  readonly asOf?: number | undefined
+}): FunctionRecord => {
+  const over = before.aliases[alias]?.[0]?.stamp
+  const stamp = asOf === undefined ? fresh : backdate(before, fresh, Math.max(asOf, (over?.sequence ?? 0) + 1))
+  const aborted = asOf === undefined ? Conflicts.dismissals(before) : timeMarkers(stamp, fresh)
+  return { ...CatalogState.deployment({ manifest, alias, stamp, at, over }), aborted }
+}
+
+/** Removes a function. The removal ranks directly above the newest deploy it saw, so a newer deploy elsewhere survives it. */
+export const remove = (before: FunctionRecord, fresh: Stamp.Stamp, startedAt: number): FunctionRecord => {
+  const newest = CatalogState.stampOf({ ...before, erased: [] }) ?? fresh
+  const stamp = backdate(before, fresh, Math.max(Stamp.following(newest, "removal"), newest.sequence + 1))
+  const removal = CatalogState.removal(before.name, stamp)
+  return Stamp.isTimed(stamp)
+    ? { ...removal, observed: Removal.observe(before, startedAt), aborted: timeMarkers(stamp, fresh) }
+    : removal
+}
+
+/** Replaces a version with a tombstone. */
+export const erase = ({ name }: FunctionRecord, version: string, stamp: Stamp.Stamp): FunctionRecord => ({
+  ...CatalogState.empty(name),
+  erased: [{ stamp, version }]
+})
+
+/** Extends a change so that the version a rollback returns to survives it, in place of the oldest retained version or move. */
+export const keepRollbackTarget = (
+  before: FunctionRecord,
+  change: FunctionRecord,
+  fresh: Stamp.Stamp
+): FunctionRecord => {
+  const history = [...change.aliases[Manifest.live] ?? [], ...before.aliases[Manifest.live] ?? []]
+  const versions = [...change.versions, ...before.versions]
+    .filter(({ manifest }) => change.erased?.some(({ version }) => version === manifest.version) !== true)
+  const manifest = CatalogState.previous({ ...before, versions, aliases: { [Manifest.live]: history } }, Manifest.live)
+  if (manifest === undefined) return change
+  const after = CatalogState.merge(before, change)
+  let kept = change
+  const oldest = CatalogState.slotsOf(after)[CatalogState.keptVersions - 1]
+  if (oldest !== undefined && CatalogState.manifestOf(after, manifest.version) === undefined) {
+    // peers require the highest stamp of a change to be the master's own
+    const isBelow = Stamp.compare(oldest.stamp, CatalogState.stampOf(change) ?? fresh) < 0
+    kept = { ...kept, versions: [...kept.versions, { stamp: isBelow ? Stamp.marker(oldest.stamp) : fresh, manifest }] }
+  }
+  const [last, dropped] = history.slice(Aliases.maxHistory - 1)
+  if (last !== undefined && dropped?.version === manifest.version) {
+    const move = { stamp: Stamp.marker(last.stamp), version: dropped.version, at: dropped.at }
+    kept = { ...kept, aliases: { ...kept.aliases, [Manifest.live]: [...kept.aliases[Manifest.live] ?? [], move] } }
+  }
+  return kept
+}

@@ -1,0 +1,100 @@
+/** `shoal backup FILE`: downloads the cluster's archive from one node, verifying it on the way to disk. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Stream from "effect/Stream"
+import * as Archive from "../../admin/backup/Archive.ts"
+import * as BackupFile from "../BackupFile.ts"
+import * as Client from "../Client.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as Progress from "../Progress.ts"
+import { Session } from "../Session.ts"
+import type * as Query from "./Query.ts"
+
+export interface Flags extends Query.Flags {
+  readonly file: string
+  readonly allowMissing: boolean
+}
+
+const idleTimeout = "2 minutes"
+
+/** Explains the 404 of a node that predates these routes. */
+export const explainOldNode = (error: CommandError): CommandError =>
+  error.answer?.["component"] === "admin" && error.answer["reason"] === "not-found"
+    ? new CommandError({
+      reason: "unsupported",
+      message: "this node does not support backup and restore",
+      remedy: "Upgrade it to Shoal 0.3.0 or later, or choose an upgraded node with --server URL."
+    })
+    : error
+
+const failed = (server: URL, reason: string, problem: string): CommandError =>
+  new CommandError({
+    reason,
+    retryable: reason !== "newer-format",
+    message: `the backup from ${server.origin} ${problem}; no file was written`,
+    remedy: reason === "newer-format"
+      ? "Use the same version of Shoal as the node."
+      : "Try again, or choose another node with --server URL."
+  })
+
+const download = Effect.fnUntraced(function*(server: URL) {
+  // Always ask for everything available, so that the error can name every incomplete version.
+  const request = { method: "GET", path: "/system/backup?allowMissing=true" } as const
+  const timedOut = (): CommandError => failed(server, "no-answer", "timed out")
+  const response = yield* Effect.timeoutOrElse(Client.open(server, request), {
+    duration: idleTimeout,
+    orElse: timedOut
+  })
+  yield* Effect.addFinalizer(() => Effect.sync(() => response.destroy()))
+  const chunks: AsyncIterator<Uint8Array> = response[Symbol.asyncIterator]()
+  const body = Stream.unfold(
+    undefined,
+    () =>
+      Effect.tryPromise({ try: () => chunks.next(), catch: () => failed(server, "truncated", "was interrupted") }).pipe(
+        Effect.timeoutOrElse({ duration: idleTimeout, orElse: timedOut }),
+        Effect.map((next) => next.done === true ? undefined : [next.value, undefined] as const)
+      )
+  )
+  const { headers, statusCode: status = 0 } = response
+  if (status !== 200) {
+    const reply = { status, headers, body: yield* Stream.mkUint8Array(Stream.take(body, 16)) }
+    yield* Effect.mapError(Client.accepted(server, request, reply), explainOldNode)
+  }
+  return body
+})
+
+export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file, ...flags }: Flags) {
+  const { complain, env, print } = yield* Session
+  if (file === "-" || file === "") return yield* new UsageError({ message: "expected a file name, such as backup.tar" })
+  const server = yield* Client.serverUrl(flags.server, env)
+  const output = yield* BackupFile.create(file)
+  const inventory = new BackupFile.Inventory()
+  yield* Progress.unless(
+    flags.json,
+    () => `backing up: ${inventory.progress}`,
+    Archive.read(Stream.tap(yield* download(server), output.append)).pipe(
+      Stream.runForEach(inventory.add),
+      Effect.catchTag("ArchiveError", ({ message, reason }) => failed(server, reason, message))
+    )
+  )
+  const missing = inventory.missing()
+  const incomplete = `no reachable node has the code or assets of ${BackupFile.list(missing)}`
+  if (missing.length > 0 && !allowMissing) {
+    return yield* new CommandError({
+      reason: "incomplete",
+      message: `${incomplete}; no file was written`,
+      remedy: "Start any nodes that are down, or pass --allow-missing to back up everything else.",
+      answer: { missing }
+    })
+  }
+  const bytes = yield* output.commit
+  if (missing.length > 0) yield* complain(`shoal: the backup is incomplete: ${incomplete}\n`)
+  const { createdAt, functions: { size: functions } } = inventory
+  const versions = [...inventory.functions.values()].reduce((sum, entry) => sum + entry.versions, 0)
+  const details = `${BackupFile.count(versions, "version")}, ${BackupFile.size(bytes)}`
+  yield* print(
+    flags.json
+      ? `${Formatter.formatJson({ file, createdAt, functions, versions, bytes, missing }, { space: 2 })}\n`
+      : `backed up ${BackupFile.count(functions, "function")} (${details}) to ${file}\n`
+  )
+}, Effect.scoped)

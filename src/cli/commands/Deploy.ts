@@ -1,0 +1,342 @@
+/** The commands that change what a cluster runs: deploy, remove, leave.
+ *
+ * Boundary: bundles here, so that a file that does not compile never reaches a node; everything else is the node's, also
+ * whether a version starts, which it finds out before the version is live. */
+import * as ByteSize from "effect/ByteSize"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import { readFile } from "node:fs/promises"
+import { dirname, resolve } from "node:path"
+import * as Manifest from "../../functions/Manifest.ts"
+import * as DurationText from "../../os/DurationText.ts"
+import * as Client from "../Client.ts"
+import * as EnvFile from "../EnvFile.ts"
+import { CommandError, render, toJson, UsageError } from "../Failure.ts"
+import * as FunctionSettings from "../FunctionSettings.ts"
+import * as Progress from "../Progress.ts"
+import * as Report from "../Report.ts"
+import { Session } from "../Session.ts"
+import * as Source from "../Source.ts"
+import * as Start from "../Start.ts"
+import type * as Table from "../Table.ts"
+import * as Upload from "../Upload.ts"
+import type { Flags } from "./Query.ts"
+import * as Query from "./Query.ts"
+import * as Rollout from "./Rollout.ts"
+import * as Versions from "./Versions.ts"
+
+export interface DeployFlags extends Flags, Rollout.StepFlags {
+  readonly paths: ReadonlyArray<string>
+  readonly name: string | undefined
+  readonly env: ReadonlyArray<string>
+  readonly timeout: string | undefined
+  readonly memory: string | undefined
+  readonly concurrency: string | undefined
+  readonly instances: string | undefined
+  readonly external: ReadonlyArray<string>
+  readonly body?: string | undefined
+  readonly idle?: string | undefined
+  readonly envFile?: ReadonlyArray<string>
+}
+
+export interface Bundle extends Upload.Sent {
+  readonly name: string
+  /** The folder that places in the source are relative to. */
+  readonly folder: string
+  /** What its `function.json` says. */
+  readonly settings: Pick<FunctionSettings.Settings, "env" | "limits">
+  /** The files it was made of. */
+  readonly inputs: ReadonlyArray<string>
+  /** What its author may want to know, a line to print. */
+  readonly warning: string
+}
+
+/** The answer of a node to a deploy. */
+export const Deployed = Schema.Struct({
+  name: Schema.String,
+  version: Schema.String,
+  nodes: Schema.optional(Schema.Unknown),
+  started: Schema.optional(Start.Started),
+  warnings: Schema.optional(Schema.Array(Schema.String)),
+  /** Of a deploy in steps; null when the version serves already. */
+  rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
+})
+export type Deployed = typeof Deployed.Type
+
+/** Compiles and bundles a file or folder. A failure carries the compiler's place, `file:line:column`. */
+export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, external: ReadonlyArray<string> = []) {
+  const session = yield* Session
+  const bundler = yield* session.loadBundler
+  const settings = yield* FunctionSettings.read(path)
+  const { entry = path, inputs = [entry], warnings = [], ...sent } = yield* Effect.mapError(
+    bundler.bundle(settings.path, { external: [...external, ...settings.external], files: settings.files }),
+    ({ message }) => new CommandError({ message, reason: "not-bundled" })
+  )
+  const warning = warnings.length === 0 ? "" : Source.leftOut(warnings)
+  const bundle: Bundle = {
+    name: settings.name ?? bundler.nameOf(path),
+    ...sent,
+    folder: dirname(entry),
+    settings,
+    inputs: [...inputs, ...settings.inputs],
+    warning
+  }
+  return bundle
+})
+
+/** All of them, each with a name of its own, or why some cannot be had: then nothing is deployed. */
+export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
+  paths: ReadonlyArray<string>,
+  { external, name, remedy }: {
+    readonly external?: ReadonlyArray<string>
+    readonly name?: string | undefined
+    readonly remedy?: string
+  }
+) {
+  if (paths.includes("")) return yield* new UsageError({ message: "a PATH is empty" })
+  const results = yield* Effect.forEach(paths, (path) => Effect.result(bundle(path, external)))
+  const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
+  if (failures.length > 0) {
+    return yield* new CommandError({
+      message: failures.map(({ message }) => message).join("\n"),
+      reason: "not-bundled"
+    })
+  }
+  const bundles = results.filter(Result.isSuccess).map(({ success }) => success)
+  const { complain } = yield* Session
+  yield* Effect.forEach(bundles, ({ warning }) => warning === "" ? Effect.void : complain(warning), { discard: true })
+  const names = yield* Effect.forEach(
+    bundles,
+    (bundle, at) => Source.named(paths[at] ?? "", name ?? bundle.name, remedy)
+  )
+  const twice = names.findIndex((name, index) => names.indexOf(name) < index)
+  if (twice === -1) return bundles.map((bundle, at) => ({ ...bundle, name: names[at] ?? bundle.name }))
+  const first = paths[names.indexOf(names[twice] ?? "")]
+  return yield* new UsageError({ message: `${first} and ${paths[twice]} both make a function "${names[twice]}"` })
+})
+
+export interface Wanted {
+  readonly bundle: Bundle
+  readonly name: string
+  readonly env: Readonly<Record<string, string>>
+  readonly limits: Readonly<Record<string, number>>
+  /** The shares of the calls that it begins with; all at once without. */
+  readonly steps?: Readonly<Record<string, unknown>> | undefined
+  /** What the function writes is shown anyway, a failure need not repeat it. */
+  readonly isHeard?: boolean
+}
+
+/** Longer than a node takes at most for the start and for the copies. */
+const patience = "40 seconds"
+
+/** Hands a bundle to a node; done when the version has started and the cluster has acknowledged it. */
+export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Wanted) {
+  const code = yield* Upload.upload(server, wanted.bundle)
+  const env = { ...wanted.bundle.settings.env, ...wanted.env }
+  const limits = { ...wanted.bundle.settings.limits, ...wanted.limits }
+  const body = Formatter.formatJson({
+    service: wanted.name,
+    bundle: Buffer.from(code).toString("base64"),
+    ...(Object.keys(env).length === 0 ? {} : { env }),
+    ...(Object.keys(limits).length === 0 ? {} : { limits }),
+    ...(wanted.steps === undefined ? {} : { rollout: wanted.steps })
+  })
+  const request = { method: "POST", path: "/system/functions", body, contentType: "application/json" } as const
+  const value = yield* Effect.catchIf(
+    Client.json(server, request, patience),
+    ({ answer }) => Option.isSome(Start.failed(answer)),
+    (error) => explained(error, wanted)
+  )
+  const isWhole = code !== wanted.bundle.code
+  return { value, isWhole, deployed: yield* Query.decode(Deployed, value, "the deploy") }
+})
+
+/** Columns before an excerpt, where errors and `shoal dev` show it. */
+const margin = 12
+
+/** A start that failed, with the line of the source. */
+const explained = Effect.fnUntraced(function*(error: CommandError, { bundle: { folder }, isHeard }: Wanted) {
+  const start = Start.failed(error.answer)
+  if (Option.isNone(start)) return yield* error
+  const { source } = start.value
+  const text = source === null
+    ? Option.none()
+    : yield* Effect.option(Effect.tryPromise(() => readFile(resolve(folder, source.file), "utf8")))
+  const { terminal } = yield* Session
+  const width = terminal.interactive ? (terminal.columns() || 80) - margin : undefined
+  const code = source === null || Option.isNone(text) ? [] : Start.excerpt(source, text.value, width)
+  return yield* new CommandError({
+    message: Start.describe(start.value, code, isHeard).join("\n"),
+    reason: start.value.reason,
+    ...(error.answer === undefined ? {} : { answer: error.answer })
+  })
+})
+
+export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const files = yield* Effect.forEach(flags.envFile ?? [], EnvFile.read)
+  const env = Object.assign({}, ...files, yield* envOf(flags.env))
+  const limits = yield* limitsOf(flags)
+  const steps = yield* Rollout.stepsOf(flags)
+  if (flags.name !== undefined && flags.paths.length > 1) {
+    return yield* new UsageError({ message: `--name: one name for ${flags.paths.length} functions` })
+  }
+  if (flags.name !== undefined && !isName(flags.name)) {
+    return yield* new UsageError({
+      message: `--name: "${flags.name}" is not a name of 1 to 63 lower-case letters, digits and inner hyphens`
+    })
+  }
+  const bundles = yield* bundleAll(flags.paths, flags)
+  const one = Effect.fnUntraced(function*(bundle: Bundle) {
+    const wanted = { bundle, name: bundle.name, env, limits, steps }
+    const { deployed, isWhole, value } = yield* quietly(flags.json, `starting ${wanted.name}`, send(server, wanted))
+    for (const warning of deployed.warnings ?? []) yield* session.complain(`warning: ${warning}\n`)
+    if (!flags.json) {
+      yield* session.print(describe(server, deployed, isWhole ? bundle : { ...bundle, parcel: undefined }))
+      if (steps !== undefined) yield* session.print(`${begun(deployed, Query.style(session))}\n`)
+    }
+    return value
+  })
+  const [only, ...others] = bundles
+  if (only === undefined) return
+  if (others.length > 0) return yield* several(yield* Effect.forEach(bundles, (each) => attempt(one(each))), flags.json)
+  const value = yield* one(only)
+  if (flags.json) yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
+})
+
+const isName = Schema.is(Manifest.FunctionName)
+
+const quietly = <A, E, R>(json: boolean, what: string, work: Effect.Effect<A, E, R>) =>
+  json ? work : Progress.during(what, work)
+
+/** A failure of one function, which does not keep the others from being deployed; without a node there is no point. */
+const attempt = <A, R>(deploying: Effect.Effect<A, CommandError, R>) =>
+  Effect.result(deploying).pipe(
+    Effect.filterOrFail(
+      (result) => Result.isSuccess(result) || result.failure.reason !== "unreachable",
+      (result) => Result.isFailure(result) ? result.failure : new CommandError({ message: "not reached" })
+    )
+  )
+
+/** Several deploys: with --json one array in the order of the paths, else a line for each that failed. */
+const several = Effect.fnUntraced(
+  function*(results: ReadonlyArray<Result.Result<unknown, CommandError>>, json: boolean) {
+    const session = yield* Session
+    const failures = results.filter(Result.isFailure)
+    if (json) {
+      const values = results.map((result) => Result.isSuccess(result) ? result.success : toJson(result.failure))
+      yield* session.print(`${Formatter.formatJson(values, { space: 2 })}\n`)
+    } else {
+      yield* Effect.forEach(failures, ({ failure }) => session.complain(`${render(failure)}\n`), { discard: true })
+    }
+    if (failures.length === 0) return
+    return yield* new CommandError({
+      message: `${failures.length} of ${results.length} functions ${
+        failures.length === 1 ? "was" : "were"
+      } not deployed`,
+      printed: true
+    })
+  }
+)
+
+/** How a deploy in steps has begun, or why it has none. */
+const begun = ({ name, rollout, version }: Deployed, style: Table.Style): string => {
+  if (rollout === undefined) return `${name} had no version before: this one has all calls`
+  return rollout === null ? `${Report.shortVersion(version)} has all calls already` : Rollout.describe(rollout, style)
+}
+
+/** What people read of a deploy that is done: the last line is the address to call. */
+const describe = (server: URL, { name, started, version }: Deployed, { code, parcel }: Bundle): string => {
+  const count = (parcel?.files ?? 1) - 1
+  const files = parcel === undefined || count === 0
+    ? ""
+    : ` and ${count} file${count === 1 ? "" : "s"} of ${parcel.bytes - code.byteLength} bytes`
+  const where = started === undefined ? "" : `, started on ${started.node} in ${Start.duration(started.tookMs)}`
+  const url = new URL(`/function/${name}`, server)
+  return `deployed ${name} (${Report.shortVersion(version)}, ${code.byteLength} bytes${files})${where}\n${url.href}\n`
+}
+
+export const remove = Effect.fn("Deploy.remove")(function*(flags: Flags & { readonly name: string }) {
+  if (flags.name.includes("@")) return yield* Versions.erase(flags)
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const body = Formatter.formatJson({ functionName: flags.name })
+  const reply = yield* Client.call(server, {
+    method: "DELETE",
+    path: "/system/functions",
+    body,
+    contentType: "application/json"
+  })
+  yield* Client.accepted(server, { method: "DELETE", path: "/system/functions" }, reply)
+  yield* session.print(
+    flags.json ? `${Formatter.formatJson({ name: flags.name, removed: true })}\n` : `removed ${flags.name}\n`
+  )
+})
+
+export const leave = Effect.fn("Deploy.leave")(function*(flags: Flags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const request = { method: "POST", path: "/system/leave" } as const
+  yield* Client.accepted(server, request, yield* Client.call(server, request))
+  yield* session.print(
+    flags.json
+      ? `${Formatter.formatJson({ server: server.origin, leaving: true })}\n`
+      : `the node at ${server.host} leaves\n`
+  )
+})
+
+const envOf = (given: ReadonlyArray<string>): Effect.Effect<Record<string, string>, UsageError> => {
+  const env: Record<string, string> = {}
+  for (const text of given) {
+    const match = /^([A-Za-z_][A-Za-z0-9_]*)=([\s\S]*)$/.exec(text)
+    if (match === null) return Effect.fail(new UsageError({ message: `--env: "${text}" is not NAME=VALUE` }))
+    env[match[1] ?? ""] = match[2] ?? ""
+  }
+  return Effect.succeed(env)
+}
+
+const limitsOf = (flags: DeployFlags): Effect.Effect<Record<string, number>, UsageError> =>
+  Effect.gen(function*() {
+    const limits: Record<string, number> = {}
+    const set = (flag: string, limit: keyof Manifest.Limits, value: number) => {
+      limits[limit] = value
+      return Effect.mapError(
+        Schema.decodeEffect(Manifest.Limits.fields[limit])(value),
+        ({ message }) => new UsageError({ message: `--${flag}: ${message}` })
+      )
+    }
+    const whole = [["memory", "memoryMb"], ["concurrency", "concurrency"], ["instances", "instances"]] as const
+    for (const [flag, limit] of whole) {
+      const text = flags[flag]
+      if (text === undefined) continue
+      if (!/^[1-9]\d{0,8}$/.test(text)) {
+        return yield* new UsageError({ message: `--${flag}: "${text}" is not a whole number above 0` })
+      }
+      yield* set(flag, limit, Number(text))
+    }
+    for (const [flag, limit] of [["timeout", "timeoutMs"], ["idle", "idleMs"]] as const) {
+      const text = flags[flag]
+      if (text === undefined) continue
+      const duration = DurationText.parse(text)
+      if (Option.isNone(duration)) {
+        return yield* new UsageError({
+          message: `--${flag}: "${text}" is not a duration, such as 500ms, 30s or 5m`
+        })
+      }
+      yield* set(flag, limit, Duration.toMillis(duration.value))
+    }
+    if (flags.body !== undefined) {
+      const text = /^\d+$/.test(flags.body) ? `${flags.body}B` : flags.body
+      const size = Option.flatMap(ByteSize.fromString(text), ByteSize.toNumber)
+      if (Option.isNone(size)) {
+        return yield* new UsageError({ message: `--body: "${flags.body}" is not a size, such as 500kB or 10MiB` })
+      }
+      yield* set("body", "bodyBytes", size.value)
+    }
+    return limits
+  })

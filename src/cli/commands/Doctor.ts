@@ -1,0 +1,57 @@
+/** `shoal doctor`: lets a running node look at itself and its surroundings, and says what is wrong and what to do.
+ *
+ * Exit code 1 when something is wrong, or no node answers. Boundary: the node measures and judges. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Schema from "effect/Schema"
+import * as Client from "../Client.ts"
+import { CommandError } from "../Failure.ts"
+import { Session } from "../Session.ts"
+import * as Table from "../Table.ts"
+import * as Query from "./Query.ts"
+
+const Checkup = Schema.Struct({
+  node: Schema.String,
+  findings: Schema.Array(Schema.Struct({
+    check: Schema.String,
+    isWell: Schema.Boolean,
+    text: Schema.String,
+    remedy: Schema.NullOr(Schema.String)
+  }))
+})
+
+const tooOld = new CommandError({
+  message: "this node is of a release that cannot examine itself",
+  remedy: "Ask one of a newer release with --server URL; `shoal members` shows the releases."
+})
+
+export const render = ({ findings, node }: typeof Checkup.Type, style: Table.Style): string => {
+  const width = Math.max(...findings.map(({ check }) => check.length))
+  const lines = findings.flatMap(({ check, isWell, remedy, text }) => {
+    const passed = remedy === null ? Table.paint("ok    ", "green", style) : Table.paint("warn  ", "yellow", style)
+    const mark = isWell ? passed : Table.paint("failed", "red", style)
+    const line = `${mark}  ${Table.clean(check).padEnd(width)}  ${Table.clean(text)}`
+    return remedy === null
+      ? [line]
+      : [line, `${" ".repeat(width + 10)}${Table.paint(Table.clean(remedy), "bold", style)}`]
+  })
+  const wrong = findings.filter(({ isWell }) => !isWell).length
+  const sum = wrong === 0 ? `all checks passed on ${node}` : `${wrong} of ${findings.length} checks failed on ${node}`
+  return [...lines, "", Table.clean(sum)].join("\n")
+}
+
+export const doctor = Effect.fn("Doctor.doctor")(function*(flags: Query.Flags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const value = yield* Client.json(server, { method: "GET", path: "/system/doctor" }).pipe(
+    Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? tooOld : error)
+  )
+  const checkup = yield* Query.decode(Checkup, value, "/system/doctor")
+  yield* session.print(
+    `${flags.json ? Formatter.formatJson(value, { space: 2 }) : render(checkup, Query.style(session))}\n`
+  )
+  const wrong = checkup.findings.filter(({ isWell }) => !isWell).map(({ check }) => check)
+  if (wrong.length > 0) {
+    return yield* new CommandError({ message: `checks failed: ${wrong.join(", ")}`, printed: true })
+  }
+})

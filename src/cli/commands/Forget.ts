@@ -1,0 +1,24 @@
+/** The command about a member that will not return: `shoal forget NAME`.
+ *
+ * Boundary: asks one node; which members can be forgotten is the membership's rule. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Client from "../Client.ts"
+import { Session } from "../Session.ts"
+import type * as Query from "./Query.ts"
+
+export const forget = Effect.fn("Forget.forget")(function*(flags: Query.Flags & { readonly name: string }) {
+  const { env, print } = yield* Session
+  const server = yield* Client.serverUrl(flags.server, env)
+  const value = yield* Client.json(server, {
+    method: "POST",
+    path: "/system/forget",
+    body: Formatter.formatJson({ name: flags.name }),
+    contentType: "application/json"
+  })
+  yield* print(
+    flags.json
+      ? `${Formatter.formatJson(value, { space: 2 })}\n`
+      : `${flags.name} is listed as left, and the cluster does not wait for it any more\n`
+  )
+})

@@ -1,0 +1,131 @@
+/** `shoal invoke`: one call of a function.
+ *
+ * The body of the answer goes to stdout as it comes, whatever the status; a status of 400 and more is exit 1 with a line
+ * on stderr. Without --data the call is a GET; `CallBody` has what --data means. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+import type { IncomingMessage } from "node:http"
+import * as CallBody from "../CallBody.ts"
+import * as Client from "../Client.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import { Session } from "../Session.ts"
+import type { Flags } from "./Query.ts"
+
+export interface InvokeFlags extends Flags {
+  readonly name: string
+  readonly data: string | undefined
+  readonly path: string | undefined
+  readonly method: string | undefined
+  readonly header: ReadonlyArray<string>
+}
+
+const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]*(?:[:@][A-Za-z0-9._-]+)?$/
+const methods = ["GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"] as const
+
+export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const request = yield* requestOf(flags)
+  const reply = yield* Client.open(server, request)
+  const status = reply.statusCode ?? 0
+  if (flags.json) {
+    const body = yield* collect(reply)
+    yield* session.print(`${Formatter.formatJson(summary(reply, body), { space: 2 })}\n`)
+    if (status >= 400) return yield* refused(flags.name, { status, body, printed: true })
+    return
+  }
+  // An error of the platform is short, and is told on stderr.
+  if (status >= 400 && isJson(reply)) {
+    const body = yield* collect(reply)
+    if (Option.isNone(Client.platformError(body))) yield* session.print(body)
+    return yield* refused(flags.name, { status, body, printed: false })
+  }
+  let lastByte = 0x0a
+  yield* Client.forEachChunk(reply, (chunk) => {
+    lastByte = chunk.at(-1) ?? lastByte
+    return session.print(chunk)
+  })
+  if (session.terminal.interactive && lastByte !== 0x0a) yield* session.print("\n")
+  if (status >= 400) return yield* refused(flags.name, { status, body: new Uint8Array(0), printed: false })
+})
+
+const isJson = ({ headers }: IncomingMessage): boolean => String(headers["content-type"]).includes("json")
+
+const requestOf = Effect.fnUntraced(function*(flags: InvokeFlags) {
+  if (!namePattern.test(flags.name)) {
+    return yield* new UsageError({ message: `"${flags.name}" is not NAME, NAME:ALIAS or NAME@VERSION` })
+  }
+  const wanted = flags.method?.toUpperCase() ?? (flags.data === undefined ? "GET" : "POST")
+  const method = methods.find((name) => name === wanted)
+  if (method === undefined) {
+    return yield* new UsageError({ message: `--method: "${flags.method}" is none of ${methods.join(", ")}` })
+  }
+  const path = flags.path === undefined || flags.path === "" ? "" : flags.path.replace(/^(?=[^/?])/, "/")
+  const headers = yield* headersOf(flags.header)
+  const request: Client.Request = { method, path: `/function/${flags.name}${path}`, headers }
+  return flags.data === undefined ? request : { ...request, ...(yield* CallBody.read(flags.data)) }
+})
+
+/** They follow from the body and the connection. */
+const ours = new Set(["connection", "content-length", "transfer-encoding"])
+
+const headersOf = Effect.fnUntraced(function*(lines: ReadonlyArray<string>) {
+  const headers: Record<string, string> = {}
+  for (const line of lines) {
+    const [, name = "", value = ""] = /^([!#$%&'*+.^_`|~0-9A-Za-z-]+):[ \t]*([\t\x20-\x7e\x80-\xff]*)$/.exec(line) ?? []
+    if (name === "") {
+      return yield* new UsageError({ message: `--header: "${line}" is not a header such as "X-Team: shop"` })
+    }
+    const key = name.toLowerCase()
+    if (ours.has(key)) return yield* new UsageError({ message: `--header: ${name} follows from what is sent` })
+    const before = headers[key]
+    headers[key] = before === undefined ? value : `${before}${key === "cookie" ? "; " : ", "}${value}`
+  }
+  return headers
+})
+
+/** What is kept of an answer that is shown only after its end. */
+const collectBytes = 16 * 1024 * 1024
+
+const collect = (reply: IncomingMessage): Effect.Effect<Uint8Array, CommandError> =>
+  Effect.gen(function*() {
+    const chunks: Array<Uint8Array> = []
+    let size = 0
+    yield* Client.forEachChunk(reply, (chunk) => {
+      size += chunk.byteLength
+      if (size > collectBytes) {
+        return Effect.fail(new CommandError({ message: `the answer is longer than ${collectBytes} bytes` }))
+      }
+      chunks.push(chunk)
+      return Effect.void
+    })
+    return Buffer.concat(chunks)
+  })
+
+const summary = (reply: IncomingMessage, body: Uint8Array) => ({
+  status: reply.statusCode ?? 0,
+  callId: reply.headers["x-call-id"] ?? null,
+  node: reply.headers["x-shoal-node"] ?? null,
+  start: reply.headers["x-shoal-start"] ?? null,
+  version: reply.headers["x-shoal-version"] ?? null,
+  hops: reply.headers["x-shoal-hops"] === undefined ? null : Number(reply.headers["x-shoal-hops"]),
+  contentType: reply.headers["content-type"] ?? null,
+  headers: reply.headers,
+  body: isJson(reply)
+    ? Option.getOrElse(Client.parseJson(body), () => new TextDecoder().decode(body))
+    : new TextDecoder().decode(body)
+})
+
+const refused = (
+  name: string,
+  { body, printed, status }: { readonly status: number; readonly body: Uint8Array; readonly printed: boolean }
+): Effect.Effect<never, CommandError> => {
+  const error = Client.platformError(body)
+  const prefix = `${name} answered ${status}`
+  return Effect.fail(
+    Option.isSome(error)
+      ? Client.failure(error.value, body, { prefix: `${prefix}: `, printed })
+      : new CommandError({ message: prefix, printed })
+  )
+}

@@ -1,0 +1,69 @@
+/** `shoal logs`: what functions and nodes write, from the whole cluster.
+ *
+ * Boundary: the node collects and orders; `LogText` has the text. With --json every event is printed as it came. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Line from "../../telemetry/logs/Line.ts"
+import * as Since from "../../telemetry/logs/Since.ts"
+import * as Client from "../Client.ts"
+import { UsageError } from "../Failure.ts"
+import * as LogStream from "../LogStream.ts"
+import * as LogText from "../LogText.ts"
+import { Session } from "../Session.ts"
+import type { Flags } from "./Query.ts"
+import * as Versions from "./Versions.ts"
+
+export interface LogsFlags extends Flags {
+  /** Undefined: all functions, and the nodes themselves. */
+  readonly name: string | undefined
+  readonly follow: boolean
+  readonly level: string | undefined
+  readonly call: string | undefined
+  readonly since: string | undefined
+  readonly tail: string | undefined
+}
+
+export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  if (flags.name !== undefined) yield* Versions.pathOf(flags.name)
+  const query = yield* queryOf(flags)
+  if (flags.follow) yield* session.serving
+  const style = { color: session.terminal.color, named: flags.name === undefined }
+  let isEmpty = true
+  yield* LogStream.read({
+    server,
+    query,
+    onEvent: (event, json) => {
+      isEmpty = false
+      return session.print(`${flags.json ? json : LogText.render(event, style)}\n`)
+    },
+    onMove: ({ origin }) => session.complain(`shoal: the node ended the log; following it through ${origin}\n`)
+  })
+  if (isEmpty && !flags.json) yield* session.complain("shoal: no lines\n")
+})
+
+const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, since, tail }: LogsFlags) {
+  if (level !== undefined && !Line.levels.some((known) => known === level)) {
+    return yield* new UsageError({ message: `--level: "${level}" is none of ${Line.levels.join(", ")}` })
+  }
+  if (tail !== undefined && !/^\d{1,9}$/.test(tail)) {
+    return yield* new UsageError({ message: `--tail: "${tail}" is not a number of lines` })
+  }
+  // The clock of this machine counts.
+  const from = since === undefined ? Option.none() : Since.parse(since, yield* Clock.currentTimeMillis)
+  if (since !== undefined && Option.isNone(from)) {
+    return yield* new UsageError({
+      message: `--since: "${since}" is neither a time such as 2026-01-31T12:00:00Z nor a duration such as 10m`
+    })
+  }
+  return {
+    ...(name === undefined ? {} : { function: name }),
+    ...(follow ? { follow: "true" } : {}),
+    ...(level === undefined ? {} : { level }),
+    ...(call === undefined ? {} : { call }),
+    ...(Option.isNone(from) ? {} : { since: Since.format(from.value) }),
+    ...(tail === undefined ? {} : { tail })
+  }
+})

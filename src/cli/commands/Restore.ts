@@ -1,0 +1,205 @@
+/** `shoal restore FILE [NAME...]`: verifies the whole archive, then loads it into a cluster one function at a time.
+ *
+ * Each function is restored atomically, and repeating the command is safe. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Schedule from "effect/Schedule"
+import * as Stream from "effect/Stream"
+import type * as Archive from "../../admin/backup/Archive.ts"
+import { type Restore, Restored, type SavedFunction } from "../../admin/backup/BackupShapes.ts"
+import * as Snapshot from "../../catalog/Snapshot.ts"
+import * as Manifest from "../../functions/Manifest.ts"
+import * as Release from "../../rollout/Release.ts"
+import * as BackupFile from "../BackupFile.ts"
+import * as Client from "../Client.ts"
+import { CommandError } from "../Failure.ts"
+import * as Progress from "../Progress.ts"
+import { Session } from "../Session.ts"
+import * as Table from "../Table.ts"
+import * as Backup from "./Backup.ts"
+import * as Query from "./Query.ts"
+
+export interface Flags extends Backup.Flags {
+  readonly names: ReadonlyArray<string>
+  readonly overwrite: boolean
+  readonly dryRun: boolean
+}
+
+interface Row {
+  readonly name: string
+  /** `repaired`: the function was unchanged, but had lost code. `missing`: the backup has no usable version of it. */
+  readonly outcome: Snapshot.Outcome | "repaired" | "missing"
+  /** The live version in the backup. */
+  readonly live: string | null
+  readonly versions: number
+}
+
+interface Run {
+  readonly server: URL
+  readonly flags: Flags
+  readonly inventory: BackupFile.Inventory
+  readonly selected: ReadonlySet<string>
+  readonly rows: Array<Row>
+  readonly warnings: Array<string>
+  /** The function being restored. */
+  current?: { readonly request: Restore; readonly preview: Restored } | undefined
+}
+
+/** Every request is idempotent, so brief failures such as a change of master are retried. */
+const send = (server: URL, request: Client.Request): Effect.Effect<unknown, CommandError> =>
+  Client.json(server, request, "60 seconds").pipe(
+    Effect.retry({ while: ({ retryable }) => retryable === true, times: 3, schedule: Schedule.exponential(250) }),
+    Effect.mapError(Backup.explainOldNode)
+  )
+
+const post = (server: URL, request: Restore): Effect.Effect<Restored, CommandError> =>
+  send(server, {
+    method: "POST",
+    path: "/system/restore",
+    contentType: "application/json",
+    body: JSON.stringify(request)
+  })
+    .pipe(Effect.flatMap((response) => Query.decode(Restored, response, "the restore")))
+
+const begin = Effect.fnUntraced(function*(run: Run, saved: SavedFunction) {
+  const { name } = saved.function
+  if (!run.selected.has(name)) return
+  const snapshot = Snapshot.without(saved.function, run.inventory.functions.get(name)?.missing ?? [])
+  if (snapshot === undefined) return void run.rows.push({ name, outcome: "missing", live: null, versions: 0 })
+  const request = { ...saved, function: snapshot, overwrite: run.flags.overwrite }
+  run.current = { request, preview: yield* post(run.server, { ...request, dryRun: true }) }
+})
+
+const upload = Effect.fnUntraced(function*({ current, flags, server }: Run, { bytes, digest, kind }: Archive.Blob) {
+  if (flags.dryRun || current === undefined || current.preview.missing.length === 0) return
+  yield* send(server, { method: "PUT", path: `/system/${kind}/${digest}`, body: bytes })
+})
+
+const finish = Effect.fnUntraced(function*(run: Run) {
+  if (run.current === undefined) return
+  const { preview, request } = run.current
+  const { name, outcome } = run.flags.dryRun ? preview : yield* post(run.server, request)
+  run.current = undefined
+  run.rows.push({
+    name,
+    outcome: outcome === "unchanged" && preview.missing.length > 0 ? "repaired" : outcome,
+    live: Snapshot.target(request.function, Manifest.live) ?? null,
+    versions: request.function.versions.length
+  })
+  const isWritten = outcome === "restored" || outcome === "overwritten"
+  if (isWritten && request.rollout !== undefined && !Release.isOver(request.rollout)) {
+    run.warnings.push(`the rollout of ${name} is not resumed; its canary is available as ${name}:rollout`)
+  }
+})
+
+/** Keeps the node from collecting the first bundles of a slow upload before the last ones arrive. */
+const keepUploads = (run: Run): Effect.Effect<never> =>
+  Effect.suspend(() =>
+    run.current === undefined ? Effect.void : Effect.ignore(post(run.server, { ...run.current.request, dryRun: true }))
+  )
+    .pipe(Effect.delay("2 minutes"), Effect.forever)
+
+const apply = (run: Run, event: Archive.Event): Effect.Effect<void, CommandError> => {
+  switch (event._tag) {
+    case "Header":
+      return Effect.void
+    case "Begin":
+      return begin(run, event.saved)
+    case "Blob":
+      return upload(run, event.blob)
+    case "End":
+      return finish(run)
+  }
+}
+
+/** Returns the functions to restore, or fails if the backup cannot supply them. */
+const select = Effect.fnUntraced(function*(inventory: BackupFile.Inventory, { allowMissing, file, names }: Flags) {
+  const all = [...inventory.functions.keys()]
+  const unknown = names.filter((name) => !inventory.functions.has(name))
+  if (unknown.length > 0) {
+    return yield* new CommandError({
+      reason: "not-in-backup",
+      message: `${file} does not contain ${BackupFile.list(unknown)}; nothing was restored`,
+      remedy: `It contains ${BackupFile.list(all) || "no functions"}.`
+    })
+  }
+  const selected = new Set(names.length === 0 ? all : all.filter((name) => names.includes(name)))
+  const missing = inventory.missing(selected)
+  if (missing.length === 0 || allowMissing) return selected
+  return yield* new CommandError({
+    reason: "incomplete",
+    message: `${file} lacks the code or assets of ${BackupFile.list(missing)}; nothing was restored`,
+    remedy: "Pass --allow-missing to restore everything else. Aliases then fall back to their previous versions.",
+    answer: { missing }
+  })
+})
+
+/** Adds how far the restore got to an error. */
+const stopped = ({ rows, selected }: Run, error: CommandError): CommandError => {
+  const remaining = [...selected].slice(rows.length)
+  const { reason = "failed", remedy, retryable = false } = error
+  const progress = `Stopped after ${rows.length} of ${BackupFile.count(selected.size, "function")}, ` +
+    `with ${BackupFile.list(remaining) || "none"} remaining. Fix the cause and run the command again to continue.`
+  return new CommandError({
+    reason,
+    retryable,
+    message: error.message,
+    remedy: remedy === undefined ? progress : `${remedy}\n${progress}`,
+    answer: { ...error.answer, functions: rows, remaining }
+  })
+}
+
+const report = Effect.fnUntraced(function*({ flags, rows, warnings }: Run) {
+  const session = yield* Session
+  if (!flags.json && rows.length > 0) {
+    const cells = rows.map((row) => [row.name, row.outcome, row.live?.slice(0, 12) ?? "-", String(row.versions)])
+    yield* session.print(
+      `${Table.render(["NAME", "RESULT", "LIVE IN BACKUP", "VERSIONS"], cells, Query.style(session))}\n`
+    )
+  }
+  for (const warning of warnings) yield* session.complain(`shoal: ${warning}\n`)
+})
+
+export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
+  const { env, print } = yield* Session
+  const { dryRun, file } = flags
+  const server = yield* Client.serverUrl(flags.server, env)
+  const events = yield* BackupFile.open(file)
+  const inventory = new BackupFile.Inventory()
+  yield* Progress.unless(flags.json, () => `verifying: ${inventory.progress}`, Stream.runForEach(events, inventory.add))
+  const selected = yield* select(inventory, flags)
+  const missing = inventory.missing(selected)
+  const warnings = missing.length === 0 ? [] : [`skipped incomplete versions: ${BackupFile.list(missing)}`]
+  const run: Run = { server, flags, inventory, selected, rows: [], warnings }
+  yield* Effect.forkScoped(keepUploads(run))
+  const progress = (): string => `${run.rows.length} of ${BackupFile.count(selected.size, "function")}`
+  yield* Progress.unless(
+    flags.json,
+    () => `restoring: ${progress()}`,
+    Stream.runForEach(events, (event) => apply(run, event))
+  ).pipe(
+    Effect.mapError((error) => stopped(run, error)),
+    Effect.onInterrupt(() =>
+      Effect.sync(() => warnings.push(`interrupted after ${progress()}; run the command again to continue`))
+    ),
+    Effect.ensuring(report(run))
+  )
+  const result = { file, createdAt: inventory.createdAt, dryRun, functions: run.rows, missing }
+  const conflicts = run.rows.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name)
+  if (conflicts.length > 0 && !dryRun) {
+    return yield* new CommandError({
+      reason: "conflict",
+      message: `did not restore ${BackupFile.list(conflicts)}: already deployed with a different version`,
+      remedy: "Pass --overwrite to switch to the version in the backup.",
+      answer: result
+    })
+  }
+  const changed = run.rows.filter(({ outcome }) => ["restored", "overwritten", "repaired"].includes(outcome)).length
+  yield* print(
+    flags.json
+      ? `${Formatter.formatJson(result, { space: 2 })}\n`
+      : `${dryRun ? "would restore" : "restored"} ${
+        BackupFile.count(changed, "function")
+      } from the backup of ${result.createdAt}\n`
+  )
+}, Effect.scoped)

@@ -1,0 +1,176 @@
+/** Functions that are released in steps: the flags of `shoal deploy --share`, and `shoal rollout NAME`.
+ *
+ * Boundary: reads what people type and prints what a node answers; the rest is the cluster's. */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+import type * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as ShareText from "../../config/ShareText.ts"
+import * as DurationText from "../../os/DurationText.ts"
+import * as Client from "../Client.ts"
+import { UsageError } from "../Failure.ts"
+import * as Progress from "../Progress.ts"
+import * as Report from "../Report.ts"
+import { Session } from "../Session.ts"
+import type * as Table from "../Table.ts"
+import { paint } from "../Table.ts"
+import * as Query from "./Query.ts"
+import * as Versions from "./Versions.ts"
+
+export interface StepFlags {
+  readonly share?: string | undefined
+  readonly hold?: string | undefined
+  readonly calls?: string | undefined
+  readonly deadline?: string | undefined
+  readonly byHand?: boolean | undefined
+}
+
+/** What people typed behind --share, read by one of `ShareText`. */
+const given = <A>(share: Result.Result<A, string>): Effect.Effect<A, UsageError> =>
+  Effect.mapError(Effect.fromResult(share), (why) => new UsageError({ message: `--share: ${why}` }))
+
+const millisOf = Effect.fnUntraced(function*(flag: string, text: string | undefined) {
+  if (text === undefined) return undefined
+  const duration = DurationText.parse(text)
+  if (Option.isSome(duration)) return Duration.toMillis(duration.value)
+  return yield* new UsageError({ message: `--${flag}: "${text}" is not a duration, such as 30s, 5m or 2h` })
+})
+
+/** What a deploy in steps asks for; undefined for one at once. */
+export const stepsOf = Effect.fnUntraced(function*(flags: StepFlags) {
+  const { byHand = false, calls, deadline, hold, share } = flags
+  if (share === undefined) {
+    const lone = Object.entries({ hold, calls, deadline, "by-hand": byHand || undefined })
+      .find(([, value]) => value !== undefined)
+    if (lone === undefined) return undefined
+    return yield* new UsageError({ message: `--${lone[0]}: needs a --share beside it, such as --share 10%` })
+  }
+  const shares = yield* given(ShareText.parseAll(share))
+  if (shares.length === 0) return undefined
+  if (calls !== undefined && !/^[1-9]\d{0,8}$/.test(calls)) {
+    return yield* new UsageError({ message: `--calls: "${calls}" is not a whole number above 0` })
+  }
+  const [holdMs, deadlineMs] = [yield* millisOf("hold", hold), yield* millisOf("deadline", deadline)]
+  return {
+    shares,
+    ...(holdMs === undefined ? {} : { holdMs }),
+    ...(calls === undefined ? {} : { calls: Number(calls) }),
+    ...(byHand ? { byHand } : {}),
+    ...(deadlineMs === undefined ? {} : { deadlineMs })
+  }
+})
+
+const Counts = Schema.Struct({ calls: Schema.Finite, errors: Schema.Finite })
+const Numbers = Schema.Struct({ former: Counts, next: Counts })
+
+export const Rollout = Schema.Struct({
+  name: Schema.String,
+  from: Schema.String,
+  to: Schema.String,
+  phase: Schema.String,
+  paused: Schema.NullOr(Schema.String),
+  share: Schema.Finite,
+  shares: Schema.Array(Schema.Finite),
+  holdMs: Schema.Finite,
+  calls: Schema.Finite,
+  byHand: Schema.Boolean,
+  since: Schema.String,
+  deadline: Schema.String,
+  numbers: Numbers,
+  verdict: Schema.NullOr(
+    Schema.Struct({ outcome: Schema.String, reason: Schema.String, at: Schema.String, numbers: Numbers })
+  )
+})
+export type Rollout = typeof Rollout.Type
+
+const reasons: Readonly<Record<string, string>> = {
+  judged: "it did as well as the former version",
+  "by-hand": "a person decided it",
+  errors: "it failed clearly more often than the former version",
+  deadline: "the deadline had come",
+  superseded: "another version was made live"
+}
+const pauses: Readonly<Record<string, string>> = {
+  "by-hand": "paused by a person",
+  "no-traffic": "paused: too few calls came to judge it",
+  "cannot-roll-back": "paused: it does badly, and the former version cannot serve"
+}
+
+const countsText = ({ calls, errors }: typeof Counts.Type): string =>
+  calls === 0 ? "no calls" : `${errors} of ${calls} calls failed (${(100 * errors / calls).toFixed(1)}%)`
+
+const outcomeOf = ({ from, to, verdict }: Rollout): string => {
+  if (verdict === null) return "ended"
+  const why = reasons[verdict.reason] ?? verdict.reason
+  const serving = { promoted: to, returned: from }[verdict.outcome]
+  return serving === undefined
+    ? `given up, because ${why}`
+    : `${Report.shortVersion(serving)} has all calls, because ${why}`
+}
+
+/** What happens next, and what a person can do. */
+const outlook = ({ byHand, calls, deadline, name, paused, phase, shares, share }: Rollout): string => {
+  const further = shares.find((one) => one > share)
+  const next = further === undefined ? "all calls" : `${further}%`
+  const until = `goes back at ${Report.time(deadline)} otherwise`
+  if (phase === "promoting" || phase === "returning") return "every node is being told"
+  if (paused === "by-hand") return `\`shoal rollout ${name} resume\` continues, \`promote\` gives it ${next}; ${until}`
+  if (paused !== null) return `\`shoal rollout ${name} promote\` gives it ${next}, \`abort\` ends it`
+  return byHand
+    ? `\`shoal rollout ${name} promote\` gives it ${next}; ${until}`
+    : `${next} after ${calls} calls that are as good as the former version's; ${until}`
+}
+
+/** How a rollout stands, a line for each thing. */
+export const describe = (rollout: Rollout, style: Table.Style): string => {
+  const { from, name, numbers, paused, phase, share, to, verdict } = rollout
+  const isOver = phase === "over"
+  const state = isOver
+    ? outcomeOf(rollout)
+    : `${Report.shortVersion(to)} has ${share}% of the calls${paused === null ? "" : `, ${pauses[paused] ?? paused}`}`
+  const { former, next } = isOver && verdict !== null ? verdict.numbers : numbers
+  const lines: ReadonlyArray<readonly [string, string]> = [
+    [name, state],
+    ["new", `${Report.shortVersion(to)}: ${countsText(next)}`],
+    ["former", `${Report.shortVersion(from)}: ${countsText(former)}`],
+    ...(isOver ? [] : [["next", outlook(rollout)] as const])
+  ]
+  const width = Math.max(...lines.map(([title]) => title.length)) + 2
+  return lines.map(([title, text]) => `${paint(title.padEnd(width), "dim", style)}${text}`).join("\n")
+}
+
+export interface Flags extends Query.Flags {
+  readonly name: string
+  readonly action: string | undefined
+  readonly share?: string | undefined
+}
+
+const actions = ["status", "promote", "pause", "resume", "abort"]
+
+/** For the change and the word of every node. */
+const patience = "30 seconds"
+
+export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {
+  const session = yield* Session
+  const { action = "status", json, name } = flags
+  if (!actions.includes(action)) {
+    return yield* new UsageError({ message: `"${action}" is not one of ${actions.join(", ")}` })
+  }
+  const share = flags.share === undefined ? undefined : yield* given(ShareText.parse(flags.share))
+  if (share !== undefined && action !== "promote") {
+    return yield* new UsageError({ message: "--share: only `promote` takes one" })
+  }
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const path = `${yield* Versions.pathOf(name)}/rollout`
+  const body = Formatter.formatJson({ action, ...(share === undefined ? {} : { share }) })
+  const request: Client.Request = action === "status"
+    ? { method: "GET", path }
+    : { method: "POST", path, body, contentType: "application/json" }
+  const asking = Effect.mapError(Client.json(server, request, patience), Versions.needsNewer)
+  const value = yield* json ? asking : Progress.during(`telling every node of ${name}`, asking)
+  if (json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
+  const decoded = yield* Query.decode(Rollout, value, "the question for the rollout")
+  yield* session.print(`${describe(decoded, Query.style(session))}\n`)
+})

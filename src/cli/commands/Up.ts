@@ -1,0 +1,80 @@
+/** `shoal up`: one node in this process, until it is asked to leave.
+ *
+ * Says one line when it takes requests. With --die-with-parent (for `shoal dev`) it also leaves when stdin ends, so that
+ * no node outlives the process that started it.
+ * Boundary: `NodeSettings` judges the flags, `src/node` is the node. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Logger from "effect/Logger"
+import * as References from "effect/References"
+import * as Result from "effect/Result"
+import * as ConfigurationFile from "../../config/ConfigurationFile.ts"
+import * as NodeSettings from "../../config/NodeSettings.ts"
+import * as Interfaces from "../../os/Interfaces.ts"
+import * as TextFile from "../../os/TextFile.ts"
+import { fromSettings, ofNode, UsageError } from "../Failure.ts"
+import * as KeyOption from "../KeyOption.ts"
+import * as LogFormat from "../LogFormat.ts"
+import { type Ready, Session } from "../Session.ts"
+
+export interface UpFlags extends NodeSettings.Flags, KeyOption.Flags {
+  readonly config: string | undefined
+  readonly json: boolean
+  readonly dieWithParent: boolean
+}
+
+/** One line per entry, `key=value`, on stderr. */
+export const logger = Logger.layer([Logger.withConsoleError(LogFormat.logfmt)])
+
+/** A node whose parent is gone may still leave in good order, but not for long. */
+const orphanLimit = "2 seconds"
+
+export const up = Effect.fn("Up.up")(function*(flags: UpFlags) {
+  const session = yield* Session
+  const { env, home, hostname, version } = session
+  const file = yield* configuration(flags.config ?? env["SHOAL_CONFIG"])
+  const keys = yield* KeyOption.read(flags, env, file?.values)
+  const resolved = NodeSettings.resolve({
+    flags,
+    env,
+    file,
+    hostname,
+    addressOn: Interfaces.find,
+    textOf: TextFile.readNow,
+    home,
+    version,
+    keyed: keys.length > 0
+  })
+  if (Result.isFailure(resolved)) return yield* new UsageError({ message: resolved.failure })
+  const config = { ...resolved.success, keys, program: { version, entry: session.entry } }
+  yield* session.forget(["SHOAL_KEY"], flags.key !== undefined)
+  const node = yield* session.loadNode(config.dataDir)
+  yield* session.serving
+  const fork = Effect.runForkWith(yield* Effect.context<never>())
+  const say = (event: "listening" | "ready") => (node: Ready) => {
+    const line = flags.json ? Formatter.formatJson({ event, ...node, pid: session.pid }) : describe(node)
+    if (flags.json || event === "ready") fork(session.print(`${line}\n`))
+  }
+  const running = Effect.andThen(
+    KeyOption.inspect(flags, env, file?.values),
+    node.run(config, say("ready"), say("listening"))
+  ).pipe(
+    Effect.mapError(ofNode(config.name)),
+    Effect.provideService(References.MinimumLogLevel, NodeSettings.severities[config.logLevel]),
+    Effect.provide(logger)
+  )
+  yield* flags.dieWithParent ? Effect.raceFirst(running, orphaned(session)) : running
+})
+
+export const configuration = (path: string | undefined) => Effect.mapError(ConfigurationFile.read(path), fromSettings)
+
+const describe = (ready: Ready): string =>
+  `${ready.name} is ready: gossip ${ready.gossip}, http ${withScheme(ready.http)}`
+
+const withScheme = (address: string): string => address.startsWith("http") ? address : `http://${address}`
+
+const orphaned = (session: Session["Service"]): Effect.Effect<void> =>
+  Effect.andThen(
+    session.parentGone,
+    Effect.forkDetach(Effect.andThen(Effect.sleep(orphanLimit), session.abandon))
+  )

@@ -1,0 +1,164 @@
+/** The versions of a function: `shoal versions NAME` lists them, `shoal rollback NAME` returns to an earlier one, and
+ * `shoal remove NAME@VERSION` erases one.
+ *
+ * Boundary: asks one node and prints; which version a rollback means is decided there. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import * as Client from "../Client.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as Progress from "../Progress.ts"
+import * as Report from "../Report.ts"
+import { Session } from "../Session.ts"
+import * as Start from "../Start.ts"
+import * as Table from "../Table.ts"
+import * as Query from "./Query.ts"
+
+export interface Flags extends Query.Flags {
+  readonly name: string
+}
+
+const Described = Schema.Struct({
+  name: Schema.String,
+  aliases: Schema.Record(Schema.String, Schema.NullOr(Schema.String)),
+  versions: Schema.Array(Schema.Struct({
+    version: Schema.String,
+    createdAt: Schema.String,
+    warm: Schema.Array(Schema.String)
+  })),
+  /** Nodes of release 0.1.0 do not tell it. */
+  previous: Schema.optional(Schema.NullOr(Schema.String))
+})
+type Described = typeof Described.Type
+
+/** What a release in steps uses; nothing when there is none, or on a node that knows none. */
+const Running = Schema.Struct({ from: Schema.String, to: Schema.String, share: Schema.Finite, phase: Schema.String })
+type Running = typeof Running.Type
+
+/** The newest first, each with what keeps it in use. */
+const render = (described: Described, running: Running | undefined, style: Table.Style): string => {
+  const { aliases, name, previous, versions } = described
+  const usersOf = (version: string) => [
+    // that of releases in steps stays when one is over
+    ...Object.entries(aliases).filter(([alias, current]) => current === version && alias !== "rollout")
+      .map(([alias]) => alias).sort(),
+    ...(running?.to === version ? [`${running.share}% of the calls`] : [])
+  ]
+  const table = Table.render(
+    ["VERSION", "DEPLOYED", "IN USE", "WARM ON"],
+    [...versions].sort((a, b) => a.createdAt < b.createdAt ? 1 : -1).map(({ createdAt, version, warm }) => {
+      const users = usersOf(version)
+      return [
+        Report.shortVersion(version),
+        Report.time(createdAt),
+        users.length === 0 ? "-" : { text: users.join(", "), color: users.includes("live") ? "green" : undefined },
+        warm.length === 0 ? { text: "nowhere", color: "dim" } : warm.toSorted().join(", ")
+      ]
+    }),
+    style
+  )
+  return previous === undefined || previous === null
+    ? table
+    : `${table}\n\`shoal rollback ${name}\` returns to ${Report.shortVersion(previous)}`
+}
+
+/** The path of a function's administration; fails with what is wrong in the name. */
+export const pathOf = (name: string): Effect.Effect<string, UsageError> =>
+  /^[a-z0-9-]{1,63}$/.test(name) ? Effect.succeed(`/system/functions/${name}`) : Effect.fail(
+    new UsageError({ message: `"${name}" is not the name of a function; \`shoal functions\` lists them` })
+  )
+
+/** What a node of an older release answers to a path that it does not know. */
+export const needsNewer = (error: CommandError): CommandError =>
+  error.answer?.["component"] === "admin" && error.answer["reason"] === "not-found"
+    ? new CommandError({
+      message: "the node is of a release that cannot do this",
+      remedy: "Ask a newer one with --server URL; `shoal members` lists their releases.",
+      answer: error.answer
+    })
+    : error
+
+export const versions = Effect.fn("Versions.versions")(function*(flags: Flags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const value = yield* Client.json(server, { method: "GET", path: yield* pathOf(flags.name) })
+  if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
+  const described = yield* Query.decode(Described, value, "the question for its versions")
+  const rollout = yield* Effect.option(
+    Client.json(server, { method: "GET", path: `${yield* pathOf(flags.name)}/rollout` })
+  )
+  const running = Option.filter(
+    Option.flatMap(rollout, Schema.decodeUnknownOption(Running)),
+    ({ phase }) => phase !== "over"
+  )
+  yield* session.print(`${render(described, Option.getOrUndefined(running), Query.style(session))}\n`)
+})
+
+const RolledBack = Schema.Struct({
+  version: Schema.String,
+  former: Schema.NullOr(Schema.String),
+  unconfirmed: Schema.Array(Schema.String)
+})
+
+/** Longer than a node takes for the start, the copies and the word of the others. */
+const patience = "40 seconds"
+
+/** `NAME@VERSION` says the same as `NAME --to VERSION`. */
+export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & { readonly to: string | undefined }) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const [name = "", at] = flags.name.split("@", 2)
+  const { to = at } = flags
+  const path = `${yield* pathOf(name)}/rollback`
+  const body = Formatter.formatJson(to === undefined ? {} : { version: to })
+  const asking = Client.json(server, { method: "POST", path, body, contentType: "application/json" }, patience).pipe(
+    Effect.mapError((error) => notStarted(needsNewer(error)))
+  )
+  const value = yield* flags.json ? asking : Progress.during(`returning ${name} to an earlier version`, asking)
+  if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
+  const { former, unconfirmed, version } = yield* Query.decode(RolledBack, value, "the rollback")
+  const serves = `${name} serves ${Report.shortVersion(version)}`
+  yield* session.print(
+    former === version
+      ? `${serves} already\n`
+      : `${serves} again${former === null ? "" : ` in place of ${Report.shortVersion(former)}`}\n`
+  )
+  if (unconfirmed.length === 0) return
+  yield* session.complain(
+    `shoal: ${unconfirmed.join(", ")} did not confirm it in time and may serve the former version until heard again\n`
+  )
+})
+
+const Erased = Schema.Struct({ version: Schema.String, unconfirmed: Schema.Array(Schema.String) })
+
+export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const [name = "", ...rest] = flags.name.split("@")
+  const prefix = rest.join("@")
+  const path = `${yield* pathOf(name)}/versions/${prefix}`
+  if (!/^[0-9a-f]{6,64}$/i.test(prefix)) {
+    return yield* new UsageError({
+      message: `"${prefix}" is not a version: give at least 6 digits of one that \`shoal versions ${name}\` lists`
+    })
+  }
+  const value = yield* Effect.mapError(Client.json(server, { method: "DELETE", path }, patience), needsNewer)
+  if (flags.json) return yield* session.print(`${Formatter.formatJson(value)}\n`)
+  const { unconfirmed, version } = yield* Query.decode(Erased, value, "the removal")
+  yield* session.print(
+    `erased ${name}@${Report.shortVersion(version)}; code that no other version uses is deleted in about 10 minutes\n`
+  )
+  if (unconfirmed.length === 0) return
+  yield* session.complain(`shoal: ${unconfirmed.join(", ")} did not confirm and will erase it after reconnecting\n`)
+})
+
+/** An earlier version that does not start any more, as a deploy reports it. */
+const notStarted = (error: CommandError): CommandError => {
+  const start = Start.failed(error.answer)
+  return Option.isNone(start) ? error : new CommandError({
+    message: Start.describe(start.value, []).join("\n"),
+    reason: start.value.reason,
+    ...(error.answer === undefined ? {} : { answer: error.answer })
+  })
+}

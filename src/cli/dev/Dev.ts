@@ -1,0 +1,399 @@
+/** `shoal dev`: a cluster of real processes on this machine, with functions, shown until Ctrl-C.
+ *
+ * Either everything comes up or nothing stays: a node that does not start or a file that does not compile ends all. After
+ * that a node that dies is reported and the others continue, and what is saved is deployed. At the end every node is asked
+ * to leave at the same time.
+ * Boundary: `DevProcess` owns the processes, `DevView` the text; nothing here depends on how a node works. */
+import * as Clock from "effect/Clock"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
+import * as fs from "node:fs/promises"
+import { createServer } from "node:net"
+import { tmpdir } from "node:os"
+import * as path from "node:path"
+import * as Shapes from "../../admin/Shapes.ts"
+import * as NodeSettings from "../../config/NodeSettings.ts"
+import { format, type Secret } from "../../membership/ClusterKey.ts"
+import * as DataFolder from "../../os/DataFolder.ts"
+import * as SystemError from "../../os/SystemError.ts"
+import * as Since from "../../telemetry/logs/Since.ts"
+import * as Client from "../Client.ts"
+import * as Deploy from "../commands/Deploy.ts"
+import * as Query from "../commands/Query.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as KeyOption from "../KeyOption.ts"
+import * as LogStream from "../LogStream.ts"
+import * as Report from "../Report.ts"
+import { type Ready, Session } from "../Session.ts"
+import * as DevEntry from "./DevEntry.ts"
+import * as DevFunctions from "./DevFunctions.ts"
+import * as DevProcess from "./DevProcess.ts"
+import * as DevScreen from "./DevScreen.ts"
+import * as DevUpgrade from "./DevUpgrade.ts"
+import * as DevView from "./DevView.ts"
+
+export interface DevFlags extends KeyOption.Flags {
+  readonly files: ReadonlyArray<string>
+  readonly nodes: string | undefined
+  readonly port: string | undefined
+  readonly dataDir: string | undefined
+  readonly logLevel: string | undefined
+  readonly upgrade: boolean
+  readonly json: boolean
+}
+
+interface Node {
+  readonly process: DevProcess.DevProcess
+  readonly ready: Ready
+}
+
+const maxNodes = 32
+const startLimit = Duration.seconds(30)
+const settleLimit = Duration.seconds(15)
+const lookEvery = "500 millis"
+
+export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
+  const session = yield* Session
+  const started = yield* Clock.currentTimeMillis
+  const options = yield* optionsOf(flags)
+  yield* session.serving
+  return yield* Effect.scoped(Effect.gen(function*() {
+    const screen = yield* DevScreen.make(flags.json)
+    const folder = yield* dataFolder(flags.dataDir)
+    const releases = flags.upgrade ? yield* releasesIn(folder) : undefined
+    // At the same time: a file that does not compile is known before the nodes are up, and ends their start.
+    const [bundles, nodes] = yield* Effect.all(
+      [
+        Deploy.bundleAll(flags.files, { remedy: "rename it" }),
+        startNodes({ ...options, folder, releases, screen })
+      ],
+      { concurrency: "unbounded" }
+    )
+    yield* settled(nodes)
+    const around: DevFunctions.Around = { deploy: deploying(nodes), show: screen.show }
+    const live = yield* Effect.forEach(bundles, (bundle) => DevFunctions.deploy(around, bundle), { concurrency: 4 })
+    const names = bundles.map(({ name }) => name)
+    const millis = (yield* Clock.currentTimeMillis) - started
+    yield* screen.show({ event: "ready", nodes: nodes.length, millis, dataDir: folder, urls: urls(nodes, names) })
+    const following = bundles.map((bundle, at) =>
+      DevFunctions.follow(around, { bundle, path: flags.files[at] ?? "" }, live[at] === true)
+    )
+    const { logLevel } = options
+    const logs = follow(nodes, { screen, logLevel, since: started })
+    const upgrade = releases === undefined
+      ? []
+      : [
+        upgrading({
+          entry: yield* DevEntry.prepare(session.entry),
+          releases,
+          running: session.version,
+          screen,
+          servers: nodes.map(server),
+          areReplaced: () => nodes.every(({ process, ready }) => process.name !== ready.name)
+        })
+      ]
+    return yield* Effect.raceAllFirst([watch(nodes, screen), ends(nodes, screen), logs, ...following, ...upgrade])
+  }))
+})
+
+const optionsOf = (flags: DevFlags) =>
+  Effect.gen(function*() {
+    const count = yield* whole("--nodes", flags.nodes ?? "3", 1, maxNodes)
+    const port = yield* whole("--port", flags.port ?? "8080", 0, 65_535)
+    const logLevel = NodeSettings.logLevels.find((level) => level === (flags.logLevel ?? "warn"))
+    if (logLevel === undefined) {
+      return yield* new UsageError({
+        message: `--log-level: "${flags.logLevel}" is none of ${NodeSettings.logLevels.join(", ")}`
+      })
+    }
+    const { env, forget } = yield* Session
+    const keys = yield* KeyOption.read(flags, env)
+    yield* forget(["SHOAL_KEY"], flags.key !== undefined)
+    return { count, port, insist: flags.port !== undefined, logLevel, key: keys[0] }
+  })
+
+const whole = (flag: string, text: string, least: number, most: number): Effect.Effect<number, UsageError> => {
+  const value = /^\d{1,6}$/.test(text) ? Number(text) : Number.NaN
+  return value >= least && value <= most
+    ? Effect.succeed(value)
+    : Effect.fail(new UsageError({ message: `${flag}: "${text}" is not a whole number from ${least} to ${most}` }))
+}
+
+/** The folder above the nodes' data folders. A temporary one goes when everything has ended. */
+const dataFolder = (given: string | undefined): Effect.Effect<string, CommandError, Scope.Scope> =>
+  given === undefined
+    ? Effect.acquireRelease(
+      attempt(() => fs.mkdtemp(path.join(tmpdir(), "shoal-dev-")), "a temporary folder cannot be made"),
+      (folder) => Effect.ignore(attempt(() => fs.rm(folder, { recursive: true, force: true }), "not removed"))
+    )
+    : Effect.as(attempt(() => DataFolder.make(path.resolve(given)), `--data-dir ${given}`), path.resolve(given))
+
+const attempt = <A>(run: () => Promise<A>, what: string): Effect.Effect<A, CommandError> =>
+  Effect.tryPromise({
+    try: run,
+    catch: (cause) =>
+      new CommandError({ message: `${what}: ${cause instanceof Error ? cause.message : String(cause)}` })
+  })
+
+/** Where the nodes look for releases: empty at first, whatever an earlier run has left. */
+const releasesIn = (folder: string): Effect.Effect<string, CommandError> => {
+  const releases = path.join(folder, "releases")
+  return Effect.as(
+    attempt(
+      () => fs.rm(releases, { recursive: true, force: true }).then(() => DataFolder.make(releases)),
+      "a folder for releases cannot be made"
+    ),
+    releases
+  )
+}
+
+/** The cluster goes on when the release is over. */
+const upgrading = (options: DevUpgrade.Options): Effect.Effect<never, CommandError> =>
+  Effect.andThen(DevUpgrade.run(options), Effect.never)
+
+interface StartOptions {
+  /** Nodes take releases from there. */
+  readonly releases: string | undefined
+  readonly count: number
+  readonly port: number
+  /** The first port was asked for: it is an error when it is in use. */
+  readonly insist: boolean
+  readonly logLevel: string
+  readonly key: Secret | undefined
+  readonly folder: string
+  readonly screen: DevScreen.DevScreen
+}
+
+/** The first node, then all others at once, joined to it. */
+const startNodes = (options: StartOptions) =>
+  Effect.gen(function*() {
+    const session = yield* Session
+    const { releases } = options
+    const entry = yield* DevEntry.prepare(session.entry)
+    const ports = yield* httpPorts(options)
+    const processes: Array<DevProcess.DevProcess> = []
+    yield* Effect.addFinalizer(() => stopAll(processes, options.screen))
+    const start = (index: number, join: ReadonlyArray<string>) =>
+      Effect.gen(function*() {
+        const name = `n${index + 1}`
+        const settings = {
+          name,
+          bind: "127.0.0.1:0",
+          http: `127.0.0.1:${ports[index] ?? 0}`,
+          rpc: "127.0.0.1:0",
+          data: "127.0.0.1:0",
+          "data-dir": path.join(options.folder, name),
+          profile: "local",
+          linger: "200ms",
+          "log-level": options.logLevel,
+          ...(releases === undefined ? {} : DevUpgrade.settings(releases))
+        }
+        const args = [
+          ...Object.entries(settings).flatMap(([flag, value]) => [`--${flag}`, value]),
+          ...join.flatMap((seed) => ["--join", seed])
+        ]
+        const process = yield* Effect.uninterruptible(Effect.tap(
+          DevProcess.start({
+            name,
+            entry,
+            args,
+            env: environment(session.env, options.key),
+            onReplaced: (change) => options.screen.show({ event: "replaced", ...change })
+          }),
+          (process) => Effect.sync(() => processes.push(process))
+        ))
+        const ready = yield* Effect.timeoutOrElse(process.ready, {
+          duration: startLimit,
+          orElse: () => Effect.fail(new CommandError({ message: `${name} was not ready after 30 s` }))
+        })
+        yield* options.screen.show({
+          event: "started",
+          name,
+          pid: process.pid,
+          http: ready.http,
+          gossip: ready.gossip
+        })
+        return { process, ready }
+      })
+    const first = yield* start(0, [])
+    const others = Array.from({ length: options.count - 1 }, (_, index) => start(index + 1, [first.ready.gossip]))
+    return [first, ...(yield* Effect.all(others, { concurrency: "unbounded" }))]
+  })
+
+/** A variable such as SHOAL_NAME is meant for one node and would reach all. The key stays out of the process list. */
+const environment = (env: Readonly<Record<string, string | undefined>>, key: Secret | undefined) => ({
+  ...Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("SHOAL_"))),
+  ...(key === undefined ? {} : { SHOAL_KEY: format(key) })
+})
+
+const httpPorts = ({ count, insist, port }: StartOptions): Effect.Effect<ReadonlyArray<number>, CommandError> =>
+  Effect.gen(function*() {
+    const wanted = Array.from({ length: count }, (_, index) => port === 0 ? 0 : port + index)
+    const refused = yield* Effect.forEach(wanted, refusalOf)
+    if (insist && refused[0] !== undefined) return yield* new CommandError({ message: `--port: ${refused[0]}` })
+    return wanted.map((candidate, index) => refused[index] === undefined ? candidate : 0)
+  })
+
+/** Why a node cannot listen there; nothing when it can. */
+const refusalOf = (port: number): Effect.Effect<string | undefined> =>
+  port > 65_535 ? Effect.succeed("there is no such port") : Effect.callback((resume) => {
+    const host = "127.0.0.1"
+    const server = createServer()
+    server.once("error", (error) => {
+      const why = SystemError.ofListener(SystemError.codeOf(error), { host, port })
+      resume(Effect.succeed(why ?? `${host}:${port} is in use`))
+    })
+    server.listen({ port, host }, () => server.close(() => resume(Effect.undefined)))
+  })
+
+const stopAll = (processes: ReadonlyArray<DevProcess.DevProcess>, screen: DevScreen.DevScreen): Effect.Effect<void> =>
+  Effect.gen(function*() {
+    const running = processes.filter((process) => process.isRunning())
+    if (running.length === 0) return
+    yield* screen.close
+    yield* screen.show({ event: "leaving", nodes: running.length })
+    const killed = yield* Effect.forEach(running, (process) => process.stop, { concurrency: "unbounded" })
+    yield* screen.show({ event: "left", killed: running.filter((_, index) => killed[index]).map(({ name }) => name) })
+  })
+
+const server = (node: Node): URL =>
+  new URL(node.ready.http.startsWith("http") ? node.ready.http : `http://${node.ready.http}`)
+
+/** Every node sees all others alive, and the same master. */
+const settled = (nodes: ReadonlyArray<Node>): Effect.Effect<void, CommandError> =>
+  Effect.gen(function*() {
+    const statuses = yield* Effect.forEach(nodes, (node) => status(server(node)), { concurrency: "unbounded" })
+    const masters = new Set(statuses.map((value) => value.reign?.master ?? undefined))
+    const complete = statuses.every((value) => value.members.alive >= nodes.length)
+    return complete && masters.size === 1 && !masters.has(undefined)
+  }).pipe(
+    Effect.orElseSucceed(() => false),
+    Effect.repeat({ until: (done) => done, schedule: Schedule.spaced("50 millis") }),
+    Effect.asVoid,
+    Effect.timeoutOrElse({
+      duration: settleLimit,
+      orElse: () =>
+        Effect.fail(new CommandError({ message: "the nodes run but did not agree on members and a master in 15 s" }))
+    })
+  )
+
+const status = (server: URL) =>
+  Effect.flatMap(
+    Client.json(server, { method: "GET", path: "/system/status" }, "1 second"),
+    (value) => Query.decode(Report.Status, value, "/system/status")
+  )
+
+/** Deploys through the first node that runs; what a moment refuses is tried again. */
+const deploying = (nodes: ReadonlyArray<Node>) => (bundle: Deploy.Bundle) =>
+  Effect.suspend(() => {
+    const node = nodes.find(({ process }) => process.isRunning())
+    if (node === undefined) return Effect.fail(new CommandError({ message: "no node is left" }))
+    return Deploy.send(server(node), { bundle, name: bundle.name, env: {}, limits: {}, isHeard: true })
+  }).pipe(
+    Effect.map(({ deployed }) => deployed),
+    Effect.retry({ while: isPassing, schedule: Schedule.spaced("200 millis"), times: 50 })
+  )
+
+const isPassing = ({ reason, retryable }: CommandError): boolean => retryable === true || reason === "unreachable"
+
+/** A line to paste for every function, each through another node. */
+const urls = (nodes: ReadonlyArray<Node>, names: ReadonlyArray<string>): ReadonlyArray<string> =>
+  names.flatMap((name, index) => {
+    const node = nodes[index % nodes.length]
+    return node === undefined ? [] : [new URL(`/function/${name}`, server(node)).href]
+  })
+
+/** Looks at the cluster through a running node, indefinitely. */
+const watch = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.Effect<never> =>
+  Effect.forever(Effect.gen(function*() {
+    const snapshot = yield* look(nodes.filter((node) => node.process.isRunning()))
+    yield* screen.update(
+      snapshot,
+      nodes.map(({ process, ready }) => ({
+        name: process.name,
+        pid: process.pid,
+        http: ready.http,
+        running: process.isRunning()
+      }))
+    )
+    yield* Effect.sleep(lookEvery)
+  }))
+
+/** What the first running node answers in time; one that hangs is not waited for. */
+const look = (nodes: ReadonlyArray<Node>): Effect.Effect<DevView.Snapshot | undefined> =>
+  Effect.gen(function*() {
+    for (const node of nodes) {
+      const get = (path: string) => Client.json(server(node), { method: "GET", path }, "1 second")
+      const seen = yield* Effect.result(Effect.all({
+        members: Effect.flatMap(get("/system/members"), (value) => Query.decode(Report.Members, value, "members")),
+        status: Effect.flatMap(get("/system/status"), (value) => Query.decode(Report.Status, value, "status")),
+        functions: Effect.flatMap(
+          get("/system/functions"),
+          (value) => Query.decode(Report.Functions, value, "functions")
+        )
+      }, { concurrency: "unbounded" }))
+      if (Result.isFailure(seen)) continue
+      const release = seen.success.status.releases === true
+        ? yield* Effect.option(
+          Effect.flatMap(get("/system/release"), (value) => Query.decode(Shapes.ReleaseStatus, value, "release"))
+        )
+        : Option.none()
+      return { ...seen.success, release: Option.getOrUndefined(release)?.release ?? undefined }
+    }
+    return undefined
+  })
+
+/** Shows all that functions write, and what nodes log. */
+const follow = (
+  nodes: ReadonlyArray<Node>,
+  { logLevel, screen, since }: {
+    readonly screen: DevScreen.DevScreen
+    readonly logLevel: string
+    /** Lines of an earlier run may lie in the same folder. */
+    readonly since: number
+  }
+): Effect.Effect<never> => {
+  const rank = (level: string) => NodeSettings.logLevels.findIndex((known) => known === level)
+  const last = { at: since, problem: "" }
+  const once = Effect.suspend(() => {
+    const node = nodes.find(({ process }) => process.isRunning())
+    return node === undefined ? Effect.void : LogStream.read({
+      server: server(node),
+      query: { follow: "true", since: Since.format(last.at) },
+      onMove: () => Effect.void,
+      onEvent: (event) => {
+        const said = DevView.said(event)
+        return said.event === "log" && rank(said.level) < rank(logLevel) ? Effect.void : screen.show(said)
+      }
+    })
+  })
+  return Effect.forever(Effect.gen(function*() {
+    const ended = yield* Effect.result(once)
+    last.at = yield* Clock.currentTimeMillis
+    const problem = Result.isFailure(ended) ? ended.failure.message : ""
+    if (problem !== "" && problem !== last.problem) {
+      yield* screen.show({ event: "log", node: "-", level: "warn", message: problem, fields: {} })
+    }
+    last.problem = problem
+    yield* Effect.sleep(lookEvery)
+  }))
+}
+
+/** Reports every process that ends; fails when none is left. */
+const ends = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.Effect<never, CommandError> =>
+  Effect.forEach(nodes, ({ process }) =>
+    Effect.flatMap(process.ended, (how) =>
+      screen.show({
+        event: "ended",
+        name: process.name,
+        pid: process.pid,
+        how: DevProcess.describeEnd(how),
+        expected: how.code === 0,
+        lines: process.lines()
+      })), { concurrency: "unbounded", discard: true }).pipe(
+      Effect.andThen(Effect.fail(new CommandError({ message: "no node is left" })))
+    )

@@ -1,0 +1,357 @@
+/** What `shoal dev` shows: the events of a cluster as lines, and the whole of it as a table. PURE.
+ *
+ * Boundary: compares two looks at the cluster; when to look and where to print is up to `Dev`. */
+import * as ReleaseWords from "../../admin/ReleaseWords.ts"
+import type * as Shapes from "../../admin/Shapes.ts"
+import * as LogEvent from "../../telemetry/logs/Event.ts"
+import * as Report from "../Report.ts"
+import * as Start from "../Start.ts"
+import * as Table from "../Table.ts"
+
+/** One look at the cluster, through one node. */
+export interface Snapshot {
+  readonly members: ReadonlyArray<Report.Member>
+  readonly status: Report.Status
+  readonly functions: ReadonlyArray<Report.Function>
+  /** The last release of Shoal itself. */
+  readonly release?: Shapes.Upgrade | undefined
+}
+
+/** A process of this cluster. `http` is empty until it is ready. */
+export interface Process {
+  readonly name: string
+  readonly pid: number
+  readonly http: string
+  readonly running: boolean
+}
+
+export type Event =
+  | {
+    readonly event: "started"
+    readonly name: string
+    readonly pid: number
+    readonly http: string
+    readonly gossip: string
+  }
+  /** Something that a function is made of was saved: its next version is being started. */
+  | { readonly event: "saved"; readonly name: string }
+  /** A version is live; `node` has started it, which took `tookMs`. */
+  | {
+    readonly event: "deployed"
+    readonly name: string
+    readonly version: string
+    readonly bytes: number
+    readonly node?: string
+    readonly tookMs?: number
+  }
+  /** What was saved last does not compile or does not start; the version before, `serving`, serves on. */
+  | {
+    readonly event: "broken"
+    readonly name: string
+    /** `not-bundled`, `start-failed`, or why the node did not take it */
+    readonly reason: string
+    readonly message: string
+    readonly node?: string
+    readonly source?: Start.Place | null
+    /** the last lines that it wrote */
+    readonly lines?: ReadonlyArray<string>
+    readonly serving?: string | null
+  }
+  | {
+    readonly event: "ready"
+    readonly nodes: number
+    readonly millis: number
+    readonly dataDir: string
+    readonly urls: ReadonlyArray<string>
+  }
+  | { readonly event: "member"; readonly id: string; readonly status: string; readonly role: string }
+  | { readonly event: "reign"; readonly epoch: number; readonly master: string | null }
+  | {
+    readonly event: "function"
+    readonly name: string
+    readonly version: string
+    readonly nodes: ReadonlyArray<string>
+  }
+  | { readonly event: "removed"; readonly name: string }
+  /** What a function wrote, or why it failed; `node` ran it. */
+  | {
+    readonly event: "output"
+    readonly name: string
+    readonly node: string
+    readonly level: string
+    readonly text: string
+  }
+  /** A line of the log of a node. */
+  | {
+    readonly event: "log"
+    readonly node: string
+    readonly level: string
+    readonly message: string
+    readonly fields: Readonly<Record<string, string>>
+  }
+  /** Lines that came faster than they are kept or shown. */
+  | { readonly event: "lost"; readonly name: string; readonly node: string; readonly lines: number }
+  | {
+    readonly event: "ended"
+    readonly name: string
+    readonly pid: number
+    readonly how: string
+    readonly expected: boolean
+    readonly lines: ReadonlyArray<string>
+  }
+  /** A node of another release has taken the place of `former`. */
+  | { readonly event: "replaced"; readonly former: string; readonly name: string; readonly pid: number }
+  /** A step of a release of Shoal, with its reason. */
+  | { readonly event: "step"; readonly at: string; readonly text: string }
+  /** A release of Shoal is over; `calls` were made during it, `lost` of them without an answer of the function. */
+  | {
+    readonly event: "released"
+    readonly from: string
+    readonly to: string
+    readonly outcome: string
+    readonly millis: number
+    readonly calls: number
+    readonly lost: number
+    readonly slowestMs: number
+  }
+  | { readonly event: "leaving"; readonly nodes: number }
+  | { readonly event: "left"; readonly killed: ReadonlyArray<string> }
+
+/** What the log of the cluster has. */
+export const said = (log: LogEvent.Event): Event => {
+  const { node } = log
+  switch (log.event) {
+    case "line":
+      return log.function === null || log.fields !== undefined
+        ? { event: "log", node, level: log.level, message: log.text, fields: fieldsOf(log) }
+        : { event: "output", name: log.function, node, level: log.level, text: log.text }
+    case "lost":
+      return { event: "lost", name: log.function ?? "-", node, lines: log.lines }
+    case "node":
+      return {
+        event: "log",
+        node,
+        level: log.problem === LogEvent.left ? "info" : "warn",
+        message: log.problem,
+        fields: {}
+      }
+  }
+}
+
+/** With the function that a node speaks of. */
+const fieldsOf = (
+  { fields = {}, function: name }: LogEvent.Event & { readonly event: "line" }
+): Readonly<Record<string, string>> => name === null ? fields : { ...fields, function: name }
+
+/** What is new since the last look; everything, when there was none. */
+export const changes = (before: Snapshot | undefined, now: Snapshot): ReadonlyArray<Event> => [
+  ...reignChange(before, now),
+  ...memberChanges(before, now),
+  ...functionChanges(before, now),
+  ...stepsSince(before, now)
+]
+
+/** Steps of a release that came since the last look. */
+export const stepsSince = (before: Snapshot | undefined, now: Snapshot): ReadonlyArray<Event> => {
+  const key = ({ at, text }: Shapes.Upgrade["steps"][number]) => `${at} ${text}`
+  const known = new Set(before?.release?.steps.map(key))
+  return (now.release?.steps ?? []).filter((step) => !known.has(key(step))).map(({ at, text }) => ({
+    event: "step",
+    at,
+    text
+  }))
+}
+
+const reignChange = (before: Snapshot | undefined, now: Snapshot): ReadonlyArray<Event> => {
+  const reign = now.status.reign
+  if (reign === undefined || reign === null) return []
+  const old = before?.status.reign
+  if (old?.epoch === reign.epoch && old.master === reign.master) return []
+  return [{ event: "reign", epoch: reign.epoch, master: reign.master }]
+}
+
+const memberChanges = (before: Snapshot | undefined, now: Snapshot): ReadonlyArray<Event> => {
+  const old = new Map(before?.members.map((member) => [member.id, member]))
+  return now.members.flatMap((member): ReadonlyArray<Event> => {
+    const was = old.get(member.id)
+    const same = was !== undefined && was.status === member.status && was.role === member.role &&
+      was.startedAt === member.startedAt
+    return same ? [] : [{ event: "member", id: member.id, status: member.status, role: member.role ?? "-" }]
+  })
+}
+
+const functionChanges = (before: Snapshot | undefined, now: Snapshot): ReadonlyArray<Event> => {
+  const old = new Map(before?.functions.map((fn) => [fn.name, fn]))
+  const current = new Set(now.functions.map((fn) => fn.name))
+  const changed = now.functions.flatMap((fn): ReadonlyArray<Event> => {
+    const was = old.get(fn.name)
+    const nodes = fn.warm.toSorted()
+    const same = was !== undefined && was.version === fn.version && was.warm.toSorted().join() === nodes.join()
+    return same ? [] : [{ event: "function", name: fn.name, version: Report.shortVersion(fn.version ?? "-"), nodes }]
+  })
+  const removed = [...old.keys()].filter((name) => !current.has(name))
+  return [...changed, ...removed.map((name): Event => ({ event: "removed", name }))]
+}
+
+/** An event as a line of text; some have more than one. */
+export const describe = (event: Event): string => {
+  switch (event.event) {
+    case "started":
+      return `node      ${event.name} runs as process ${event.pid}, http://${event.http}`
+    case "deployed":
+      return `deployed  ${event.name} (${event.version}, ${event.bytes} bytes)${
+        event.node === undefined ? "" : `, started on ${event.node} in ${Start.duration(event.tookMs ?? 0)}`
+      }`
+    case "saved":
+      return `saved     ${event.name}`
+    case "broken":
+      return event.message.split("\n").map((line, at) =>
+        `${at === 0 ? "broken    " : "          "}${Table.clean(line)}`
+      )
+        .join("\n")
+    case "ready":
+      return [
+        `ready     ${event.nodes} ${event.nodes === 1 ? "node" : "nodes"} in ${
+          (event.millis / 1000).toFixed(1)
+        } s, data in ${event.dataDir}`,
+        ...event.urls.map((url) => `          curl ${url}`)
+      ].join("\n")
+    case "member":
+      return `member    ${Table.clean(event.id)} is ${event.status}${
+        Report.isGone(event.status) ? "" : `, ${event.role}`
+      }`
+    case "reign":
+      return `reign     ${event.master ?? "no node"} is master, epoch ${event.epoch}`
+    case "function":
+      return `function  ${event.name} (${event.version}) is warm ${
+        event.nodes.length === 0 ? "nowhere" : `on ${event.nodes.join(", ")}`
+      }`
+    case "removed":
+      return `function  ${event.name} is removed`
+    case "output":
+      return event.text.split("\n").map((line) => `${event.name.padEnd(9)} ${event.node} | ${Table.clean(line)}`).join(
+        "\n"
+      )
+    case "log":
+      return `log       ${event.node} | ${event.level}: ${Table.clean(event.message)}${
+        Object.entries(event.fields).map(([key, value]) => ` ${key}=${Table.clean(value)}`).join("")
+      }`
+    case "lost":
+      return `${event.name.padEnd(9)} ${event.node} | ${event.lines} lines are missing`
+    case "ended":
+      return [
+        `node      ${event.name}, process ${event.pid}, ${event.how}`,
+        ...(event.expected ? [] : event.lines.map((line) => `          ${event.name} | ${Table.clean(line)}`))
+      ].join("\n")
+    case "replaced":
+      return `node      ${event.name} runs as process ${event.pid}, in the place of ${event.former}`
+    case "step":
+      return `release   ${Report.time(event.at).slice(11)} ${Table.clean(event.text)}`
+    case "released": {
+      const { calls, from, lost, millis, outcome, slowestMs, to } = event
+      const what = outcome === "promoted" ? `${to} has replaced ${from}` : `${to} was given up, ${from} serves`
+      return `released  ${what} in ${
+        (millis / 1000).toFixed(1)
+      } s: ${calls} calls, ${lost} lost, the slowest ${slowestMs} ms`
+    }
+    case "leaving":
+      return `leaving   ${event.nodes} ${event.nodes === 1 ? "node" : "nodes"}`
+    case "left":
+      return event.killed.length === 0
+        ? "left      every process has ended"
+        : `left      every process has ended; killed because they took too long: ${event.killed.join(", ")}`
+  }
+}
+
+/** What came of the last save of a function's files. */
+export type Save = Extract<Event, { readonly event: "saved" | "deployed" | "broken" }>
+
+/** The tables of a terminal: members with their processes, the reign above them, and below them the functions whose files
+ * are followed. */
+export const frame = (
+  snapshot: Snapshot | undefined,
+  processes: ReadonlyArray<Process>,
+  style: Table.Style & { readonly height: number },
+  saves: ReadonlyMap<string, Save> = new Map()
+): string => {
+  if (snapshot === undefined) return "no node answers"
+  const reign = snapshot.status.reign
+  const title = reign?.master === undefined || reign.master === null
+    ? "no reign is known"
+    : `reign ${reign.epoch}: ${reign.master} is master`
+  const members = new Map(snapshot.members.map((member) => [member.id, member]))
+  const known = new Set(processes.map(({ name }) => name))
+  const others = snapshot.members.filter(({ id, status }) => !known.has(id) && status !== "left")
+  const rows = [
+    ...processes.map((node) => row(node.name, members.get(node.name), node, snapshot.functions)),
+    ...others.map((member) => row(member.id, member, undefined, snapshot.functions))
+  ]
+  const head = ["NODE", "ROLE", "STATUS", "RELEASE", "STARTED", "HTTP", "PID", "WARM"]
+  // one release needs no column
+  const spare = snapshot.release === undefined ? head.indexOf("RELEASE") : -1
+  const shown = <A>(line: ReadonlyArray<A>): ReadonlyArray<A> => line.filter((_, column) => column !== spare)
+  const lines = [
+    Table.paint(title, "bold", style),
+    ...(snapshot.release === undefined ? [] : standing(snapshot.release, style)),
+    ...Table.render(shown(head), rows.map(shown), style, leastImportant).split("\n"),
+    ...functionTable(snapshot, saves, style)
+  ]
+  if (lines.length <= style.height) return lines.join("\n")
+  return [...lines.slice(0, style.height - 1), `and ${lines.length - style.height + 1} more`].join("\n")
+}
+
+/** What is wider than the terminal would break the place of the table. */
+const standing = (
+  release: Shapes.Upgrade,
+  { width = Number.POSITIVE_INFINITY }: Table.Style
+): ReadonlyArray<string> => {
+  const next = ReleaseWords.next(release, (at) => Report.time(at).slice(11))
+  return [`release: ${ReleaseWords.standing(release)}`, `next: ${next}`].flatMap((text) =>
+    Table.wrap(Table.clean(text), width)
+  )
+}
+
+/** What a narrow terminal does without, the first first. */
+const leastImportant = ["PID", "STARTED", "WARM"]
+
+const functionTable = (
+  { functions }: Snapshot,
+  saves: ReadonlyMap<string, Save>,
+  style: Table.Style
+): ReadonlyArray<string> => {
+  if (saves.size === 0) return []
+  const rows = [...saves.values()].sort((a, b) => a.name < b.name ? -1 : 1).map((save): ReadonlyArray<Table.Cell> => {
+    const version = functions.find(({ name }) => name === save.name)?.version ?? undefined
+    return [save.name, version === undefined ? "nothing" : Report.shortVersion(version), verdict(save)]
+  })
+  return ["", ...Table.render(["FUNCTION", "SERVES", "LAST SAVE"], rows, style).split("\n")]
+}
+
+const verdict = (save: Save): Table.Cell => {
+  if (save.event === "saved") return { text: "starting", color: "yellow" }
+  if (save.event === "broken") {
+    const [first = ""] = save.message.split("\n", 1)
+    return { text: first.startsWith(`${save.name} `) ? first.slice(save.name.length + 1) : first, color: "red" }
+  }
+  const { node, tookMs = 0 } = save
+  return { text: node === undefined ? "live" : `live, started in ${Start.duration(tookMs)} on ${node}`, color: "green" }
+}
+
+const row = (
+  name: string,
+  member: Report.Member | undefined,
+  node: Process | undefined,
+  functions: ReadonlyArray<Report.Function>
+): ReadonlyArray<Table.Cell> => {
+  const status = member?.status ?? "unknown"
+  return [
+    name,
+    Report.roleCell({ role: member?.role, status }),
+    { text: status, color: Report.statusColor(status) },
+    member?.release ?? "-",
+    member === undefined ? "-" : Report.time(member.startedAt).slice(11),
+    node?.http ?? "-",
+    node === undefined ? "-" : node.running ? String(node.pid) : { text: "ended", color: "dim" },
+    functions.filter((fn) => fn.warm.includes(name)).map((fn) => fn.name).sort().join(" ")
+  ]
+}

@@ -1,0 +1,79 @@
+/** The keyring of a node, kept in its folder.
+ *
+ * Job: reads the ring, adds what was given at the start, writes every change before it takes effect, and says in the log
+ * what became of each given key (by fingerprint).
+ * Boundary: `Keyring` holds the rules. The file is readable by the node's user alone; a damaged one stops the start,
+ * for a node that made up another ring would part from its cluster silently. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import type { Cipher } from "../../membership/Cipher.ts"
+import * as ClusterKey from "../../membership/ClusterKey.ts"
+import * as Keyring from "../../membership/Keyring.ts"
+import * as Store from "../Store.ts"
+
+export const path = "membership/keyring"
+
+const Text = Schema.fromJsonString(Keyring.Saved)
+const decode = Schema.decodeUnknownOption(Text)
+const encode = Schema.encodeEffect(Text)
+
+/** The keyring file cannot be used. Fault: the disk, or a change by another program. State: nothing was opened. Retry: after
+ * the file was restored, or removed (then the keys given at the start are all there is). */
+export class KeyringDamaged extends Schema.TaggedError<KeyringDamaged>()("KeyringDamaged", { file: Schema.String }) {
+  override get message(): string {
+    return `the keyring file ${this.file} is damaged: restore it, or remove it and start with --key`
+  }
+}
+
+/** Warns about keys that were probably encoded by mistake. They stay valid, because a cluster may already use them. */
+export const check = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey.Secret>): Effect.fn.Return<void> {
+  for (const problem of given.map(ClusterKey.doubt)) {
+    if (problem === undefined) continue
+    yield* Effect.annotateLogs(Effect.logWarning("the cluster key given at the start may be written down wrongly"), {
+      problem
+    })
+  }
+})
+
+/** The ring of the folder with the given keys; undefined when there is no key at all. */
+export const make = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey.Secret>): Effect.fn.Return<
+  Keyring.Keyring["Service"] | undefined,
+  KeyringDamaged | Store.StoreError | Keyring.KeyringError,
+  Store.Store | Cipher
+> {
+  const store = yield* Store.Store
+  const file = yield* store.read(path)
+  const damaged = new KeyringDamaged({ file: store.location(path) })
+  const saved = Option.isNone(file)
+    ? undefined
+    : yield* Effect.mapError(Effect.fromOption(read(file.value)), () => damaged)
+  const made = yield* Keyring.make({ given, saved, save: (ring) => write(store, ring) }).pipe(
+    Effect.catchIf(({ reason }) => reason === "bad-key", () => Effect.fail(damaged))
+  )
+  for (const { id, outcome } of made?.given ?? []) {
+    if (outcome === "known") continue
+    const line = outcome === "installed" ? Effect.logInfo(sentences[outcome]) : Effect.logWarning(sentences[outcome])
+    yield* Effect.annotateLogs(line, { key: id })
+  }
+  return made?.keyring
+})
+
+const sentences = {
+  installed: "installed a cluster key given at the start",
+  removed: "ignored a cluster key given at the start: it was removed from the keyring earlier",
+  full: "ignored a cluster key given at the start: the keyring is full"
+} as const
+
+const read = (bytes: Uint8Array): Option.Option<Keyring.Saved> =>
+  Option.flatMap(Store.unseal(bytes), (text) => decode(new TextDecoder().decode(text)))
+
+const write = (store: Store.Store["Service"], ring: Keyring.Saved): Effect.Effect<void, Keyring.KeyringError> =>
+  Effect.orDie(encode(ring)).pipe(
+    Effect.flatMap((text) => store.replace(path, Store.seal(new TextEncoder().encode(text)))),
+    Effect.catchTag("StoreError", (error) =>
+      Effect.logError("could not save the keyring").pipe(
+        Effect.annotateLogs({ reason: error.reason, detail: error.detail }),
+        Effect.andThen(Effect.fail(new Keyring.KeyringError({ reason: "not-saved", id: "" })))
+      ))
+  )

@@ -1,0 +1,29 @@
+/** The configuration file of a node: settings by the names of their flags, as JSON.
+ *
+ * Boundary: `NodeSettings` says what is allowed in it. */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import { readFile } from "node:fs/promises"
+import * as SystemError from "../os/SystemError.ts"
+import * as TextFile from "../os/TextFile.ts"
+import * as NodeSettings from "./NodeSettings.ts"
+import { SettingsError } from "./SettingsError.ts"
+
+/** No path, no file. */
+export const read = (path: string | undefined): Effect.Effect<NodeSettings.File | undefined, SettingsError> =>
+  Effect.gen(function*() {
+    if (path === undefined || path === "") return undefined
+    const bytes = yield* Effect.tryPromise({
+      try: () => readFile(path),
+      catch: (cause) =>
+        new SettingsError({ reason: "file", message: SystemError.ofReading(cause, "the configuration file", path) })
+    })
+    const text = TextFile.decode(bytes)
+    if (text === undefined) {
+      return yield* new SettingsError({ reason: "usage", message: `${path} is not a text: save it as UTF-8` })
+    }
+    const file = NodeSettings.parseFile(path, text)
+    return Result.isSuccess(file)
+      ? file.success
+      : yield* new SettingsError({ reason: "usage", message: file.failure })
+  })

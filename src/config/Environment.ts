@@ -1,0 +1,85 @@
+/** The settings of a node from the variables of `shoal up`, and the file that SHOAL_CONFIG names. What a
+ * `ConfigProvider` of the program has for a variable wins over the environment of the process. */
+import * as ConfigProvider from "effect/ConfigProvider"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import { homedir, hostname } from "node:os"
+import process from "node:process"
+import * as LibraryLog from "../membership/LibraryLog.ts"
+import * as Interfaces from "../os/Interfaces.ts"
+import * as TextFile from "../os/TextFile.ts"
+import * as ConfigurationFile from "./ConfigurationFile.ts"
+import * as KeySettings from "./KeySettings.ts"
+import * as NodeSettings from "./NodeSettings.ts"
+import { SettingsError } from "./SettingsError.ts"
+
+/** The key of the cluster is taken out of the environment, which functions and handlers inherit; a node that is built again has it from
+ * here. */
+let taken: string | undefined
+
+type Variables = Readonly<Record<string, string | undefined>>
+
+const variables: Effect.Effect<Variables, SettingsError> = Effect.gen(function*() {
+  const env = { ...process.env }
+  taken = env["SHOAL_KEY"] ?? taken
+  Reflect.deleteProperty(process.env, "SHOAL_KEY")
+  const { mapUnsafe } = yield* Effect.context()
+  // the default provider has the variables as they were when it was first used
+  const given = mapUnsafe.has(ConfigProvider.ConfigProvider.key) ? yield* provided : {}
+  return { ...env, SHOAL_KEY: taken, ...given }
+})
+
+const settings: ReadonlyArray<Pick<NodeSettings.Setting, "env" | "lines">> = [
+  { env: "SHOAL_CONFIG" },
+  { env: "SHOAL_KEY" },
+  { env: "SHOAL_KEY_FILE" },
+  ...Object.values(NodeSettings.settings)
+]
+
+const provided: Effect.Effect<Variables, SettingsError> = Effect.gen(function*() {
+  const provider = yield* ConfigProvider.ConfigProvider
+  const found: Record<string, string> = {}
+  for (const { env, lines } of settings) {
+    const node = yield* provider.load([env])
+    if (node?.value !== undefined) found[env] = node.value
+    else if (node?._tag === "Array") {
+      const texts: Array<string> = []
+      for (let i = 0; i < node.length; i++) texts.push((yield* provider.load([env, i]))?.value ?? "")
+      found[env] = texts.join(lines === true ? "\n" : ",")
+    }
+  }
+  return found
+}).pipe(Effect.mapError(({ message }) => new SettingsError({ reason: "file", message })))
+
+/** Builds services with the settings that the command would use. SHOAL_LOG_LEVEL applies to them and to Shoal's layers above them. */
+export const use = <A, E, R>(
+  run: (config: Config) => Effect.Effect<Context.Context<A>, E, R>
+): Effect.Effect<Context.Context<A>, E | SettingsError, R> =>
+  Effect.flatMap(read, ({ logs, ...config }) => {
+    const level = logs ? NodeSettings.severities[config.logLevel] : undefined
+    return Effect.map(LibraryLog.at(level, run(config)), (services) => Context.add(services, LibraryLog.Level, level))
+  })
+
+type Config = Omit<Effect.Success<typeof read>, "logs">
+
+const read = Effect.gen(function*() {
+  const env = yield* variables
+  const file = yield* ConfigurationFile.read(env["SHOAL_CONFIG"])
+  const keys = yield* KeySettings.read({}, env, file?.values)
+  yield* KeySettings.inspect({}, env, file?.values)
+  const resolved = NodeSettings.resolve({
+    flags: {},
+    env,
+    file,
+    hostname: hostname(),
+    addressOn: Interfaces.find,
+    textOf: TextFile.readNow,
+    home: homedir(),
+    version: "0",
+    keyed: keys.length > 0
+  })
+  return Result.isSuccess(resolved)
+    ? { ...resolved.success, keys, logs: env["SHOAL_LOG_LEVEL"] !== undefined }
+    : yield* new SettingsError({ reason: "usage", message: resolved.failure })
+})

@@ -1,0 +1,105 @@
+/** The keys of a cluster as they are given when a node starts: as text, in a variable, or in a file.
+ *
+ * Boundary: reads and judges; a key that is wrong, or in the wrong place, is never repeated. */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import { readFile, stat } from "node:fs/promises"
+import { platform } from "node:os"
+import * as ClusterKey from "../membership/ClusterKey.ts"
+import * as SystemError from "../os/SystemError.ts"
+import * as TextFile from "../os/TextFile.ts"
+import { SettingsError } from "./SettingsError.ts"
+
+/** Values of the flags, where there are any. */
+export interface Flags {
+  readonly key?: string | undefined
+  readonly keyFile?: string | undefined
+}
+
+type Env = Readonly<Record<string, string | undefined>>
+/** Settings of a configuration file, by the names of flags. */
+type File = Readonly<Record<string, unknown>>
+
+/** Far above any list of keys. */
+const maxFileBytes = 16_384
+
+/** All keys given, the one to use first. */
+export const read = Effect.fn("KeySettings.read")(function*(
+  flags: Flags,
+  env: Env,
+  file: File = {}
+): Effect.fn.Return<ReadonlyArray<ClusterKey.Secret>, SettingsError> {
+  const texts: Array<{ readonly text: string; readonly from: string }> = []
+  const given = first(flags.key, env["SHOAL_KEY"], file["key"], "key", "SHOAL_KEY")
+  if (given !== undefined) texts.push(given)
+  const path = fileOf(flags, env, file)
+  if (path !== undefined) {
+    const lines = (yield* readText(path.text, path.from)).split(/\r\n|\r|\n/).filter((line) => line.trim() !== "")
+    if (lines.length === 0) {
+      return yield* new SettingsError({
+        reason: "usage",
+        message: `the key file ${path.text} is empty: write a key into it, see \`shoal key generate\``
+      })
+    }
+    for (const text of lines) texts.push({ text, from: path.text })
+  }
+  const keys: Array<ClusterKey.Secret> = []
+  for (const { from, text } of texts) {
+    const parsed = ClusterKey.parse(text)
+    if (Result.isFailure(parsed)) {
+      return yield* new SettingsError({ reason: "usage", message: `${from}: ${parsed.failure}` })
+    }
+    keys.push(parsed.success)
+  }
+  return keys
+})
+
+/** Logs a warning when every user of this machine can read the key file. */
+export const inspect = (flags: Flags, env: Env, file: File = {}): Effect.Effect<void> => {
+  const path = fileOf(flags, env, file)
+  if (path === undefined) return Effect.void
+  return Effect.flatMap(
+    Effect.promise(() => stat(path.text).then(({ mode }) => mode & 0o004, () => 0)),
+    (readable) =>
+      readable === 0 || platform() === "win32" ? Effect.void : Effect.annotateLogs(
+        Effect.logWarning("every user of this machine can read the cluster's key; restrict its file"),
+        { run: `chmod 600 ${path.text}` }
+      )
+  )
+}
+
+const fileOf = (flags: Flags, env: Env, file: File) =>
+  first(flags.keyFile, env["SHOAL_KEY_FILE"], file["key-file"], "key-file", "SHOAL_KEY_FILE")
+
+const first = (
+  flag: string | undefined,
+  variable: string | undefined,
+  setting: unknown,
+  name: string,
+  env: string
+): { readonly text: string; readonly from: string } | undefined => {
+  if (flag !== undefined) return { text: flag, from: `--${name}` }
+  if (variable !== undefined && variable !== "") return { text: variable, from: env }
+  return typeof setting === "string" ? { text: setting, from: name } : undefined
+}
+
+/** Keys, also cut, encoded otherwise or several of them, are long words of few characters; few paths are. */
+const mayBeKey = (text: string): boolean => text.split(/[\s,;:"']+/).some((word) => /^[\w+/=-]{20,}$/.test(word))
+
+/** `from`: the flag or variable that names the file. */
+export const readText = (path: string, from: string): Effect.Effect<string, SettingsError> =>
+  Effect.tryPromise({
+    try: () =>
+      readFile(path).then((bytes) => {
+        const text = bytes.length > maxFileBytes ? undefined : TextFile.decode(bytes)
+        if (text === undefined) throw new RangeError("too long, or no text")
+        return text
+      }),
+    catch: (cause) =>
+      SystemError.codeOf(cause) !== "EACCES" && mayBeKey(path)
+        ? new SettingsError({
+          reason: "usage",
+          message: `${from} must name a readable file that holds the key; the key itself is given with SHOAL_KEY`
+        })
+        : new SettingsError({ reason: "file", message: SystemError.ofReading(cause, "the key file", path) })
+  })

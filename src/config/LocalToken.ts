@@ -1,0 +1,90 @@
+/** A node's local admin token: a secret in an owner-only file, and the handshake by which the CLI finds it.
+ *
+ * The CLI knows a node's address but not its data directory. It sends a random challenge, and the node's 403 response names the
+ * file and proves that it knows the contents. The proof covers the address that the CLI connected to, so a process on another port
+ * cannot obtain the token by naming the file or by relaying the challenge. */
+import * as Crypto from "node:crypto"
+import * as Fs from "node:fs/promises"
+import type { IncomingHttpHeaders } from "node:http"
+import type { Socket } from "node:net"
+import * as Path from "node:path"
+import { isLoopback } from "../membership/Loopback.ts"
+import * as DataFolder from "../os/DataFolder.ts"
+import * as SystemError from "../os/SystemError.ts"
+import * as TextFile from "../os/TextFile.ts"
+
+export interface LocalToken {
+  /** An absolute path. */
+  readonly file: string
+  readonly token: string
+}
+
+/** A request or a response, as its receiver sees it. */
+interface Message {
+  readonly headers: IncomingHttpHeaders
+  readonly socket: Partial<Pick<Socket, "localAddress" | "localPort" | "remoteAddress" | "remotePort">>
+}
+
+const fileName = "admin-token"
+
+export const fileIn = (dataDir: string): string => Path.resolve(dataDir, fileName)
+
+const read = (file: string): string | undefined =>
+  /^[A-Za-z0-9_-]{32,100}$/.exec(TextFile.readNow(file)?.trim() ?? "")?.[0]
+
+/** Reads the token of a data directory, creating it on first use, and restricts the file to its owner. */
+export const open = async (dataDir: string): Promise<LocalToken> => {
+  const file = fileIn(dataDir)
+  const { mode } = await Fs.stat(file).catch(async (cause: unknown) => {
+    if (SystemError.codeOf(cause) !== "ENOENT") throw cause
+    await DataFolder.make(dataDir)
+    await DataFolder.put(file, `${Crypto.randomBytes(32).toString("base64url")}\n`)
+    return Fs.stat(file)
+  })
+  await Fs.access(file, Fs.constants.R_OK)
+  const token = read(file)
+  if (token === undefined) throw new Error("expected 32 to 100 letters, digits, dashes or underscores")
+  if ((mode & 0o077) !== 0) await Fs.chmod(file, 0o600)
+  return { file, token }
+}
+
+/** Copies the token, if there is one, to the data directory of a replacement node. */
+export const copy = async ({ from, to }: { readonly from: string; readonly to: string }): Promise<void> => {
+  const token = read(fileIn(from))
+  if (token === undefined) return
+  await DataFolder.make(to)
+  await DataFolder.put(fileIn(to), `${token}\n`)
+}
+
+const isSameMachine = ({ localAddress, remoteAddress = "" }: Message["socket"]): boolean =>
+  isLoopback(remoteAddress) || remoteAddress === localAddress
+
+const prove = (
+  token: string,
+  { challenge, host = "", port }: {
+    readonly challenge: string
+    readonly host: string | undefined
+    readonly port: number | undefined
+  }
+): string =>
+  Crypto.createHmac("sha256", token).update(`${host.replace(/^::ffff:/, "")} ${port} ${challenge}`).digest("base64url")
+
+/** Builds the response headers that answer a local client's challenge. Empty for any other request. */
+export const offer = ({ file, token }: LocalToken, { headers, socket }: Message): ReadonlyArray<string> => {
+  const challenge = headers["x-shoal-challenge"]
+  if (typeof challenge !== "string" || !isSameMachine(socket)) return []
+  const proof = prove(token, { challenge, host: socket.localAddress, port: socket.localPort })
+  return ["X-Shoal-Token-File", Buffer.from(file).toString("base64url"), "X-Shoal-Token-Proof", proof]
+}
+
+/** Returns the token that a response points to, provided that this user can read it and the responder already knows it. */
+export const accept = (challenge: string, { headers, socket }: Message): string | undefined => {
+  const named = headers["x-shoal-token-file"]
+  if (typeof named !== "string" || !isSameMachine(socket)) return undefined
+  const file = Buffer.from(named, "base64url").toString()
+  // Opening a UNC path would make Windows contact another machine.
+  const token = Path.basename(file) === fileName && !/^[\\/]{2}/.test(file) ? read(file) : undefined
+  if (token === undefined) return undefined
+  const proof = prove(token, { challenge, host: socket.remoteAddress, port: socket.remotePort })
+  return headers["x-shoal-token-proof"] === proof ? token : undefined
+}

@@ -1,0 +1,522 @@
+/** From flags, SHOAL_* variables and a configuration file to the configuration of one node.
+ *
+ * Boundary: parses and judges values; it reads no environment, file or clock itself, and opens nothing.
+ * A flag wins over its variable, which wins over the file. A failure names the place of the bad value. PURE. */
+import * as Duration from "effect/Duration"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import type * as Handler from "../hooks/Handler.ts"
+import * as DurationText from "../os/DurationText.ts"
+import * as JsonText from "../os/JsonText.ts"
+import * as Endpoint from "./Endpoint.ts"
+import * as HandlerSettings from "./HandlerSettings.ts"
+import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
+import * as ReleaseSettings from "./ReleaseSettings.ts"
+
+/** What `shoal up` needs to run a node. */
+export interface UpConfig extends NodeConfig {
+  readonly logLevel: LogLevel
+  readonly handlers?: Handler.Settings
+}
+
+export const profiles: ReadonlyArray<NodeConfig["profile"]> = ["lan", "wan", "local"]
+
+export type LogLevel = "trace" | "debug" | "info" | "warn" | "error" | "none"
+export const logLevels: ReadonlyArray<LogLevel> = ["trace", "debug", "info", "warn", "error", "none"]
+
+/** The levels as Effect names them. */
+export const severities = {
+  trace: "Trace",
+  debug: "Debug",
+  info: "Info",
+  warn: "Warn",
+  error: "Error",
+  none: "None"
+} as const satisfies Record<LogLevel, string>
+
+export interface Setting {
+  readonly flag: string
+  readonly env: string
+  readonly metavar: string
+  readonly description: string
+  /** Shown in the help. */
+  readonly default?: string
+  /** May be given several times; its variable holds a list separated by commas. */
+  readonly repeated?: true
+  /** Its variable holds one value per line instead. */
+  readonly lines?: true
+}
+
+/** Every setting of `shoal up`, in the order of the help. */
+export const settings = {
+  name: {
+    flag: "name",
+    env: "SHOAL_NAME",
+    metavar: "NAME",
+    description: "Name of the node, unique in the cluster",
+    default: "host name and gossip port"
+  },
+  bind: {
+    flag: "bind",
+    env: "SHOAL_BIND",
+    metavar: "HOST:PORT",
+    description: "Gossip address, UDP and TCP; HOST may be an interface (eth0) or a subnet (10.0.0.0/8)",
+    default: "127.0.0.1:7946"
+  },
+  advertise: {
+    flag: "advertise",
+    env: "SHOAL_ADVERTISE",
+    metavar: "HOST:PORT",
+    description: "Gossip address that other members use",
+    default: "the bound address"
+  },
+  join: {
+    flag: "join",
+    env: "SHOAL_JOIN",
+    metavar: "HOST:PORT",
+    description: "Gossip address of a member to join, retried until it answers; repeatable",
+    repeated: true
+  },
+  http: {
+    flag: "http",
+    env: "SHOAL_HTTP",
+    metavar: "HOST:PORT",
+    description: "HTTP address for function calls and administration",
+    default: "127.0.0.1:8080"
+  },
+  adminAuth: {
+    flag: "admin-auth",
+    env: "SHOAL_ADMIN_AUTH",
+    metavar: "MODE",
+    description: "Whether the admin API needs a token on loopback too: optional, or required for production",
+    default: "optional"
+  },
+  keepAlive: {
+    flag: "keep-alive",
+    env: "SHOAL_KEEP_ALIVE",
+    metavar: "DURATION",
+    description: "How long an idle HTTP connection stays open; a load balancer must close it earlier",
+    default: "620s"
+  },
+  fastHttp: {
+    flag: "fast-http",
+    env: "SHOAL_FAST_HTTP",
+    metavar: "on|off",
+    description: "Whether plain calls of functions are answered without the HTTP server of Node",
+    default: "on"
+  },
+  trustProxy: {
+    flag: "trust-proxy",
+    env: "SHOAL_TRUST_PROXY",
+    metavar: "ADDRESS",
+    description:
+      "Proxy whose X-Forwarded-For, -Proto and -Host count: an address, a network, loopback or none; repeatable",
+    default: "loopback, without -Host",
+    repeated: true
+  },
+  rpc: {
+    flag: "rpc",
+    env: "SHOAL_RPC",
+    metavar: "HOST:PORT",
+    description: "Address for control connections between nodes; port 0 picks a free one",
+    default: "host of --bind, port 0"
+  },
+  data: {
+    flag: "data",
+    env: "SHOAL_DATA",
+    metavar: "HOST:PORT",
+    description: "Address for calls forwarded between nodes; port 0 picks a free one",
+    default: "host of --bind, port 0"
+  },
+  datagramSize: {
+    flag: "datagram-size",
+    env: "SHOAL_DATAGRAM_SIZE",
+    metavar: "BYTES",
+    description: "Largest gossip datagram, for networks that carry less or more than usual",
+    default: "1400"
+  },
+  dataDir: {
+    flag: "data-dir",
+    env: "SHOAL_DATA_DIR",
+    metavar: "DIR",
+    description: "Folder for functions and cluster state, used by one node only",
+    default: "~/.shoal/NAME"
+  },
+  profile: {
+    flag: "profile",
+    env: "SHOAL_PROFILE",
+    metavar: "lan|wan|local",
+    description: "Timing of failure detection",
+    default: "lan"
+  },
+  tag: {
+    flag: "tag",
+    env: "SHOAL_TAG",
+    metavar: "KEY=VALUE",
+    description: "Metadata that other members see; repeatable",
+    repeated: true
+  },
+  release: {
+    flag: "release",
+    env: "SHOAL_RELEASE",
+    metavar: "VERSION",
+    description: "Release that other members see",
+    default: "version of this program"
+  },
+  label: {
+    flag: "label",
+    env: "SHOAL_LABEL",
+    metavar: "LABEL",
+    description: "Name of the cluster; nodes with another label are refused",
+    default: "shoal"
+  },
+  membersFile: {
+    flag: "members-file",
+    env: "SHOAL_MEMBERS_FILE",
+    metavar: "FILE",
+    description: "File that always holds the current members, as JSON"
+  },
+  linger: {
+    flag: "linger",
+    env: "SHOAL_LINGER",
+    metavar: "DURATION",
+    description: "How long a leaving node still accepts requests, so that load balancers notice",
+    default: "5s"
+  },
+  ...HandlerSettings.settings,
+  ...ReleaseSettings.settings,
+  logLevel: {
+    flag: "log-level",
+    env: "SHOAL_LOG_LEVEL",
+    metavar: "LEVEL",
+    description: `Minimum level of log lines on stderr: ${logLevels.join(", ")}`,
+    default: "info"
+  }
+} as const satisfies Record<string, Setting>
+
+export type Key = keyof typeof settings
+
+/** Raw values of the flags as given; absent ones are undefined, or empty when repeatable. */
+export type Flags = { readonly [K in Key]?: string | ReadonlyArray<string> | undefined }
+
+/** A configuration file, read: settings by the names of their flags. */
+export interface File {
+  readonly path: string
+  readonly values: Readonly<Record<string, string | ReadonlyArray<string>>>
+}
+
+export interface Input {
+  readonly flags: Flags
+  readonly file?: File | undefined
+  /** There is a cluster key: addresses that other machines reach may be used. */
+  readonly keyed?: boolean
+  readonly env: Readonly<Record<string, string | undefined>>
+  readonly hostname: string
+  /** The address that this machine has on a network interface or in a subnet. */
+  readonly addressOn?: (place: string) => string | undefined
+  /** The text of a small file; nothing when it cannot be read. */
+  readonly textOf?: (path: string) => string | undefined
+  readonly home: string | undefined
+  readonly version: string
+}
+
+export const resolve = (input: Input): Result.Result<UpConfig, string> =>
+  Result.gen(function*() {
+    const bind = yield* listener(input, "bind", "127.0.0.1:7946")
+    const beside = Endpoint.format({ ...bind, port: 0 }) // other nodes reach all three, or none
+    const advertise = yield* target(input, bind)
+    const http = yield* listener(input, "http", "127.0.0.1:8080")
+    const rpc = yield* listener(input, "rpc", beside)
+    const data = yield* listener(input, "data", beside)
+    const join = yield* seeds(input)
+    const name = yield* nodeName(input, bind)
+    const dataDir = yield* folder(input, name)
+    const profile = yield* choice(input, "profile", profiles, "lan")
+    const logLevel = yield* choice(input, "logLevel", logLevels, "info")
+    const tags = yield* tagsOf(input)
+    const release = yield* word(input, "release", input.version)
+    const label = yield* word(input, "label", "shoal")
+    const membersFile = yield* path(input, "membersFile")
+    const keepAliveMs = yield* keepAlive(input)
+    const fastHttp = yield* choice(input, "fastHttp", ["on", "off"], "on")
+    const adminAuth = yield* choice(input, "adminAuth", ["optional", "required"], "optional")
+    const trustProxy = yield* proxies(input)
+    const lingerMs = yield* linger(input)
+    const datagramBytes = yield* datagramSize(input)
+    const handlers = yield* HandlerSettings.resolve((key) => many(input, key))
+    const releases = yield* ReleaseSettings.resolve((key) => single(input, key), input.textOf ?? (() => undefined))
+    return {
+      name,
+      bind,
+      ...(advertise === undefined ? {} : { advertise }),
+      join,
+      http,
+      rpc,
+      data,
+      dataDir,
+      profile,
+      tags,
+      release,
+      label,
+      ...(membersFile === undefined ? {} : { membersFile }),
+      ...(keepAliveMs === undefined ? {} : { keepAliveMs }),
+      ...(fastHttp === "on" ? {} : { fastHttp: false }),
+      ...(adminAuth === "optional" ? {} : { adminAuth }),
+      ...(trustProxy === undefined ? {} : { trustProxy }),
+      ...(lingerMs === undefined ? {} : { lingerMs }),
+      ...(datagramBytes === undefined ? {} : { datagramBytes }),
+      ...(handlers === undefined ? {} : { handlers }),
+      ...(releases === undefined ? {} : { releases }),
+      logLevel
+    }
+  })
+
+const FileValue = Schema.Union([Schema.String, Schema.Array(Schema.String)])
+const isValue = Schema.is(FileValue)
+const FileValues = Schema.Record(Schema.String, FileValue)
+const AnyObject = Schema.fromJsonString(Schema.Record(Schema.String, Schema.Unknown))
+const FileText = Schema.fromJsonString(FileValues)
+
+/** The first setting whose value is neither a text nor a list of texts. */
+const notText = (text: string): string | undefined =>
+  Object.entries(Result.getOrElse(Schema.decodeResult(AnyObject)(text), () => ({})))
+    .find(([, value]) => !isValue(value))?.[0]
+
+/** Judged in `KeyOption`. */
+const keySettings = new Set(["key", "key-file"])
+
+/** Reads the text of a configuration file: a JSON object of flags without their dashes, lists for repeatable ones. */
+export const parseFile = (path: string, text: string): Result.Result<File, string> => {
+  const mistake = JsonText.mistake(text)
+  if (mistake !== undefined) return Result.fail(`${path}, line ${mistake.line}: ${mistake.cause}`)
+  const values = Schema.decodeResult(FileText)(text)
+  if (Result.isFailure(values)) {
+    const wrong = notText(text)
+    return Result.fail(
+      wrong !== undefined ?
+        `${path}: the value of "${wrong}" must be a text in double quotes, or a list of them` :
+        `${path}: not a JSON object of settings, such as { "bind": "127.0.0.1:7946", "join": ["127.0.0.1:7947"] }`
+    )
+  }
+  for (const [name, value] of Object.entries(values.success)) {
+    const setting: Setting | undefined = Object.values(settings).find(({ flag }) => flag === name)
+    if (keySettings.has(name)) continue
+    if (setting === undefined) return Result.fail(`${path}: there is no setting "${name}"`)
+    if (typeof value !== "string" && setting.repeated !== true) return Result.fail(`${path}: ${name} takes one value`)
+  }
+  return Result.succeed({ path, values: values.success })
+}
+
+interface Given {
+  readonly text: string
+  /** Where the value came from, for messages. */
+  readonly from: string
+}
+
+const many = ({ env, file, flags }: Pick<Input, "flags" | "env" | "file">, key: Key): ReadonlyArray<Given> => {
+  const setting: Setting = settings[key]
+  const given = list(flags[key])
+  if (given.length > 0) return given.map((text) => ({ text: text.trim(), from: `--${setting.flag}` }))
+  const variable = env[setting.env]
+  if (variable !== undefined && variable !== "") {
+    const texts = setting.repeated === true ? variable.split(setting.lines === true ? "\n" : ",") : [variable]
+    return texts.map((text) => ({ text: text.trim(), from: setting.env }))
+  }
+  return list(file?.values[setting.flag]).map((text) => ({ text: text.trim(), from: `${file?.path}: ${setting.flag}` }))
+}
+
+const list = (value: string | ReadonlyArray<string> | undefined): ReadonlyArray<string> =>
+  value === undefined ? [] : typeof value === "string" ? [value] : value
+
+const single = (input: Pick<Input, "flags" | "env" | "file">, key: Key): Given | undefined => many(input, key).at(-1)
+
+const endpoint = (given: Given): Result.Result<Endpoint.Endpoint, string> =>
+  Result.mapError(Endpoint.parse(given.text), (why) => {
+    const isFolder = given.from === "--data" && given.text.includes("/")
+    return `${given.from}: ${why}${isFolder ? "; a folder is given by --data-dir" : ""}`
+  })
+
+/** An address of this machine, which may be given by its interface or subnet. */
+const own = ({ addressOn }: Input, given: Given): Result.Result<Endpoint.Endpoint, string> => {
+  const [, bracketed, plain, port = ""] = /^(?:\[([^[\]]+)\]|([^[\]:]+)):(\d{1,5})$/.exec(given.text) ?? []
+  const place = bracketed ?? plain ?? ""
+  const isSubnet = place.includes("/") && isNetwork(place)
+  const host = isSubnet || plain !== undefined && !Endpoint.isIPv4(plain) ? addressOn?.(place) : undefined
+  return isSubnet && host === undefined
+    ? Result.fail(`${given.from}: this machine has no address in ${place}`)
+    : endpoint(host === undefined ? given : { ...given, text: Endpoint.format({ host, port: Number(port) }) })
+}
+
+const listener = (input: Input, key: "bind" | "http" | "rpc" | "data", fallback: string) => {
+  const given = single(input, key) ?? { text: fallback, from: `--${settings[key].flag}` }
+  return Result.flatMap(own(input, given), (at): Result.Result<Endpoint.Endpoint, string> => {
+    if (!Endpoint.isLoopback(at.host) && input.keyed !== true) {
+      return Result.fail(
+        `${given.from}: ${at.host} can be reached from other machines; that needs a cluster key: make one with ` +
+          "`shoal key generate` and give it with --key-file or SHOAL_KEY, or use a loopback address such as " +
+          Endpoint.format({ ...at, host: "127.0.0.1" })
+      )
+    }
+    return Result.succeed(at.host.toLowerCase() === "localhost" ? { ...at, host: "127.0.0.1" } : at)
+  })
+}
+
+const connectable = (given: Given, parsed = endpoint(given)): Result.Result<Endpoint.Endpoint, string> =>
+  Result.flatMap(
+    parsed,
+    (at) =>
+      at.port === 0
+        ? Result.fail(`${given.from}: "${given.text}" has port 0, which cannot be connected to`)
+        : Result.succeed(at)
+  )
+
+/** Stands for every address of this machine, and for none that others reach. */
+const isUnspecified = ({ host }: Endpoint.Endpoint): boolean => host === "0.0.0.0" || /^[0:]+$/.test(host)
+
+const target = (input: Input, bind: Endpoint.Endpoint): Result.Result<Endpoint.Endpoint | undefined, string> => {
+  const given = single(input, "advertise")
+  const example = `such as eth0:${bind.port || 7946} or 10.0.0.0/8:${bind.port || 7946}`
+  if (given === undefined) {
+    return isUnspecified(bind)
+      ? Result.fail(`--advertise: give the address of this machine that other members reach, ${example}`)
+      : Result.succeed(undefined)
+  }
+  return Result.flatMap(
+    connectable(given, own(input, given)),
+    (at) => {
+      if (isUnspecified(at)) {
+        return Result.fail(`${given.from}: other members cannot reach ${at.host}; name one, ${example}`)
+      }
+      return Endpoint.isIPv4(at.host) || Endpoint.isIPv6(at.host)
+        ? Result.succeed(at)
+        : Result.fail(`${given.from}: "${at.host}" must be an IP address, not a host name`)
+    }
+  )
+}
+
+const seeds = (input: Input): Result.Result<ReadonlyArray<string>, string> => {
+  const given = many(input, "join").filter(({ text }) => text !== "")
+  if (given.length > 64) return Result.fail(`${given[0]?.from}: ${given.length} addresses, at most 64 are allowed`)
+  return Result.all(given.map((seed) => Result.map(connectable(seed), Endpoint.format)))
+}
+
+const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/
+
+const nodeName = (input: Input, bind: Endpoint.Endpoint): Result.Result<string, string> => {
+  const given = single(input, "name")
+  if (given !== undefined) {
+    return namePattern.test(given.text) ? Result.succeed(given.text) : Result.fail(
+      `${given.from}: "${given.text}" is not a node name: 1 to 63 letters, digits, dots, dashes or underscores`
+    )
+  }
+  if (bind.port === 0) {
+    return Result.fail("--name: a node on port 0 needs a name, since the default is made of host name and gossip port")
+  }
+  const host = input.hostname.replace(/[^A-Za-z0-9._-]/g, "-").replace(/^[^A-Za-z0-9]+/, "").slice(0, 57)
+  return Result.succeed(`${host === "" ? "node" : host}-${bind.port}`)
+}
+
+const folder = (input: Input, name: string): Result.Result<string, string> =>
+  Result.flatMap(path(input, "dataDir"), (given) => {
+    if (given !== undefined) return Result.succeed(given)
+    return input.home === undefined
+      ? Result.fail(
+        "--data-dir: name a folder for the data; this user has no home folder for the default, ~/.shoal/NAME"
+      )
+      : Result.succeed(`${input.home}/.shoal/${name}`)
+  })
+
+const path = (input: Pick<Input, "flags" | "env" | "file">, key: Key): Result.Result<string | undefined, string> => {
+  const given = single(input, key)
+  if (given === undefined) return Result.succeed(undefined)
+  return given.text === "" ? Result.fail(`${given.from}: an empty path`) : Result.succeed(given.text)
+}
+
+const linger = (input: Input): Result.Result<number | undefined, string> => {
+  const given = single(input, "linger")
+  if (given === undefined) return Result.succeed(undefined)
+  const duration = /^0(ms|s|m)?$/.test(given.text) ? Option.some(Duration.zero) : DurationText.parse(given.text)
+  return Option.isSome(duration) && Duration.toMillis(duration.value) <= maxLingerMs
+    ? Result.succeed(Duration.toMillis(duration.value))
+    : Result.fail(`${given.from}: "${given.text}" is not a duration of up to an hour, such as 0s, 500ms or 30s`)
+}
+
+const datagramSize = (input: Input): Result.Result<number | undefined, string> => {
+  const given = single(input, "datagramSize")
+  if (given === undefined) return Result.succeed(undefined)
+  const bytes = /^\d{4,5}$/.test(given.text) ? Number(given.text) : 0
+  return bytes >= 1200 && bytes <= 65_507
+    ? Result.succeed(bytes)
+    : Result.fail(`${given.from}: "${given.text}" is not a number of bytes from 1200 to 65507`)
+}
+
+/** Whether a setting was given at all, in whatever way. */
+export const isGiven = (input: Pick<Input, "flags" | "env" | "file">, key: Key): boolean =>
+  single(input, key) !== undefined
+
+const choice = <const A extends string>(input: Input, key: Key, options: ReadonlyArray<A>, fallback: A) => {
+  const given = single(input, key)
+  if (given === undefined) return Result.succeed(fallback)
+  const found = options.find((option) => option === given.text)
+  return found === undefined
+    ? Result.fail(`${given.from}: "${given.text}" is none of ${options.join(", ")}`)
+    : Result.succeed(found)
+}
+
+/** Metadata of a member has 512 bytes for everything; this leaves room for its addresses. */
+const tagBytes = 256
+
+const tagsOf = (input: Input): Result.Result<Record<string, string>, string> => {
+  const tags: Record<string, string> = {}
+  let size = 0
+  for (const { from, text } of many(input, "tag")) {
+    if (text === "") continue
+    const at = text.indexOf("=")
+    const key = text.slice(0, at)
+    if (at < 1 || !/^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$/.test(key)) {
+      return Result.fail(`${from}: "${text}" is not KEY=VALUE, such as zone=a`)
+    }
+    tags[key] = text.slice(at + 1)
+    size += new TextEncoder().encode(text).length
+    if (size > tagBytes) return Result.fail(`${from}: more than ${tagBytes} bytes of tags`)
+  }
+  return Result.succeed(tags)
+}
+
+const longestKeepAlive = Duration.days(1)
+
+const keepAlive = (input: Input): Result.Result<number | undefined, string> => {
+  const given = single(input, "keepAlive")
+  if (given === undefined) return Result.succeed(undefined)
+  const duration = DurationText.parse(given.text)
+  return Option.isSome(duration) && Duration.isLessThanOrEqualTo(duration.value, longestKeepAlive)
+    ? Result.succeed(Duration.toMillis(duration.value))
+    : Result.fail(`${given.from}: "${given.text}" is not a duration of up to a day, such as 75s or 10m`)
+}
+
+/** An address, or a network such as `10.0.0.0/8`. */
+const isNetwork = (text: string): boolean => {
+  const [address = "", bits, ...more] = text.split("/")
+  const most = Endpoint.isIPv4(address) ? 32 : Endpoint.isIPv6(address) ? 128 : -1
+  return most > 0 && more.length === 0 && (bits === undefined || (/^\d{1,3}$/.test(bits) && Number(bits) <= most))
+}
+
+const proxies = (input: Input): Result.Result<ReadonlyArray<string> | undefined, string> => {
+  const given = many(input, "trustProxy").filter(({ text }) => text !== "")
+  const wrong = given.find(({ text }) => text !== "loopback" && text !== "none" && !isNetwork(text))
+  if (wrong !== undefined) {
+    return Result.fail(
+      `${wrong.from}: "${wrong.text}" is not an IP address, a network such as 10.0.0.0/8, loopback or none`
+    )
+  }
+  return Result.succeed(given.length === 0 ? undefined : given.map(({ text }) => text))
+}
+
+const word = (input: Input, key: "release" | "label", fallback: string): Result.Result<string, string> => {
+  const given = single(input, key)
+  if (given === undefined) return Result.succeed(fallback)
+  return /^[\x21-\x7e]{1,64}$/.test(given.text)
+    ? Result.succeed(given.text)
+    : Result.fail(`${given.from}: "${given.text}" is not 1 to 64 printable characters without spaces`)
+}

@@ -1,0 +1,73 @@
+/** The settings of a node as a program gives them: its name is enough, the rest has the defaults of `shoal up`.
+ *
+ * Boundary: `NodeSettings` reads variables, flags and files; what is impossible only in combination shows when the node starts. */
+import * as Redacted from "effect/Redacted"
+import * as Result from "effect/Result"
+import { homedir } from "node:os"
+import * as Path from "node:path"
+import * as ClusterKey from "../membership/ClusterKey.ts"
+import * as GivenTags from "../peers/GivenTags.ts"
+import type { Address } from "../swim/Member.ts"
+import * as Endpoint from "./Endpoint.ts"
+import type { Key, NodeConfig, Settings } from "./NodeConfig.ts"
+import { SettingsError } from "./SettingsError.ts"
+
+const loopback = "127.0.0.1"
+
+/** The complete settings. Only a folder for the data is looked up here. */
+export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsError> =>
+  Result.gen(function*() {
+    const { advertise, data, keys = [], rpc, tags = {}, ...rest } = settings
+    const bind = yield* address("bind", settings.bind ?? { host: loopback, port: 7946 })
+    const beside = { host: bind.host, port: 0 }
+    return {
+      ...rest,
+      bind,
+      ...(advertise === undefined ? {} : { advertise: yield* address("advertise", advertise) }),
+      http: yield* address("http", settings.http ?? { host: loopback, port: 8080 }),
+      rpc: yield* address("rpc", rpc ?? beside),
+      data: yield* address("data", data ?? beside),
+      keys: yield* Result.mapError(secrets(keys), (problem) => refused("keys", problem)),
+      join: settings.join ?? [],
+      dataDir: settings.dataDir ?? (yield* folder(settings.name)),
+      profile: settings.profile ?? "lan",
+      tags: yield* Result.mapError(GivenTags.texts(tags), ({ message }) => refused("tags", message)),
+      release: settings.release ?? "0",
+      label: settings.label ?? "shoal"
+    }
+  })
+
+const refused = (setting: keyof NodeConfig, problem: string): SettingsError =>
+  new SettingsError({ reason: "usage", message: `setting "${setting}": ${problem}` })
+
+const address = (setting: keyof NodeConfig, given: Address | string): Result.Result<Address, SettingsError> => {
+  if (typeof given !== "string") return Result.succeed(given)
+  return Result.mapBoth(Endpoint.parse(given.trim()), {
+    onFailure: (problem) => refused(setting, problem),
+    onSuccess: (at) => at.host.toLowerCase() === "localhost" ? { ...at, host: loopback } : at
+  })
+}
+
+/** The failure does not contain the key. */
+export const secrets = (keys: ReadonlyArray<Key>): Result.Result<ReadonlyArray<ClusterKey.Secret>, string> =>
+  Result.all(keys.map((key) => {
+    const value: string | Uint8Array = typeof key === "string" ? key : Redacted.value<string | Uint8Array>(key)
+    return typeof value === "string" ? ClusterKey.parse(value) : ClusterKey.make(value)
+  }))
+
+/** `~/.shoal/NAME`, as for the command. */
+const folder = (name: string): Result.Result<string, SettingsError> => {
+  const home = homeOf()
+  if (home === "") return Result.fail(refused("dataDir", "name a folder; this user has no home folder for the default"))
+  return /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(name)
+    ? Result.succeed(Path.join(home, ".shoal", name))
+    : Result.fail(refused("dataDir", `name a folder; "${name.slice(0, 128)}" cannot be the name of one`))
+}
+
+const homeOf = (): string => {
+  try {
+    return homedir()
+  } catch {
+    return ""
+  }
+}

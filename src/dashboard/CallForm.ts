@@ -1,0 +1,185 @@
+/** Calls a function by a form and shows the answer as it comes.
+ *
+ * Boundary: the node makes the call, so the page never has to do with the function itself. The answer is shown as text. */
+import type * as Shapes from "../admin/Shapes.ts"
+import * as Client from "./Client.ts"
+import { type Element, h } from "./Dom.ts"
+import * as Feed from "./Feed.ts"
+import { changed } from "./State.ts"
+import * as Words from "./Words.ts"
+
+interface Answer {
+  readonly status: number
+  readonly headers: ReadonlyArray<readonly [string, string]>
+  readonly text: string
+  readonly bytes: number
+  readonly tookMs: number
+  readonly isOver: boolean
+}
+
+/** Characters of an answer on the page. */
+const maxText = 200_000
+
+let method = "GET"
+let answer: Answer | undefined
+let problem: string | undefined
+let calling: AbortController | undefined
+
+export const reset = (): void => {
+  calling?.abort()
+  calling = answer = problem = undefined
+  method = "GET"
+}
+
+/** The first line has status and headers, the rest is the body. */
+const read = async (response: Response, beganAt: number, isCurrent: () => boolean): Promise<void> => {
+  const decoder = new TextDecoder()
+  let head: Pick<Answer, "status" | "headers"> | undefined
+  let text = ""
+  let bytes = 0
+  const show = (isOver: boolean) => {
+    if (head === undefined || !isCurrent()) return
+    answer = { ...head, text, bytes, tookMs: performance.now() - beganAt, isOver }
+    changed()
+  }
+  for await (const chunk of response.body ?? []) {
+    bytes += chunk.length
+    if (text.length < maxText) text += decoder.decode(chunk, { stream: true })
+    const end = head === undefined ? text.indexOf("\n") : -1
+    if (end >= 0) {
+      head = JSON.parse(text.slice(0, end)) as Pick<Answer, "status" | "headers">
+      bytes -= new TextEncoder().encode(text.slice(0, end + 1)).length
+      text = text.slice(end + 1)
+    }
+    text = text.slice(0, maxText)
+    show(false)
+  }
+  show(true)
+}
+
+const call = async (name: string, form: HTMLFormElement): Promise<void> => {
+  const fields = new FormData(form)
+  const field = (name: string): string => {
+    const value = fields.get(name)
+    return typeof value === "string" ? value : ""
+  }
+  const own = calling = new AbortController()
+  answer = problem = undefined
+  changed()
+  const beganAt = performance.now()
+  const body = field("body")
+  // Characters that no URL has, as somebody types them.
+  const path = new URL(`function/${name}${field("path").replace(/^(?![/?])/, "/")}`, "http://node/")
+  try {
+    const response = await Client.open("system/call", {
+      method: "POST",
+      signal: own.signal,
+      body: {
+        method,
+        path: path.pathname + path.search,
+        headers: body === "" ? {} : { "content-type": isJson(body) ? "application/json" : "text/plain; charset=utf-8" },
+        body: Client.base64(new TextEncoder().encode(body))
+      }
+    })
+    await read(response, beganAt, () => calling === own)
+  } catch (error) {
+    if (calling === own) problem = error instanceof Error ? error.message : String(error)
+  }
+  if (calling !== own) return
+  calling = undefined
+  changed()
+  void Feed.refresh()
+}
+
+const isJson = (text: string): boolean => {
+  try {
+    JSON.parse(text)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** JSON with an indentation, everything else as it is. */
+const pretty = (text: string): string =>
+  /^\s*[[{]/.test(text) && isJson(text) ? JSON.stringify(JSON.parse(text), null, 2) : text
+
+const answered = ({ bytes, headers, isOver, status, text, tookMs }: Answer): Element => {
+  const header = (name: string) => headers.find(([other]) => other.toLowerCase() === name)?.[1]
+  const node = header("x-shoal-node")
+  const start = header("x-shoal-start")
+  return h(
+    "div",
+    { class: "answer" },
+    h(
+      "p",
+      {},
+      h("b", { class: status < 400 ? "good" : "bad" }, String(status)),
+      h("span", {}, isOver ? Words.duration(tookMs) : "still answering …"),
+      h("span", {}, Words.size(bytes)),
+      node !== undefined && h("span", {}, `ran on ${node}${start === undefined ? "" : `, ${start}`}`)
+    ),
+    h("pre", { tabindex: "0", "aria-label": "Body of the answer" }, isOver ? pretty(text) : text),
+    bytes > maxText && h("p", { class: "quiet" }, "The page shows the beginning of long answers."),
+    h(
+      "details",
+      {},
+      h("summary", {}, "Headers"),
+      h("pre", {}, headers.map(([name, value]) => `${name}: ${value}`).join("\n"))
+    )
+  )
+}
+
+export const view = ({ name }: Shapes.Listed): Element =>
+  h(
+    "form",
+    {
+      class: "call",
+      on: {
+        submit: (event: SubmitEvent) => {
+          event.preventDefault()
+          void call(name, event.currentTarget as HTMLFormElement)
+        }
+      }
+    },
+    h(
+      "div",
+      { class: "request" },
+      h(
+        "select",
+        {
+          "aria-label": "Method",
+          on: {
+            change: ({ target }: { readonly target: HTMLSelectElement }) => {
+              method = target.value
+              changed()
+            }
+          }
+        },
+        ...["GET", "POST", "PUT", "PATCH", "DELETE"].map((name) => h("option", { selected: name === method }, name))
+      ),
+      h(
+        "label",
+        {},
+        h("span", {}, `/function/${name}`),
+        h("input", {
+          name: "path",
+          value: "/",
+          "aria-label": "Path and query",
+          autocomplete: "off",
+          spellcheck: "false"
+        })
+      ),
+      h("button", { class: "primary" }, "Call")
+    ),
+    method !== "GET" &&
+      h("textarea", { name: "body", rows: "4", placeholder: "Body", "aria-label": "Body", spellcheck: "false" }),
+    h(
+      "div",
+      { role: "status" },
+      problem !== undefined && h("p", { class: "bad" }, problem),
+      answer === undefined
+        ? calling !== undefined && h("p", { class: "quiet" }, "Calling …")
+        : answered(answer)
+    )
+  )

@@ -1,0 +1,135 @@
+/** The list of functions: how much each is called, how fast it answers, where it is warm. One of them can be open. */
+import type * as Shapes from "../admin/Shapes.ts"
+import * as Deployment from "./Deployment.ts"
+import { type Child, type Element, h } from "./Dom.ts"
+import * as Feed from "./Feed.ts"
+import * as Panel from "./Panel.ts"
+import { type Cluster, maxRates, rates, state } from "./State.ts"
+import * as Words from "./Words.ts"
+
+/** Below it nobody needs a field to find one. */
+const few = 12
+
+/** Calls a second as a line; a flat one for none. */
+const line = (name: string): Element => {
+  const values = rates.get(name) ?? []
+  const top = Math.max(1, ...values)
+  const points = values.map((value, at) =>
+    `${(100 - (values.length - 1 - at) * 100 / (maxRates - 1)).toFixed(1)},${(23 - value * 21 / top).toFixed(1)}`
+  )
+  return h(
+    "svg",
+    { class: "line", viewBox: "0 0 100 24", preserveAspectRatio: "none", "aria-hidden": "true" },
+    h("polyline", { points: points.length > 1 ? points.join(" ") : "0,23 100,23" })
+  )
+}
+
+const figure = (value: string, name: string, kind?: string): Element =>
+  h("span", { class: kind === undefined ? "figure" : `figure ${kind}` }, h("b", {}, value), ` ${name}`)
+
+const figures = ({ calls }: Shapes.Listed): ReadonlyArray<Child> => {
+  if (calls === undefined) return []
+  const { errors, p50Ms, p99Ms, total } = calls
+  return [
+    figure(Words.amount(total), total === 1 ? "call" : "calls"),
+    figure(Words.amount(errors), errors === 1 ? "error" : "errors", errors > 0 ? "bad" : "none"),
+    figure(p50Ms === null ? "–" : Words.duration(p50Ms), "median"),
+    figure(p99Ms === null ? "–" : Words.duration(p99Ms), "p99")
+  ]
+}
+
+/** One dot for each living node, full where the function is warm. */
+const warmth = ({ warm }: Shapes.Listed, nodes: ReadonlyArray<string>): Element => {
+  const text = warm.length === 0 ? "not warm; the next call starts it" : `warm on ${warm.toSorted().join(", ")}`
+  return h(
+    "span",
+    { class: "warmth", title: text },
+    h("span", { class: "unseen" }, text),
+    ...nodes.length > 16
+      ? [h("b", { "aria-hidden": "true" }, `${warm.length}/${nodes.length}`)]
+      : nodes.map((node) => h("i", { class: warm.includes(node) ? "warm" : undefined, "aria-hidden": "true" }))
+  )
+}
+
+const row = (one: Shapes.Listed, nodes: ReadonlyArray<string>): Element => {
+  const isOpen = state.chosen === one.name
+  return h(
+    "li",
+    { key: one.name, class: isOpen ? "open" : undefined },
+    h(
+      "button",
+      {
+        class: "function",
+        type: "button",
+        "aria-expanded": String(isOpen),
+        on: { click: () => Panel.toggle(one.name) }
+      },
+      h(
+        "span",
+        { class: "name" },
+        one.name,
+        one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Words.share(one.rollout)}`)
+      ),
+      line(one.name),
+      h("span", { class: "figures" }, ...figures(one)),
+      warmth(one, nodes)
+    ),
+    isOpen && Panel.view(one)
+  )
+}
+
+const find = h("input", {
+  class: "find",
+  type: "search",
+  placeholder: "Find by prefix",
+  "aria-label": "Find functions by prefix",
+  autocomplete: "off",
+  spellcheck: "false",
+  on: {
+    input: ({ target }: { readonly target: HTMLInputElement }) => {
+      state.from = target.value.trim().toLowerCase()
+      void Feed.refresh()
+    }
+  }
+})
+
+const empty = (): Element =>
+  h(
+    "div",
+    { class: "empty" },
+    h(
+      "p",
+      {},
+      h("strong", {}, "No functions yet."),
+      " Drop a .js or .ts file anywhere on this page, or start with this one:"
+    ),
+    h("pre", {}, Deployment.example),
+    h(
+      "button",
+      { type: "button", class: "primary", on: { click: () => void Deployment.deployExample() } },
+      "Deploy hello"
+    )
+  )
+
+export const view = ({ functions, members, next, status }: Cluster): Element => {
+  const nodes = members.filter((one) => one.status === "alive" && one.metadata !== null).map(({ id }) => id).sort()
+  const shown = functions.filter(({ name }) => name.startsWith(state.from))
+  return h(
+    "section",
+    { class: "functions", "aria-labelledby": "functions" },
+    h(
+      "header",
+      {},
+      h("h2", { id: "functions" }, "Functions"),
+      status.functions > few && find,
+      Deployment.chooser()
+    ),
+    status.functions === 0
+      ? empty()
+      : h("ul", {}, ...shown.map((one) => row(one, nodes))),
+    status.functions > 0 && shown.length === 0 &&
+      h("p", { class: "quiet" }, `No function starts with “${state.from}”.`),
+    next !== null && shown.length === functions.length &&
+      h("p", { class: "quiet" }, `The first ${shown.length} of ${Words.amount(status.functions)} functions.`)
+  )
+}

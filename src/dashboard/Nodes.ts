@@ -1,0 +1,70 @@
+/** The nodes in words, and who was master when. */
+import type * as Shapes from "../admin/Shapes.ts"
+import * as Client from "./Client.ts"
+import { type Element, h } from "./Dom.ts"
+import * as Feed from "./Feed.ts"
+import * as Notices from "./Notices.ts"
+import type { Cluster } from "./State.ts"
+import * as Words from "./Words.ts"
+
+const health = { alive: "healthy", suspect: "not answering", dead: "failed", left: "left" }
+const order = (a: Shapes.Member, b: Shapes.Member): number => a.id.localeCompare(b.id, "en", { numeric: true })
+
+const forget = async (name: string): Promise<void> => {
+  try {
+    await Client.ask("system/forget", { method: "POST", body: { name } })
+  } catch (error) {
+    Notices.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
+  }
+  await Feed.refresh()
+}
+
+/** A member that will not return; one that does is a member again. */
+const forgetting = (id: string): Element =>
+  h("button", {
+    type: "button",
+    class: "link",
+    title: "It is gone for good: list it as one that left",
+    "aria-label": `Forget ${id}`,
+    on: { click: () => void forget(id) }
+  }, "Forget")
+
+const row = (member: Shapes.Member, self: string, now: number): Element => {
+  const { id, release, role, startedAt, status } = member
+  const isHere = status === "alive" || status === "suspect"
+  return h(
+    "tr",
+    { key: id, class: status },
+    h("th", { scope: "row" }, h("i", { class: "dot" }), id, id === self && h("small", {}, " this node")),
+    h("td", { class: role === "master" ? "master" : undefined }, isHere ? role ?? "member" : "–"),
+    h("td", {}, health[status]),
+    h("td", {}, release ?? "–"),
+    h("td", { class: "number" }, isHere ? Words.age(now - startedAt) : status === "dead" ? forgetting(id) : "–")
+  )
+}
+
+export const view = ({ members, status }: Cluster): Element => {
+  const now = Date.now()
+  const { reigns = [] } = status
+  return h(
+    "section",
+    { class: "nodes", "aria-labelledby": "nodes" },
+    h("h2", { id: "nodes" }, "Nodes"),
+    h(
+      "table",
+      {},
+      h(
+        "thead",
+        {},
+        h("tr", {}, ...["Name", "Role", "Health", "Release", "Up"].map((name) => h("th", { scope: "col" }, name)))
+      ),
+      h("tbody", {}, ...members.toSorted(order).map((member) => row(member, status.self, now)))
+    ),
+    reigns.length > 0 && h(
+      "details",
+      {},
+      h("summary", {}, "Changes of master"),
+      h("ol", {}, ...reigns.map((one) => h("li", { key: String(one.epoch) }, Words.began(one, now))))
+    )
+  )
+}

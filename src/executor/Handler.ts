@@ -1,0 +1,54 @@
+/** Runs the calls of a function, and makes a handler of one of the fetch style: a `Request` is made, a `Response` sent.
+ *
+ * Boundary: which shape a function has is found by `Shape`. What a handler throws is for the log, never for the caller.
+ * Invariants: F1 (each call ends with an end or an error on its stream). */
+import type * as Executor from "../functions/protocol/Executor.ts"
+import * as Mux from "../functions/protocol/Mux.ts"
+import { Call, type Context } from "./Call.ts"
+import * as LightRequest from "./LightRequest.ts"
+import * as Lines from "./Lines.ts"
+import * as Reply from "./Reply.ts"
+import * as Turns from "./Turns.ts"
+
+/** Answers one call on its stream; settles when the answer is complete. A rejection fails the call. */
+export type Handler = (call: Call) => Promise<void>
+
+export type Fetch = (request: Request, context: Context) => unknown
+
+/** Takes a call: its body from now on, its handler when `turns` say so. */
+export const call = (handler: Handler, stream: Mux.MuxStream, head: Executor.CallHead, turns: Turns.Turns): void => {
+  const call = new Call(stream, head)
+  turns.add(() => {
+    if (stream.finished) call.end()
+    else void Lines.currentCall.run(call, run, handler, call)
+  })
+}
+
+const run = async (handler: Handler, call: Call): Promise<void> => {
+  try {
+    await handler(call)
+    call.end()
+  } catch (error) {
+    call.fail(error)
+  }
+  Lines.end()
+}
+
+export const fetchStyle = (fetch: Fetch): Handler => async (call) => {
+  const response = await fetch(LightRequest.make(call), call.context)
+  if (!call.stream.finished) await Reply.send(call, response)
+}
+
+/** Has one call answered that nobody made, so that the first real one finds everything loaded and compiled. */
+export const warm = async (): Promise<void> => {
+  const { promise, resolve } = Promise.withResolvers<void>()
+  const stream = { ...Mux.silent(), end: () => resolve(), error: () => resolve() }
+  const head = { callId: "", method: "POST", url: "/", headers: [["a", "b"]], timeoutMs: 1000, depth: 0 } as const
+  const handler = fetchStyle(async (request, { signal }) =>
+    new Response(signal.aborted ? null : await request.text(), { headers: { a: new URL(request.url).pathname } })
+  )
+  call(handler, stream, head, new Turns.Turns(() => {}))
+  stream.onData?.(Buffer.from("x"))
+  stream.onEnd?.(Buffer.alloc(0))
+  await promise
+}

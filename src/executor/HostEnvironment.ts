@@ -1,0 +1,17 @@
+/** Resolves the variables that a function's host process starts with, dropping those this machine cannot honor. */
+import * as Fs from "node:fs"
+import * as ProcessVariables from "../functions/ProcessVariables.ts"
+
+type Environment = Readonly<Record<string, string>>
+
+/** Returns undefined if the function can use the shared host. Calls `warn` for each ignored value. */
+export const resolve = (env: Environment, warn: (text: string) => void): Environment | undefined => {
+  for (const warning of ProcessVariables.warnings(env)) warn(warning)
+  const usable = { ...env }
+  for (const [name, path] of ProcessVariables.files(env)) {
+    if (Fs.existsSync(path)) continue
+    warn(`${name} is ignored: the file it names does not exist on this node`)
+    delete usable[name]
+  }
+  return ProcessVariables.of(usable)
+}

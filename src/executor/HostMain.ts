@@ -1,0 +1,216 @@
+/** Entry of an executor host: a process that holds worker threads, one per function instance.
+ *
+ * Boundary: this thread spawns, watches and kills; it never runs user code and no call passes through it. It loads
+ * nothing but Node, so that it starts quickly. It ends, with everything it started, soon after the agent's channel closed,
+ * and by no signal that asks it to.
+ * Invariants: F2 (a worker over its memory ends alone where that can be had; see `watch`), M5. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import process from "node:process"
+import { Worker } from "node:worker_threads"
+import * as IdleHeap from "../os/IdleHeap.ts"
+import * as OpenFiles from "../os/OpenFiles.ts"
+import type * as Control from "./Control.ts"
+import * as MemoryWatch from "./MemoryWatch.ts"
+import * as WorkerSource from "./WorkerSource.ts"
+
+const WatchMs = 100
+/** The same while no instance works. */
+const RestMs = 300
+/** When a node dies, others take over from it on the same machine: to end its functions is as much work, and can wait. */
+const OrphanMs = 500
+const MiB = 1024 * 1024
+const MaxMessage = 4096
+const MaxChildren = 1000
+/** Descriptors that a thread takes. */
+const ThreadFiles = 8
+
+interface Entry {
+  readonly worker: Worker
+  /** Undefined while it is a spare. */
+  memory: MemoryWatch.MemoryWatch | undefined
+  /** Processes its function has started and that still run. */
+  readonly children: Set<number>
+  end: { readonly kind: "crashed" | "out-of-memory" | "full"; readonly message: string } | undefined
+  isReady: boolean
+}
+
+const code = WorkerSource.load(new URL("./WorkerMain.ts", import.meta.url))
+const workers = new Map<number, Entry>()
+/** The folder of the workers' sockets; it goes with this process when the agent can no longer remove it. */
+let folder: string | undefined
+
+const send = (message: Control.ToAgent): void => {
+  if (process.connected) process.send?.(message)
+}
+
+/** Ends this process and whatever functions have started in its group. */
+const vanish = (): never => {
+  if (folder !== undefined) Fs.rmSync(folder, { recursive: true, force: true })
+  try {
+    process.kill(-process.pid, "SIGKILL")
+  } catch {
+    // Not the leader of a group.
+  }
+  process.kill(process.pid, "SIGKILL")
+  return process.exit(1)
+}
+
+const describe = (error: unknown): string => {
+  const text = error instanceof Error ? error.stack ?? error.message : String(error)
+  return text.slice(0, MaxMessage)
+}
+
+const openFiles = OpenFiles.limit()
+
+/** A further thread would take the descriptors that functions need for their own files and connections. */
+const isFull = (): boolean => {
+  const open = OpenFiles.countSync()
+  if (open === undefined) return workers.size > 0
+  let booting = 0
+  for (const { isReady } of workers.values()) if (!isReady) booting++
+  return workers.size > 0 && openFiles - open - (booting + 1) * ThreadFiles < Math.max(8, Math.min(256, openFiles / 8))
+}
+
+const spawn = ({ id, memoryMb, nice, path }: Extract<Control.ToHost, { readonly _tag: "Spawn" }>): void => {
+  folder = Path.dirname(path)
+  if (isFull()) return send({ _tag: "Full", id, message: `the limit on open files is ${openFiles}` })
+  const data: Control.WorkerData = { path, nice, sources: code.sources }
+  const worker = new Worker(code.entry, {
+    eval: typeof code.entry === "string",
+    env: process.env,
+    workerData: data,
+    stdout: true,
+    stderr: true,
+    name: `function ${id}`,
+    resourceLimits: { maxOldGenerationSizeMb: memoryMb + MemoryWatch.heapSlack / MiB }
+  })
+  const entry: Entry = {
+    worker,
+    memory: undefined,
+    children: new Set(),
+    end: undefined,
+    isReady: false
+  }
+  workers.set(id, entry)
+  worker.on("message", (message: unknown) => fromWorker(id, message))
+  worker.on("error", (error: unknown) => {
+    const code = error instanceof Error && "code" in error ? error.code : undefined
+    entry.end ??= code === "ERR_WORKER_OUT_OF_MEMORY"
+      ? { kind: "out-of-memory", message: "the heap reached its limit" }
+      : { kind: code === "ERR_WORKER_INIT_FAILED" ? "full" : "crashed", message: describe(error) }
+  })
+  worker.on("exit", (code) => {
+    workers.delete(id)
+    for (const pid of entry.children) endProcess(pid)
+    const { kind, message } = entry.end ?? { kind: "crashed" as const, message: `it exited with code ${code}` }
+    send(kind === "full" ? { _tag: "Full", id, message } : { _tag: "Exit", id, kind, message })
+  })
+  // What bypasses the console is read and dropped, so that it cannot pile up here.
+  worker.stdout.resume()
+  worker.stderr.resume()
+}
+
+/** Whether this process has started it. Only Linux tells; a function could end any process of its user by itself. */
+const isChild = (pid: number): boolean => {
+  if (process.platform !== "linux") return true
+  try {
+    const stat = Fs.readFileSync(`/proc/${pid}/stat`, "latin1")
+    return Number(stat.slice(stat.lastIndexOf(")")).split(" ")[2]) === process.pid
+  } catch {
+    return false
+  }
+}
+
+/** With its group, if it leads one. */
+const endProcess = (pid: number): void => {
+  if (!isChild(pid)) return
+  for (const target of [-pid, pid]) {
+    try {
+      process.kill(target, "SIGKILL")
+      return
+    } catch {
+      // It leads no group, or has ended.
+    }
+  }
+}
+
+const noteChild = (id: number, pid: unknown, runs: unknown): void => {
+  const children = workers.get(id)?.children
+  if (children === undefined || typeof pid !== "number" || !Number.isInteger(pid) || pid <= 1) return
+  if (runs !== true) children.delete(pid)
+  else if (children.size < MaxChildren) children.add(pid)
+}
+
+const isLine = (value: unknown): value is Control.Line =>
+  typeof value === "object" && value !== null && "text" in value && typeof value.text === "string"
+  && "level" in value && typeof value.level === "string" && "at" in value && typeof value.at === "number"
+  && "dropped" in value && typeof value.dropped === "number"
+  && (!("callId" in value) || value.callId === undefined || typeof value.callId === "string")
+
+const fromWorker = (id: number, message: unknown): void => {
+  if (typeof message !== "object" || message === null || !("_tag" in message)) return
+  if (message._tag === "Ready") {
+    const entry = workers.get(id)
+    if (entry !== undefined) entry.isReady = true
+    send({ _tag: "Ready", id })
+  } else if (message._tag === "Line" && "line" in message && isLine(message.line)) {
+    const { at, callId, dropped, level, text } = message.line
+    send({ _tag: "Line", id, line: { at, callId, dropped, level, text } })
+  } else if (message._tag === "Child" && "pid" in message && "runs" in message) {
+    noteChild(id, message.pid, message.runs)
+  } else if (message._tag === "Retired" && "cause" in message && typeof message.cause === "string") {
+    send({ _tag: "Retired", id, cause: message.cause.slice(0, MaxMessage) })
+  }
+}
+
+let isWatching = false
+
+/** Reads heap and buffers of the instances that work, even in an endless loop; sleeps while there are only spare ones. */
+const watch = (): void => {
+  let works = false
+  isWatching = false
+  for (const entry of workers.values()) {
+    const { memory, worker } = entry
+    if (memory === undefined) continue
+    isWatching = true
+    const isDue = MemoryWatch.ask(memory, worker.performance.eventLoopUtilization().active)
+    works ||= memory.asked
+    if (!isDue) continue
+    worker.getHeapStatistics().then((heap) => {
+      const message = MemoryWatch.judge(memory, heap.used_heap_size, heap.external_memory)
+      if (message === undefined) return
+      entry.end ??= { kind: "out-of-memory", message }
+      void worker.terminate()
+    }, () => {
+      // It is ending already.
+    })
+  }
+  if (isWatching) setTimeout(watch, works ? WatchMs : RestMs)
+}
+
+const receive = (message: Control.ToHost): void => {
+  switch (message._tag) {
+    case "Spawn":
+      return spawn(message)
+    case "Assign": {
+      const entry = workers.get(message.id)
+      if (entry !== undefined) entry.memory = MemoryWatch.make(message.memoryMb * MiB)
+      if (!isWatching) setTimeout(watch, RestMs)
+      isWatching = true
+      return undefined
+    }
+    case "Kill":
+      void workers.get(message.id)?.worker.terminate()
+      return undefined
+  }
+}
+
+process.on("disconnect", () => setTimeout(vanish, OrphanMs))
+// Service managers send their signal to every process of a node. It finishes its calls here, then ends this process.
+for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1"] as const) process.on(signal, () => {})
+process.on("message", receive)
+process.title = "shoal executor host"
+IdleHeap.shrink()
+// The agent may have gone before anybody listened.
+if (!process.connected) vanish()

@@ -1,0 +1,180 @@
+/** Handlers of AWS Lambda behind an HTTP API: `export const handler = async (event, context) => ...`.
+ *
+ * Job: a call becomes an event of the proxy format 2.0, and what the handler returns, or gives to its callback, the answer.
+ * Fields of format 1.0 that do not contradict are there too, so that handlers of either find what they read.
+ * Boundary: the names are Amazon's; there is no account, stage or log stream behind them. Bodies are whole, in both
+ * directions. Source: "Working with AWS Lambda proxy integrations for HTTP APIs" of the API Gateway guide. */
+import { Buffer, isUtf8 } from "node:buffer"
+import type * as Executor from "../../functions/protocol/Executor.ts"
+import type { Call } from "../Call.ts"
+import type * as Control from "../Control.ts"
+import type { Handler } from "../Handler.ts"
+import * as Reply from "../Reply.ts"
+import * as Stacks from "../Stacks.ts"
+
+type Method = (...values: ReadonlyArray<unknown>) => unknown
+type Fields = Readonly<Record<string, unknown>>
+type Lists = Record<string, Array<string>>
+
+const isObject = (value: unknown): value is Fields => typeof value === "object" && value !== null
+
+const add = (lists: Lists, name: string, value: string): void => {
+  if (Object.hasOwn(lists, name)) lists[name]?.push(value)
+  // A name such as __proto__ is one like others.
+  else Object.defineProperty(lists, name, { value: [value], enumerable: true, configurable: true, writable: true })
+}
+
+const joined = (lists: Lists): Record<string, string> =>
+  Object.fromEntries(Object.entries(lists).map(([name, values]) => [name, values.join(",")]))
+
+const wholeOf = (call: Call): Promise<Buffer> => {
+  const { promise, reject, resolve } = Promise.withResolvers<Buffer>()
+  const { body } = call
+  if (body === undefined) return Promise.resolve(Buffer.alloc(0))
+  const chunks: Array<Uint8Array> = []
+  const next = (chunk: Uint8Array | undefined): void => {
+    if (chunk === undefined) return resolve(Buffer.concat(chunks))
+    chunks.push(chunk)
+    body.read(next)
+  }
+  call.onAbort(reject)
+  body.read(next)
+  return promise
+}
+
+/** Text as it is, anything else as base64. */
+const bodyOf = (bytes: Buffer): { readonly body?: string; readonly isBase64Encoded: boolean } => {
+  if (bytes.length === 0) return { isBase64Encoded: false }
+  const isText = isUtf8(bytes)
+  return { body: bytes.toString(isText ? "utf8" : "base64"), isBase64Encoded: !isText }
+}
+
+const months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
+
+/** `12/Mar/2020:19:03:58 +0000` */
+const timeOf = (date: Date): string => {
+  const [day = "", time = ""] = date.toISOString().split("T")
+  const [year, month, dayOfMonth] = day.split("-")
+  return `${dayOfMonth}/${months[Number(month) - 1]}/${year}:${time.slice(0, 8)} +0000`
+}
+
+const eventOf = (head: Executor.CallHead, bytes: Buffer): Fields => {
+  const [rawPath = "/", ...query] = head.url.split("?")
+  const rawQueryString = query.join("?")
+  const headers: Lists = {}
+  for (const [name, value] of head.headers) add(headers, name, value)
+  const cookies = (headers["cookie"] ?? []).flatMap((line) => line.split(/;\s*/)).filter((cookie) => cookie !== "")
+  const parameters: Lists = {}
+  for (const [name, value] of new URLSearchParams(rawQueryString)) add(parameters, name, value)
+  const domainName = URL.parse(head.origin ?? "")?.hostname ?? headers["host"]?.[0] ?? "function"
+  const now = new Date()
+  const { method } = head
+  const sourceIp = head.client ?? "127.0.0.1"
+  const userAgent = headers["user-agent"]?.[0] ?? ""
+  const hasQuery = rawQueryString !== ""
+  return {
+    version: "2.0",
+    routeKey: "$default",
+    rawPath,
+    rawQueryString,
+    ...(cookies.length === 0 ? {} : { cookies }),
+    headers: joined(headers),
+    ...(hasQuery ? { queryStringParameters: joined(parameters) } : {}),
+    requestContext: {
+      accountId: "anonymous",
+      apiId: "shoal",
+      domainName,
+      domainPrefix: domainName.split(".")[0],
+      http: { method, path: rawPath, protocol: "HTTP/1.1", sourceIp, userAgent },
+      identity: { sourceIp, userAgent },
+      requestId: head.callId,
+      routeKey: "$default",
+      stage: "$default",
+      time: timeOf(now),
+      timeEpoch: now.getTime()
+    },
+    ...bodyOf(bytes),
+    httpMethod: method,
+    path: rawPath,
+    multiValueHeaders: headers,
+    ...(hasQuery ? { multiValueQueryStringParameters: parameters } : {})
+  }
+}
+
+/** What a handler learns of where it runs, and the ways of old to answer. */
+const contextOf = (call: Call, about: Control.StartHead, answer: Answer): Fields => ({
+  callbackWaitsForEmptyEventLoop: true,
+  functionName: about.name,
+  functionVersion: about.version,
+  invokedFunctionArn: `arn:aws:lambda:local:000000000000:function:${about.name}`,
+  memoryLimitInMB: String(about.memoryMb),
+  awsRequestId: call.head.callId,
+  logGroupName: `/aws/lambda/${about.name}`,
+  logStreamName: about.version,
+  getRemainingTimeInMillis: () => Math.max(0, call.context.deadline - Date.now()),
+  done: answer,
+  fail: (error: unknown) => answer(error ?? new Stacks.Mistake("the handler called context.fail()")),
+  succeed: (result: unknown) => answer(null, result)
+})
+
+type Answer = (error?: unknown, result?: unknown) => void
+
+/** The result of a handler, by whatever way it comes first. */
+const resultOf = (
+  handler: Method,
+  call: Call,
+  values: { readonly event: Fields; readonly about: Control.StartHead }
+) => {
+  const { promise, reject, resolve } = Promise.withResolvers<unknown>()
+  let answered = false
+  const answer: Answer = (error, result) => {
+    if (answered) return console.error("the handler answered a second time, which has no effect")
+    answered = true
+    if (error === undefined || error === null) resolve(result)
+    else reject(error)
+  }
+  // Who answers by a callback may have failed where nothing caught it.
+  call.onLost = (error) => answered || answer(error)
+  const returned = handler(values.event, contextOf(call, values.about, answer), answer)
+  if (isObject(returned) && typeof returned["then"] === "function") {
+    Promise.resolve(returned).then(
+      (result) => result === undefined && answered ? undefined : answer(null, result),
+      answer
+    )
+  } else if (returned !== undefined || handler.length < 2) answer(null, returned)
+  return promise
+}
+
+/** A result without status is the body, as JSON unless it is text. */
+const responseOf = (result: unknown): Response => {
+  if (!isObject(result) || !("statusCode" in result)) {
+    if (result === undefined) throw new Stacks.Mistake("the handler returned nothing: is a `return` missing?")
+    const text = typeof result === "string" ? result : JSON.stringify(result)
+    return new Response(text, { headers: { "content-type": "application/json" } })
+  }
+  const { body, cookies, headers, isBase64Encoded, multiValueHeaders, statusCode } = result
+  const status = Number(statusCode)
+  if (!Number.isInteger(status) || status < 200 || status > 599) {
+    throw new Stacks.Mistake(`the handler returned ${String(statusCode)} as its statusCode`)
+  }
+  const all = new Headers()
+  for (const [name, value] of entriesOf(headers)) all.set(name, String(value))
+  for (const [name, values] of entriesOf(multiValueHeaders)) {
+    all.delete(name)
+    for (const value of Array.isArray(values) ? values : [values]) all.append(name, String(value))
+  }
+  for (const cookie of Array.isArray(cookies) ? cookies : []) all.append("set-cookie", String(cookie))
+  const text = typeof body === "string" || body === undefined || body === null ? body ?? "" : JSON.stringify(body)
+  const bytes = Buffer.from(text, isBase64Encoded === true ? "base64" : "utf8")
+  const isEmpty = bytes.length === 0 || status === 204 || status === 205 || status === 304
+  return new Response(isEmpty ? null : bytes, { status, headers: all })
+}
+
+const entriesOf = (fields: unknown): ReadonlyArray<[string, unknown]> =>
+  isObject(fields) ? Object.entries(fields).filter(([, value]) => value !== undefined && value !== null) : []
+
+export const make = (handler: Method, about: Control.StartHead): Handler => async (call) => {
+  call.awaits = "the promise of the handler, or its callback"
+  const event = eventOf(call.head, await wholeOf(call))
+  await Reply.send(call, responseOf(await resultOf(handler, call, { event, about })))
+}

@@ -1,0 +1,426 @@
+/** One node's gateway: its HTTP listener, its data listener, and the calls between them.
+ *
+ * Boundary: plain Node, put together here; it knows the control plane only by the messages of `functions/Link.ts`, so
+ * that it runs in a thread of its own (`GatewayRoom`). Decisions are in the pure `Invocation`, `RouteCache` and `AdminGuard`.
+ * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
+import type * as Executor from "../functions/protocol/Executor.ts"
+import type * as Link from "../functions/protocol/Link.ts"
+import { Complaints } from "../membership/Complaints.ts"
+import * as Tcp from "../os/Tcp.ts"
+import * as Hello from "../peers/Hello.ts"
+import { ControlLink, type Receiver } from "./ControlLink.ts"
+import * as Canaries from "./dispatch/Canaries.ts"
+import * as Directory from "./dispatch/Directory.ts"
+import { Placement } from "./dispatch/Placement.ts"
+import * as RouteCache from "./dispatch/RouteCache.ts"
+import { Sweeper } from "./dispatch/Sweeper.ts"
+import { Trials } from "./dispatch/Trials.ts"
+import { Warming } from "./dispatch/Warming.ts"
+import * as Drain from "./Drain.ts"
+import { PeerListener } from "./forward/PeerListener.ts"
+import { PeerPool } from "./forward/PeerPool.ts"
+import * as Front from "./Front.ts"
+import { Admission } from "./http/Admission.ts"
+import { type Address, listen, type Listener, Listeners } from "./http/Listeners.ts"
+import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
+import type { Telemetry } from "./metrics/Telemetry.ts"
+
+/** Times and sizes with their defaults; milliseconds where not said otherwise. */
+export interface Tuning {
+  /** how long the control plane may take to say where a version is warm; then it is run here (150). It gives up asking
+   * others after 50 by itself, so this is met only when it does not come to answer at all. */
+  readonly locateMs: number
+  /** a permission to start that took this long is asked for once more (30) */
+  readonly doubtMs: number
+  /** between two looks for a version that another node starts (15) */
+  readonly waitMs: number
+  /** how long another node's lease is believed in without hearing of it again (300) */
+  readonly leaseMs: number
+  readonly resolveMs: number
+  readonly bundleMs: number
+  readonly adminMs: number
+  /** how long a node is skipped whose connection was refused or broke (1000) */
+  readonly skipMs: number
+  readonly connectMs: number
+  /** an unused connection to a node is closed after (60,000) */
+  readonly idleMs: number
+  /** when a release is given up, a node that had no call for so long has to answer before it gets one (1000) */
+  readonly sureMs: number
+  /** a route is asked for anew, in the background, after (2000) */
+  readonly freshMs: number
+  /** how exact timeouts are (20); what is idle is looked at less often */
+  readonly sweepMs: number
+  /** versions in the route cache (10,000) */
+  readonly routes: number
+  /** calls at once (20,000) */
+  readonly calls: number
+}
+
+/** How long calls on a socket that was open before its node wait for that to be ready: longer than it looks for its cluster, which
+ * may have newer versions. */
+const holdMs = 30_000
+
+export const tuning: Tuning = {
+  locateMs: 150,
+  doubtMs: 30,
+  waitMs: 15,
+  leaseMs: 300,
+  resolveMs: 3000,
+  bundleMs: 15_000,
+  adminMs: 30_000,
+  skipMs: 1000,
+  connectMs: 1000,
+  idleMs: 60_000,
+  sureMs: 1000,
+  freshMs: 2000,
+  sweepMs: 20,
+  routes: 10_000,
+  calls: 20_000
+}
+
+export type Log = (line: {
+  readonly level: "info" | "warn" | "error"
+  readonly message: string
+  readonly fields: Readonly<Record<string, unknown>>
+}) => void
+
+export interface Options {
+  readonly http: Listener
+  readonly data: Address
+  readonly self: { readonly id: string; readonly bootId: number; readonly label: string }
+  readonly executor: Executor.Executor
+  readonly link: Link.GatewayPort
+  readonly log: Log
+  readonly tuning?: Partial<Tuning>
+  /** Returns the admin tokens of the cluster keys, primary first. Undefined without a key. */
+  readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
+  /** What an operator may set about clients. */
+  readonly clients?: Front.Settings | undefined
+  /** How data connections are made; default: in clear. */
+  readonly tcp?: Tcp.Tcp | undefined
+  /** Default: nothing is exported. */
+  readonly telemetry?: Telemetry | undefined
+}
+
+export interface Gateway {
+  /** Where it listens, with the ports it got. */
+  readonly addresses: { readonly http: Address; readonly data: Address }
+  /** Where clients reach the node: the address that it took last, else its own. By the descriptor a child process can be given that
+   * socket; there is none on Windows. */
+  readonly served: () => Listener
+  /** Serves clients at the address of a socket that listens already, beside the process that it came from; functions are told that address
+   * from now on. Again: nothing. Rejects with an error whose message says what the matter is. */
+  takeAddress(descriptor: number): Promise<Listener>
+  /** Leaves new clients to the process that accepts on the same socket. To be called before the node leaves: until then clients would
+   * meet a node that is not ready. */
+  yieldAddress(): void
+  /** From now on `/readyz` is 503, answers close their connection, and other nodes send no more calls. After `lingerMs` (default
+   * 0) of further service nothing new is accepted. Resolves when every accepted call has been answered; may be called again. */
+  drain(lingerMs?: number): Promise<void>
+  /** Ends everything at once. Instances are the executor's to stop. */
+  close(): Promise<void>
+}
+
+/** Opens both listeners. Rejects with `ListenError`; nothing is left open then. */
+export const makeGateway = async (options: Options): Promise<Gateway> => {
+  const bound = new Set([options.http.host])
+  const parts = assemble(options, bound)
+  const { front, listener, listeners } = parts
+  const http = await listeners.open(options.http)
+  bound.add(http.host)
+  try {
+    const data = await listen(listener.server, "data", options.data)
+    return running(parts, { http, data, bound })
+  } catch (error) {
+    front.server.close()
+    parts.link.close()
+    throw error
+  }
+}
+
+const assemble = (options: Options, bound: ReadonlySet<string>) => {
+  const { executor, http, log, self, tcp = Tcp.plain } = options
+  const tuned: Tuning = { ...tuning, ...options.tuning }
+  const now = () => performance.now()
+  const metrics = new GatewayMetrics()
+  const link = new ControlLink(options.link)
+  const known: Known = { ...nothing }
+  const { hello, peers, warn } = others(options, {
+    known,
+    metrics,
+    now,
+    tuned,
+    onSilent: (node) => placement.silent(node)
+  })
+  const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
+  const placement = new Placement({
+    ...tuned,
+    self: self.id,
+    executor,
+    link,
+    peers,
+    metrics,
+    now,
+    log: (level, message, fields) => log({ level, message, fields }),
+    onBegin: () => sweeper.wake(),
+    maxCalls: tuned.calls,
+    routes,
+    tracing: options.telemetry?.tracing
+  })
+  const listener = new PeerListener({
+    self: self.id,
+    tcp,
+    hello,
+    helloMs: tuned.connectMs,
+    placement,
+    versionOf: (version) => front.directory.versions.get(version),
+    metrics,
+    onLeaving: (from, confirm) => peers.leave(from, confirm),
+    complain: (reason, from) => warn("refused a data connection", { reason, from })
+  })
+  const read = () => gauges({ placement, executor, routes, peers, admission })
+  const front = new Front.Front({
+    ...options.clients,
+    ...tuned,
+    self: self.id,
+    bootId: self.bootId,
+    bound,
+    keyTokens: options.keyTokens,
+    placement,
+    link,
+    metrics,
+    gauges: read,
+    tracing: options.telemetry?.tracing,
+    missing: () => missing(known, executor, peers),
+    isYielded: () => listeners.isYielded,
+    holdUntil: http.descriptor === undefined ? undefined : now() + holdMs
+  })
+  const admission = new Admission({ ...options.clients, server: front.server, metrics, now, log })
+  const listeners = new Listeners({ server: front.server, admit: (server) => admission.admit(server) })
+  options.telemetry?.measure(() => metrics.families(read()))
+  const sweeper = sweeperOf({ placement, admission, peers, link, metrics, now, everyMs: tuned.sweepMs })
+  const warming = new Warming({ self: self.id, placement, peers, now })
+  const begin = () => link.receive(receiver({ front, known, link, peers, placement, warming }))
+  return { front, admission, metrics, listener, listeners, placement, peers, link, begin, now, log, sweeper, warming }
+}
+
+/** What this gateway says to others, and how it reaches them. */
+const others = (
+  { log, self, tcp = Tcp.plain }: Options,
+  { known, metrics, now, onSilent, tuned }: {
+    readonly known: Known
+    readonly metrics: GatewayMetrics
+    readonly now: () => number
+    readonly onSilent: (node: string) => void
+    readonly tuned: Tuning
+  }
+) => {
+  const hello = (): Hello.Hello => ({
+    ...Hello.protocol,
+    kind: "data",
+    label: self.label,
+    id: self.id,
+    bootId: self.bootId,
+    epoch: known.epoch,
+    serializations: []
+  })
+  const warn = (message: string, fields: Readonly<Record<string, unknown>>) => log({ level: "warn", message, fields })
+  const silences = new Complaints()
+  const peers = new PeerPool({
+    self: self.id,
+    tcp,
+    hello,
+    metrics,
+    now,
+    ...tuned,
+    complain: (reason, node) => warn("a data connection to a node failed", { reason, node }),
+    onSilent: (node) => {
+      if (silences.due(node, now())) warn("node stopped answering; sending its calls elsewhere", { node })
+      onSilent(node)
+    }
+  })
+  return { hello, peers, warn }
+}
+
+/** What has come from the control plane. */
+interface Known {
+  view: boolean
+  catalog: boolean
+  /** Why the catalog is not ready. */
+  delayedBy?: string | undefined
+  /** functions have started here */
+  executor: boolean
+  epoch: number
+  members: ReadonlyArray<Link.Member>
+  canaries: Link.Canaries | undefined
+}
+
+const nothing: Known = {
+  view: false,
+  catalog: false,
+  executor: false,
+  epoch: 0,
+  members: [],
+  canaries: undefined
+}
+
+const receiver = ({ front, known, link, peers, placement, warming }: {
+  readonly front: Front.Front
+  readonly known: Known
+  readonly link: ControlLink
+  readonly peers: PeerPool
+  readonly placement: Placement
+  readonly warming: Warming
+}): Receiver => {
+  const trials = new Trials({ placement, link, isKnown: (version) => front.directory.versions.has(version) })
+  const divide = () => {
+    peers.isCareful = known.canaries?.share === Canaries.whole
+    placement.divide(known.canaries, known.members)
+    warming.follow()
+  }
+  return {
+    trial: (message) => message._tag === "Try" ? void trials.begin(message) : trials.end(message),
+    view: (view) => {
+      known.view = true
+      known.epoch = view.epoch
+      peers.update(view.members)
+      known.members = view.members
+      if (known.canaries !== undefined) divide()
+    },
+    catalog: (change) => {
+      Directory.update(front.directory, change)
+      const isDivided = known.canaries !== undefined || change.canaries !== undefined
+      known.canaries = change.canaries
+      if (isDivided) divide()
+      if (change.piece !== undefined) link.post({ _tag: "Follows", piece: change.piece })
+      known.delayedBy = change.delayedBy
+      if (!change.whole) return
+      known.catalog = true
+      placement.retire(front.directory.versions)
+    },
+    draining: () => {
+      placement.draining = true
+    }
+  }
+}
+
+/** Why the node cannot take calls yet, or no longer. */
+const missing = (
+  known: Known,
+  executor: Executor.Executor,
+  peers: PeerPool
+): string | undefined => {
+  if (!known.view) return "the node has not joined yet"
+  if (!known.catalog) return known.delayedBy ?? "the node has not compared its functions with the cluster yet"
+  known.executor ||= executor.isAble
+  if (executor.isAble || (known.executor && peers.isOpen)) return undefined
+  return known.executor
+    ? "processes for functions do not start, and no other node takes calls"
+    : "no process for functions has started yet"
+}
+
+type Parts = ReturnType<typeof assemble>
+
+/** Between two reports of what was called. */
+const reportMs = 1000
+
+const sweeperOf = (
+  { admission, everyMs, link, metrics, now, peers, placement }: {
+    readonly admission: Admission
+    readonly link: ControlLink
+    readonly metrics: GatewayMetrics
+    readonly peers: PeerPool
+    readonly placement: Placement
+    readonly now: () => number
+    readonly everyMs: number
+  }
+): Sweeper => {
+  let reportedAt = now()
+  const report = (at: number): void => {
+    reportedAt = at
+    if (metrics.functions.size === 0) return
+    link.post({ _tag: "Counted", tallies: metrics.functions.read() })
+    metrics.functions.clear()
+  }
+  const look = (): boolean => {
+    const at = now()
+    if (at - reportedAt >= reportMs) report(at)
+    placement.sweep()
+    admission.sweep(at)
+    return peers.sweep(at) || placement.isBusy
+  }
+  return new Sweeper({ everyMs, look })
+}
+
+const gauges = (
+  of: Pick<Parts, "placement" | "peers" | "admission"> & {
+    readonly executor: Executor.Executor
+    readonly routes: RouteCache.RouteCache
+  }
+): Parameters<GatewayMetrics["text"]>[0] => {
+  let instances = 0
+  let queued = 0
+  for (const pool of of.placement.pools.values()) {
+    instances += pool.slots.length
+    queued += pool.queue.size
+  }
+  return {
+    inflight: of.placement.calls.size,
+    queued,
+    instances,
+    spares: of.executor.spares,
+    routes: RouteCache.size(of.routes),
+    peers: of.peers.connections,
+    clients: of.admission.clients
+  }
+}
+
+interface Opened {
+  readonly http: Listener
+  readonly data: Address
+  readonly bound: Set<string>
+}
+
+const running = (parts: Parts, { bound, data, http }: Opened): Gateway => {
+  const { admission, begin, link, listener, listeners, peers, placement, sweeper } = parts
+  let served = http
+  const serve = (address: Listener): Listener => {
+    bound.add(address.host)
+    placement.env = { SHOAL_SERVER: urlOf(address) }
+    return served = address
+  }
+  serve(http)
+  begin()
+  sweeper.start()
+  let closed: Promise<void> | undefined
+  return {
+    addresses: { http: { host: http.host, port: http.port }, data: { host: data.host, port: data.port } },
+    served: () => served,
+    takeAddress: async (descriptor) => serve(await listeners.take(descriptor)),
+    yieldAddress: () => listeners.yield(),
+    drain: async (lingerMs = 0) => {
+      sweeper.wake()
+      await Drain.run(parts, lingerMs)
+      link.post({ _tag: "Drained" })
+    },
+    close: () => {
+      closed ??= (async () => {
+        sweeper.stop()
+        placement.draining = true
+        placement.calls.forEach((call) => placement.fail(call, "draining", { begun: call.startedAt > 0 }))
+        listeners.close()
+        admission.closeAll()
+        peers.close()
+        link.close()
+        await listener.close()
+      })()
+      return closed
+    }
+  }
+}
+
+/** How a function of this node reaches its gateway. */
+const urlOf = ({ host, port }: Address): string => {
+  const to = host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host
+  return `http://${to.includes(":") ? `[${to}]` : to}:${port}`
+}

@@ -1,0 +1,127 @@
+/** Authenticates requests to `/system/*`.
+ *
+ * Three tokens are accepted: a cluster key's, the node's local token and the dashboard's. Unless the node requires a token, local
+ * programs that connect directly need none. */
+import * as Crypto from "node:crypto"
+import type { Socket } from "node:net"
+import * as LocalToken from "../../config/LocalToken.ts"
+import type { Exchange } from "../http/Exchange.ts"
+import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import * as AdminGuard from "./AdminGuard.ts"
+import * as PageAccess from "./PageAccess.ts"
+
+export interface Settings {
+  /** The seed of dashboard tokens. Default: a random one. */
+  readonly pageToken?: string | undefined
+  /** Present with `--admin-auth required`: every request then needs a token. */
+  readonly localToken?: LocalToken.LocalToken | undefined
+}
+
+export interface Options extends Settings {
+  readonly bound: ReadonlySet<string>
+  /** Returns the tokens of the installed cluster keys, primary first. Undefined without a key. */
+  readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
+  readonly metrics: GatewayMetrics
+}
+
+/** Connections that may wait for their owner to be looked up. */
+const maxLookups = 256
+
+const bearer = ({ request }: Exchange): string | undefined =>
+  /^Bearer ([A-Za-z0-9_-]{1,100})$/i.exec(request.headers.authorization ?? "")?.[1]
+
+const equals = (given: string | undefined, own: string | undefined): boolean =>
+  given !== undefined && given.length === own?.length && Crypto.timingSafeEqual(Buffer.from(given), Buffer.from(own))
+
+export class AdminAccess {
+  readonly #options: Options
+  readonly #seed: string
+  readonly #proxies = new WeakMap<Socket, Promise<string | undefined>>()
+  #lastLookup: Promise<unknown> = Promise.resolve()
+  #lookups = 0
+
+  constructor(options: Options) {
+    this.#options = options
+    this.#seed = options.pageToken ?? PageAccess.make()
+  }
+
+  /** Calls `proceed` if the request is allowed, and responds with an error otherwise. */
+  check(exchange: Exchange, proceed: () => void): void {
+    if (this.#hasValidToken(exchange)) return proceed()
+    if (this.isRevoked(exchange)) return this.#reject(exchange, "the one given matches no key of this cluster")
+    const { bound, localToken } = this.#options
+    if (localToken !== undefined) return this.#demand(exchange, localToken)
+    const { authority, request } = exchange
+    const headers = authority === undefined ? request.headers : { ...request.headers, host: authority }
+    const refusal = AdminGuard.refusal({ remote: request.socket.remoteAddress ?? "", headers, bound })
+    if (refusal !== undefined) return this.#reject(exchange, refusal)
+    this.#ifDirect(exchange, proceed)
+  }
+
+  /** Whether the request presents a token that the keyring does not accept, or no longer does. */
+  isRevoked(exchange: Exchange): boolean {
+    return this.#options.keyTokens !== undefined && exchange.request.headers.authorization !== undefined &&
+      !this.#hasValidToken(exchange)
+  }
+
+  /** Issues a dashboard token for an allowed request. It expires with the key that authorized the request, or else the primary key. */
+  pageToken(exchange: Exchange): string {
+    return PageAccess.derive(this.#seed, this.#keyOf(bearer(exchange)) ?? this.#options.keyTokens?.()[0])
+  }
+
+  #keyOf(token: string | undefined): string | undefined {
+    return this.#options.keyTokens?.().find((key) =>
+      equals(token, key) || equals(token, PageAccess.derive(this.#seed, key))
+    )
+  }
+
+  #hasValidToken(exchange: Exchange): boolean {
+    const { keyTokens, localToken } = this.#options
+    const token = bearer(exchange)
+    if (token === undefined) return false
+    return equals(token, localToken?.token) ||
+      (keyTokens === undefined ? equals(token, this.#seed) : this.#keyOf(token) !== undefined)
+  }
+
+  /** The CLI's handshake is routine, so it does not count as a rejection. */
+  #demand(exchange: Exchange, localToken: LocalToken.LocalToken): void {
+    const { request } = exchange
+    const cause = request.headers.authorization === undefined
+      ? "the node runs with --admin-auth required"
+      : "the one given is not this node's"
+    const offer = AdminGuard.indirection(request.headers) === undefined ? LocalToken.offer(localToken, request) : []
+    this.#reject(exchange, cause, offer)
+  }
+
+  #reject(exchange: Exchange, cause: string, offer: ReadonlyArray<string> = []): void {
+    if (offer.length === 0) this.#options.metrics.reject("guard")
+    exchange.error("forbidden", { message: `the admin API needs a token: ${cause}` }, offer)
+  }
+
+  #ifDirect(exchange: Exchange, proceed: () => void): void {
+    const { request: { socket }, response } = exchange
+    const known = this.#proxies.get(socket)
+    if (known === undefined && this.#lookups >= maxLookups) return exchange.error("no-capacity")
+    const lookup = known ?? this.#lookUp(socket)
+    this.#proxies.set(socket, lookup)
+    lookup.then((proxy) => {
+      if (proxy !== undefined) this.#reject(exchange, `the request came through a proxy (${proxy})`)
+      else if (!socket.destroyed && !response.destroyed && !response.headersSent) proceed()
+    }, (cause: unknown) => {
+      this.#proxies.delete(socket)
+      exchange.error("unavailable", { message: `cannot tell whether the client is a proxy: ${String(cause)}` })
+    })
+  }
+
+  /** Lookups run one at a time, so that a flood cannot occupy the thread pool. */
+  #lookUp({ localAddress, localPort, remoteAddress, remotePort }: Socket): Promise<string | undefined> {
+    this.#lookups++
+    const lookup = this.#lastLookup.then(async () => {
+      const { findProxy } = await import("./SocketOwner.ts")
+      return findProxy({ localAddress, localPort, remoteAddress, remotePort })
+    })
+    const done = () => this.#lookups--
+    this.#lastLookup = lookup.then(done, done)
+    return lookup
+  }
+}

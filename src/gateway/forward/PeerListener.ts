@@ -1,0 +1,115 @@
+/** Takes the data connections of other nodes and the calls on them.
+ *
+ * Boundary: checks hello and heads, refuses what breaks a rule and counts it; the rest is `Placement`'s.
+ * Invariants: M5 (at most `maxConnections`), F1. */
+import type * as Net from "node:net"
+import type * as Link from "../../functions/protocol/Link.ts"
+import type * as Mux from "../../functions/protocol/Mux.ts"
+import { Complaints } from "../../membership/Complaints.ts"
+import type { Tcp } from "../../os/Tcp.ts"
+import type * as Hello from "../../peers/Hello.ts"
+import * as Invocation from "../dispatch/Invocation.ts"
+import type { Placement } from "../dispatch/Placement.ts"
+import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import * as DataSocket from "./DataSocket.ts"
+import * as Hop from "./Hop.ts"
+import { PeerCall } from "./PeerCall.ts"
+
+export const maxConnections = 4096
+
+export interface Options {
+  readonly self: string
+  readonly tcp: Tcp
+  readonly hello: () => Hello.Hello
+  readonly helloMs: number
+  readonly placement: Placement
+  /** A version in the catalog. */
+  readonly versionOf: (version: string) => Link.Version | undefined
+  readonly metrics: GatewayMetrics
+  /** The other node leaves: send it no more calls, and say when none are on their way. */
+  readonly onLeaving?: (from: Link.Warm, confirm: () => void) => void
+  /** Tells of a peer whose bytes were refused, once per peer and minute. */
+  readonly complain?: (reason: string, from: string) => void
+}
+
+export class PeerListener {
+  readonly server: Net.Server
+  readonly #options: Options
+  readonly #connections = new Set<DataSocket.DataSocket>()
+  readonly #complaints = new Complaints()
+
+  constructor(options: Options) {
+    this.#options = options
+    this.server = options.tcp.createServer((socket) => this.#accept(socket))
+    this.server.maxConnections = maxConnections
+  }
+
+  /** Streams that have not ended: calls, and answers that are not sent to their end. */
+  get inflight(): number {
+    let open = 0
+    for (const { mux } of this.#connections) open += mux.inflight
+    return open
+  }
+
+  /** Ends what is left and stops listening. */
+  close(): Promise<void> {
+    return new Promise((done) => {
+      this.server.close(() => done())
+      for (const connection of this.#connections) connection.close()
+    })
+  }
+
+  #accept(socket: Net.Socket): void {
+    const { hello, helloMs } = this.#options
+    const from = socket.remoteAddress ?? ""
+    const connection: DataSocket.DataSocket = new DataSocket.DataSocket({
+      socket,
+      role: "server",
+      hello,
+      helloMs,
+      onOpen: (stream, head, from) => this.#opened(stream, head, from),
+      onReady: () => {},
+      onClosed: ({ broken, detail }) => {
+        this.#connections.delete(connection)
+        if (broken !== undefined) this.#refused(broken, detail ?? broken, from)
+      }
+    })
+    this.#connections.add(connection)
+  }
+
+  /** Where there is no room for another instance, none has to end for one that nobody calls yet. */
+  async #warm(version: string): Promise<void> {
+    const { placement, versionOf } = this.#options
+    const manifest = versionOf(version)
+    if (manifest === undefined || placement.draining || placement.executor.isFull) return
+    await placement.pool(manifest).warm({})
+  }
+
+  #refused(kind: string, reason: string, from: string): void {
+    const { complain, metrics } = this.#options
+    metrics.reject(kind)
+    if (complain !== undefined && this.#complaints.due(from, performance.now())) complain(reason, from)
+  }
+
+  #opened(stream: Mux.MuxStream, head: Uint8Array, from: Link.Warm): void {
+    const { metrics, onLeaving, placement, self, versionOf } = this.#options
+    const request = Hop.decodeRequest(head)
+    if (request === undefined) {
+      if (onLeaving !== undefined && Hop.isLeaving(head)) return onLeaving(from, () => stream.end())
+      const warm = Hop.readWarming(head)
+      if (warm !== undefined) return void this.#warm(warm).then(() => stream.end())
+      metrics.reject("call-head")
+      return stream.error(Hop.failedCode("bad-request"), "")
+    }
+    metrics.received++
+    const breach = Invocation.breach({ ...request, self })
+    if (breach !== undefined) return stream.error(Hop.failedCode(breach), [...request.path, self].join(" "))
+    const manifest = request.starts === true ? versionOf(request.version) : undefined
+    const pool = manifest === undefined ? placement.pools.get(request.version) : placement.pool(manifest)
+    if (pool === undefined || placement.isFull) {
+      metrics.refused++
+      return stream.error(Hop.refusedCode(pool === undefined ? "not-warm" : "busy"), "")
+    }
+    placement.begin(new PeerCall({ stream, request, pool, now: placement.now(), driver: placement }))
+  }
+}

@@ -1,0 +1,186 @@
+/** Makes spans of calls: one for each node that a call comes to, and one for the function.
+ *
+ * Job: continues the caller's trace (`traceparent` of the W3C), or begins one; passes it on with the call, so that the next node,
+ * the function, and what that calls belong to it.
+ * Boundary: `Placement` says when something happens; Effect's tracer exports. */
+import * as Context from "effect/Context"
+import * as Exit from "effect/Exit"
+import * as Headers from "effect/http/Headers"
+import * as HttpTraceContext from "effect/http/HttpTraceContext"
+import * as Option from "effect/Option"
+import type * as Tracer from "effect/Tracer"
+import type { Sampling } from "../../telemetry/otel/OtelSettings.ts"
+import type { Call } from "../dispatch/Call.ts"
+import * as CallError from "../dispatch/CallError.ts"
+import type { Rejection, Tracing } from "./Telemetry.ts"
+
+const parentHeader = "traceparent"
+const longestPath = 1024
+const knownMethods = new Set(["CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "QUERY", "TRACE"])
+
+interface Spans {
+  /** From the arrival of the call here to its end. */
+  readonly whole: Tracer.Span
+  /** While it is on an instance here. */
+  function: Tracer.Span | undefined
+}
+
+/** Whether a trace is among those to be shown: the same wherever it is asked. */
+const isChosen = (traceId: string, ratio: number): boolean =>
+  Number.parseInt(traceId.slice(-13), 16) < ratio * 0x10_0000_0000_0000
+
+export class CallTracing implements Tracing {
+  readonly #tracer: Tracer.Tracer
+  readonly #sampling: Sampling
+  readonly #chance: () => number
+  readonly #spans = new WeakMap<Call, Spans>()
+
+  constructor(tracer: Tracer.Tracer, sampling: Sampling, chance: () => number = Math.random) {
+    this.#tracer = tracer
+    this.#sampling = sampling
+    this.#chance = chance
+  }
+
+  arrived(call: Call): void {
+    const { callId, entry, headers, method, origin, requestUrl = "" } = call.asked
+    const { name, version } = call.pool.manifest
+    const parent = parentOf(headers.find(([name]) => name === parentHeader)?.[1])
+    // What other systems add to a trace belongs to theirs only.
+    if (Option.isNone(parent)) drop(call, "tracestate")
+    const whole = this.#begin({
+      name: entry ? `${verbOf(method)} /function/${name}` : `run ${name}`,
+      kind: "server",
+      at: call.arrivedAt,
+      parent,
+      sampled: this.#isSampled(parent, entry)
+    })
+    this.#spans.set(call, { whole, function: undefined })
+    whole.attribute("faas.name", name)
+    whole.attribute("faas.version", version)
+    whole.attribute("faas.invocation_id", callId)
+    if (!entry) return
+    whole.attribute("http.route", `/function/${name}`)
+    describeRequest(whole, { method, origin, url: requestUrl })
+  }
+
+  rejected(request: Rejection): void {
+    const { arrivedAt: at, callId, method, reason, traceparent } = request
+    const parent = parentOf(traceparent)
+    // The client chose the function name, so it stays out of the span name.
+    const span = this.#begin({
+      name: verbOf(method),
+      kind: "server",
+      at,
+      parent,
+      sampled: this.#isSampled(parent, true)
+    })
+    const status = CallError.status(reason)
+    describeRequest(span, request)
+    span.attribute("faas.invocation_id", callId)
+    span.attribute("http.response.status_code", status)
+    end(span, status >= 500 ? reason : "ok")
+  }
+
+  runs(call: Call): void {
+    const spans = this.#spans.get(call)
+    if (spans === undefined) return
+    const { whole } = spans
+    const { name } = call.pool.manifest
+    const parent = Option.some(whole)
+    const span = this.#begin({ name, kind: "internal", at: call.startedAt, parent, sampled: whole.sampled })
+    span.attribute("faas.coldstart", call.start !== "warm")
+    spans.function = span
+    pass(call, span)
+  }
+
+  leaves(call: Call): void {
+    const spans = this.#spans.get(call)
+    if (spans !== undefined) pass(call, spans.whole)
+  }
+
+  ran(call: Call, outcome: string): void {
+    const spans = this.#spans.get(call)
+    if (spans?.function === undefined) return
+    end(spans.function, outcome)
+    spans.function = undefined
+  }
+
+  ended(call: Call, outcome: string): void {
+    const spans = this.#spans.get(call)
+    if (spans === undefined) return
+    const { whole } = spans
+    const status = CallError.isReason(outcome) ? CallError.status(outcome) : call.status ?? 0
+    const result = outcome === "ok" && status >= 500 ? String(status) : outcome
+    this.ran(call, result)
+    if (call.asked.entry && status > 0) whole.attribute("http.response.status_code", status)
+    end(whole, result)
+    this.#spans.delete(call)
+  }
+
+  /** Calls of other nodes follow those, whatever the sampler says of callers. */
+  #isSampled(parent: Option.Option<Tracer.AnySpan>, entry: boolean): boolean {
+    const { followsCaller, ratio } = this.#sampling
+    if (Option.isNone(parent)) return this.#chance() < ratio
+    return followsCaller || !entry ? parent.value.sampled : isChosen(parent.value.traceId, ratio)
+  }
+
+  #begin(
+    { at, ...span }: Pick<Parameters<Tracer.Tracer["span"]>[0], "name" | "kind" | "parent" | "sampled"> & {
+      readonly at: number
+    }
+  ): Tracer.Span {
+    return this.#tracer.span({
+      ...span,
+      annotations: Context.empty(),
+      links: [],
+      startTime: nanos(at),
+      root: Option.isNone(span.parent)
+    })
+  }
+}
+
+/** A moment of `performance.now` since the epoch. */
+const nanos = (at: number): bigint => BigInt(Math.round((performance.timeOrigin + at) * 1e6))
+
+/** A caller that goes away and a node without room are no failures. */
+const usual = new Set(["aborted", "refused"])
+
+const end = (span: Tracer.Span, outcome: string): void => {
+  if (outcome === "ok") return span.end(nanos(performance.now()), Exit.void)
+  if (usual.has(outcome)) return span.end(nanos(performance.now()), Exit.interrupt())
+  span.attribute("error.type", outcome)
+  span.end(nanos(performance.now()), Exit.fail(outcome))
+}
+
+const verbOf = (method: string): string => knownMethods.has(method) ? method : "HTTP"
+
+const describeRequest = (
+  span: Tracer.Span,
+  { method, origin, url }: Pick<Rejection, "method" | "origin" | "url">
+): void => {
+  span.attribute("http.request.method", knownMethods.has(method) ? method : "_OTHER")
+  if (!knownMethods.has(method)) span.attribute("http.request.method_original", method)
+  span.attribute("url.scheme", origin?.startsWith("https:") === true ? "https" : "http")
+  span.attribute("url.path", url.slice(0, longestPath).split("?", 1)[0])
+}
+
+/** Later versions of the header start with the fields of version 00, and may append more. */
+const laterVersion = /^(?!00|ff)[0-9a-f]{2}(-.{52})(?:-.*)?$/
+
+const parentOf = (header: string | undefined): Option.Option<Tracer.AnySpan> =>
+  header === undefined
+    ? Option.none()
+    : HttpTraceContext.w3c(Headers.fromRecordUnsafe({ [parentHeader]: header.replace(laterVersion, "00$1") }))
+
+const drop = ({ asked: { headers } }: Call, header: string): void => {
+  const at = headers.findIndex(([name]) => name === header)
+  if (at !== -1) headers.splice(at, 1)
+}
+
+/** What receives the call next continues from this span. */
+const pass = ({ asked: { headers } }: Call, { sampled, spanId, traceId }: Tracer.Span): void => {
+  const text = `00-${traceId}-${spanId}-${sampled ? "01" : "00"}`
+  const pair = headers.find(([name]) => name === parentHeader)
+  if (pair === undefined) headers.push([parentHeader, text])
+  else pair[1] = text
+}

@@ -1,0 +1,183 @@
+/** What a gateway counts, and its text for Prometheus.
+ *
+ * Boundary: plain numbers, written on the hot path without an allocation; the control plane's metrics come as text over
+ * the link and are appended by whoever serves `/metrics`. Labels come from fixed sets only. */
+
+import * as Tally from "../../functions/protocol/Tally.ts"
+
+const bounds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30]
+
+/** Values read when the text is made. */
+export interface Gauges {
+  readonly inflight: number
+  readonly queued: number
+  readonly instances: number
+  readonly spares: number
+  readonly routes: number
+  readonly peers: number
+  readonly clients: number
+}
+
+export class GatewayMetrics {
+  /** By outcome, then by start: a label made of both would have to be put together for every call. */
+  readonly #calls = new Map<string, Map<string, number>>()
+  readonly #rejected = new Map<string, number>()
+  readonly #buckets = new Float64Array(bounds.length + 1)
+  /** Calls of clients by function, since they were reported. */
+  readonly functions = new Tally.Tallies()
+  #seconds = 0
+  #count = 0
+  #shortest = Infinity
+  #longest = 0
+  forwarded = 0
+  received = 0
+  refused = 0
+  retried = 0
+  silent = 0
+  clientsClosed = 0
+  clientsRefused = 0
+  lookups = 0
+  lookupsTimedOut = 0
+
+  /** One finished call. `outcome` is `ok`, `aborted` or the reason of its error, `start` how its instance was. */
+  call(outcome: string, start: string, seconds: number): void {
+    let starts = this.#calls.get(outcome)
+    if (starts === undefined) this.#calls.set(outcome, starts = new Map())
+    starts.set(start, (starts.get(start) ?? 0) + 1)
+    let at = 0
+    while (at < bounds.length && seconds > (bounds[at] ?? 0)) at++
+    this.#buckets[at] = (this.#buckets[at] ?? 0) + 1
+    this.#seconds += seconds
+    this.#count++
+    if (seconds < this.#shortest) this.#shortest = seconds
+    if (seconds > this.#longest) this.#longest = seconds
+  }
+
+  /** Input of a peer or client that was refused; the connection it came on is closed. */
+  reject(reason: string): void {
+    if (this.#rejected.size >= 64 && !this.#rejected.has(reason)) return
+    this.#rejected.set(reason, (this.#rejected.get(reason) ?? 0) + 1)
+  }
+
+  rejectedTotal(): number {
+    let total = 0
+    for (const count of this.#rejected.values()) total += count
+    return total
+  }
+
+  callsTotal(): number {
+    return this.#count
+  }
+
+  /** Everything, by name, as it is now. */
+  families(gauges: Gauges): ReadonlyArray<Family> {
+    const calls = [...this.#calls].flatMap(([outcome, starts]) =>
+      [...starts].map(([start, value]) => ({ labels: { outcome, start }, value }))
+    )
+    const rejected = [...this.#rejected].map(([reason, value]) => ({ labels: { reason }, value }))
+    let sum = 0
+    const counts = bounds.map((_, at) => (sum += this.#buckets[at] ?? 0))
+    return [
+      counter("shoal_gateway_calls_total", "Calls that ended here, by outcome and start of their instance", calls),
+      {
+        type: "histogram",
+        name: "shoal_gateway_call_duration_seconds",
+        help: "From the arrival of a call to the end of its answer",
+        bounds,
+        counts,
+        sum: this.#seconds,
+        count: this.#count,
+        min: this.#count === 0 ? 0 : this.#shortest,
+        max: this.#longest
+      },
+      counter("shoal_gateway_rejected_total", "Frames, hellos and requests refused as broken, by reason", rejected),
+      counter("shoal_gateway_forwarded_total", "Calls sent to another node", this.forwarded),
+      counter("shoal_gateway_received_total", "Calls taken from another node", this.received),
+      counter("shoal_gateway_refused_total", "Calls of other nodes given back", this.refused),
+      counter("shoal_gateway_retried_total", "Calls placed again after a refusal or a loss", this.retried),
+      counter("shoal_gateway_silent_total", "Times a node with calls gave no sign of life", this.silent),
+      counter("shoal_gateway_lookups_total", "Questions where a version is warm", this.lookups),
+      counter("shoal_gateway_lookups_timed_out_total", "Those without an answer in time", this.lookupsTimedOut),
+      counter(
+        "shoal_gateway_clients_closed_total",
+        "Idle connections of clients closed for want of places",
+        this.clientsClosed
+      ),
+      counter(
+        "shoal_gateway_clients_refused_total",
+        "Connections of clients refused for want of places",
+        this.clientsRefused
+      ),
+      gauge("shoal_gateway_clients", "Connections of clients", gauges.clients),
+      gauge("shoal_gateway_inflight", "Calls accepted and not answered", gauges.inflight),
+      gauge("shoal_gateway_queued", "Calls that wait for an instance", gauges.queued),
+      gauge("shoal_gateway_instances", "Function instances on this node", gauges.instances),
+      gauge("shoal_gateway_spares", "Pre-warmed workers waiting to become one", gauges.spares),
+      gauge("shoal_gateway_routes", "Versions in the route cache", gauges.routes),
+      gauge("shoal_gateway_peers", "Data connections to other nodes", gauges.peers)
+    ]
+  }
+
+  text(gauges: Gauges): string {
+    return `${this.families(gauges).flatMap(linesOf).join("\n")}\n`
+  }
+}
+
+/** One value of a metric. */
+export interface Value {
+  readonly labels: Readonly<Record<string, string>>
+  readonly value: number
+}
+
+/** A metric with its values. */
+export type Family =
+  & { readonly name: string; readonly help: string }
+  & (
+    | { readonly type: "counter" | "gauge"; readonly values: ReadonlyArray<Value> }
+    /** `counts` are those up to each bound, all smaller ones included. */
+    | {
+      readonly type: "histogram"
+      readonly bounds: ReadonlyArray<number>
+      readonly counts: ReadonlyArray<number>
+      readonly sum: number
+      readonly count: number
+      readonly min: number
+      readonly max: number
+    }
+  )
+
+const valuesOf = (value: number | ReadonlyArray<Value>) => typeof value === "number" ? [{ labels: {}, value }] : value
+
+const counter = (name: string, help: string, value: number | ReadonlyArray<Value>): Family => ({
+  type: "counter",
+  name,
+  help,
+  values: valuesOf(value)
+})
+
+const gauge = (name: string, help: string, value: number): Family => ({
+  type: "gauge",
+  name,
+  help,
+  values: valuesOf(value)
+})
+
+const labelsOf = (labels: Value["labels"]): string => {
+  const pairs = Object.entries(labels).map(([key, value]) => `${key}="${value}"`)
+  return pairs.length === 0 ? "" : `{${pairs.join(",")}}`
+}
+
+const linesOf = (family: Family): ReadonlyArray<string> => {
+  const { help, name, type } = family
+  const head = [`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`]
+  if (family.type !== "histogram") {
+    return [...head, ...family.values.map(({ labels, value }) => `${name}${labelsOf(labels)} ${value}`)]
+  }
+  return [
+    ...head,
+    ...family.bounds.map((bound, at) => `${name}_bucket{le="${bound}"} ${family.counts[at]}`),
+    `${name}_bucket{le="+Inf"} ${family.count}`,
+    `${name}_sum ${family.sum}`,
+    `${name}_count ${family.count}`
+  ]
+}

@@ -1,0 +1,71 @@
+/** What happened to members, by the names that Serf gave such events. PURE.
+ *
+ * Job: keeps what it last saw of each member, so that a snapshot after an overflow tells no less than the changes it replaces,
+ * and nothing twice.
+ * Boundary: suspicions are no events, and neither is the end of this member itself. */
+import { isActive, type Member, type MemberId } from "../swim/Member.ts"
+
+export const names = ["member-join", "member-leave", "member-failed", "member-update", "member-reap"] as const
+
+/** `member-join`: new, back, or a new run of the same name. `member-leave`: left by itself. `member-failed`: declared failed.
+ * `member-update`: another address or other metadata. `member-reap`: no longer listed. */
+export type Name = typeof names[number]
+
+/** What is read of a membership's changes. */
+export type Change =
+  | { readonly _tag: "Snapshot"; readonly members: ReadonlyArray<Member> }
+  | {
+    readonly _tag: "Joined" | "Updated" | "Suspected" | "Refuted" | "Failed" | "Left" | "Forgotten" | "Replaced"
+    readonly member: Member
+  }
+  | { readonly _tag: "ItemChanged" }
+
+export interface Happening {
+  readonly event: Name
+  readonly member: Member
+}
+
+export interface Known {
+  readonly self: MemberId
+  readonly members: Map<MemberId, Member>
+}
+
+export const make = (self: MemberId): Known => ({ self, members: new Map() })
+
+/** What `change` tells that was not known. */
+export const observe = (known: Known, change: Change): ReadonlyArray<Happening> => {
+  if (change._tag === "ItemChanged") return []
+  if (change._tag === "Forgotten") return forget(known, change.member.id)
+  if (change._tag !== "Snapshot") return update(known, change.member)
+  const listed = new Set(change.members.map(({ id }) => id))
+  const gone = [...known.members.keys()].filter((id) => !listed.has(id))
+  return [...gone.flatMap((id) => forget(known, id)), ...change.members.flatMap((member) => update(known, member))]
+}
+
+const forget = ({ members }: Known, id: MemberId): ReadonlyArray<Happening> => {
+  const member = members.get(id)
+  members.delete(id)
+  return member === undefined ? [] : [{ event: "member-reap", member }]
+}
+
+const update = (known: Known, member: Member): ReadonlyArray<Happening> => {
+  const event = between(known.members.get(member.id), member)
+  known.members.set(member.id, member)
+  if (event === undefined || (member.id === known.self && !isActive(member.status))) return []
+  return [{ event, member }]
+}
+
+const between = (before: Member | undefined, after: Member): Name | undefined => {
+  if (isActive(after.status)) {
+    if (before === undefined || !isActive(before.status) || before.bootId !== after.bootId) return "member-join"
+    return isSame(before, after) ? undefined : "member-update"
+  }
+  // Of a member that ended before this one came there is nothing to tell.
+  if (before === undefined || before.status === after.status) return undefined
+  if (after.status === "left") return "member-leave"
+  return isActive(before.status) ? "member-failed" : undefined
+}
+
+const isSame = (a: Member, b: Member): boolean =>
+  a.address.host === b.address.host && a.address.port === b.address.port && a.meta.length === b.meta.length
+  && a.meta.every((byte, at) => byte === b.meta[at])

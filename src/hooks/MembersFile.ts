@@ -1,0 +1,133 @@
+/** The members as a file for other programs: a JSON array as `shoal members --json` prints it, always whole.
+ *
+ * Job: writes it at the start and after every change, at most ten times a second, each time beside the old one and then
+ * in its place. While that fails (the disk is full) it is tried again every few seconds.
+ * Boundary: what members tell is passed on as it is. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import process from "node:process"
+import * as NodeMeta from "../cluster/state/NodeMeta.ts"
+import type { Membership } from "../membership/Membership.ts"
+import { formatAddress } from "../membership/Transport.ts"
+import * as SystemError from "../os/SystemError.ts"
+import type { Member } from "../swim/Member.ts"
+
+/** The file cannot be written at all. Fault: its path. State: nothing was joined. Retry: with another path. */
+export class MembersFileError extends Schema.TaggedError<MembersFileError>()("MembersFileError", {
+  path: Schema.String,
+  detail: Schema.String
+}) {
+  override get message(): string {
+    return `cannot write the members file ${this.path}: ${this.detail}`
+  }
+}
+
+type Members = Pick<Membership["Service"], "members" | "changes">
+
+const every = "100 millis"
+/** While it cannot be written. */
+const retryEvery = "2 seconds"
+
+/** What a member tells that takes part in the membership only. */
+const Plain = Schema.fromJsonString(
+  Schema.Struct({ release: Schema.optionalKey(Schema.String), tags: Schema.Record(Schema.String, Schema.String) })
+)
+const decodePlain = Schema.decodeUnknownOption(Plain)
+const encodePlain = Schema.encodeEffect(Plain)
+const text = new TextDecoder()
+
+/** The metadata of a member that runs no functions. */
+export const metadata = (told: typeof Plain.Type): Effect.Effect<Uint8Array, Schema.SchemaError> =>
+  Effect.map(encodePlain(told), (json) => new TextEncoder().encode(json))
+
+/** One member as it is shown. */
+export const describe = (member: Member) => {
+  const meta = NodeMeta.decode(member.meta)
+  const plain = meta ?? Option.getOrUndefined(decodePlain(text.decode(member.meta)))
+  const { release = null, ...rest } = plain ?? {}
+  return {
+    id: member.id,
+    address: formatAddress(member.address),
+    status: member.status,
+    role: null,
+    incarnation: member.incarnation,
+    startedAt: member.startedAt,
+    release,
+    metadata: plain === undefined ? null : rest
+  }
+}
+
+/** Writes the members once. */
+export const write = (membership: Members, path: string): Effect.Effect<void, MembersFileError> =>
+  Effect.flatMap(membership.members, (members) => {
+    const shown = members.map(describe).sort((a, b) => a.id < b.id ? -1 : 1)
+    return replace(path, `${Formatter.formatJson(shown, { space: 2 })}\n`)
+  })
+
+/** Where a link leads, also to a file that does not exist yet. */
+const follow = async (path: string): Promise<string> => {
+  try {
+    return await Fs.realpath(path)
+  } catch {
+    const link = await Fs.readlink(path).catch(() => undefined)
+    return link === undefined ? path : Path.resolve(Path.dirname(path), link)
+  }
+}
+
+/** Gives the new file the mode and the owners of the old one, as far as that is allowed: its readers may depend on them. */
+const resemble = async (file: string, old: string): Promise<void> => {
+  const before = await Fs.stat(old).catch(() => undefined)
+  if (before === undefined) return
+  await Fs.chown(file, before.uid, before.gid).catch(() => Fs.chown(file, -1, before.gid)).catch(() => {})
+  await Fs.chmod(file, before.mode & 0o7777)
+}
+
+const replace = (path: string, text: string): Effect.Effect<void, MembersFileError> =>
+  Effect.uninterruptible(Effect.tryPromise({
+    try: async () => {
+      const file = await follow(path)
+      const beside = Path.join(Path.dirname(file), `.${Path.basename(file)}.${process.pid}.tmp`)
+      try {
+        await Fs.writeFile(beside, text, { flush: true })
+        await resemble(beside, file)
+        await Fs.rename(beside, file)
+      } catch (cause) {
+        await Fs.rm(beside, { force: true })
+        throw cause
+      }
+    },
+    catch: (cause) => new MembersFileError({ path, detail: SystemError.ofFile(cause, path) })
+  }))
+
+/** Keeps the file current until it is interrupted. */
+export const keep = (membership: Members, path: string): Effect.Effect<void> => {
+  let failed = false
+  const attempt = write(membership, path).pipe(
+    Effect.matchEffect({
+      onSuccess: () => {
+        const wasFailing = failed
+        failed = false
+        return wasFailing ? Effect.logInfo("the members file is current again") : Effect.void
+      },
+      onFailure: (error) => {
+        const isNews = !failed
+        failed = true
+        return isNews
+          ? Effect.annotateLogs(Effect.logWarning("cannot write the members file; trying again"), {
+            problem: error.message
+          })
+          : Effect.void
+      }
+    })
+  )
+  const again = Stream.filter(Stream.tick(retryEvery), () => failed)
+  return Stream.merge(membership.changes, again).pipe(
+    Stream.buffer({ capacity: 1, strategy: "sliding" }),
+    Stream.runForEach(() => Effect.andThen(attempt, Effect.sleep(every)))
+  )
+}

@@ -1,0 +1,215 @@
+/** The control plane's end of the link to a gateway: answers its questions, takes its reports, pushes what changes.
+ *
+ * Boundary: translates between plain messages and `ClusterManager`, `Catalog` and `Administration`; it decides nothing. Questions
+ * are answered side by side, as a slow deploy must not hold up a look-up; reports of warm versions are taken in order.
+ * Invariants: M5 (at most `maxQuestions` open and `maxNews` waiting; what is beyond is counted and dropped, and a gateway
+ * treats a question without an answer as one that came too late). */
+import * as Cause from "effect/Cause"
+import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as FiberSet from "effect/FiberSet"
+import * as Layer from "effect/Layer"
+import * as Metric from "effect/Metric"
+import * as Queue from "effect/Queue"
+import * as Stream from "effect/Stream"
+import { Administration } from "../admin/Administration.ts"
+import { Catalog } from "../catalog/Catalog.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import type { ClusterView } from "../cluster/state/ClusterView.ts"
+import type * as Link from "../functions/protocol/Link.ts"
+import { Trials } from "../functions/Trials.ts"
+import { FigureBook } from "../telemetry/stats/FigureRpc.ts"
+import { Bodies } from "./Bodies.ts"
+
+export const maxQuestions = 2048
+export const maxNews = 16_384
+
+/** Messages of gateways that found no place, by kind. */
+export const dropped = Metric.counter("shoal_link_dropped_total", {
+  description: "Messages of a gateway dropped because too many were open",
+  incremental: true
+})
+
+export class LinkServer extends Context.Service<LinkServer, {
+  /** Serves one gateway until it is interrupted: first the view and the functions as they are, then what changes. */
+  readonly serve: (port: Link.ControlPort) => Effect.Effect<never>
+  /** Tells every gateway served that the node leaves. */
+  readonly drain: Effect.Effect<void>
+}>()("shoal/node/LinkServer") {}
+
+type Question = Extract<Link.ToControl, { readonly id: number }>
+type News = Exclude<Link.ToControl, Question>
+
+const isQuestion = (message: Link.ToControl): message is Question => "id" in message
+
+const toView = (view: ClusterView): Link.ToGateway => ({
+  _tag: "View",
+  self: view.self,
+  bootId: view.bootId,
+  role: view.role,
+  epoch: view.reign?.epoch ?? 0,
+  members: view.members.map(({ bootId, id, meta, status }) => ({
+    id,
+    bootId,
+    status,
+    data: meta?.data,
+    release: meta?.release
+  }))
+})
+
+interface Services {
+  readonly cluster: ClusterManager["Service"]
+  readonly catalog: Catalog["Service"]
+  readonly administration: Administration["Service"]
+  readonly figures: FigureBook["Service"]
+  readonly trials: Trials
+  readonly bodies: Bodies
+}
+
+type Plain = Exclude<Question, { readonly _tag: "Admin" }>
+
+const answer = ({ catalog, cluster }: Services, question: Plain): Effect.Effect<Link.ToGateway> => {
+  const { id } = question
+  switch (question._tag) {
+    case "Locate":
+      return Effect.map(cluster.locate(question.version), ({ lease, nodes }) => ({
+        _tag: "Located",
+        id,
+        lease,
+        nodes: nodes.map((node) => ({ id: node.id, bootId: node.bootId }))
+      }))
+    case "Resolve":
+      return Effect.match(catalog.resolve(question.name, question.ref), {
+        onSuccess: (manifest) => ({ _tag: "Resolved", id, manifest, unavailable: false }),
+        onFailure: ({ unavailable }) => ({ _tag: "Resolved", id, manifest: undefined, unavailable })
+      })
+    case "Bundle":
+      return Effect.match(catalog.bundlePath(question.digest), {
+        onSuccess: (path) => ({ _tag: "Bundled", id, path, message: "" }),
+        onFailure: ({ detail }) => ({ _tag: "Bundled", id, path: undefined, message: detail })
+      })
+    case "Repair":
+      return Effect.match(catalog.repairBundle(question.digest), {
+        onSuccess: (repaired) => ({ _tag: "Repaired", id, repaired }),
+        onFailure: () => ({ _tag: "Repaired", id, repaired: false })
+      })
+  }
+}
+
+const administer = (
+  { administration, bodies, trials }: Services,
+  question: Question & { readonly _tag: "Admin" },
+  post: Link.ControlPort["post"]
+): Effect.Effect<void> =>
+  Effect.flatMap(
+    trials.during(question.id, (starter) => administration.handle(question, starter)),
+    ({ body, ...head }) =>
+      body instanceof Uint8Array
+        ? Effect.sync(() => post({ _tag: "AdminReply", id: question.id, ...head, body }))
+        : bodies.send(question.id, head, body)
+  )
+
+const take = ({ bodies, catalog, cluster, figures, trials }: Services, news: News): Effect.Effect<void> => {
+  switch (news._tag) {
+    case "Started":
+      return cluster.register(news.version)
+    case "Stopped":
+      return cluster.deregister(news.version)
+    case "LeaseRenew":
+      return cluster.renewLease(news.version)
+    case "LeaseEnd":
+      return cluster.endLease(news.version)
+    case "Follows":
+      return catalog.taken(news.piece)
+    case "Tried":
+      return Effect.sync(() => trials.tried(news))
+    case "Taken":
+      return Effect.sync(() => bodies.taken(news))
+    case "Gone":
+      return Effect.sync(() => {
+        trials.gone(news.question)
+        bodies.gone(news.question)
+      })
+    case "Counted":
+      return Effect.sync(() => news.tallies.forEach((tally) => figures.add(tally)))
+    case "Drained":
+      return Effect.logInfo("the gateway has finished its calls")
+  }
+}
+
+interface Shared extends Omit<Services, "trials" | "bodies"> {
+  /** Done when the node begins to leave. */
+  readonly leaving: Effect.Effect<void>
+}
+
+const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort) {
+  const { catalog, cluster } = shared
+  const services = { ...shared, trials: new Trials(port), bodies: new Bodies(port, shared.leaving) }
+  const news = yield* Queue.dropping<News>(maxNews)
+  const questions = yield* FiberSet.make<void>()
+  const fork = yield* FiberSet.runtime(questions)()
+  const drop = (message: Link.ToControl) => Metric.update(Metric.withAttributes(dropped, { kind: message._tag }), 1)
+  const reply = (question: Question) =>
+    (question._tag === "Admin"
+      ? administer(services, question, port.post)
+      : Effect.map(answer(services, question), port.post)).pipe(
+        Effect.catchCause((cause) =>
+          Cause.hasInterruptsOnly(cause)
+            ? Effect.void
+            : Effect.logError("a question of the gateway failed", cause).pipe(
+              Effect.annotateLogs({ question: question._tag })
+            )
+        )
+      )
+  let open = 0
+  const closed = Effect.sync(() => {
+    open--
+  })
+  port.onMessage((message) => {
+    if (!isQuestion(message)) {
+      if (!Queue.offerUnsafe(news, message)) fork(drop(message))
+    } else if (open < maxQuestions) {
+      open++
+      fork(Effect.ensuring(reply(message), closed))
+    } else fork(drop(message))
+  })
+  return yield* Effect.raceAllFirst([
+    Stream.runForEach(cluster.views, (view) => Effect.sync(() => port.post(toView(view)))),
+    Stream.runForEach(catalog.changes, (change) => Effect.sync(() => port.post({ _tag: "Catalog", ...change }))),
+    Effect.forever(
+      Effect.flatMap(Queue.takeAll(news), Effect.forEach((each) => take(services, each), { discard: true }))
+    )
+  ]).pipe(Effect.andThen(Effect.die("the link lost a source of changes")))
+}, Effect.scoped)
+
+const make = Effect.gen(function*() {
+  const leaving = yield* Deferred.make<void>()
+  const services = {
+    cluster: yield* ClusterManager,
+    catalog: yield* Catalog,
+    administration: yield* Administration,
+    figures: yield* FigureBook,
+    leaving: Deferred.await(leaving)
+  }
+  const ports = new Set<Link.ControlPort>()
+  return LinkServer.of({
+    serve: (port) =>
+      Effect.acquireUseRelease(
+        Effect.sync(() => ports.add(port)),
+        () => serve(services, port),
+        () => Effect.sync(() => ports.delete(port))
+      ),
+    drain: Effect.sync(() => {
+      ports.forEach((port) => port.post({ _tag: "Draining" }))
+      Deferred.doneUnsafe(leaving, Exit.void)
+    })
+  })
+})
+
+export const layer: Layer.Layer<LinkServer, never, ClusterManager | Catalog | Administration | FigureBook> = Layer
+  .effect(
+    LinkServer,
+    make
+  )

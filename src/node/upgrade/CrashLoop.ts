@@ -1,0 +1,54 @@
+/** Detects a release that keeps crashing before its upgrade is finalized, and switches the node back to the previous one.
+ *
+ * A crashing process cannot be trusted to record anything, so each start is counted in advance and forgiven once it proves healthy. */
+import * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Schema from "effect/Schema"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import * as DataFolder from "../../os/DataFolder.ts"
+import * as FolderLock from "../../os/FolderLock.ts"
+import * as Served from "../../upgrade/drivers/Served.ts"
+
+/** Fewer than the five starts after which systemd gives up by default. */
+const maxFailedStarts = 3
+const healthyAfter = "30 seconds"
+
+const fileOf = (home: string): string => Path.join(home, "failed-starts")
+
+export const reset = (home: string): Effect.Effect<void> =>
+  Effect.ignore(Effect.tryPromise(() => Fs.rm(fileOf(home), { force: true })))
+
+/** Counts a start and returns the release to run. Nothing is counted if the node is already running or the disk is not writable. */
+export const countStart = (home: string, served: Served.Served): Effect.Effect<Served.Served> =>
+  Effect.scoped(Effect.gen(function*() {
+    const { fallback, ...node } = served
+    if (fallback === undefined) return served
+    yield* FolderLock.acquire(served.dataDir)
+    const failedStarts = Number(yield* Effect.promise(() => Fs.readFile(fileOf(home), "utf8").catch(() => ""))) || 0
+    if (failedStarts < maxFailedStarts) {
+      yield* Effect.tryPromise(() => DataFolder.put(fileOf(home), String(failedStarts + 1)))
+      return served
+    }
+    const previous = { ...node, ...fallback, crashed: served.version }
+    yield* Effect.tryPromise(() => Served.write(home, previous))
+    yield* reset(home)
+    yield* Effect.annotateLogs(Effect.logWarning("the new release keeps crashing, falling back to the previous one"), {
+      version: served.version,
+      fallback: fallback.version,
+      failedStarts
+    })
+    return previous
+  })).pipe(Effect.orElseSucceed(() => served))
+
+/** Forgives the counted starts once the node has been ready for a while. */
+export const onReady = (home: string): Effect.Effect<void> => Effect.delay(reset(home), healthyAfter)
+
+const isAddressOrNameInUse = Schema.is(Schema.Struct({ reason: Schema.Literals(["listener", "name-taken"]) }))
+
+/** Forgives the counted starts after a clean shutdown, or a failure that would stop any release. */
+export const onExit = (home: string, exit: Exit.Exit<unknown, unknown>): Effect.Effect<void> =>
+  Exit.isSuccess(exit) || Cause.hasInterruptsOnly(exit.cause) || isAddressOrNameInUse(Cause.squash(exit.cause))
+    ? reset(home)
+    : Effect.void

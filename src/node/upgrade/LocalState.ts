@@ -1,0 +1,41 @@
+/** Records the progress of an upgrade in the data directory, so that the original command line restarts the right release. */
+import * as Effect from "effect/Effect"
+import * as DataSlots from "../../upgrade/drivers/DataSlots.ts"
+import type * as Launched from "../../upgrade/drivers/Launched.ts"
+import * as Served from "../../upgrade/drivers/Served.ts"
+import * as CrashLoop from "./CrashLoop.ts"
+
+type Home = Pick<Launched.Home, "dataDir" | "installed">
+
+/** Makes `node` the one to restart, with the release it replaces as its fallback. */
+export const takeOver = Effect.fnUntraced(function*(home: Home, node: Served.Served) {
+  const before = yield* Effect.promise(() => Served.read(home.dataDir))
+  const previous = before?.version === node.version ? before.fallback : before ?? home.installed
+  const fallback = previous !== undefined && Served.isNewer(node, previous)
+    ? { fallback: { version: previous.version, entry: previous.entry } }
+    : {}
+  yield* CrashLoop.reset(home.dataDir)
+  yield* Effect.promise(() => Served.write(home.dataDir, { ...node, ...fallback }))
+})
+
+/** Confirms `node` after an upgrade has ended: a rollback may have stopped a replacement that had already taken over. Once the upgrade is
+ * final, also drops the fallback and the idle copy of the data. Returns false while the other node on this machine is still running. */
+export const settle = (
+  { dataDir: root }: Home,
+  node: Served.Served,
+  { final, slotRoot = root }: { readonly final: boolean; readonly slotRoot?: string }
+): Effect.Effect<boolean> =>
+  Effect.scoped(Effect.gen(function*() {
+    const idle = yield* DataSlots.lockIdle(slotRoot, node.dataDir)
+    const before = yield* Effect.promise(() => Served.read(root))
+    if (before !== undefined) {
+      const { crashed: _, fallback, ...rest } = before
+      const kept = final || fallback === undefined || before.version !== node.version ? {} : { fallback }
+      yield* Effect.tryPromise(() => Served.write(root, { ...rest, ...node, ...kept }))
+    }
+    if (final) yield* Effect.forEach(idle, (slot) => Effect.tryPromise(() => DataSlots.clear(slotRoot, slot)))
+    return true
+  })).pipe(
+    Effect.catchTag("FolderLocked", () => Effect.succeed(false)),
+    Effect.catch(({ cause }) => Effect.as(Effect.logWarning("cannot clean up after an upgrade", cause), true))
+  )

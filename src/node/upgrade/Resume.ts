@@ -1,0 +1,113 @@
+/** Starts a node as the releases of Shoal have left it: with the name, the folder and the program that served last.
+ *
+ * Job: the arguments of `shoal up` stay what they were on the day when somebody wrote them into a script; what has become of that node
+ * since stands in its data folder. A higher release that served last takes over this process.
+ * Boundary: a node that was launched by a release has all that from its launch. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import type process from "node:process"
+import type { NodeConfig } from "../../config/NodeConfig.ts"
+import * as PageAccess from "../../gateway/admin/PageAccess.ts"
+import * as ClusterKey from "../../membership/ClusterKey.ts"
+import * as Arguments from "../../upgrade/drivers/Arguments.ts"
+import * as Become from "../../upgrade/drivers/Become.ts"
+import * as Launched from "../../upgrade/drivers/Launched.ts"
+import * as Served from "../../upgrade/drivers/Served.ts"
+import * as CrashLoop from "./CrashLoop.ts"
+
+/** Tells the program that takes over which one somebody installed here; it does not look for another one. */
+const variable = "SHOAL_RESUMED"
+
+const decode = Schema.decodeUnknownOption(Schema.fromJsonString(Launched.Home.fields.installed))
+
+/** The installed program counts starts, so that a release that cannot even load is caught. 0.2.0 does not, and omits this field. */
+const decodeCounted = Schema.decodeUnknownOption(
+  Schema.fromJsonString(Schema.Struct({ counted: Schema.Literal(true) }))
+)
+
+export interface Started {
+  readonly program: Launched.Home["installed"]
+  /** those of the command */
+  readonly args: ReadonlyArray<string>
+  readonly env: typeof process.env
+  /** the socket for HTTP that was handed over to this process */
+  readonly socket: number | undefined
+}
+
+/** The node as its settings name it. */
+const homeOf = ({ bind, data, dataDir, name, rpc }: NodeConfig, { args, env, program }: Started): Launched.Home => ({
+  name,
+  dataDir: Path.resolve(dataDir),
+  args: [...Arguments.without(args, new Set(["key"]))],
+  installed: Option.getOrElse(decode(env[variable]), () => program),
+  ports: { bind: bind.port, rpc: rpc.port, data: data.port },
+  pageToken: PageAccess.make()
+})
+
+/** Gives the reason where that fails. */
+const becoming = async (
+  config: NodeConfig,
+  { args, env, program, socket }: Started,
+  entry: string
+): Promise<string> => {
+  if (!Fs.existsSync(entry)) return `${entry} is not there`
+  const key = config.keys?.[0]
+  const isKept = socket !== undefined && await Become.hold(socket)()
+  try {
+    return Become.become({
+      entry,
+      args,
+      env: {
+        ...env,
+        [variable]: JSON.stringify({ ...program, counted: true }),
+        ...(isKept ? Become.told : {}),
+        ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) })
+      }
+    })
+  } catch (cause) {
+    return cause instanceof Error ? cause.message : String(cause)
+  }
+}
+
+export interface Resumed<C> {
+  readonly config: C
+  readonly home: Launched.Home
+  readonly launch?: string | undefined
+  /** The version that this node fell back from. */
+  readonly crashed?: string | undefined
+  /** Must be forked once the node is ready. */
+  readonly onReady?: Effect.Effect<void>
+}
+
+/** Returns the settings to run with, or never returns if another release takes over the process. The scope must close with the node's
+ * exit. */
+export const resume = Effect.fnUntraced(function*<C extends NodeConfig>(
+  config: C,
+  started: Started
+): Effect.fn.Return<Resumed<C>, never, Scope.Scope> {
+  const home = homeOf(config, started)
+  const { dataDir: root, installed } = home
+  const resumedBy = started.env[variable]
+  Reflect.deleteProperty(started.env, variable)
+  const last = yield* Effect.promise(() => Served.read(root))
+  if (last === undefined) return { config, home }
+  const mustCount = Served.isNewer(last, installed) && Option.isNone(decodeCounted(resumedBy))
+  const served = mustCount ? yield* CrashLoop.countStart(root, last) : last
+  const { entry, version } = Served.isNewer(served, installed) ? served : installed
+  if (version !== started.program.version && (resumedBy === undefined || served !== last)) {
+    const problem = yield* Effect.promise(() => becoming(config, { ...started, program: installed }, entry))
+    yield* Effect.annotateLogs(
+      Effect.logWarning("cannot start the release that served last, starting the installed one"),
+      { version, problem }
+    )
+  }
+  const { crashed, dataDir, fallback, launch, name } = served
+  const resumed = { config: { ...config, name, dataDir }, home, launch, crashed }
+  if (fallback === undefined) return resumed
+  yield* Effect.addFinalizer((exit) => CrashLoop.onExit(root, exit))
+  return { ...resumed, onReady: CrashLoop.onReady(root) }
+})

@@ -1,0 +1,106 @@
+/** The log of the cluster: the lines of all nodes in the order of their times, also of those that are gone.
+ *
+ * Job: asks every member for what it keeps; `Feed` continues that. A line that several nodes have copies of comes once. A member that
+ * does not answer is named, and holds up nobody.
+ * Boundary: what is kept is up to each node's `LogBook`; nothing is stored here.
+ * Invariants: M5 (past lines wait for readers up to `maxHistory`). */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as RcMap from "effect/RcMap"
+import * as Result from "effect/Result"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import { ClusterManager } from "../../cluster/ClusterManager.ts"
+import type * as Peers from "../../peers/Peers.ts"
+import * as Event from "./Event.ts"
+import * as Feed from "./Feed.ts"
+import * as Line from "./Line.ts"
+import type { LogBook } from "./LogBook.ts"
+import * as Sources from "./Sources.ts"
+
+/** Characters of past lines that wait for their readers, roughly; one reader gets a quarter of what is left of it. */
+const maxHistory = 16 * 1024 * 1024
+/** One reader among very many gets this. */
+const leastHistory = 256 * 1024
+const historyWithin = "3 seconds"
+const atOnce = 16
+
+/** A log up to now, and what continues it. */
+export interface Reading {
+  /** The reader's own: it empties this as it goes, and calls `taken` at the end. */
+  readonly events: Array<Event.Event>
+  readonly taken: Effect.Effect<void>
+  /** Endless, or nothing when it is not to be followed. */
+  readonly rest: Stream.Stream<ReadonlyArray<Event.Event>>
+}
+
+export class Logs extends Context.Service<Logs, {
+  /** The scope is that of the reader. */
+  readonly read: (
+    filter: Line.Filter,
+    options: { readonly follow: boolean }
+  ) => Effect.Effect<Reading, never, Scope.Scope>
+}>()("shoal/telemetry/logs/Logs") {}
+
+const historyOf = (source: Sources.Source, filter: Line.Filter, size: number) =>
+  Stream.runCollect(source.history(filter, size)).pipe(
+    Effect.timeoutOrElse({ duration: historyWithin, orElse: () => Effect.fail(Event.silent) }),
+    Effect.result,
+    Effect.map((batches) => ({ source, batches }))
+  )
+
+const make = Effect.gen(function*() {
+  const cluster = yield* ClusterManager
+  const sourcesOf = yield* Sources.make
+  const feeds = yield* RcMap.make({ lookup: (filter: Line.Filter) => Feed.make({ cluster, sourcesOf, filter }) })
+  let room = maxHistory
+
+  const read = Effect.fn("Logs.read")(function*(
+    filter: Line.Filter,
+    { follow }: { readonly follow: boolean }
+  ): Effect.fn.Return<Reading, never, Scope.Scope> {
+    const { since: _, ...lasting } = filter
+    // Before the past is read: what comes meanwhile is in both, and shown once.
+    const subscribed = follow
+      ? yield* Effect.flatMap(RcMap.get(feeds, lasting), ({ subscribe }) => subscribe)
+      : undefined
+    const share = Math.max(leastHistory, Math.floor(room / 4))
+    room -= share
+    const taken = yield* Effect.cached(Effect.sync(() => {
+      room += share
+    }))
+    yield* Effect.addFinalizer(() => taken)
+    const view = yield* cluster.view
+    const sources = sourcesOf(view)
+    const size = Math.floor(share / Math.max(1, sources.length))
+    const all = yield* Effect.forEach(sources, (source) => historyOf(source, filter, size), { concurrency: atOnce })
+    const now = yield* Clock.currentTimeMillis
+    const lines = new Map<string, Line.Line>()
+    /** The last line of each run. */
+    const last = new Map<string, number>()
+    const before: Array<Event.Event> = []
+    for (const { batches, source: { node } } of all) {
+      if (Result.isFailure(batches)) {
+        before.push(Event.problem(now, node, batches.failure))
+        continue
+      }
+      const at = batches.success.find(({ lines }) => lines.length > 0)?.lines[0]?.at ?? now
+      for (const batch of batches.success) {
+        before.push(...Event.lost({ at, node, lines: batch.lost, function: filter.function }))
+        for (const line of batch.lines) {
+          lines.set(Line.idOf(line), line)
+          last.set(Line.runOf(line), Math.max(line.seq, last.get(Line.runOf(line)) ?? 0))
+        }
+      }
+    }
+    const past = [...lines.values()].sort(Line.byTime).flatMap(Event.ofLine)
+    const events = [...before, ...past, ...Sources.failed(view, now)]
+    const rest = subscribed?.((line) => line.seq <= (last.get(Line.runOf(line)) ?? -1)) ?? Stream.empty
+    return { events, taken, rest }
+  })
+  return Logs.of({ read })
+})
+
+export const layer: Layer.Layer<Logs, never, ClusterManager | LogBook | Peers.Peers> = Layer.effect(Logs, make)

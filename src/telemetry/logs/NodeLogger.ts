@@ -1,0 +1,67 @@
+/** Puts what a node logs of itself into its log book, beside the loggers that there are.
+ *
+ * Boundary: what functions write comes to the book directly, whatever level the node logs at. */
+import * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Logger from "effect/Logger"
+import type { LogLevel } from "effect/LogLevel"
+import * as References from "effect/References"
+import * as Executor from "../../functions/protocol/Executor.ts"
+import type * as Line from "./Line.ts"
+import type { LogBook } from "./LogBook.ts"
+
+const levels: Readonly<Record<LogLevel, Line.Level>> = {
+  All: "trace",
+  Trace: "trace",
+  Debug: "debug",
+  Info: "info",
+  Warn: "warn",
+  Error: "error",
+  Fatal: "error",
+  None: "trace"
+}
+
+/** Characters of one message or field. */
+const maxText = 8192
+
+const textOf = (value: unknown): string =>
+  (typeof value === "string" ? value : Formatter.format(value)).slice(0, maxText)
+
+const logger = (book: LogBook["Service"]) =>
+  Logger.make<unknown, void>(({ cause, date, fiber, logLevel, message }) => {
+    const [text = "", ...more] = (Array.isArray(message) ? message : [message]).map(textOf)
+    if (text === Executor.logged.line) return
+    const { callId, function: name, version, ...annotations } = fiber.getRef(References.CurrentLogAnnotations)
+    const fields = Object.fromEntries(Object.entries(annotations).map(([key, value]) => [key, textOf(value)]))
+    if (more.length > 0) fields["details"] = more.join(" ")
+    if (cause.reasons.length > 0) fields["cause"] = Cause.pretty(cause).slice(0, maxText)
+    const isFailure = text === Executor.logged.failure
+    book.write({
+      at: date.getTime(),
+      level: levels[logLevel],
+      text: isFailure ? fields["cause"] ?? text : text,
+      ...(typeof name === "string" ? { function: name } : {}),
+      ...(typeof version === "string" ? { version } : {}),
+      ...(typeof callId === "string" ? { callId } : {}),
+      ...(isFailure || Object.keys(fields).length === 0 ? {} : { fields })
+    })
+  })
+
+/** Runs `effect`, and everything that it forks, with that logger among the others. */
+export const provide = <A, E, R>(effect: Effect.Effect<A, E, R>, book: LogBook["Service"]): Effect.Effect<A, E, R> =>
+  Effect.flatMap(
+    Logger.CurrentLoggers,
+    (loggers) => Effect.provideService(effect, Logger.CurrentLoggers, new Set([...loggers, logger(book)]))
+  )
+
+/** A line that a function wrote. */
+export const written = ({ at, callId, dropped, level, name, text, version }: Executor.Log): Line.Draft => ({
+  at,
+  level,
+  function: name,
+  version,
+  ...(callId === undefined ? {} : { callId }),
+  text,
+  ...(dropped === 0 ? {} : { lost: dropped })
+})

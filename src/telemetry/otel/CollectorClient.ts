@@ -1,0 +1,56 @@
+/** The HTTP client for a collector, with the CA and client certificate that the `OTEL_*` variables name. */
+import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import type * as HttpClient from "effect/http/HttpClient"
+import * as Layer from "effect/Layer"
+import { readFileSync } from "node:fs"
+import process from "node:process"
+import { createSecureContext } from "node:tls"
+import * as SystemError from "../../os/SystemError.ts"
+import * as TextFile from "../../os/TextFile.ts"
+import * as OtelSettings from "./OtelSettings.ts"
+
+/** Reports a file that cannot be used through `onProblem`, and continues without it. */
+export const layer = (
+  { variables }: OtelSettings.Settings,
+  signal: OtelSettings.Signal,
+  onProblem: (cause: string) => void
+): Layer.Layer<HttpClient.HttpClient> => {
+  const pem = (option: string): string | undefined => {
+    const name = OtelSettings.variableFor(variables, signal, option)
+    const path = variables[name]
+    if (path === undefined) return undefined
+    try {
+      const text = TextFile.decode(readFileSync(path))
+      if (text?.includes("-----BEGIN ") === true) return text
+      onProblem(`${name}: expected a file in PEM format`)
+    } catch (cause) {
+      // The value stays out of the log: it may be the key itself rather than a path.
+      onProblem(`${name}: expected the path of a readable file (${SystemError.codeOf(cause)})`)
+    }
+    return undefined
+  }
+  const ca = pem("CERTIFICATE")
+  const identity = { cert: pem("CLIENT_CERTIFICATE"), key: pem("CLIENT_KEY") }
+  const hasIdentity = isKeyPair(identity)
+  if (!hasIdentity && (identity.cert ?? identity.key) !== undefined) {
+    onProblem("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and _CLIENT_KEY: expected a certificate and its unencrypted key")
+  }
+  if (ca === undefined && !hasIdentity) return FetchHttpClient.layer
+  // Matches `fetch`, which accepts no TLS options.
+  const proxyEnv = process.env["NODE_USE_ENV_PROXY"] === "1" ? process.env : undefined
+  return Layer.provide(
+    NodeHttpClient.layerNodeHttpNoAgent,
+    NodeHttpClient.layerAgentOptions({ keepAlive: true, proxyEnv, ca, ...(hasIdentity ? identity : {}) })
+  )
+}
+
+const isKeyPair = ({ cert, key }: Readonly<Record<"cert" | "key", string | undefined>>): boolean => {
+  if (cert === undefined || key === undefined) return false
+  try {
+    createSecureContext({ cert, key })
+    return true
+  } catch {
+    return false
+  }
+}

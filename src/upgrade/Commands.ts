@@ -1,0 +1,237 @@
+/** What people may say of the releases of the platform, and what that makes of the record. PURE.
+ *
+ * Invariants: D2 (`Release`); a program that has failed begins again by `retry` only. */
+import * as Result from "effect/Result"
+import * as Judgement from "../rollout/Judgement.ts"
+import * as Release from "../rollout/Release.ts"
+import * as Platform from "./Platform.ts"
+import * as Program from "./Program.ts"
+import * as Upgrade from "./Upgrade.ts"
+
+export type Command =
+  /** Releases what the source has: this version of it, or whatever it is. */
+  | { readonly _tag: "apply"; readonly version?: string | undefined }
+  /** Tries again what has failed: nodes that could not be replaced, else the last program that was given up. */
+  | { readonly _tag: "retry" }
+  /** Ends the time in which there is a way back. */
+  | { readonly _tag: "finalize" }
+  | { readonly _tag: "promote" }
+  | { readonly _tag: "pause" }
+  | { readonly _tag: "resume" }
+  /** The way back, at every step until it is final. */
+  | { readonly _tag: "abort" }
+
+export interface Refused {
+  /** `no-release`: there is nothing that this could be about; `running`: another release is; `decided`: it is too late */
+  readonly reason: "no-release" | "running" | "decided"
+  readonly detail: string
+}
+
+export interface Now {
+  readonly at: number
+  /** of the present share */
+  readonly numbers: Judgement.Numbers
+  /** an old node has answered within the last second */
+  readonly canReturn: boolean
+  /** the version of the node that decides */
+  readonly running: string
+  readonly plan: Release.Plan
+  /** the name of the master */
+  readonly master: string | undefined
+  /** the number of nodes */
+  readonly size: number
+}
+
+type Changed = Result.Result<Platform.Platform, Refused>
+
+const refused = (reason: Refused["reason"], detail: string): Result.Result<never, Refused> =>
+  Result.fail({ reason, detail })
+
+export const isRunning = ({ upgrade }: Platform.Platform): boolean =>
+  upgrade !== undefined && !Release.isOver(upgrade.release)
+
+const nothing = "no release of Shoal is under way or was found"
+
+const maxEarlier = 16
+
+/** Writes down that a program is to take the place of the running one. */
+export const begin = (
+  platform: Platform.Platform,
+  program: Program.Program,
+  { at, master, plan, running, size }: Omit<Now, "numbers" | "canReturn">
+): Platform.Platform => {
+  const before = platform.upgrade
+  const { found: _, ...rest } = platform
+  const upgrade: Upgrade.Upgrade = {
+    program,
+    former: [before?.program, before?.former].find((one) => one?.version === running) ?? Program.installed(running),
+    ...(before === undefined ? {} : { earlier: Upgrade.knownVersions(before).slice(-maxEarlier) }),
+    release: Release.begin({ from: running, to: program.version, plan, before: before?.release, now: at }),
+    launches: [],
+    leaving: before?.leaving ?? [],
+    size,
+    ...(master === undefined ? {} : { last: master }),
+    steps: [],
+    final: false
+  }
+  return { ...rest, upgrade: Upgrade.noted(upgrade, at, `release of ${program.version} begins, from ${running}`) }
+}
+
+/** For one node to be replaced, beside what the plan allows. */
+const nodeWithinMs = 10_000
+
+/** To replace all nodes takes its own time. */
+export const timed = (release: Release.Release, at: number, size: number): Release.Release =>
+  release.phase === "promoting" ? { ...release, until: at + release.plan.deadlineMs + size * nodeWithinMs } : release
+
+/** The program is not released again by itself. */
+export const given = (platform: Platform.Platform, program: Program.Program, at: number, reason: string) => ({
+  ...platform,
+  failed: [
+    ...platform.failed.filter(({ digest }) => digest !== program.digest),
+    { version: program.version, digest: program.digest, reason: reason.slice(0, 300), at }
+  ].slice(-Platform.maxFailures)
+})
+
+/** The former program takes the place of the new one, node after node, as that one did. */
+const reversed = (
+  platform: Platform.Platform,
+  upgrade: Upgrade.Upgrade,
+  { at, master, numbers }: Pick<Now, "at" | "master" | "numbers">,
+  failure?: string
+) => {
+  const { former, program, release, steps } = upgrade
+  const { from, plan, to } = release
+  const begun = Release.begin({ from: to, to: from, plan, before: release, now: at })
+  const reason = failure === undefined ? "by-hand" : "errors"
+  const verdict: Release.Verdict = { outcome: "promoted", reason, at, numbers }
+  const next: Upgrade.Upgrade = {
+    program: former,
+    former: program,
+    ...(upgrade.earlier === undefined ? {} : { earlier: upgrade.earlier }),
+    release: timed({ ...begun, phase: "promoting", verdict }, at, upgrade.size),
+    // those that restart at this moment
+    launches: upgrade.launches.filter((launch) => launch.name === launch.replaces && launch.state === "asked"),
+    // they may have begun to leave
+    leaving: upgrade.leaving,
+    size: upgrade.size,
+    ...(master === undefined ? {} : { last: master }),
+    steps,
+    final: false
+  }
+  const text = failure === undefined ? `back to ${from}, as a person asked` : `back to ${from}: ${failure}`
+  const after = { ...platform, upgrade: Upgrade.noted(next, at, text) }
+  return given(after, program, at, failure ?? "a person asked for the way back")
+}
+
+/** Rolls back a promoted release that kept crashing on a node. Fails with `settled` if there is nothing to roll back, and with `unknown`
+ * if the upgrade record has not arrived yet. */
+export const fallBack = (
+  platform: Platform.Platform,
+  { name, version }: { readonly name: string; readonly version: string },
+  now: Pick<Now, "at" | "master">
+): Result.Result<Platform.Platform, "settled" | "unknown"> => {
+  const { upgrade } = platform
+  if (upgrade === undefined) return Result.fail("unknown")
+  if (upgrade.final || upgrade.program.version !== version || Upgrade.wantedBy(upgrade) !== version) {
+    return Result.fail("settled")
+  }
+  const failure = `${version} kept crashing on ${name}`
+  return Result.succeed(reversed(platform, upgrade, { ...now, numbers: Judgement.none }, failure))
+}
+
+const apply = (platform: Platform.Platform, version: string | undefined, now: Now): Changed => {
+  const { failed, found, upgrade } = platform
+  if (isRunning(platform)) return refused("running", `${upgrade?.program.version} is being released already`)
+  if (found === undefined) {
+    return refused("no-release", `the source has no release ${version ?? `above ${now.running}`}`)
+  }
+  if (version !== undefined && version !== found.version) {
+    return refused("no-release", `the source offers ${found.version}, not ${version}`)
+  }
+  const failure = failed.find(({ digest }) => digest === found.digest)
+  return failure === undefined
+    ? Result.succeed(begin(platform, found, now))
+    : refused("decided", `${found.version} was given up: ${failure.reason}; \`shoal release retry\` tries it again`)
+}
+
+/** The release goes on where it was over: what was decided stays, and there is time again to replace nodes. */
+export const reopened = (upgrade: Upgrade.Upgrade, at: number): Upgrade.Upgrade => {
+  const { left: _, ...rest } = upgrade
+  const { plan, serial, verdict } = upgrade.release
+  const phase = verdict?.outcome === "promoted" ? "promoting" : "returning"
+  // with a higher serial it prevails over what is written, which is further
+  const release = { ...upgrade.release, serial: serial + 1, phase, until: at + plan.deadlineMs } as const
+  return {
+    ...rest,
+    release: timed(release, at, upgrade.size),
+    launches: upgrade.launches.filter(({ state }) => state !== "failed")
+  }
+}
+
+const retry = (platform: Platform.Platform, now: Now): Changed => {
+  const { failed, found, upgrade } = platform
+  if (upgrade !== undefined && Release.isOver(upgrade.release) && (upgrade.left ?? 0) > 0) {
+    const again = reopened(upgrade, now.at)
+    return Result.succeed({
+      ...platform,
+      upgrade: Upgrade.noted(again, now.at, "tries again to replace the other nodes")
+    })
+  }
+  if (isRunning(platform)) return refused("running", `${upgrade?.program.version} is being released`)
+  const last = failed.at(-1)
+  const program = [found, upgrade?.program, upgrade?.former].find((one) => one?.digest === last?.digest)
+  if (last === undefined || program === undefined) return refused("no-release", "no release has failed")
+  const open = { ...platform, failed: failed.filter(({ digest }) => digest !== program.digest) }
+  return Result.succeed(begin(open, program, now))
+}
+
+const abort = (platform: Platform.Platform, upgrade: Upgrade.Upgrade, now: Now): Changed => {
+  const { final, release } = upgrade
+  if (release.phase === "returning" || release.verdict?.outcome === "returned") {
+    return refused("decided", `${release.to} is given up already`)
+  }
+  if (final) return refused("decided", `${release.to} is final: there is no way back to ${release.from}`)
+  const isDecided = release.verdict !== undefined
+  return isDecided || !now.canReturn
+    ? Result.succeed(reversed(platform, upgrade, now))
+    : told(platform, upgrade, { _tag: "abort" }, now)
+}
+
+const told = (
+  platform: Platform.Platform,
+  upgrade: Upgrade.Upgrade,
+  command: Release.Command,
+  { at, numbers }: Now
+): Changed =>
+  Result.mapBoth(Release.tell(upgrade.release, command, at, numbers), {
+    onFailure: (detail) => ({ reason: "decided", detail }),
+    onSuccess: (release) => {
+      const next = Upgrade.noted(
+        { ...upgrade, release: timed(release, at, upgrade.size) },
+        at,
+        `${command._tag}, as a person asked`
+      )
+      const after = { ...platform, upgrade: next }
+      return command._tag === "abort" ? given(after, upgrade.program, at, "a person asked for the way back") : after
+    }
+  })
+
+const finalize = (platform: Platform.Platform, upgrade: Upgrade.Upgrade, now: Now): Changed => {
+  if (isRunning(platform)) return refused("running", `${upgrade.program.version} is still being released`)
+  return Result.succeed({
+    ...platform,
+    upgrade: upgrade.final ? upgrade : Upgrade.noted({ ...upgrade, final: true }, now.at, "final, as a person asked")
+  })
+}
+
+/** The record after a person's word, or why that cannot be. */
+export const tell = (platform: Platform.Platform, command: Command, now: Now): Changed => {
+  const { upgrade } = platform
+  if (command._tag === "apply") return apply(platform, command.version, now)
+  if (command._tag === "retry") return retry(platform, now)
+  if (upgrade === undefined) return refused("no-release", nothing)
+  if (command._tag === "finalize") return finalize(platform, upgrade, now)
+  if (command._tag === "abort") return abort(platform, upgrade, now)
+  return told(platform, upgrade, command, now)
+}

@@ -1,0 +1,90 @@
+/** The cluster releases itself: the shell around what `Order`, `Duties` and `Commands` decide.
+ *
+ * Boundary: nothing is decided here. Every node runs this; what is wanted stands in one record of the catalog. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import type { Catalog } from "../catalog/Catalog.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import type { Figures } from "../telemetry/stats/Figures.ts"
+import * as Book from "./Book.ts"
+import * as Commands from "./Commands.ts"
+import * as Crew from "./Crew.ts"
+import type { Infrastructure } from "./Infrastructure.ts"
+import * as Lead from "./Lead.ts"
+import { OwnNode } from "./OwnNode.ts"
+import type * as Platform from "./Platform.ts"
+import { ReleaseSource } from "./ReleaseSource.ts"
+import { UpgradeRefused, Upgrades } from "./Upgrades.ts"
+
+export interface Settings extends Lead.Settings {
+  /** in the words of the setting, for people */
+  readonly policy: string
+}
+
+const make = Effect.fnUntraced(function*(settings: Settings) {
+  const cluster = yield* ClusterManager
+  const source = yield* ReleaseSource
+  const own = yield* OwnNode
+  const book = yield* Book.make
+  yield* Effect.forkScoped(Crew.duties(book))
+  yield* Effect.forkScoped(Lead.orders(book))
+  yield* Effect.forkScoped(Lead.looks(book, settings))
+
+  const statusOf = Effect.fnUntraced(function*(platform: Platform.Platform) {
+    const { failed, found, problem, upgrade } = platform
+    const { policy } = settings
+    const numbers = yield* book.numbersOf(platform)
+    return { running: own.version, source: source.name, policy, found, problem, failed, upgrade, numbers }
+  })
+
+  /** What `apply` is about, if the record does not have it: people need not wait until the source was read twice. */
+  const wanted = Effect.fnUntraced(function*(command: Commands.Command, { found }: Platform.Platform) {
+    if (command._tag !== "apply") return undefined
+    const { version } = command
+    if (found !== undefined && (version === undefined || version === found.version)) return undefined
+    const answer = yield* Effect.mapError(
+      version === undefined ? source.newest(own.version) : source.find(version),
+      ({ message }) => new UpgradeRefused({ reason: "no-release", detail: message })
+    )
+    return Option.getOrUndefined(answer)
+  })
+
+  return Upgrades.of({
+    status: Effect.flatMap(book.read, statusOf),
+    tell: Effect.fn("Upgrades.tell")(function*(command) {
+      yield* book.refresh
+      const platform = yield* book.read
+      const found = yield* wanted(command, platform)
+      const nodes = yield* book.nodes
+      const now: Commands.Now = {
+        at: yield* Clock.currentTimeMillis,
+        numbers: yield* book.numbersOf(platform),
+        canReturn: platform.upgrade === undefined || (yield* book.answers(platform.upgrade.release.from)),
+        running: own.version,
+        plan: settings.plan,
+        master: (yield* cluster.view).reign?.id,
+        size: nodes.length
+      }
+      const after = yield* book.update((platform) =>
+        Result.mapError(
+          Commands.tell(found === undefined ? platform : { ...platform, found }, command, now),
+          (refused) => new UpgradeRefused(refused)
+        )
+      ).pipe(
+        Effect.catchTags({
+          NoMaster: ({ message }) => new UpgradeRefused({ reason: "not-written", detail: message }),
+          NotDurable: ({ message }) => new UpgradeRefused({ reason: "not-written", detail: message })
+        })
+      )
+      return yield* statusOf(after)
+    })
+  })
+})
+
+export const layer = (
+  settings: Settings
+): Layer.Layer<Upgrades, never, Catalog | ClusterManager | Figures | ReleaseSource | Infrastructure | OwnNode> =>
+  Layer.effect(Upgrades, make(settings))

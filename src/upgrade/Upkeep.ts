@@ -1,0 +1,43 @@
+/** Keeps a node's machine in step with the outcome of an upgrade: reports a crash loop, and removes files that are no longer needed.
+ *
+ * Runs in the same fiber as the node's duties, so cleanup finishes before the next upgrade installs anything. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import type { Book } from "./Book.ts"
+import * as Commands from "./Commands.ts"
+import { OwnNode } from "./OwnNode.ts"
+import type * as Platform from "./Platform.ts"
+import { ReleaseSource } from "./ReleaseSource.ts"
+import * as Upgrade from "./Upgrade.ts"
+
+/** Rolls the cluster back if this node fell back at startup; otherwise the master would upgrade it again. Retries until recorded. */
+export const reportCrashLoop = Effect.fnUntraced(function*(book: Book) {
+  const cluster = yield* ClusterManager
+  const { crashed: version, name } = yield* OwnNode
+  if (version === undefined) return
+  while (true) {
+    const now = { at: yield* Clock.currentTimeMillis, master: (yield* cluster.view).reign?.id }
+    const result = yield* Effect.result(book.update((platform) => Commands.fallBack(platform, { name, version }, now)))
+    if (Result.isSuccess(result) || result.failure === "settled") return
+    yield* Effect.sleep("500 millis")
+  }
+})
+
+/** Returns a step that cleans up once when an upgrade ends, and once more when it is finalized. */
+export const cleanup = Effect.gen(function*() {
+  const own = yield* OwnNode
+  const source = yield* ReleaseSource
+  let cleaned: string | undefined
+  return Effect.fnUntraced(function*({ upgrade }: Platform.Platform) {
+    if (upgrade?.release.phase !== "over" || Upgrade.wantedBy(upgrade) !== own.version) return
+    const { final, former, left = 0, program, release } = upgrade
+    const state = `${release.serial} ${final} ${left}`
+    if (state === cleaned) return
+    if (own.settle !== undefined && !(yield* own.settle({ final }))) return
+    // A node that could not be replaced may be running from this machine's copy.
+    if (left === 0) yield* source.keep([program, former].filter(({ version }) => !final || version === own.version))
+    cleaned = state
+  })
+})

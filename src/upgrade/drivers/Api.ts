@@ -1,0 +1,129 @@
+/** Requests to what runs containers: JSON over a socket of this machine or over TLS.
+ *
+ * Job: bounded in size and time; what does not answer, or asks to be left alone for a moment, is asked again after a pause that grows.
+ * Boundary: what an answer means is for each infrastructure. Each request here may be repeated. */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
+import type * as Http from "node:http"
+import * as Https from "node:https"
+import { NodeHttp } from "../../os/NodeHttp.ts"
+import * as SystemError from "../../os/SystemError.ts"
+import { InfrastructureError } from "../Infrastructure.ts"
+
+const maxBytes = 16 * 1024 * 1024
+/** After the first try; the pauses between them are 0.25, 0.5, 1 and 2 s. */
+const moreTries = 4
+
+export interface Server {
+  /** for people */
+  readonly name: string
+  /** what to do when it does not answer */
+  readonly remedy: string
+  readonly options: Http.RequestOptions & { readonly ca?: string | undefined }
+  /** without it there is no TLS */
+  readonly isSecure: boolean
+  /** read for each request, since they may change */
+  readonly headers: () => Promise<Readonly<Record<string, string>>>
+}
+
+export interface Request {
+  readonly method: "GET" | "POST" | "PATCH" | "DELETE"
+  readonly path: string
+  readonly body?: unknown
+  readonly type?: string
+  readonly headers?: Readonly<Record<string, string>>
+  /** for the whole answer; default: 30 s */
+  readonly within?: Duration.Input
+}
+
+export interface Answer {
+  readonly status: number
+  readonly bytes: Uint8Array
+}
+
+const exchange = async (
+  { headers, isSecure, options }: Server,
+  { body, headers: more, method, path, type = "application/json" }: Request,
+  signal: AbortSignal
+): Promise<Answer> => {
+  const content = body === undefined ? undefined : JSON.stringify(body)
+  const all = {
+    ...await headers(),
+    ...more,
+    ...(content === undefined ? {} : { "content-type": type, "content-length": Buffer.byteLength(content) })
+  }
+  return new Promise((resolve, reject) => {
+    const module = isSecure ? Https : NodeHttp
+    const asked = module.request({ ...options, path, method, headers: all, signal, agent: false }, (response) => {
+      const parts: Array<Buffer> = []
+      let size = 0
+      response.on("data", (part: Buffer) => {
+        size += part.length
+        parts.push(part)
+        if (size > maxBytes) response.destroy(new Error(`it sends more than ${maxBytes / 1024 / 1024} MB`))
+      })
+      response.on("error", reject)
+      response.on("end", () => resolve({ status: response.statusCode ?? 0, bytes: Buffer.concat(parts) }))
+    })
+    asked.on("error", reject)
+    asked.end(content)
+  })
+}
+
+const Message = Schema.fromJsonString(Schema.Struct({ message: Schema.String }))
+
+/** What the server says of a refusal. */
+const wordsOf = ({ bytes, status }: Answer): string => {
+  const found = Schema.decodeExit(Message)(Buffer.from(bytes).toString())
+  return `${found._tag === "Success" ? found.value.message.trim().slice(0, 200) : "no reason"} (${status})`
+}
+
+export type Ask = (request: Request) => Effect.Effect<Answer, InfrastructureError>
+
+export const make = (server: Server): Ask => {
+  const { name, remedy } = server
+  const unreachable = (why: string) =>
+    new InfrastructureError({ reason: "unreachable", message: `${name} ${why}: ${remedy}` })
+  const once = (request: Request) => {
+    const within = request.within ?? "30 seconds"
+    return Effect.tryPromise({
+      try: (signal) => exchange(server, request, signal),
+      catch: (cause) =>
+        unreachable(`cannot be reached (${SystemError.codeOf(cause) ?? (cause instanceof Error ? cause.message : "")})`)
+    }).pipe(
+      Effect.filterOrFail(
+        ({ status }) => status !== 429 && status < 500,
+        (answer) => unreachable(`could not do it: ${wordsOf(answer)}`)
+      ),
+      Effect.timeoutOrElse({
+        duration: within,
+        orElse: () =>
+          Effect.fail(unreachable(`does not answer within ${Duration.format(Duration.fromInputUnsafe(within))}`))
+      })
+    )
+  }
+  return (request) =>
+    Effect.retry(once(request), Schedule.exponential("250 millis").pipe(Schedule.upTo({ times: moreTries })))
+}
+
+/** The content of a successful answer. */
+export const read = <A>(
+  { name }: Server,
+  schema: Schema.Codec<A, unknown>,
+  answer: Answer
+): Effect.Effect<A, InfrastructureError> => {
+  if (answer.status < 200 || answer.status > 299) return Effect.fail(refusal({ name }, answer))
+  const found = Schema.decodeExit(Schema.fromJsonString(schema))(Buffer.from(answer.bytes).toString())
+  return found._tag === "Success" ? Effect.succeed(found.value) : Effect.fail(misunderstood({ name }))
+}
+
+export const misunderstood = ({ name }: Pick<Server, "name">): InfrastructureError =>
+  new InfrastructureError({
+    reason: "malformed",
+    message: `${name} answers something that Shoal does not understand: check that it is what the settings name`
+  })
+
+export const refusal = ({ name }: Pick<Server, "name">, answer: Answer): InfrastructureError =>
+  new InfrastructureError({ reason: "refused", message: `${name} refuses: ${wordsOf(answer)}` })

@@ -1,0 +1,135 @@
+/** Nodes that a command of the operator starts, wherever it likes.
+ *
+ * Job: runs `COMMAND launch`, `COMMAND list` and `COMMAND end`, and reads what it writes. Nodes are launched one after the other, and none for
+ * an id that is listed, so that a simple script is enough.
+ * Boundary: what it starts in a session of its own outlasts it. The words are explained in `docs/release-nodes.md`. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import { spawn } from "node:child_process"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import process from "node:process"
+import * as ClusterKey from "../../membership/ClusterKey.ts"
+import * as DataFolder from "../../os/DataFolder.ts"
+import { Infrastructure, InfrastructureError, type Launch, type Launched } from "../Infrastructure.ts"
+import { attempt, refuse } from "./Attempt.ts"
+import * as Elsewhere from "./Elsewhere.ts"
+
+export interface Own extends Elsewhere.Own {
+  readonly command: string
+}
+
+type Verb = "launch" | "list" | "end"
+
+/** A node that ends finishes its calls before. */
+const within = { launch: "2 minutes", list: "30 seconds", end: "20 minutes" } as const
+const maxOutput = 1024 * 1024
+
+const lastLine = (text: string): string =>
+  text.trim().split("\n").at(-1)?.replace(/\p{Cc}/gu, " ").trim().slice(0, 200) ?? ""
+
+/** Its own settings are not those of the new node. */
+const environment = (): Readonly<Record<string, string | undefined>> =>
+  Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !name.startsWith("SHOAL_") && !name.startsWith("npm_"))
+  )
+
+/** With all that it has started in its session. */
+const kill = (pid: number | undefined): void => {
+  try {
+    if (pid !== undefined) process.kill(-pid, "SIGKILL")
+  } catch {
+    // it has just ended
+  }
+}
+
+/** Output goes to files, because what it leaves running may keep it open. */
+const run = async (
+  { command, folder, variables, verb }: {
+    readonly command: string
+    readonly verb: Verb
+    readonly variables: Readonly<Record<string, string>>
+    readonly folder: string
+  },
+  signal: AbortSignal
+): Promise<string> => {
+  await DataFolder.make(folder)
+  const own = await Fs.mkdtemp(Path.join(folder, "command-"))
+  const [output, errors] = [Path.join(own, "output"), Path.join(own, "errors")]
+  const files: Array<Fs.FileHandle> = []
+  const open = async (path: string): Promise<number> => {
+    const file = await Fs.open(path, "w")
+    files.push(file)
+    return file.fd
+  }
+  try {
+    const [out, err] = [await open(output), await open(errors)]
+    const child = spawn("/bin/sh", ["-c", `${command} ${verb}`], {
+      env: { ...environment(), ...variables },
+      detached: true,
+      stdio: ["ignore", out, err]
+    })
+    const stop = () => kill(child.pid)
+    signal.addEventListener("abort", stop, { once: true })
+    const code = await new Promise<number | null>((resolve, reject) => {
+      child.once("error", reject)
+      child.once("exit", resolve)
+    }).finally(() => signal.removeEventListener("abort", stop))
+    if ((await Fs.stat(output)).size > maxOutput) throw refuse(`\`${command} ${verb}\` writes more than 1 MB`)
+    const text = await Fs.readFile(output, "utf8")
+    if (code === 0) return text
+    const words = lastLine(await Fs.readFile(errors, "utf8")) || lastLine(text) || "it gives no reason"
+    throw refuse(`\`${command} ${verb}\` ended with ${code ?? "a signal"}: ${words}`)
+  } finally {
+    for (const file of files) await file.close()
+    await Fs.rm(own, { recursive: true, force: true })
+  }
+}
+
+/** A line for each node: `ID running`, or `ID ended REASON`. */
+const read = (text: string, command: string): ReadonlyArray<Launched> =>
+  text.split("\n").map((line) => line.trim()).filter((line) => line !== "").map((line): Launched => {
+    const [, id, state, detail] = /^([0-9a-f]{16}) (running|ended)(?: (.*))?$/.exec(line) ?? []
+    if (id === undefined || (state !== "running" && state !== "ended")) {
+      throw new InfrastructureError({
+        reason: "malformed",
+        message: `\`${command} list\` writes ${
+          JSON.stringify(line.slice(0, 80))
+        } instead of \`ID running\` or \`ID ended REASON\``
+      })
+    }
+    return { id, state, ...(detail === undefined ? {} : { detail: lastLine(detail) }) }
+  })
+
+const make = (own: Own): Infrastructure["Service"] => {
+  const { command, config } = own
+  const folder = Path.resolve(config.dataDir, ".launches")
+  const ask = (verb: Verb, variables: Readonly<Record<string, string>> = {}) =>
+    Effect.timeoutOrElse(attempt((signal) => run({ command, verb, variables, folder }, signal), folder), {
+      duration: within[verb],
+      orElse: () => Effect.fail(refuse(`\`${command} ${verb}\` took longer than ${within[verb]} and was ended`))
+    })
+  const list = Effect.flatMap(ask("list"), (text) => attempt(async () => read(text, command)))
+  const launch = (launch: Launch) =>
+    Effect.gen(function*() {
+      if ((yield* list).some(({ id }) => id === launch.id)) return
+      const { entry, program } = launch.installed
+      yield* ask("launch", {
+        ...Elsewhere.variables(own, launch),
+        ...(own.ring === undefined ? {} : { SHOAL_KEY: ClusterKey.format(own.ring.primary().secret) }),
+        SHOAL_LAUNCH_ID: launch.id,
+        SHOAL_REPLACES: launch.replaces,
+        SHOAL_PROGRAM: entry,
+        SHOAL_VERSION: program.version
+      })
+    })
+  return Elsewhere.infrastructure({
+    name: `command:${command}`,
+    by: "master",
+    launch,
+    list,
+    end: (id) => Effect.asVoid(ask("end", { SHOAL_LAUNCH_ID: id }))
+  })
+}
+
+export const layer = (own: Own): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))

@@ -1,0 +1,89 @@
+/** The two data directories that a node and its replacement on the same machine use in turn: `DIR` and `DIR/next`.
+ * A node launched by 0.2.0 uses `DIR.b` instead, until the next upgrade.
+ *
+ * A slot is only changed while holding its lock, so a node that is still draining never loses its files. */
+import * as Effect from "effect/Effect"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
+import { existsSync, realpathSync } from "node:fs"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import * as NodeKeyring from "../../cluster/keys/NodeKeyring.ts"
+import * as DataFolder from "../../os/DataFolder.ts"
+import * as FolderLock from "../../os/FolderLock.ts"
+import type { InfrastructureError } from "../Infrastructure.ts"
+import { attempt, refuse } from "./Attempt.ts"
+import * as Launched from "./Launched.ts"
+
+/** Returns the slot of the data directory `root` that is not `current`. */
+export const other = (root: string, current: string): string =>
+  Path.resolve(current) === root ? Path.join(root, "next") : root
+
+/** Returns the data directory that `slot` belongs to, for a container, which is only told its own slot. */
+export const rootOf = (slot: string): string => Path.resolve(slot, Path.basename(slot) === "next" ? ".." : ".")
+
+const copyKeyring = async (from: string, to: string): Promise<void> => {
+  const ring = await Fs.readFile(Path.join(from, NodeKeyring.path)).catch(() => undefined)
+  if (ring === undefined) return
+  const file = Path.join(to, NodeKeyring.path)
+  await DataFolder.make(Path.dirname(file))
+  await DataFolder.put(file, ring)
+}
+
+/** Waits up to four minutes for the previous user of the slot `to` to exit, then copies the keyring there, because the keys given at
+ * startup may have been rotated since. */
+export const prepare = (
+  { from, to }: { readonly from: string; readonly to: string }
+): Effect.Effect<void, InfrastructureError> =>
+  Effect.scoped(Effect.gen(function*() {
+    yield* attempt(() => DataFolder.make(to), to)
+    yield* FolderLock.acquire(to).pipe(
+      Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced("250 millis"), times: 960 }),
+      Effect.mapError(({ message }) => refuse(message))
+    )
+    yield* attempt(() => copyKeyring(from, to), to)
+  }))
+
+const legacySlot = (root: string): string => `${root}.b`
+
+/** Checks that `DIR.b` has launched a replacement for this node, so that an unrelated directory of that name is never touched. */
+const ownsLegacySlot = async (root: string): Promise<boolean> => {
+  const launches = Path.join(legacySlot(root), ".launches")
+  const ids = await Fs.readdir(launches).catch((): ReadonlyArray<string> => [])
+  return ids.some((id) => Launched.read(Path.join(launches, id, "launch"))?.home?.dataDir === root)
+}
+
+/** Locks and returns the existing slots other than `current`. */
+export const lockIdle = Effect.fnUntraced(function*(
+  root: string,
+  current: string
+): Effect.fn.Return<ReadonlyArray<string>, FolderLock.FolderLocked, Scope.Scope> {
+  const legacy = (yield* Effect.promise(() => ownsLegacySlot(root))) ? [legacySlot(root)] : []
+  // Compares real paths: the same directory may have been named through a symbolic link.
+  const idle = [root, other(root, root), ...legacy].filter((slot) =>
+    existsSync(slot) && realpathSync(slot) !== realpathSync(current)
+  )
+  for (const slot of idle) yield* FolderLock.acquire(slot)
+  return idle
+})
+
+/** The paths that hold a node's state. `DIR` also holds programs, and may hold the operator's own files. */
+const state = [
+  "aside",
+  "bundles",
+  "cluster",
+  "files",
+  "folders",
+  "logs/recent",
+  "membership",
+  "prepared",
+  "records",
+  "values",
+  "values-prepared"
+]
+
+/** Erases the node state in a locked slot. */
+export const clear = async (root: string, slot: string): Promise<void> => {
+  const paths = slot === legacySlot(root) ? [slot] : state.map((name) => Path.join(slot, name))
+  for (const path of paths) await Fs.rm(path, { recursive: true, force: true })
+}

@@ -1,0 +1,195 @@
+/** Nodes in containers of Docker or Podman, each started by the node whose place it takes, on the same machine.
+ *
+ * Job: starts a copy of this node's own container with the image of the release. The name of a container has the id of its launch, so that
+ * the engine itself refuses a second one; containers that have ended stay for a while, with their logs.
+ * Boundary: clients reach nodes through a proxy in their network: a published port belongs to one container only. */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import * as Fs from "node:fs/promises"
+import { hostname } from "node:os"
+import process from "node:process"
+import * as LocalToken from "../../config/LocalToken.ts"
+import { Infrastructure, InfrastructureError, type Launch, type Launched } from "../Infrastructure.ts"
+import * as RegistryLogin from "../sources/RegistryLogin.ts"
+import * as Api from "./Api.ts"
+import { attempt } from "./Attempt.ts"
+import * as ContainerCopy from "./ContainerCopy.ts"
+import * as DataSlots from "./DataSlots.ts"
+import * as Elsewhere from "./Elsewhere.ts"
+
+export interface Own extends Elsewhere.Own {
+  /** the socket of the engine */
+  readonly socket: string
+  /** the container in which this node runs, by id or name */
+  readonly container: string
+  /** How long a node may take to leave before it is killed. */
+  readonly patienceMs: number
+}
+
+const label = "shoal.launch"
+/** Containers that have ended and are still told of. */
+const remembered = 8
+
+const nameOf = (id: string): string => `shoal-launch-${id}`
+
+const server = ({ socket }: Pick<Own, "socket">): Api.Server => ({
+  name: `the container engine at ${socket}`,
+  remedy: "mount its socket into the container, and let the user of the node write to it",
+  options: { socketPath: socket, headers: { host: "localhost" } },
+  isSecure: false,
+  headers: () => Promise.resolve({ host: "localhost" })
+})
+
+const List = Schema.Array(Schema.Struct({
+  Id: Schema.String,
+  State: Schema.String,
+  Created: Schema.Finite,
+  Labels: Schema.Record(Schema.String, Schema.String)
+}))
+const State = Schema.Struct({
+  State: Schema.Struct({ Status: Schema.String, ExitCode: Schema.Finite, Error: Schema.optionalKey(Schema.String) }),
+  RestartCount: Schema.optionalKey(Schema.Finite)
+})
+
+/** The last line of a log, which has 8 bytes before each part. */
+export const lastWords = (log: Uint8Array): string => {
+  const parts: Array<Uint8Array> = []
+  const view = new DataView(log.buffer, log.byteOffset, log.byteLength)
+  for (let at = 0; at < log.length;) {
+    if (at + 8 > log.length || (log[at] ?? 3) > 2 || log[at + 1] !== 0) {
+      parts.push(log.subarray(at)) // of a container with a terminal
+      break
+    }
+    const length = view.getUint32(at + 4)
+    parts.push(log.subarray(at + 8, at + 8 + length))
+    at += 8 + length
+  }
+  const lines = Buffer.concat(parts).toString().trim().split("\n")
+  return (lines.at(-1) ?? "").replace(/\p{Cc}/gu, " ").trim().slice(0, 200)
+}
+
+const make = (own: Own): Infrastructure["Service"] => {
+  const engine = server(own)
+  const ask = Api.make(engine)
+  const get = <A>(path: string, schema: Schema.Codec<A, unknown>) =>
+    Effect.flatMap(ask({ method: "GET", path }), (answer) => Api.read(engine, schema, answer))
+  const stop = (name: string) =>
+    ask({
+      method: "POST",
+      path: `/containers/${name}/stop?t=${Math.ceil(own.patienceMs / 1000)}`,
+      within: Duration.millis(own.patienceMs + 30_000)
+    })
+  /** Statuses that mean that it is so. */
+  const must = (answer: Api.Answer, ...others: ReadonlyArray<number>) =>
+    (answer.status >= 200 && answer.status < 300) || others.includes(answer.status)
+      ? Effect.void
+      : Effect.fail(Api.refusal(engine, answer))
+
+  const filters = encodeURIComponent(JSON.stringify({ label: [label] }))
+  const found = Effect.map(
+    get(`/containers/json?all=true&filters=${filters}`, List),
+    (all) =>
+      all.flatMap(({ Created, Id, Labels, State }) => {
+        const id = Labels[label]
+        // one that was not started yet is launched again
+        return id === undefined || State === "created" ? [] : [{ id, container: Id, at: Created, state: State }]
+      }).toSorted((a, b) => b.at - a.at)
+  )
+
+  const look = ({ container, id }: { readonly container: string; readonly id: string }) =>
+    Effect.gen(function*() {
+      const { RestartCount = 0, State: state } = yield* get(`/containers/${container}/json`, State)
+      if (state.Status === "running" && RestartCount === 0) return { id, state: "running" } satisfies Launched
+      const log = yield* ask({ method: "GET", path: `/containers/${container}/logs?stdout=true&stderr=true&tail=5` })
+      const words = log.status === 200 ? lastWords(log.bytes) : ""
+      const detail = [`exit ${state.ExitCode}`, state.Error ?? "", words].filter((text) => text !== "").join(": ")
+      return { id, state: "ended", detail } satisfies Launched
+    })
+
+  const list = Effect.gen(function*() {
+    const all = yield* found
+    const ended = all.filter(({ state }) => state !== "running" && state !== "restarting").slice(remembered)
+    for (const { container } of ended) yield* ask({ method: "DELETE", path: `/containers/${container}` })
+    return yield* Effect.forEach(all.filter((one) => !ended.includes(one)), look)
+  })
+
+  const pull = (image: string) =>
+    Effect.gen(function*() {
+      const known = yield* ask({ method: "GET", path: `/images/${image}/json` })
+      if (known.status === 200) return
+      const answer = yield* ask({
+        method: "POST",
+        path: `/images/create?fromImage=${encodeURIComponent(image)}`,
+        headers: yield* RegistryLogin.engineHeaders(image, process.env),
+        within: "10 minutes"
+      })
+      yield* must(answer)
+      // what fails after the beginning stands in the text of a success
+      const error = /"error":\s*"((?:[^"\\]|\\.)*)"/.exec(Buffer.from(answer.bytes).toString())?.[1]
+      if (error !== undefined) {
+        return yield* new InfrastructureError({
+          reason: "refused",
+          message: `${engine.name} cannot pull ${image}: ${error}`
+        })
+      }
+    })
+
+  const launch = (launch: Launch) =>
+    Effect.gen(function*() {
+      const name = nameOf(launch.id)
+      if ((yield* found).some(({ id }) => id === launch.id)) return
+      const container = yield* get(`/containers/${own.container}/json`, ContainerCopy.Container)
+      const obstacle = ContainerCopy.obstacle(container)
+      if (obstacle !== undefined) return yield* new InfrastructureError({ reason: "unsupported", message: obstacle })
+      const image = yield* Elsewhere.imageOf(launch, container.Image, "--infrastructure docker")
+      yield* pull(image)
+      const before = yield* get(`/images/${container.Image}/json`, ContainerCopy.Image)
+      const installed = Elsewhere.isFile(own.installed.entry)
+        ? { ...own.installed, entry: container.Image }
+        : own.installed
+      const { dataDir } = own.config
+      const slots = { from: dataDir, to: DataSlots.other(DataSlots.rootOf(dataDir), dataDir) }
+      // Keys travel through the shared volume: `docker inspect` shows the environment.
+      if (own.ring !== undefined) yield* DataSlots.prepare(slots)
+      yield* attempt(() => LocalToken.copy(slots), slots.to)
+      const env = { ...Elsewhere.variables({ ...own, installed }, launch), SHOAL_DATA_DIR: slots.to }
+      const body = ContainerCopy.copy(container, before, { image, env, labels: { [label]: launch.id } })
+      const created = yield* ask({ method: "POST", path: `/containers/create?name=${name}`, body })
+      yield* must(created, 409)
+      const started = yield* ask({ method: "POST", path: `/containers/${name}/start` })
+      if (started.status !== 304 && started.status >= 300) {
+        yield* ask({ method: "DELETE", path: `/containers/${name}?force=true` })
+        return yield* Api.refusal(engine, started)
+      }
+    })
+
+  return Elsewhere.infrastructure({
+    name: "docker",
+    by: "node",
+    launch,
+    list,
+    end: (id) => Effect.flatMap(stop(nameOf(id)), (answer) => must(answer, 304, 404))
+  })
+}
+
+export const layer = (own: Own): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))
+
+/** Ends this node through the engine, which would start it again if it ended by itself. */
+export const end = (
+  own: Pick<Own, "container" | "patienceMs" | "socket">
+): Effect.Effect<void, InfrastructureError> =>
+  Effect.asVoid(
+    Api.make(server(own))({
+      method: "POST",
+      path: `/containers/${own.container}/stop?t=${Math.ceil(own.patienceMs / 1000)}`,
+      within: Duration.millis(own.patienceMs + 30_000)
+    })
+  )
+
+/** The container of this process: its engine mounts files from a folder with its id. */
+export const ownContainer: Effect.Effect<string> = Effect.promise(async () => {
+  const mounts = await Fs.readFile("/proc/self/mountinfo", "utf8").catch(() => "")
+  return /\/([0-9a-f]{64})\/(?:userdata\/)?(?:hostname|hosts|resolv\.conf) /.exec(mounts)?.[1] ?? hostname()
+})

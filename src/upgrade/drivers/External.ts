@@ -1,0 +1,64 @@
+/** What starts nodes on machines or in containers of their own, as the settings name it. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import process from "node:process"
+import type { Releases } from "../../config/NodeConfig.ts"
+import { Infrastructure, type InfrastructureError } from "../Infrastructure.ts"
+import * as Command from "./Command.ts"
+import * as Docker from "./Docker.ts"
+import type * as Elsewhere from "./Elsewhere.ts"
+import * as Kubernetes from "./Kubernetes.ts"
+import * as Objects from "./KubernetesObjects.ts"
+import * as Launched from "./Launched.ts"
+import * as Processes from "./Processes.ts"
+import * as Served from "./Served.ts"
+
+export interface External {
+  readonly layer: Layer.Layer<Infrastructure>
+  /** Asks it to end the node of this process: it would start that again if it ended by itself. */
+  readonly end?: Effect.Effect<void, InfrastructureError>
+}
+
+const dockerSocket = (): string =>
+  /^unix:\/\/(\/.+)$/.exec(process.env["DOCKER_HOST"] ?? "")?.[1] ?? "/var/run/docker.sock"
+
+/** Says why when it is needed: until then a node serves without it. */
+const unable = (error: InfrastructureError): Layer.Layer<Infrastructure> => {
+  const failed = Effect.fail(error)
+  const { successor } = Processes
+  return Layer.succeed(
+    Infrastructure,
+    { name: "none", by: "master", successor, launch: () => failed, list: failed, end: () => failed }
+  )
+}
+
+/** Undefined for the kinds that start processes on this machine. */
+export const of = (
+  kind: Releases["infrastructure"],
+  own: Elsewhere.Own & { readonly patienceMs: number }
+): External | undefined => {
+  if (kind === "docker") {
+    const docker = Effect.map(Docker.ownContainer, (container) => ({ ...own, container, socket: dockerSocket() }))
+    return { layer: Layer.unwrap(Effect.map(docker, Docker.layer)), end: Effect.flatMap(docker, Docker.end) }
+  }
+  if (kind === "kubernetes") {
+    const here = Kubernetes.here(process.env)
+    const layer = Effect.match(here, { onFailure: unable, onSuccess: (place) => Kubernetes.layer(own, place) })
+    return { layer: Layer.unwrap(layer), end: Effect.flatMap(here, Kubernetes.end) }
+  }
+  const command = kind?.startsWith("command:") === true ? kind.slice("command:".length) : undefined
+  return command === undefined ? undefined : { layer: Command.layer({ ...own, command }) }
+}
+
+/** What this node was launched for. A pod of Kubernetes asks; one that serves already does not depend on the answer. */
+export const launched = (
+  env: typeof process.env,
+  dataDir: string
+): Effect.Effect<Launched.Launched | undefined, InfrastructureError> =>
+  Effect.gen(function*() {
+    const isPod = env[Launched.variable] === Objects.variable.value
+    const told = Launched.take(env)
+    if (!isPod) return told
+    const served = yield* Effect.promise(() => Served.read(dataDir))
+    return served === undefined ? yield* Effect.flatMap(Kubernetes.here(env), Kubernetes.claim) : undefined
+  })

@@ -1,0 +1,108 @@
+/** A node that restarts with another program, in the same process: below a service manager or as the first process of a container, which
+ * would end with it whatever it had started, and in a terminal.
+ *
+ * Job: looks whether the program starts at all, writes down by which launch this process goes on, and keeps the socket on which clients
+ * connect. When the node has left, `Successor` becomes the other program.
+ * Boundary: whoever started this process starts the node again when it ends; `Resume` finds the program then. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import process from "node:process"
+import type { NodeConfig } from "../../config/NodeConfig.ts"
+import * as ClusterKey from "../../membership/ClusterKey.ts"
+import { formatAddress } from "../../membership/Transport.ts"
+import * as DataFolder from "../../os/DataFolder.ts"
+import type { Address } from "../../swim/Member.ts"
+import { Infrastructure, type Launched as Found } from "../Infrastructure.ts"
+import * as Arguments from "./Arguments.ts"
+import { attempt, refuse } from "./Attempt.ts"
+import * as Become from "./Become.ts"
+import * as Complaint from "./Complaint.ts"
+import * as Launched from "./Launched.ts"
+
+/** What this process becomes when its node has left. */
+export interface Successor {
+  /** The error to exit with instead, for a replacement node that could not join. */
+  failure?: string | undefined
+  next?: { readonly id: string; readonly begin: () => Promise<never> } | undefined
+}
+
+/** The node that restarts. */
+export interface Own {
+  readonly config: NodeConfig
+  readonly home: Launched.Home
+  /** where others reach it: it stays there, also where its settings take any port */
+  readonly gossip: Address
+  /** the launch by which it runs its present program */
+  readonly launch: string | undefined
+  /** The descriptor of the socket on which clients reach it now. */
+  readonly http: () => number | undefined
+  /** What the environment had of a service manager when this process began. */
+  readonly manager: typeof process.env
+  readonly successor: Successor
+}
+
+/** Launches that are still told of. */
+const remembered = 16
+
+const begin = async (own: Own, entry: string, file: string, give: (() => Promise<boolean>) | undefined) => {
+  const { config, home, manager } = own
+  const key = config.keys?.[0]
+  const settings = {
+    name: config.name,
+    "data-dir": Path.resolve(config.dataDir),
+    bind: formatAddress(config.bind.port === 0 ? { ...config.bind, port: own.gossip.port } : config.bind)
+  }
+  const isKept = give !== undefined && await give()
+  return Become.become({
+    entry,
+    args: Arguments.replace(home.args, settings),
+    env: {
+      ...process.env,
+      ...manager,
+      [Launched.variable]: file,
+      ...isKept ? Become.told : {},
+      ...key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) }
+    }
+  })
+}
+
+const listIn = (root: string, { launch, successor }: Own): ReadonlyArray<Found> => {
+  const folders = Fs.existsSync(root) ? Fs.readdirSync(root) : []
+  const all = folders.map((id) => ({ id, at: Fs.statSync(Path.join(root, id)).mtimeMs })).sort((a, b) => b.at - a.at)
+  for (const { id } of all.slice(remembered)) Fs.rmSync(Path.join(root, id), { recursive: true, force: true })
+  return all.slice(0, remembered).map(({ id }) =>
+    id === launch || id === successor.next?.id
+      ? { id, state: "running" }
+      : { id, state: "ended", detail: Launched.wordsOf(Path.join(root, id)) ?? "its process ended" }
+  )
+}
+
+export const layer = (own: Own): Layer.Layer<Infrastructure> =>
+  Layer.sync(Infrastructure, () => {
+    const { home, http, successor } = own
+    const root = Path.resolve(own.config.dataDir, ".launches")
+    return Infrastructure.of({
+      name: "in-place",
+      by: "node",
+      successor: (name) => name,
+      launch: ({ id, installed: { entry }, replaces }) =>
+        attempt(async () => {
+          const folder = Path.join(root, id)
+          if (successor.next !== undefined || Fs.existsSync(folder)) return
+          if (process.execve === undefined) throw refuse("this system cannot replace the program of a process")
+          const complaint = await Complaint.of(entry)
+          if (complaint !== undefined) throw refuse(complaint)
+          await DataFolder.make(folder)
+          const file = Path.join(folder, "launch")
+          const told: Launched.Launched = { id, replaces, home, isInPlace: true }
+          await DataFolder.put(file, JSON.stringify(told))
+          const socket = http()
+          const give = socket === undefined ? undefined : Become.hold(socket)
+          successor.next = { id, begin: () => begin(own, entry, file, give) }
+        }),
+      list: attempt(async () => listIn(root, own)),
+      end: () => Effect.void
+    })
+  })

@@ -1,0 +1,255 @@
+/** Nodes in pods of Kubernetes: two Deployments take turns, and the master moves the number of pods from one to the other.
+ *
+ * Job: create, get, list, patch and delete, and no watch. Every change names the version that it is based on; where somebody else was faster
+ * it is made again.
+ * Boundary: `KubernetesObjects` says what is written. Services find the pods of both Deployments by the labels that they share. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
+import * as Semaphore from "effect/Semaphore"
+import * as Fs from "node:fs/promises"
+import { hostname } from "node:os"
+import * as Path from "node:path"
+import type process from "node:process"
+import { Infrastructure, InfrastructureError, type Launch, type Launched as Found } from "../Infrastructure.ts"
+import * as Api from "./Api.ts"
+import { refuse } from "./Attempt.ts"
+import * as Elsewhere from "./Elsewhere.ts"
+import * as Objects from "./KubernetesObjects.ts"
+import type * as Launched from "./Launched.ts"
+
+export interface Place {
+  readonly server: Api.Server
+  readonly namespace: string
+  /** the pod of this node */
+  readonly pod: string
+}
+
+/** A change that somebody else was faster with: made again after a pause that grows. */
+const again = Schedule.exponential("50 millis").pipe(Schedule.jittered, Schedule.upTo({ times: 8 }))
+/** After which a pod that was to end looks whether another one did in its place. */
+const endsWithin = "60 seconds"
+
+const folder = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+/** As Kubernetes tells the containers of a pod. */
+export const here = (env: typeof process.env): Effect.Effect<Place, InfrastructureError> =>
+  Effect.tryPromise({
+    try: async () => {
+      const text = (name: string) => Fs.readFile(Path.join(folder, name), "utf8")
+      const options = {
+        host: env["KUBERNETES_SERVICE_HOST"],
+        port: env["KUBERNETES_SERVICE_PORT"],
+        ca: await text("ca.crt")
+      }
+      const server: Api.Server = {
+        name: "the API of Kubernetes",
+        remedy: "see whether the pods may reach it",
+        options,
+        isSecure: true,
+        headers: async () => ({ authorization: `Bearer ${(await text("token")).trim()}` })
+      }
+      return { server, namespace: (await text("namespace")).trim(), pod: env["POD_NAME"] ?? hostname() }
+    },
+    catch: () =>
+      new InfrastructureError({
+        reason: "unsupported",
+        message: "this is no pod with a service account: give it one, as examples/kubernetes/releases.yaml does"
+      })
+  })
+
+/** What this module asks for, each with its answer as it came: what is not understood is kept. */
+const client = ({ namespace, server }: Place) => {
+  const ask = Api.make(server)
+  const pods = `/api/v1/namespaces/${namespace}/pods`
+  const deployments = `/apis/apps/v1/namespaces/${namespace}/deployments`
+  const read = <A>(schema: Schema.Schema<A>, answer: Api.Answer) =>
+    Effect.filterOrFail(Api.read(server, Schema.Unknown, answer), Schema.is(schema), () => Api.misunderstood(server))
+  const patch = (path: string, body: unknown) =>
+    ask({ method: "PATCH", path, body, type: "application/merge-patch+json" })
+  return {
+    pod: (name: string) =>
+      Effect.flatMap(ask({ method: "GET", path: `${pods}/${name}` }), (answer) => read(Objects.Pod, answer)),
+    podsOf: ({ spec }: Objects.Deployment) => {
+      const labels = Object.entries(spec.selector.matchLabels ?? {}).map((pair) => pair.join("=")).join(",")
+      const path = `${pods}?labelSelector=${encodeURIComponent(labels)}`
+      return Effect.map(
+        Effect.flatMap(ask({ method: "GET", path }), (answer) => read(Objects.Pods, answer)),
+        ({ items }) => items.toSorted((a, b) => a.metadata.name < b.metadata.name ? -1 : 1)
+      )
+    },
+    markPod: (name: string) => patch(`${pods}/${name}`, Objects.expendable),
+    /** Undefined where there is none. */
+    deployment: (name: string) =>
+      Effect.flatMap(
+        ask({ method: "GET", path: `${deployments}/${name}` }),
+        (answer) => answer.status === 404 ? Effect.undefined : read(Objects.Deployment, answer)
+      ),
+    create: (body: unknown) => ask({ method: "POST", path: deployments, body }),
+    change: (name: string, body: unknown) => patch(`${deployments}/${name}`, body),
+    remove: ({ metadata: { name, resourceVersion } }: Objects.Deployment) =>
+      ask({
+        method: "DELETE",
+        path: `${deployments}/${name}`,
+        body: { preconditions: { resourceVersion }, propagationPolicy: "Background" }
+      })
+  }
+}
+
+class Changed extends Schema.TaggedError<Changed>()("Changed", {}) {}
+
+/** Done, or to be made again because the object has changed meanwhile. */
+const written = ({ server }: Place) => (answer: Api.Answer): Effect.Effect<void, Changed | InfrastructureError> =>
+  answer.status === 409 ?
+    Effect.fail(new Changed())
+    : answer.status >= 300 ?
+    Effect.fail(Api.refusal(server, answer))
+    : Effect.void
+
+const repeated = <A>(change: Effect.Effect<A, Changed | InfrastructureError>): Effect.Effect<A, InfrastructureError> =>
+  change.pipe(
+    Effect.retry({ schedule: again, while: (error) => error._tag === "Changed" }),
+    Effect.catchTag("Changed", () => Effect.fail(refuse("others change the Deployments of Shoal all the time")))
+  )
+
+const unknownContainer = ({ metadata }: Objects.Deployment): InfrastructureError =>
+  refuse(
+    `cannot tell which container of the Deployment ${metadata.name} runs Shoal: name it in the pod annotation ${Objects.containerAnnotation}`
+  )
+
+const make = (own: Elsewhere.Own, place: Place): Infrastructure["Service"] => {
+  const api = client(place)
+  const done = written(place)
+  const { self, shrink } = parts(place)
+
+  const launch = ({ id, installed, name, replaces }: Launch) =>
+    repeated(Effect.gen(function*() {
+      const { deployment, pod } = yield* self
+      const ownImage = Objects.imageOf(pod, deployment) ?? (yield* unknownContainer(deployment))
+      const image = yield* Elsewhere.imageOf({ installed }, ownImage, "--infrastructure kubernetes")
+      if (!Objects.takesTurns(deployment)) {
+        return yield* refuse(
+          `the Deployment ${deployment.metadata.name} needs the label "turn" in its selector and its pods, as in examples/kubernetes/shoal.yaml`
+        )
+      }
+      const next = yield* api.deployment(Objects.other(deployment.metadata.name))
+      const both = next === undefined ? [deployment] : [deployment, next]
+      if (both.some((one) => Objects.entriesOf(one).some((entry) => entry.id === id))) return
+      const former = Elsewhere.isFile(own.installed.entry) ? { ...own.installed, entry: ownImage } : own.installed
+      const entry: Objects.Entry = { id, replaces, name, installed: former }
+      const target = both.find((one) => Objects.nodeOf(one)?.image === image)
+      if (target !== undefined && (target === deployment || (target.spec.replicas ?? 1) > 0)) {
+        const change = Objects.scale(target, 1, [...Objects.entriesOf(target), entry])
+        return yield* Effect.flatMap(api.change(target.metadata.name, change), done)
+      }
+      if (next === undefined) return yield* Effect.flatMap(api.create(Objects.create(deployment, image, entry)), done)
+      if ((next.spec.replicas ?? 1) > 0) {
+        return yield* refuse(`the Deployment ${next.metadata.name} still has pods of another release: scale it to 0`)
+      }
+      yield* Effect.flatMap(api.change(next.metadata.name, Objects.refill(next, deployment, image, entry)), done)
+    }))
+
+  const listIn = (deployment: Objects.Deployment) =>
+    Effect.gen(function*() {
+      const entries = Objects.entriesOf(deployment)
+      if (entries.length === 0) return []
+      const pods = yield* api.podsOf(deployment)
+      const now = yield* Clock.currentTimeMillis
+      const taken = new Set(entries.map(({ pod }) => pod))
+      const free = pods.filter(({ metadata }) => !taken.has(metadata.name))
+      return entries.map(({ id, pod: name }): Found => {
+        const pod = name === undefined ? free.shift() : pods.find(({ metadata }) => metadata.name === name)
+        if (pod === undefined) {
+          return name === undefined
+            ? { id, state: "running" }
+            : { id, state: "ended", detail: "its pod is gone" }
+        }
+        const detail = Objects.problemOf(pod, deployment, now)
+        return detail === undefined ? { id, state: "running" } : { id, state: "ended", detail }
+      })
+    })
+
+  const deployments = Effect.gen(function*() {
+    const { deployment } = yield* self
+    const next = yield* api.deployment(Objects.other(deployment.metadata.name))
+    return next === undefined ? [deployment] : [deployment, next]
+  })
+
+  const end = (id: string) =>
+    repeated(Effect.gen(function*() {
+      for (const deployment of yield* deployments) {
+        const entry = Objects.entriesOf(deployment).find((one) => one.id === id)
+        if (entry !== undefined) yield* shrink(deployment, entry.pod, id)
+      }
+    }))
+
+  // Both change the same two Deployments.
+  const turns = Semaphore.makeUnsafe(1)
+  return Elsewhere.infrastructure({
+    name: "kubernetes",
+    by: "master",
+    launch,
+    list: Effect.map(Effect.flatMap(deployments, Effect.forEach(listIn)), (all) => all.flat()),
+    end: (id) => turns.withPermits(1)(end(id))
+  }, turns)
+}
+
+const parts = (place: Place) => {
+  const api = client(place)
+  /** The pod of this node, and its Deployment. */
+  const self = Effect.gen(function*() {
+    const pod = yield* api.pod(place.pod)
+    const name = Objects.deploymentOf(pod)
+    const deployment = name === undefined ? undefined : yield* api.deployment(name)
+    return deployment === undefined
+      ? yield* refuse(`the pod ${place.pod} belongs to no Deployment`)
+      : { pod, deployment }
+  })
+  /** One pod less: this one, if it is there. What a release has made goes with its last pod. */
+  const shrink = (deployment: Objects.Deployment, pod: string | undefined, id?: string) =>
+    Effect.gen(function*() {
+      const { name } = deployment.metadata
+      if (pod !== undefined) yield* api.markPod(pod)
+      const entries = Objects.entriesOf(deployment).filter((one) =>
+        one.id !== id && (pod === undefined || one.pod !== pod)
+      )
+      const isLast = (deployment.spec.replicas ?? 1) <= 1 && Objects.isNext(name)
+      const change = isLast ? api.remove(deployment) : api.change(name, Objects.scale(deployment, -1, entries))
+      yield* Effect.flatMap(change, written(place))
+    })
+  return { self, shrink }
+}
+
+export const layer = (own: Elsewhere.Own, place: Place): Layer.Layer<Infrastructure> =>
+  Layer.sync(Infrastructure, () => make(own, place))
+
+/** Ends the pod of this node, which would be started again if the node ended by itself. */
+export const end = (place: Place): Effect.Effect<never, InfrastructureError> => {
+  const { self, shrink } = parts(place)
+  const once = repeated(Effect.gen(function*() {
+    const { deployment, pod } = yield* self
+    const isSettled = (deployment.status?.replicas ?? 0) <= (deployment.spec.replicas ?? 1)
+    if (pod.metadata.deletionTimestamp === undefined && isSettled) yield* shrink(deployment, place.pod)
+  }))
+  return Effect.forever(Effect.andThen(once, Effect.sleep(endsWithin)))
+}
+
+/** Which node this pod is to become: it takes the first entry that no other pod has. None for one that only replaces a lost pod. */
+export const claim = (place: Place): Effect.Effect<Launched.Launched | undefined, InfrastructureError> => {
+  const api = client(place)
+  const { self } = parts(place)
+  return repeated(Effect.gen(function*() {
+    const { deployment } = yield* self
+    const entries = Objects.entriesOf(deployment)
+    const entry = entries.find(({ pod }) => pod === place.pod) ?? entries.find(({ pod }) => pod === undefined)
+    if (entry === undefined) return undefined
+    const { pod, ...launched } = entry
+    if (pod === undefined) {
+      const all = entries.map((one) => one === entry ? { ...one, pod: place.pod } : one)
+      yield* Effect.flatMap(api.change(deployment.metadata.name, Objects.scale(deployment, 0, all)), written(place))
+    }
+    return launched
+  }))
+}

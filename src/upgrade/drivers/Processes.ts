@@ -1,0 +1,234 @@
+/** Nodes that are launched as processes on this machine, each by the node whose place it takes.
+ *
+ * Job: starts the successor with this node's own arguments, except for its name, folder and addresses; gives it the socket on which clients
+ * reach this node, stdin, stdout and stderr; and writes down which process it is. A shell does that before it becomes the node: whoever
+ * is killed in between, no second process is started for an id.
+ * Boundary: the successor belongs to the process group of this node and outlives it. Below a service manager, which ends the group with
+ * its first process, `InPlace` is used. What was launched is known in the data folder of the node that did it. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import { spawn } from "node:child_process"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import process from "node:process"
+import { setTimeout as sleep } from "node:timers/promises"
+import type { NodeConfig } from "../../config/NodeConfig.ts"
+import * as ClusterKey from "../../membership/ClusterKey.ts"
+import { formatAddress } from "../../membership/Transport.ts"
+import * as DataFolder from "../../os/DataFolder.ts"
+import * as ProcessMark from "../../os/ProcessMark.ts"
+import type { Address } from "../../swim/Member.ts"
+import { Infrastructure, type Launch, type Launched as Found } from "../Infrastructure.ts"
+import * as Arguments from "./Arguments.ts"
+import { attempt, refuse } from "./Attempt.ts"
+import * as Complaint from "./Complaint.ts"
+import * as DataSlots from "./DataSlots.ts"
+import * as Launched from "./Launched.ts"
+import * as Ports from "./Ports.ts"
+
+/** The node that launches. */
+export interface Own {
+  readonly config: NodeConfig
+  readonly home: Launched.Home
+  readonly gossip: Address
+  /** The descriptor of the socket on which clients reach it now. */
+  readonly http: () => number | undefined
+  /** How long a successor may take to leave before it is killed. */
+  readonly patienceMs: number
+}
+
+const suffix = ".b"
+/** A node that may become master has a name of at most 63 bytes. */
+const longestName = 63
+
+/** Two names take turns. */
+export const successor = (name: string): string =>
+  name.endsWith(suffix) ? name.slice(0, -suffix.length) : `${name}${suffix}`
+
+const nextSlot = ({ config, home }: Own): string => DataSlots.other(home.dataDir, config.dataDir)
+
+/** The exit code of a shell that finds that file. */
+const alreadyStarted = 75
+
+/** Which process it is stands in a file before there is a node; the file can be made once. */
+const script = `set -C
+{ read -r boot </proc/sys/kernel/random/boot_id; read -r stat </proc/$$/stat; } 2>/dev/null
+{ printf '%s\\n%s\\n%s\\n' "$$" "$boot" "$stat" >"$0"; } 2>/dev/null || exit ${alreadyStarted}
+exec "$@"`
+/** Launches that have ended and are still told of. */
+const remembered = 16
+
+const pollMs = 50
+
+export const layer = (own: Own): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))
+
+const make = (own: Own): Infrastructure["Service"] => {
+  const root = Path.resolve(own.config.dataDir, ".launches")
+  const children: Children = new Map()
+  return Infrastructure.of({
+    name: "processes",
+    by: "node",
+    successor,
+    launch: Effect.fnUntraced(function*(launch) {
+      const folder = Path.join(root, launch.id)
+      if ((yield* attempt(() => markIn(folder))) !== undefined) return
+      // Once the slot is free, so are the ports of the node that used it.
+      yield* DataSlots.prepare({ from: own.config.dataDir, to: nextSlot(own) })
+      yield* attempt(() => start(own, folder, launch, (ended) => children.set(launch.id, ended)))
+    }),
+    list: attempt(() => listIn(root, children)),
+    end: (id) => attempt(() => end(Path.join(root, id), own.patienceMs))
+  })
+}
+
+/** Done when it is written down how the process ended that was started for an id. */
+type Children = Map<string, Promise<unknown>>
+
+const start = async (
+  own: Own,
+  folder: string,
+  launch: Launch,
+  onStarted: (ended: Promise<unknown>) => void
+): Promise<void> => {
+  if (await markIn(folder) !== undefined) return
+  const { entry } = launch.installed
+  if (Buffer.byteLength(launch.name) > longestName) {
+    throw refuse(`the name ${launch.name} is too long: two nodes take turns, and the longer name has at most 63 bytes`)
+  }
+  await Fs.access(entry).catch(() => {
+    throw refuse(`the program ${entry} is not there`)
+  })
+  const settings = await settingsOf(own, launch.name)
+  await DataFolder.make(folder)
+  const file = Path.join(folder, "launch")
+  const http = own.http()
+  const socket = http === undefined ? {} : { socket: 3 }
+  const told: Launched.Launched = { id: launch.id, replaces: launch.replaces, home: own.home, ...socket }
+  await DataFolder.put(file, JSON.stringify(told))
+  const args = [...Arguments.replace(own.home.args, settings), `--join=${formatAddress(own.gossip)}`]
+  const ended = spawned(own, { folder, entry, args, file, http })
+  onStarted(ended)
+  while (await markIn(folder) === undefined) if (await Promise.race([ended, sleep(pollMs, false)])) return
+}
+
+/** Returns the flags that differ from the original command line. */
+const settingsOf = async (own: Own, name: string): Promise<Readonly<Record<string, string>>> => {
+  const { config: { advertise, bind, data, http, rpc }, home } = own
+  const settings = { name, "data-dir": nextSlot(own), http: formatAddress({ ...http, port: 0 }) }
+  // 0.2.0 does not pass on the configured ports, but it uses them exactly for nodes with the original name.
+  if (home.ports === undefined && name === home.name) return settings
+  if (advertise !== undefined && advertise.port !== bind.port) {
+    throw refuse(
+      "--advertise names another port than --bind: only one node can be reached there; use --infrastructure in-place"
+    )
+  }
+  const ports = await Ports.choose(home.ports ?? { bind: bind.port, rpc: rpc.port, data: data.port }, own.config)
+  return {
+    ...settings,
+    bind: formatAddress({ ...bind, port: ports.bind }),
+    ...(advertise === undefined ? {} : { advertise: formatAddress({ ...advertise, port: ports.bind }) }),
+    rpc: formatAddress({ ...rpc, port: ports.rpc }),
+    data: formatAddress({ ...data, port: ports.data })
+  }
+}
+
+/** npm ends its programs when their parent is gone; this one's parent goes in good order. */
+const environment = ({ config }: Own, file: string) => {
+  const { npm_lifecycle_event: _, ...env } = process.env
+  const key = config.keys?.[0]
+  return { ...env, [Launched.variable]: file, ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) }) }
+}
+
+/** Resolves when it has ended and that is written down. */
+const spawned = (
+  own: Own,
+  { args, entry, file, folder, http }: {
+    readonly folder: string
+    readonly entry: string
+    readonly args: ReadonlyArray<string>
+    readonly file: string
+    readonly http: number | undefined
+  }
+): Promise<true> => {
+  const command = [process.execPath, ...process.execArgv, entry, ...args]
+  const child = spawn("/bin/sh", ["-c", script, Path.join(folder, "process"), ...command], {
+    env: environment(own, file),
+    stdio: ["inherit", "inherit", "inherit", ...(http === undefined ? [] : [http])]
+  })
+  child.unref()
+  return new Promise<true>((resolve) => {
+    child.once("error", (error) => void writeEnd(folder, error.message).then(() => resolve(true)))
+    child.once("exit", (code, signal) => {
+      const how = signal === null ? `exit ${code ?? 0}` : `killed by ${signal}`
+      const written = code === alreadyStarted ? Promise.resolve() : explain(folder, entry, how)
+      void written.then(() => resolve(true))
+    })
+  })
+}
+
+const writeEnd = (folder: string, text: string): Promise<void> =>
+  Fs.writeFile(Path.join(folder, "end"), text).catch(() => {})
+
+/** A program that cannot even tell its version has left no words. */
+const explain = async (folder: string, entry: string, how: string): Promise<void> => {
+  const words = how === "exit 0" || Launched.wordsOf(folder) !== undefined ? undefined : await Complaint.of(entry)
+  await writeEnd(folder, words === undefined ? how : `${how}: ${words}`)
+}
+
+/** The process of a launch, once there is one. */
+const markIn = async (folder: string): Promise<ProcessMark.ProcessMark | undefined> => {
+  const text = await Fs.readFile(Path.join(folder, "process"), "utf8").catch(() => "")
+  const [pid = "", boot = "", stat = "", end] = text.split("\n")
+  return /^[1-9]\d*$/.test(pid) && end !== undefined
+    ? { pid: Number(pid), boot, started: stat === "" ? "" : ProcessMark.parseStat(stat).started }
+    : undefined
+}
+
+const listIn = async (root: string, children: Children): Promise<ReadonlyArray<Found>> => {
+  const ids = await Fs.readdir(root).catch(() => [])
+  const all = await Promise.all(ids.map(async (id) => {
+    const folder = Path.join(root, id)
+    const [mark, { mtimeMs }] = [await markIn(folder), await Fs.stat(folder)]
+    return { found: await look(folder, { id, mark, ended: children.get(id) }), folder, mtimeMs }
+  }))
+  const ended = all.filter(({ found }) => found?.state === "ended").sort((a, b) => b.mtimeMs - a.mtimeMs)
+  const forgotten = new Set(ended.slice(remembered))
+  for (const { folder } of forgotten) await Fs.rm(folder, { recursive: true, force: true })
+  return all.flatMap((one) => one.found === undefined || forgotten.has(one) ? [] : [one.found])
+}
+
+/** Undefined for one that was written down, and never started. */
+const look = async (
+  folder: string,
+  { ended, id, mark }: {
+    readonly id: string
+    readonly mark: ProcessMark.ProcessMark | undefined
+    readonly ended: Promise<unknown> | undefined
+  }
+): Promise<Found | undefined> => {
+  if (mark !== undefined && await ProcessMark.isRunning(mark)) return { id, state: "running" }
+  if (mark !== undefined) await ended
+  const how = await Fs.readFile(Path.join(folder, "end"), "utf8").catch(() => undefined)
+  if (how === undefined && mark === undefined) return undefined
+  const words = Launched.wordsOf(folder)
+  return { id, state: "ended", detail: [how ?? "its process is gone", words].filter((text) => text).join(": ") }
+}
+
+const end = async (folder: string, patienceMs: number): Promise<void> => {
+  const mark = await markIn(folder)
+  if (mark === undefined || !await ProcessMark.isRunning(mark)) return
+  const until = performance.now() + patienceMs
+  signal(mark.pid, "SIGTERM")
+  while (await ProcessMark.isRunning(mark)) {
+    if (performance.now() > until) signal(mark.pid, "SIGKILL")
+    await sleep(pollMs)
+  }
+}
+
+const signal = (pid: number, name: NodeJS.Signals): void => {
+  try {
+    process.kill(pid, name)
+  } catch {
+    // it has just ended
+  }
+}

@@ -1,0 +1,239 @@
+/** Requests to servers that have releases.
+ *
+ * Job: bounded in size, time and redirects; whatever goes wrong becomes a `SourceError` that says which server, what and what to do.
+ * Boundary: what an answer means is for each source. Credentials are in headers only, leave no trace in messages, and are not sent to another
+ * server that a redirect names (Effect's client sees to that). */
+import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
+import * as Clock from "effect/Clock"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Headers from "effect/http/Headers"
+import * as HttpClient from "effect/http/HttpClient"
+import type * as HttpClientError from "effect/http/HttpClientError"
+import * as HttpClientRequest from "effect/http/HttpClientRequest"
+import type * as HttpClientResponse from "effect/http/HttpClientResponse"
+import * as Stream from "effect/Stream"
+import process from "node:process"
+import * as SystemError from "../../os/SystemError.ts"
+import { SourceError } from "../ReleaseSource.ts"
+import * as ContentEncoding from "./ContentEncoding.ts"
+import type { Network } from "./Network.ts"
+
+const redirects = 5
+
+export interface Request {
+  readonly url: string
+  readonly network: Network
+  readonly method?: "GET" | "HEAD"
+  /** Turns the request into a POST of this form. */
+  readonly form?: Readonly<Record<string, string>>
+  /** The body is a .tgz file, and must arrive exactly as stored. */
+  readonly isArchive?: boolean
+  readonly headers?: Readonly<Record<string, string>>
+  /** Of the body; more is refused. */
+  readonly maxBytes: number
+  /** For all of the answer. */
+  readonly within: Duration.Input
+}
+
+export interface Answer {
+  readonly status: number
+  readonly headers: Readonly<Record<string, string | undefined>>
+  readonly bytes: Uint8Array<ArrayBuffer>
+  /** after redirects */
+  readonly url: string
+}
+
+/** A URL for people: without user, password and query, any of which may be a secret. */
+export const placeOf = (url: string): string => {
+  const parsed = URL.parse(url)
+  return parsed === null ? "an invalid URL" : `${parsed.origin}${parsed.pathname}`
+}
+
+const unreachable = (url: string, why: string): SourceError =>
+  new SourceError({ reason: "unreachable", message: `${placeOf(url)} ${why}` })
+
+/** The code of the innermost error that has one: the client wraps system errors. */
+const codeOf = (cause: unknown, depth = 0): string | undefined =>
+  cause === undefined || cause === null || depth > 5
+    ? undefined
+    : codeOf(Reflect.get(Object(cause), "cause"), depth + 1) ?? SystemError.codeOf(cause)
+
+const remedyOf = (code: string | undefined): string => {
+  if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
+    return "its host name is not known here: check it, and the name server"
+  }
+  if (code !== undefined && /CERT|SIGNED|SIGNATURE|ISSUER|TLS|SSL/.test(code)) {
+    return `its certificate is not accepted (${code}): name its authority in NODE_EXTRA_CA_CERTS`
+  }
+  return `no connection${
+    code === undefined ? "" : ` (${code})`
+  }: check the address, and whether this machine may reach it`
+}
+
+/** Older versions of Node ignore `proxyEnv`. */
+const supportsProxies = (): boolean => process.allowedNodeEnvironmentFlags.has("--use-env-proxy")
+
+const isUsableProxy = (proxy: string | undefined): boolean => /^https?:$/.test(URL.parse(proxy ?? "")?.protocol ?? "")
+
+const proxyHint = ({ network, url }: Request): string => {
+  const variable = /^https:/i.test(url) ? "HTTPS_PROXY" : "HTTP_PROXY"
+  const proxy = network.proxyEnv[variable]
+  if (proxy === undefined) return `if it needs a proxy, set ${variable}`
+  if (!isUsableProxy(proxy)) return `the proxy in ${variable} or .npmrc was ignored because it is not an HTTP(S) URL`
+  return supportsProxies()
+    ? `requests use the proxy ${placeOf(proxy)} unless NO_PROXY lists the host`
+    : "using a proxy requires Node 22.21, or 24.5 and later"
+}
+
+const explain = (request: Request) => (error: HttpClientError.HttpClientError | SourceError): SourceError =>
+  error._tag === "SourceError"
+    ? error
+    : unreachable(request.url, `cannot be reached, ${remedyOf(codeOf(error.reason))}; ${proxyHint(request)}`)
+
+/** Uses `node:http` because `fetch` takes no proxy or CA per request, and always decodes the body. */
+const clientFor = Effect.fnUntraced(function*({ ca, proxyEnv }: Network, within: Duration.Input) {
+  const agent = yield* NodeHttpClient.makeAgent({
+    // Aborting a request does not close a socket that is still waiting for the proxy's tunnel.
+    timeout: Duration.toMillis(within),
+    proxyEnv: Object.fromEntries(
+      Object.entries(proxyEnv).filter(([name, value]) => name === "NO_PROXY" || isUsableProxy(value))
+    ),
+    ...(ca === undefined ? {} : { ca: [...process.getBuiltinModule("node:tls").getCACertificates(), ca] })
+  })
+  return yield* Effect.provideService(NodeHttpClient.makeNodeHttp, NodeHttpClient.HttpAgent, agent)
+})
+
+const bodyOf = Effect.fnUntraced(function*(
+  response: HttpClientResponse.HttpClientResponse,
+  { isArchive = false, maxBytes, url }: Request
+): Effect.fn.Return<Uint8Array<ArrayBuffer>, HttpClientError.HttpClientError | SourceError> {
+  const malformed = (why: string) => new SourceError({ reason: "malformed", message: `${placeOf(url)} ${why}` })
+  const tooLarge = () => malformed(`sends more than ${Math.ceil(maxBytes / 1024 / 1024)} MB: check what it is`)
+  if (Number(response.headers["content-length"]) > maxBytes) return yield* tooLarge()
+  const parts: Array<Uint8Array> = []
+  let size = 0
+  yield* Stream.runForEach(response.stream, (part) => {
+    size += part.length
+    parts.push(part)
+    return size <= maxBytes ? Effect.void : Effect.fail(tooLarge())
+  })
+  const encoding = response.headers["content-encoding"] ?? ""
+  return yield* Effect.tryPromise({
+    try: () => ContentEncoding.decode(Buffer.concat(parts.splice(0)), { encoding, isArchive, maxBytes }),
+    catch: (cause) =>
+      cause instanceof RangeError
+        ? tooLarge()
+        : malformed(`sends a body that does not match its Content-Encoding, ${encoding}: check the server's settings`)
+  })
+})
+
+const send = Effect.fnUntraced(
+  function*({ form, headers, isArchive = false, method = "GET", network, url, within }: Request) {
+    const client = yield* clientFor(network, within)
+    const options = {
+      headers: { "user-agent": "shoal", accept: "*/*", "accept-encoding": isArchive ? "identity" : "gzip", ...headers }
+    }
+    // A form carries a secret, so it must not follow redirects.
+    return yield* form === undefined
+      ? HttpClient.followRedirects(client, redirects).execute(HttpClientRequest.make(method)(url, options))
+      : client.execute(HttpClientRequest.bodyUrlParams(HttpClientRequest.post(url, options), form))
+  },
+  // `node:http` throws on an unsupported scheme or a control character in a header.
+  (effect, { url }) =>
+    Effect.catchDefect(effect, (cause) =>
+      Effect.fail(unreachable(
+        url,
+        `cannot be requested (${
+          codeOf(cause) ?? "invalid request"
+        }): check the URL, its redirects, the login and the proxy`
+      )))
+)
+
+/** The answer with any status; a body above the bound is not read to its end. */
+export const ask = (request: Request): Effect.Effect<Answer, SourceError> => {
+  const { method, url, within } = request
+  return Effect.gen(function*() {
+    const response = yield* send(request)
+    const last = response.request.url
+    if (response.status >= 300 && response.status < 400 && response.status !== 304) {
+      return yield* unreachable(url, `redirects more than ${redirects} times, or to no URL: name the last one instead`)
+    }
+    if (url.startsWith("https:") && !last.startsWith("https:")) {
+      return yield* unreachable(url, `redirects to ${placeOf(last)} without encryption: name a server that does not`)
+    }
+    const bytes = method === "HEAD" ? new Uint8Array() : yield* bodyOf(response, request)
+    return {
+      status: response.status,
+      headers: response.headers,
+      bytes,
+      url: last
+    }
+  }).pipe(
+    Effect.scoped,
+    Effect.timeoutOrElse({
+      duration: within,
+      orElse: () =>
+        Effect.fail(unreachable(url, `does not answer within ${Duration.format(Duration.fromInputUnsafe(within))}`))
+    }),
+    Effect.mapError(explain(request)),
+    Effect.withTracerEnabled(false)
+  )
+}
+
+/** How long the server wants to be left alone. */
+const waitOf = (answer: Answer, now: number): { readonly waitMs?: number } => {
+  const asked = Headers.parseRetryAfter(answer.headers["retry-after"] ?? "")
+  return asked._tag === "Success" ? { waitMs: Duration.toMillis(Headers.retryAfterDelay(asked.success, now)) } : {}
+}
+
+/** An answer that is no success as an error; `remedy` says how to get access. */
+export const accept = (answer: Answer, remedy: string): Effect.Effect<Answer, SourceError> =>
+  Effect.gen(function*() {
+    const { status, url } = answer
+    if (status >= 200 && status < 300) return answer
+    const place = placeOf(url)
+    const wait = waitOf(answer, yield* Clock.currentTimeMillis)
+    // GitHub, among others, reports its rate limit as 403 with Retry-After.
+    const isRateLimited = status === 429 || status === 403 && wait.waitMs !== undefined
+    if (status === 401 || status === 403 && !isRateLimited) {
+      return yield* new SourceError({
+        reason: "unauthorized",
+        message: `${place} refuses access (${status}): ${remedy}`,
+        ...wait
+      })
+    }
+    if (isRateLimited) {
+      return yield* new SourceError({
+        reason: "rate-limited",
+        message: `${place} has had too many requests from here (${status}) and is left alone for a while`,
+        ...wait
+      })
+    }
+    if (status === 404 || status === 410) {
+      return yield* new SourceError({
+        reason: "not-found",
+        message: `${place} does not exist (${status}): check the address`,
+        ...wait
+      })
+    }
+    return yield* new SourceError({
+      reason: "unreachable",
+      message: `${place} answers with status ${status}: ask whoever runs it, it is tried again`,
+      ...wait
+    })
+  })
+
+/** For a document that is asked for again and again: a server that knows entity tags sends it only when it has changed. */
+export const remembering = (): (request: Request) => Effect.Effect<Answer, SourceError> => {
+  let last: Answer | undefined
+  return (request) => {
+    const tag = last?.headers["etag"]
+    const headers = tag === undefined ? request.headers : { ...request.headers, "if-none-match": tag }
+    return Effect.map(ask(headers === undefined ? request : { ...request, headers }), (answer) => {
+      if (answer.status === 304 && last !== undefined) return last
+      last = answer.status === 200 ? answer : undefined
+      return answer
+    })
+  }
+}

@@ -1,0 +1,147 @@
+/** Releases that lie on this machine: archives of `npm pack`, unpacked and installed packages, in a folder or named one by one.
+ *
+ * Boundary: finds them and tells version and digest. A file is read again only when it was changed, so that a look costs little.
+ * Bounded by `most` entries of the folder. */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import { createHash } from "node:crypto"
+import { createReadStream } from "node:fs"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import * as SystemError from "../../os/SystemError.ts"
+import type { Program } from "../Program.ts"
+import { SourceError } from "../ReleaseSource.ts"
+import type { List, Offer } from "./Offer.ts"
+import * as Package from "./Package.ts"
+import * as Signature from "./Signature.ts"
+
+const most = 1000
+const longestSignature = 1000
+
+const isArchive = (name: string): boolean => /\.(?:tgz|tar\.gz)$/i.test(name)
+
+/** Where the package is in a folder that was unpacked (`package`), or that npm installed into. */
+const packageFolders = ["", "package", "node_modules/shoal"]
+
+const unreadable = (path: string) => (cause: unknown): SourceError =>
+  new SourceError({
+    reason: SystemError.codeOf(cause) === "ENOENT" ? "not-found" : "unreachable",
+    message: `${
+      SystemError.ofReading(cause, "the source of releases", path)
+    }: name a folder or a .tgz file that is there`
+  })
+
+const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, SourceError> =>
+  Effect.tryPromise({ try: run, catch: unreadable(path) })
+
+const checkSize = (path: string): Effect.Effect<void, SourceError> =>
+  Effect.flatMap(
+    attempt(path, () => Fs.stat(path)),
+    ({ size }) => size > Package.maxArchive ? Effect.fail(Package.tooLarge(path)) : Effect.void
+  )
+
+/** Undefined if the file is unreadable or larger than `maxBytes`. */
+const readSmall = (path: string, maxBytes: number): Promise<Uint8Array | undefined> =>
+  Fs.stat(path).then((stat) => stat.isFile() && stat.size <= maxBytes ? Fs.readFile(path) : undefined)
+    .catch(() => undefined)
+
+/** Streams an archive to learn what its signature covers. Nothing is extracted until that signature has been checked. */
+const identify = Effect.fnUntraced(function*(path: string): Effect.fn.Return<Program, SourceError> {
+  yield* checkSize(path)
+  yield* attempt(path, () => Fs.access(path, Fs.constants.R_OK))
+  const chunks = (): AsyncIterable<Uint8Array> => createReadStream(path, { end: Package.maxArchive })
+  // The version comes first: it fails for a file that is still being copied, whose digest would be wrong.
+  const version = yield* Package.versionOf(chunks, path)
+  const digest = yield* attempt(path, async () => {
+    const hash = createHash("sha256")
+    for await (const chunk of chunks()) hash.update(chunk)
+    return `sha256:${hash.digest("hex")}`
+  })
+  return { version, digest, location: path }
+})
+
+/** A package and its digest, as they are at this moment. */
+export const read = (
+  path: string
+): Effect.Effect<{ readonly package: Package.Package; readonly digest: string }, SourceError> =>
+  Effect.gen(function*() {
+    if ((yield* attempt(path, () => Fs.stat(path))).isDirectory()) {
+      const found = yield* Package.readFolder(path)
+      return { package: found, digest: yield* Package.digestOfFiles(found.files) }
+    }
+    yield* checkSize(path)
+    const bytes = yield* attempt(path, () => Fs.readFile(path))
+    return { package: yield* Package.unpack(bytes, path), digest: yield* Package.digestOf(bytes) }
+  })
+
+interface Archive {
+  readonly state: string
+  readonly release: Result.Result<Offer, SourceError>
+}
+
+/** With the signature that lies beside it as `PATH.sig`. */
+const signed = (program: Program): Effect.Effect<Program> =>
+  Effect.promise(async () => {
+    const bytes = await readSmall(`${program.location}.sig`, longestSignature)
+    return bytes === undefined
+      ? program
+      : { ...program, signature: Signature.textOf(bytes) }
+  })
+
+export const make = (source: string): List => {
+  let archives = new Map<string, Archive>()
+
+  const archive = (path: string, state: string): Effect.Effect<Archive> => {
+    const former = archives.get(path)
+    if (former?.state === state) return Effect.succeed(former)
+    return Effect.map(Effect.result(identify(path)), (result) => ({
+      state,
+      release: Result.map(result, (program) => ({ version: program.version, program: signed(program) }))
+    }))
+  }
+
+  const folder = (path: string): Effect.Effect<Offer | undefined> =>
+    Effect.promise(async () => {
+      for (const inside of packageFolders) {
+        const own = Path.join(path, inside)
+        const manifest = await readSmall(Path.join(own, "package.json"), Package.maxManifest)
+        const version = manifest === undefined ? undefined : Package.describe(manifest)?.version
+        if (version === undefined) continue
+        const program = Effect.flatMap(read(own), ({ digest }) => signed({ version, digest, location: own }))
+        return { version, program }
+      }
+      return undefined
+    })
+
+  const places = attempt(source, async () => {
+    if (!(await Fs.stat(source)).isDirectory()) return [source]
+    const names = await Fs.readdir(source)
+    return names.sort().filter((name) => !name.startsWith(".")).map((name) => Path.join(source, name))
+  })
+
+  return Effect.gen(function*() {
+    const offers: Array<Offer> = []
+    const problems: Array<SourceError> = []
+    const seen = new Map<string, Archive>()
+    const own = yield* folder(source)
+    if (own !== undefined) return { offers: [own], problems }
+    const paths = yield* places
+    if (paths.length > most) {
+      return yield* Package.malformed(`${source} has more than ${most} entries: keep releases in a folder of their own`)
+    }
+    for (const path of paths) {
+      const stat = yield* Effect.promise(() => Fs.stat(path).catch(() => undefined))
+      if (stat?.isDirectory() === true) {
+        const release = yield* folder(path)
+        if (release !== undefined) offers.push(release)
+      } else if (stat?.isFile() === true && (isArchive(path) || path === source)) {
+        const looked = yield* archive(path, `${stat.ino} ${stat.size} ${stat.mtimeMs}`)
+        seen.set(path, looked)
+        if (looked.release._tag === "Success") offers.push(looked.release.success)
+        else problems.push(looked.release.failure)
+      }
+    }
+    archives = seen
+    return { offers, problems }
+  })
+}

@@ -1,0 +1,61 @@
+/** Releases that a web server lists in a file, `release.json`.
+ *
+ * Boundary: `ReleaseList` reads the list; archives are fetched and checked when they are installed. */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import * as JsonText from "../../os/JsonText.ts"
+import * as TextFile from "../../os/TextFile.ts"
+import * as Http from "./Http.ts"
+import type { Network } from "./Network.ts"
+import type { List } from "./Offer.ts"
+import { malformed } from "./Package.ts"
+import * as ReleaseList from "./ReleaseList.ts"
+
+const maxBytes = 4 * 1024 * 1024
+
+const read = (bytes: Uint8Array, url: string): Result.Result<ReadonlyArray<ReleaseList.Entry>, string> => {
+  const text = TextFile.decode(bytes)
+  if (text === undefined) return Result.fail("is no text: save it as UTF-8")
+  const mistake = JsonText.mistake(text)
+  return mistake === undefined
+    ? ReleaseList.read(JSON.parse(text), url)
+    : Result.fail(`is no JSON, line ${mistake.line}: ${mistake.cause}`)
+}
+
+/** Relative URLs resolve against the configured URL first, because hosts such as GitHub redirect each file to a signed URL that has no
+ * siblings. If the archive is not there, they resolve against the list's URL after redirects. */
+const locate = Effect.fnUntraced(function*(
+  { configured, redirected = configured }: { readonly configured: string; readonly redirected: string | undefined },
+  network: Network
+): Effect.fn.Return<string> {
+  const exists = (url: string) =>
+    Effect.match(Http.ask({ url, network, method: "HEAD", maxBytes: 0, within: "30 seconds" }), {
+      onFailure: () => false,
+      onSuccess: ({ status }) => status === 200
+    })
+  return redirected !== configured && !(yield* exists(configured)) && (yield* exists(redirected))
+    ? redirected
+    : configured
+})
+
+export const make = (url: string, network: Network): List => {
+  const ask = Http.remembering()
+  return Effect.gen(function*() {
+    const answer = yield* Effect.flatMap(
+      ask({ url, network, maxBytes, within: "30 seconds" }),
+      (answer) => Http.accept(answer, "let this machine read it without a login, and sign releases instead")
+    )
+    const releases = yield* Effect.fromResult(
+      Result.mapError(read(answer.bytes, url), (why) => malformed(`${Http.placeOf(url)} ${why}`))
+    )
+    const moved = answer.url === url ? releases : Result.getOrElse(read(answer.bytes, answer.url), () => releases)
+    const offers = releases.map(({ digest, signature, url, version }, index) => ({
+      version,
+      program: Effect.map(
+        locate({ configured: url, redirected: moved[index]?.url }, network),
+        (location) => ({ version, digest, location, ...(signature === undefined ? {} : { signature }) })
+      )
+    }))
+    return { offers, problems: [] }
+  })
+}

@@ -1,0 +1,154 @@
+/** Releases of a package in the registry that npm is configured for.
+ *
+ * Job: asks for the versions, and fetches the tarball of the wanted one to know its sha256: registries publish other hashes, which are
+ * checked on the way.
+ * Boundary: npm itself is not needed. Its files are read at each look, so that a renewed token counts at once. */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import { createHash } from "node:crypto"
+import * as Fs from "node:fs/promises"
+import { homedir } from "node:os"
+import * as Path from "node:path"
+import process from "node:process"
+import * as TextFile from "../../os/TextFile.ts"
+import type { Program } from "../Program.ts"
+import { SourceError } from "../ReleaseSource.ts"
+import * as Http from "./Http.ts"
+import * as Network from "./Network.ts"
+import * as NpmConfig from "./NpmConfig.ts"
+import * as NpmPackage from "./NpmPackage.ts"
+import type { List } from "./Offer.ts"
+import * as Package from "./Package.ts"
+
+/** The versions of a package with a long history. */
+const maxBytes = 32 * 1024 * 1024
+const remembered = 20
+
+const login = "log in with `npm login`, or put a token for it into .npmrc"
+
+export interface Access {
+  readonly environment: NpmConfig.Environment
+  /** The package name, if the release source is an npm registry. */
+  readonly npmPackage: string | undefined
+}
+
+/** Like npm, treats a missing file as empty. */
+const readText = (file: string): Promise<string> =>
+  Fs.readFile(file).then((bytes) => TextFile.decode(bytes) ?? bytes.toString(), () => "")
+
+/** As npm finds it for a program in this folder. */
+const configuration = (environment: NpmConfig.Environment): Effect.Effect<NpmConfig.Config> =>
+  Effect.promise(async () => {
+    const variable = (name: string) =>
+      environment[`npm_config_${name}`] ?? environment[`NPM_CONFIG_${name.toUpperCase()}`]
+    const prefix = variable("prefix") ?? Path.dirname(Path.dirname(process.execPath))
+    const home = environment["HOME"] ?? homedir()
+    const files = [
+      Path.resolve(".npmrc"),
+      variable("userconfig") ?? Path.join(home, ".npmrc"),
+      variable("globalconfig") ?? Path.join(prefix, "etc/npmrc")
+    ]
+    const config = NpmConfig.read(await Promise.all(files.map(readText)), environment)
+    const cafile = config["cafile"]?.replace(/^~(?=\/)/, () => home)
+    return cafile === undefined ? config : { ...config, ca: await readText(cafile) }
+  })
+
+/** A registry's login covers its whole origin. npm's proxy and CA do not apply to servers that are unrelated to npm. */
+const requestFor = (
+  config: NpmConfig.Config,
+  url: string,
+  { environment, npmPackage }: Access
+): Pick<Http.Request, "headers" | "network" | "url"> => {
+  const registry = NpmConfig.registryAt(config, url, npmPackage)
+  const authorization = NpmConfig.authorizationOf(config, url) ??
+    (registry === undefined ? undefined : NpmConfig.loginOf(config, registry))
+  return {
+    url,
+    headers: authorization === undefined ? {} : { authorization },
+    network: Network.read(environment, npmPackage === undefined && registry === undefined ? {} : config)
+  }
+}
+
+/** An archive from a web server, with npm's credentials where they are for that server. */
+export const fetchArchive = (
+  url: string,
+  access: Access
+): Effect.Effect<Uint8Array<ArrayBuffer>, SourceError> =>
+  Effect.gen(function*() {
+    const request = requestFor(yield* configuration(access.environment), url, access)
+    const answer = yield* Http.ask({ ...request, isArchive: true, maxBytes: Package.maxArchive, within: "10 minutes" })
+    return (yield* Http.accept(answer, login)).bytes
+  })
+
+const programOf = (
+  { integrity, tarball, version }: NpmPackage.Published,
+  access: Access
+): Effect.Effect<Program, SourceError> =>
+  Effect.gen(function*() {
+    const expected = NpmPackage.hashOf(integrity)
+    const name = `the tarball of release ${version}`
+    if (expected === undefined) {
+      return yield* new SourceError({
+        reason: "digest",
+        message:
+          `${name} has no sha256 or stronger hash in the registry: publish it with a current npm, or list it in a release.json`
+      })
+    }
+    const bytes = yield* fetchArchive(tarball, access)
+    if (createHash(expected.algorithm).update(bytes).digest("base64") !== expected.base64) {
+      return yield* new SourceError({
+        reason: "digest",
+        message: `${name} is not what the registry says it is: check ${Http.placeOf(tarball)}, or a proxy before it`
+      })
+    }
+    return { version, digest: yield* Package.digestOf(bytes), location: tarball }
+  })
+
+export const make = (name: string, environment: NpmConfig.Environment): List => {
+  const access = { environment, npmPackage: name }
+  const ask = Http.remembering()
+  const programs = new Map<string, Program>()
+  return Effect.gen(function*() {
+    const config = yield* configuration(environment)
+    const registry = NpmConfig.registryOf(config, name)
+    if (registry === undefined) {
+      return yield* new SourceError({
+        reason: "not-found",
+        message:
+          `npm's configuration names no registry for ${name}: write \`registry=URL\` into the .npmrc of the node's user`
+      })
+    }
+    const url = `${NpmConfig.withoutLogin(registry)}${name.replace("/", "%2f")}`
+    const request = requestFor(config, url, access)
+    const headers = {
+      accept: "application/vnd.npm.install-v1+json, application/json;q=0.8",
+      ...request.headers
+    }
+    const answer = yield* Effect.flatMap(
+      ask({ ...request, headers, maxBytes, within: "30 seconds" }),
+      (answer) => Http.accept(answer, login)
+    )
+    const published = yield* Effect.fromResult(Result.mapError(
+      Result.flatMap(
+        Result.try({ try: (): unknown => JSON.parse(Buffer.from(answer.bytes).toString()), catch: () => "is no JSON" }),
+        NpmPackage.read
+      ),
+      (why) => Package.malformed(`${Http.placeOf(url)} ${why}: check the registry in .npmrc`)
+    ))
+    const offers = published.map((one) => {
+      const key = `${one.version} ${one.integrity} ${one.tarball}`
+      const program = Effect.suspend(() => {
+        const known = programs.get(key)
+        return known === undefined
+          ? Effect.tap(programOf(one, access), (found) =>
+            Effect.sync(() => {
+              if (programs.size >= remembered) programs.clear()
+              programs.set(key, found)
+            }))
+          : Effect.succeed(known)
+      })
+      return { version: one.version, isManual: one.isStaged, program }
+    })
+    return { offers, problems: [] }
+  })
+}

@@ -1,0 +1,142 @@
+/** An OCI registry, as a polite client sees it.
+ *
+ * Job: requests with all types of manifests in `Accept` and with a token that is kept until it expires; a refusal is never answered with
+ * another kind of request.
+ * Boundary: what a manifest means is for `OciSource`. Credentials are those of `docker login` and `podman login`. */
+import * as Clock from "effect/Clock"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import { isLoopback } from "../../membership/Loopback.ts"
+import type { SourceError } from "../ReleaseSource.ts"
+import * as Http from "./Http.ts"
+import * as Network from "./Network.ts"
+import { malformed } from "./Package.ts"
+import * as RegistryHeaders from "./RegistryHeaders.ts"
+import * as RegistryLogin from "./RegistryLogin.ts"
+
+/** Without the right one, a registry says that a manifest does not exist. */
+export const manifestTypes = [
+  "application/vnd.oci.image.index.v1+json",
+  "application/vnd.oci.image.manifest.v1+json",
+  "application/vnd.docker.distribution.manifest.list.v2+json",
+  "application/vnd.docker.distribution.manifest.v2+json"
+]
+
+const within = "30 seconds"
+const maxToken = 1024 * 1024
+
+/** What a registry that names no time means, and what is left for the way. */
+const tokenForMs = 60_000
+const marginMs = 5000
+
+const Token = Schema.fromJsonString(Schema.Struct({
+  token: Schema.optionalKey(Schema.String),
+  access_token: Schema.optionalKey(Schema.String),
+  expires_in: Schema.optionalKey(Schema.Finite)
+}))
+
+const basicOf = (login: RegistryLogin.Login | undefined): string | undefined =>
+  login !== undefined && "password" in login
+    ? `Basic ${Buffer.from(`${login.username}:${login.password}`).toString("base64")}`
+    : undefined
+
+/** A password is sent with a GET. An identity token is exchanged through OAuth 2. */
+const tokenRequest = (
+  realm: URL,
+  parameters: Readonly<Record<string, string>>,
+  login: RegistryLogin.Login | undefined
+): Pick<Http.Request, "form" | "headers" | "url"> => {
+  if (login !== undefined && "identitytoken" in login) {
+    const grant = { grant_type: "refresh_token", refresh_token: login.identitytoken, client_id: "shoal" }
+    return { url: realm.href, form: { ...parameters, ...grant } }
+  }
+  const url = new URL(realm)
+  for (const [name, value] of Object.entries(parameters)) url.searchParams.set(name, value)
+  const authorization = basicOf(login)
+  return { url: url.href, headers: authorization === undefined ? {} : { authorization } }
+}
+
+export interface Registry {
+  readonly ask: (
+    request: {
+      readonly path: string
+      readonly method?: "GET" | "HEAD"
+      readonly isArchive?: boolean
+      readonly maxBytes: number
+      readonly within?: Duration.Input
+    }
+  ) => Effect.Effect<Http.Answer, SourceError>
+}
+
+export type Place = RegistryLogin.Repository
+
+/** `host` as in the name of an image; without encryption only on this machine. */
+export const make = ({ environment, host, repository }: Place): Registry => {
+  const server = host === "docker.io" ? "registry-1.docker.io" : host
+  const origin = `${isLoopback(URL.parse(`http://${server}`)?.hostname ?? "") ? "http" : "https"}://${server}`
+  const login = `log in on this machine with \`podman login ${host}\` or \`docker login ${host}\``
+  const network = Network.read(environment)
+  let remedy = login
+  let granted: { readonly header: string; readonly until: number } | undefined
+
+  const token = (asked: RegistryHeaders.Challenge, credentials: RegistryLogin.Login | undefined) =>
+    Effect.gen(function*() {
+      const now = yield* Clock.currentTimeMillis
+      const { realm = "", scope = `repository:${repository}:pull`, service } = asked.parameters
+      const url = URL.parse(realm)
+      if (url === null || url.protocol !== "https:" && !isLoopback(url.hostname)) {
+        return yield* malformed(
+          `${origin} names no safe server for tokens, "${realm.slice(0, 100)}": ask whoever runs it`
+        )
+      }
+      const request = tokenRequest(url, service === undefined ? { scope } : { service, scope }, credentials)
+      const answer = yield* Effect.flatMap(
+        Http.ask({ ...request, network, maxBytes: maxToken, within }),
+        (answer) => Http.accept(answer, remedy)
+      )
+      const found = Schema.decodeExit(Token)(Buffer.from(answer.bytes).toString())
+      const text = found._tag === "Success" ? found.value.token ?? found.value.access_token : undefined
+      if (found._tag === "Failure" || text === undefined) {
+        return yield* malformed(`${Http.placeOf(url.href)} answers without a token: ask whoever runs it`)
+      }
+      const forMs = Math.max(
+        found.value.expires_in === undefined ? tokenForMs : found.value.expires_in * 1000,
+        tokenForMs
+      )
+      return { header: `Bearer ${text}`, until: now + forMs - marginMs }
+    })
+
+  const grant = (answer: Http.Answer) =>
+    Effect.gen(function*() {
+      const asked = RegistryHeaders.challenge(answer.headers["www-authenticate"] ?? "")
+      const found = yield* RegistryLogin.find({ environment, host, repository })
+      remedy = found.problem ?? login
+      if (asked?.scheme === "bearer") return yield* token(asked, found.login)
+      const header = basicOf(found.login)
+      return asked === undefined || header === undefined ? undefined : { header, until: Infinity }
+    })
+
+  const ask: Registry["ask"] = ({ path, ...request }) =>
+    Effect.gen(function*() {
+      const now = yield* Clock.currentTimeMillis
+      if (granted !== undefined && granted.until < now) granted = undefined
+      const once = Effect.suspend(() =>
+        Http.ask({
+          url: `${origin}${path}`,
+          network,
+          within,
+          ...request,
+          headers: {
+            accept: [...manifestTypes, "*/*;q=0.1"].join(", "),
+            ...(granted === undefined ? {} : { authorization: granted.header })
+          }
+        })
+      )
+      const first = yield* once
+      if (first.status !== 401) return yield* Http.accept(first, remedy)
+      granted = yield* grant(first)
+      return yield* Http.accept(granted === undefined ? first : yield* once, remedy)
+    })
+  return { ask }
+}

@@ -1,0 +1,218 @@
+/** The package of a release: its files, its version and its digest, from an archive of `npm pack` or from a folder.
+ *
+ * Archives are untrusted. They are decompressed as streams and rejected as soon as they exceed a limit, so memory use is bounded by the
+ * files that are kept. `Programs` writes those to disk. */
+import * as Effect from "effect/Effect"
+import * as Tar from "effect/encoding/Tar"
+import * as Schema from "effect/Schema"
+import * as SemVer from "effect/SemVer"
+import * as SemVerRange from "effect/SemVerRange"
+import * as Stream from "effect/Stream"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import process from "node:process"
+import { pipeline } from "node:stream"
+import * as Zlib from "node:zlib"
+import { SourceError } from "../ReleaseSource.ts"
+
+/** The package has about 1 MB, and 4 MB unpacked. */
+export const maxArchive = 64 * 1024 * 1024
+const maxUnpacked = maxArchive
+export const maxManifest = 1024 * 1024
+const maxFiles = 20_000
+
+export interface File {
+  /** with `/`, below the package */
+  readonly path: string
+  readonly bytes: Uint8Array
+}
+
+export interface Package {
+  readonly version: string
+  /** its command, relative like the files */
+  readonly entry: string
+  readonly files: ReadonlyArray<File>
+}
+
+export const malformed = (message: string): SourceError => new SourceError({ reason: "malformed", message })
+
+export const tooLarge = (name: string): SourceError =>
+  malformed(
+    `${name} is too large: a release may have ${
+      maxArchive / 1024 / 1024
+    } MB, packed or unpacked, and ${maxFiles} files. ` +
+      "Replace it with the output of `npm pack`"
+  )
+
+const Manifest = Schema.fromJsonString(Schema.Struct({
+  version: Schema.String,
+  bin: Schema.Struct({ shoal: Schema.String }),
+  engines: Schema.optionalKey(Schema.Struct({ node: Schema.optionalKey(Schema.String) }))
+}))
+
+interface Described {
+  readonly version: string
+  readonly entry: string
+  /** the range of versions of Node */
+  readonly node: string
+}
+
+/** What a manifest says of a release of Shoal; nothing for one of another package. */
+export const describe = (manifest: Uint8Array): Described | undefined => {
+  const found = Schema.decodeExit(Manifest)(Buffer.from(manifest).toString("utf8"))
+  if (found._tag === "Failure") return undefined
+  const { bin, engines, version } = found.value
+  return { version, entry: Path.posix.normalize(bin.shoal), node: engines?.node ?? "*" }
+}
+
+/** Whether this Node can run it; a range that nobody can read forbids nothing. */
+const fits = (range: string): boolean => {
+  const asked = SemVerRange.parse(range)
+  return asked._tag === "Failure" || SemVerRange.matches(asked.success, SemVer.parseUnsafe(process.versions.node), {
+    includePrerelease: true
+  })
+}
+
+/** `sha256:` and the hash, computed beside the loop that answers other nodes. */
+export const digestOf = (bytes: Uint8Array<ArrayBuffer>): Effect.Effect<string> =>
+  Effect.map(
+    Effect.promise(() => crypto.subtle.digest("SHA-256", bytes)),
+    (hash) => `sha256:${Buffer.from(hash).toString("hex")}`
+  )
+
+/** Of files that no archive holds: over their names and hashes, so that a copy has the same one. */
+export const digestOfFiles = (files: ReadonlyArray<File>): Effect.Effect<string> =>
+  Effect.gen(function*() {
+    const sorted = files.toSorted((a, b) => a.path < b.path ? -1 : 1)
+    const lines: Array<string> = []
+    for (const { bytes, path } of sorted) lines.push(`${yield* digestOf(new Uint8Array(bytes))} ${path}\n`)
+    return yield* digestOf(new TextEncoder().encode(lines.join("")))
+  })
+
+const isInside = (path: string): boolean =>
+  path !== "" && !path.includes("\0") && !path.includes("\\") &&
+  !path.split("/").some((part) => part === ".." || part === "")
+
+/** The package below the folder of the topmost manifest, which npm calls `package`. */
+const packageOf = (files: ReadonlyArray<File>, name: string): Effect.Effect<Package, SourceError> => {
+  const depth = (path: string) => path.split("/").length
+  const [manifest] = files.filter(({ path }) => Path.posix.basename(path) === "package.json")
+    .toSorted((a, b) => depth(a.path) - depth(b.path))
+  const described = manifest === undefined ? undefined : describe(manifest.bytes)
+  if (manifest === undefined || described === undefined) {
+    return Effect.fail(malformed(`${name} is no release of Shoal: pack one with \`npm pack\``))
+  }
+  const root = manifest.path.slice(0, -"package.json".length)
+  const own = files.filter(({ path }) => path.startsWith(root))
+    .map(({ bytes, path }) => ({ bytes, path: path.slice(root.length) }))
+  const outside = own.find(({ path }) => !isInside(path))
+  if (outside !== undefined) {
+    return Effect.fail(
+      malformed(`${name} has a file outside of its folder, ${JSON.stringify(outside.path)}: do not use it`)
+    )
+  }
+  if (!own.some(({ path }) => path === described.entry)) {
+    return Effect.fail(malformed(`${name} has no ${described.entry}, its command: build it before it is packed`))
+  }
+  return fits(described.node) ? Effect.succeed({ ...described, files: own }) : Effect.fail(
+    new SourceError({
+      reason: "unsupported",
+      message:
+        `${name} needs Node ${described.node}, and this machine runs ${process.versions.node}: update Node here first`
+    })
+  )
+}
+
+type Chunks = () => Iterable<Uint8Array> | AsyncIterable<Uint8Array>
+
+const incomplete = (name: string): SourceError => malformed(`${name} is no complete .tgz archive: copy it again`)
+
+/** Counts all output, including headers and padding, which belong to no file. */
+const gunzip = (chunks: Chunks, name: string): Stream.Stream<Uint8Array, SourceError> =>
+  Stream.suspend(() => {
+    let size = 0
+    // Errors surface through the iterator.
+    const output: AsyncIterable<Uint8Array> = pipeline(chunks(), Zlib.createGunzip({ chunkSize: 65_536 }), () => {})
+    return Stream.tap(
+      Stream.fromAsyncIterable(output, () => incomplete(name)),
+      (part) => (size += part.length) > maxUnpacked ? Effect.fail(tooLarge(name)) : Effect.void
+    )
+  })
+
+/** Files that `keep` rejects are listed without their contents. */
+const readArchive = Effect.fnUntraced(function*(
+  chunks: Chunks,
+  name: string,
+  keep: (header: Tar.Header) => boolean
+): Effect.fn.Return<Package, SourceError> {
+  const files: Array<File> = []
+  let count = 0
+  let size = 0
+  yield* gunzip(chunks, name).pipe(
+    Stream.pipeThroughChannel(Tar.decode<SourceError>()),
+    Stream.runForEach(({ body, header }): Effect.Effect<void, SourceError | Tar.TarError> => {
+      size += header.size
+      if (++count > maxFiles || size > maxUnpacked) return Effect.fail(tooLarge(name))
+      if (header.type === "Directory") return Effect.void
+      if (header.type !== "File") {
+        return Effect.fail(malformed(`${name} has a link, ${JSON.stringify(header.path)}: pack it with \`npm pack\``))
+      }
+      const bytes = new Uint8Array(keep(header) ? header.size : 0)
+      files.push({ path: header.path.replace(/^(?:\.\/)+/, ""), bytes })
+      let offset = 0
+      return bytes.length === 0 ? Effect.void : Stream.runForEach(body, (part) =>
+        Effect.sync(() => {
+          bytes.set(part, offset)
+          offset += part.length
+        }))
+    }),
+    Effect.mapError((error) => error._tag === "TarError" ? incomplete(name) : error)
+  )
+  return yield* packageOf(files, name)
+})
+
+/** Extracts an `npm pack` archive. `name` identifies it in errors. */
+export const unpack = (archive: Uint8Array, name: string): Effect.Effect<Package, SourceError> =>
+  readArchive(() => [archive], name, () => true)
+
+/** Validates an archive and returns its version, holding only its manifests in memory. */
+export const versionOf = (chunks: Chunks, name: string): Effect.Effect<string, SourceError> =>
+  Effect.map(
+    readArchive(chunks, name, ({ path, size }) => Path.posix.basename(path) === "package.json" && size <= maxManifest),
+    ({ version }) => version
+  )
+
+/** Files of a folder without the packages that are installed below it: the command has its own inside. */
+const filesIn = async (folder: string): Promise<ReadonlyArray<File>> => {
+  const files: Array<File> = []
+  let size = 0
+  const walk = async (inside: string): Promise<void> => {
+    for (const entry of await Fs.readdir(Path.join(folder, inside), { withFileTypes: true })) {
+      const path = Path.posix.join(inside, entry.name)
+      if (entry.name === "node_modules" || entry.name === ".git") continue
+      const found = await Fs.stat(Path.join(folder, path))
+      if (found.isDirectory()) await walk(path)
+      else if (found.isFile()) {
+        size += found.size
+        if (size > maxUnpacked || files.length >= maxFiles) throw new RangeError("too much")
+        files.push({ path, bytes: await Fs.readFile(Path.join(folder, path)) })
+      }
+    }
+  }
+  await walk("")
+  return files
+}
+
+/** A package as it is unpacked or installed. */
+export const readFolder = (folder: string): Effect.Effect<Package, SourceError> =>
+  Effect.tryPromise({
+    try: () => filesIn(folder),
+    catch: (cause) =>
+      malformed(
+        cause instanceof RangeError
+          ? `${folder} has more than ${
+            maxUnpacked / 1024 / 1024
+          } MB or ${maxFiles} files: name the folder of the package alone`
+          : `${folder} could not be read: ${cause instanceof Error ? cause.message : String(cause)}`
+      )
+  }).pipe(Effect.flatMap((files) => packageOf(files, folder)))

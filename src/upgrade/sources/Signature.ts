@@ -1,0 +1,55 @@
+/** Who made a release: an Ed25519 signature over its version and digest.
+ *
+ * Boundary: whether one is needed is decided by the settings: with a public key each release needs one. Keys and signatures are taken as
+ * openssl writes them. */
+import * as Result from "effect/Result"
+import { createPublicKey, type KeyObject, verify } from "node:crypto"
+import type { Program } from "../Program.ts"
+import { SourceError } from "../ReleaseSource.ts"
+
+/** What stands in the DER form before the 32 bytes of the key. */
+const head = Buffer.from("302a300506032b6570032100", "hex")
+
+/** A public key: PEM, or its DER form or its 32 bytes in base64. Nothing for anything else. */
+export const keyOf = (text: string): KeyObject | undefined => {
+  try {
+    if (text.includes("-----BEGIN PRIVATE")) return undefined
+    const bytes = Buffer.from(text.trim(), "base64")
+    const key = text.includes("-----BEGIN")
+      ? createPublicKey(text)
+      : createPublicKey({
+        key: bytes.length === 32 ? Buffer.concat([head, bytes]) : bytes,
+        format: "der",
+        type: "spki"
+      })
+    return key.asymmetricKeyType === "ed25519" ? key : undefined
+  } catch {
+    return undefined
+  }
+}
+
+/** The text that is signed: one line. */
+const message = ({ digest, version }: Program): string => `shoal ${version} ${digest}`
+
+/** A signature as a file holds it: 64 bytes, or base64 in whatever lines. */
+export const textOf = (bytes: Uint8Array): string =>
+  bytes.length === 64 ? Buffer.from(bytes).toString("base64") : Buffer.from(bytes).toString("latin1").replace(/\s/g, "")
+
+const refuse = (text: string) => Result.fail(new SourceError({ reason: "signature", message: text }))
+
+export const check = (program: Program, key: KeyObject | undefined): Result.Result<Program, SourceError> => {
+  if (key === undefined) return Result.succeed(program)
+  const { signature, version } = program
+  if (signature === undefined) {
+    return refuse(
+      `release ${version} is not signed, and a key is configured: sign it (for npm and OCI registries, in a release.json), ` +
+        "or take --release-key away"
+    )
+  }
+  const bytes = Buffer.from(signature, "base64")
+  const isSigned = ["\n", ""].some((end) => verify(null, Buffer.from(message(program) + end), key, bytes))
+  return isSigned ? Result.succeed(program) : refuse(
+    `the signature of release ${version} does not fit its version and digest, or was made with another key: sign it again, ` +
+      "or correct --release-key"
+  )
+}

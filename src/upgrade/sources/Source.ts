@@ -1,0 +1,130 @@
+/** Where releases of Shoal come from, as the settings name it.
+ *
+ * Job: chooses among what a source lists, checks digest and signature, and installs.
+ * Boundary: when to look is for `Poll`, whether to act for the master. A release that cannot be used is passed over for the next lower
+ * one, and named when there is none. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import type { KeyObject } from "node:crypto"
+import * as Path from "node:path"
+import process from "node:process"
+import type { Program } from "../Program.ts"
+import { type Installed, ReleaseSource, SourceError } from "../ReleaseSource.ts"
+import * as Delivery from "./Delivery.ts"
+import * as Http from "./Http.ts"
+import * as LocalSource from "./LocalSource.ts"
+import * as ManifestSource from "./ManifestSource.ts"
+import * as Network from "./Network.ts"
+import * as NpmSource from "./NpmSource.ts"
+import * as OciSource from "./OciSource.ts"
+import type { List, Offer } from "./Offer.ts"
+import * as Policy from "./Policy.ts"
+import * as Poll from "./Poll.ts"
+import * as Programs from "./Programs.ts"
+import * as Signature from "./Signature.ts"
+
+export interface Settings {
+  /** a folder, a `.tgz` file, `http(s)://…/release.json`, `npm:NAME` or `oci://HOST/REPOSITORY` */
+  readonly source: string
+  readonly policy: Policy.Policy
+  /** an Ed25519 public key, in base64 or PEM: each release then needs a signature */
+  readonly key?: string | undefined
+  /** where programs are installed: below the data folder */
+  readonly folder: string
+  /** where npm, docker and podman look for registries and logins; default: the one of this process */
+  readonly environment?: Readonly<Record<string, string | undefined>> | undefined
+}
+
+/** How many releases are tried before the first problem is reported. */
+const tries = 5
+
+const keyOf = (text: string): Effect.Effect<KeyObject, SourceError> => {
+  const key = Signature.keyOf(text)
+  return key === undefined
+    ? Effect.fail(new SourceError({ reason: "signature", message: "the key for releases is no Ed25519 public key" }))
+    : Effect.succeed(key)
+}
+
+/** What is wrong with the source and not with one of its releases: asking for the next one would not help. */
+const general = new Set<SourceError["reason"]>(["unreachable", "unauthorized", "rate-limited"])
+
+/** The first release that can be used. */
+const firstOf = (
+  releases: ReadonlyArray<Effect.Effect<Program, SourceError>>,
+  problems: ReadonlyArray<SourceError>
+): Effect.Effect<Option.Option<Program>, SourceError> =>
+  Effect.gen(function*() {
+    const all: Array<SourceError> = []
+    for (const release of releases.slice(0, tries)) {
+      const tried = yield* Effect.result(release)
+      if (tried._tag === "Success") return Option.some(tried.success)
+      if (general.has(tried.failure.reason)) return yield* tried.failure
+      all.push(tried.failure)
+    }
+    const problem = all[0] ?? problems[0]
+    return problem === undefined ? Option.none() : yield* problem
+  })
+
+interface Form {
+  readonly name: string
+  readonly isRemote: boolean
+  readonly list: List
+}
+
+const npmPackageOf = (source: string): string | undefined => /^npm:(.+)$/i.exec(source)?.[1]
+
+const formOf = ({ environment = process.env, source }: Settings): Form => {
+  const npm = npmPackageOf(source)
+  if (npm !== undefined) return { name: `npm:${npm}`, isRemote: true, list: NpmSource.make(npm, environment) }
+  const oci = OciSource.parse(source)
+  if (oci !== undefined) {
+    return {
+      name: `oci://${oci.host}/${oci.repository}`,
+      isRemote: true,
+      list: OciSource.make({ ...oci, environment })
+    }
+  }
+  if (/^https?:/i.test(source)) {
+    return { name: Http.placeOf(source), isRemote: true, list: ManifestSource.make(source, Network.read(environment)) }
+  }
+  const path = Path.resolve(source)
+  return { name: path, isRemote: false, list: LocalSource.make(path) }
+}
+
+const make = (settings: Settings): Effect.Effect<ReleaseSource["Service"], SourceError> =>
+  Effect.gen(function*() {
+    const { environment = process.env, folder, key, policy } = settings
+    const { isRemote, list, name } = formOf(settings)
+    const publicKey = key === undefined ? undefined : yield* keyOf(key)
+    const checked = (program: Program) => Effect.fromResult(Signature.check(program, publicKey))
+
+    const choose = (pick: (offers: ReadonlyArray<Offer>) => ReadonlyArray<Offer>) =>
+      Effect.flatMap(
+        list,
+        ({ offers, problems }) => firstOf(pick(offers).map(({ program }) => Effect.flatMap(program, checked)), problems)
+      )
+
+    const install = Effect.fnUntraced(function*(program: Program): Effect.fn.Return<Installed, SourceError> {
+      yield* checked(program)
+      const installed = yield* Programs.find(folder, program)
+      if (installed !== undefined) return installed
+      const found = yield* Delivery.fetch(program, { environment, npmPackage: npmPackageOf(settings.source) })
+      return "image" in found
+        ? { program, entry: found.image }
+        : yield* Programs.install(folder, program, found)
+    })
+
+    return ReleaseSource.of({
+      name,
+      pauseMs: (looked) => Poll.pauseMs(isRemote, looked),
+      newest: (running) =>
+        choose((offers) => Policy.allowed(offers.filter(({ isManual }) => isManual !== true), { policy, running })),
+      find: (version) => choose((offers) => Policy.named(offers, version)),
+      install,
+      keep: (programs) => Programs.keep(folder, programs)
+    })
+  })
+
+export const layer = (settings: Settings): Layer.Layer<ReleaseSource, SourceError> =>
+  Layer.effect(ReleaseSource, make(settings))

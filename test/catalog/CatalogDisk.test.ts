@@ -1,0 +1,101 @@
+/** Disks that are full while others have room. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Exit from "effect/Exit"
+import * as Store from "../../src/cluster/Store.ts"
+import { CatalogCluster } from "./CatalogCluster.ts"
+
+const four = ["a", "b", "c", "d"]
+
+/** A cluster with master `a` on which some disks take nothing more until `free`. */
+const started = (full: ReadonlyArray<string>, refused: (path: string) => boolean = () => true) => {
+  const cluster = new CatalogCluster({ seed: 1, ids: four })
+  cluster.world.runFor(100)
+  let isFull = true
+  const small = (files: Map<string, Uint8Array>): Store.Store["Service"] => {
+    const store = Store.makeMemory(files)
+    return {
+      ...store,
+      replace: (path, bytes) =>
+        isFull && refused(path)
+          ? new Store.StoreError({ operation: "replace", path, reason: "Full", detail: "no space left; free some" })
+          : store.replace(path, bytes)
+    }
+  }
+  for (const id of full) {
+    cluster.kill(id)
+    cluster.start(id, small, false, Store.makeMemory(new Map()))
+  }
+  cluster.tellMembers()
+  cluster.world.runFor(100)
+  cluster.reign(1, "a", { replicas: ["b"] })
+  cluster.world.runFor(500)
+  const free = () => {
+    isFull = false
+  }
+  return { cluster, free }
+}
+
+describe("a master whose disk is full", () => {
+  it("lets another one reign that has room, whichever node was asked; the log names cause and remedy", () => {
+    for (const at of four) {
+      const { cluster } = started(["a"])
+      const version = cluster.get(cluster.deploy(at, "hello", "1"))
+      assert.notStrictEqual(cluster.viewOf("a").reign?.id, "a", `asked at ${at}`)
+      assert.deepStrictEqual([...cluster.holders("hello")].sort(), ["b", "c", "d"])
+      cluster.world.runFor(3000)
+      for (const id of four) assert.strictEqual(cluster.live(id, "hello"), version)
+      const line = cluster.logs.find((line) => line.includes("handing over"))
+      assert.match(line ?? "", /^WARN .*"cause":"[^"]*a: [^"]*no space left; free some/i)
+      assert.strictEqual(Exit.isSuccess(cluster.run(cluster.catalog(at).remove("hello"))), true)
+    }
+  })
+
+  it("does so as well for a removal, and when only the record finds no room", () => {
+    const { cluster } = started(["a"], (path) => !path.startsWith("bundles/"))
+    cluster.reign(2, "b")
+    cluster.get(cluster.deploy("b", "hello", "1"))
+    cluster.reign(3, "a")
+    cluster.world.runFor(500)
+    assert.isTrue(Exit.isSuccess(cluster.run(cluster.catalog("c").remove("hello"))))
+    assert.notStrictEqual(cluster.viewOf("a").reign?.id, "a")
+    cluster.world.runFor(3000)
+    for (const id of four) assert.isUndefined(cluster.live(id, "hello"))
+  })
+
+  it("goes on reigning when no other has room, and its answer names every node and its cause", () => {
+    const { cluster, free } = started(four)
+    const error = cluster.error(cluster.deploy("c", "hello", "1"))
+    if (error._tag !== "NotDurable") throw new Error(error._tag)
+    for (const id of four) assert.include(error.message, `${id}: `)
+    assert.include(error.message, "no space left; free some")
+    assert.strictEqual(cluster.viewOf("c").reign?.id, "a")
+    free()
+    cluster.world.runFor(1000)
+    const version = cluster.get(cluster.deploy("c", "hello", "1"))
+    assert.strictEqual(cluster.live("c", "hello"), version)
+  })
+})
+
+describe("a node whose disk is full", () => {
+  it("writes what it could not when there is room, also if its clock was set back meanwhile", () => {
+    const { cluster, free } = started(["d"])
+    const { bundle } = cluster.get(cluster.manifest("a", "hello", "1"))
+    cluster.get(cluster.catalog("d").bundlePath(bundle))
+    cluster.world.runFor(20_000)
+    Object.assign(cluster.world, { epoch: cluster.world.epoch - 86_400_000 })
+    free()
+    cluster.world.runFor(20_000)
+    assert.isTrue(cluster.disks.get("d")?.has(`bundles/${bundle}`))
+  })
+
+  it("still has the code of what it runs, and counts as a copy only when that is on the disk", () => {
+    const { cluster, free } = started(["d"])
+    const { bundle } = cluster.get(cluster.manifest("a", "hello", "1"))
+    cluster.get(cluster.catalog("d").bundlePath(bundle))
+    assert.notInclude(cluster.holders("hello"), "d")
+    assert.isFalse(cluster.disks.get("d")?.has(`bundles/${bundle}`))
+    free()
+    cluster.world.runFor(20_000)
+    assert.isTrue(cluster.disks.get("d")?.has(`bundles/${bundle}`))
+  })
+})

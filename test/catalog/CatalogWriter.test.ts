@@ -1,0 +1,142 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Exit from "effect/Exit"
+import * as CatalogState from "../../src/catalog/CatalogState.ts"
+import { CatalogCluster } from "./CatalogCluster.ts"
+
+const started = (ids = ["a", "b", "c"]) => {
+  const cluster = new CatalogCluster({ seed: 1, ids })
+  cluster.world.runFor(100)
+  cluster.reign(1, "a", { replicas: ["b"] })
+  cluster.world.runFor(500)
+  return cluster
+}
+
+describe("a write", () => {
+  it("waits until its master reigns above everything that is written, and is live then", () => {
+    const cluster = started()
+    const before = cluster.get(cluster.deploy("a", "hello", "1"))
+    const record = cluster.partsOf("a").ledger.get("hello")
+    const manifest = record === undefined ? undefined : CatalogState.manifestOf(record, before)
+    if (manifest === undefined) throw new Error("it was deployed")
+    const stamp = { epoch: 7, sequence: 1, master: "z" }
+    const foreign = CatalogState.deployment({ manifest, alias: "live", stamp, at: 1, over: undefined })
+    cluster.get(cluster.partsOf("a").ledger.learn(foreign))
+    const deploying = cluster.fork(cluster.deploy("b", "hello", "2"))
+    const removing = cluster.fork(cluster.catalog("c").remove("hello"))
+    cluster.world.runFor(1000)
+    assert.isUndefined(deploying.pollUnsafe())
+    assert.isUndefined(removing.pollUnsafe())
+    assert.include(cluster.node("a").observed, 7)
+    removing.interruptUnsafe()
+    cluster.reign(8, "a")
+    const version = cluster.world.join(deploying)
+    assert.deepStrictEqual(version, Exit.succeed(cluster.live("a", "hello") ?? ""))
+    assert.notStrictEqual(cluster.live("a", "hello"), before)
+  })
+
+  it("is under way until its caller has the answer: there is no calm before, and there is after", () => {
+    const cluster = started()
+    const { ledger, writer } = cluster.partsOf("a")
+    cluster.get(cluster.deploy("a", "hello", "1"))
+    const draft = ledger.get("hello")?.versions[0]?.manifest
+    if (draft === undefined) throw new Error("it was deployed")
+    assert.isTrue(Exit.isSuccess(cluster.run(writer.calm)))
+    const deploying = cluster.fork(writer.deploy({ draft, alias: "next", holder: "a" }))
+    const calm = cluster.fork(writer.calm)
+    let steps = 0
+    while (deploying.pollUnsafe() === undefined && steps < 10_000) {
+      assert.isUndefined(calm.pollUnsafe())
+      cluster.world.runFor(0.1)
+      steps++
+    }
+    assert.isAbove(steps, 1)
+    assert.strictEqual(cluster.world.join(deploying)?._tag, "Success")
+    assert.isDefined(calm.pollUnsafe())
+  })
+
+  it("cannot be hidden for ever: a stamp that nothing can be above is refused", () => {
+    const cluster = started()
+    const before = cluster.get(cluster.deploy("a", "hello", "1"))
+    const name = cluster.partsOf("a").ledger.get("hello")?.name
+    if (name === undefined) throw new Error("it was deployed")
+    for (const epoch of [2 ** 48, 2 ** 48 - 1, 1.5, -1]) {
+      const removal = CatalogState.removal(name, { epoch, sequence: 1, master: "z" })
+      assert.isFalse(cluster.get(cluster.partsOf("a").ledger.learn(removal)))
+      assert.isFalse(cluster.get(cluster.partsOf("a").ledger.prepare(removal)))
+    }
+    assert.strictEqual(cluster.live("a", "hello"), before)
+    const version = cluster.get(cluster.deploy("a", "hello", "2"))
+    assert.strictEqual(cluster.live("a", "hello"), version)
+  })
+
+  it("that waited while another node reigned is not made when its master reigns again: its caller has asked there", () => {
+    const others = ["b", "c", "d"]
+    const cluster = started(["a", ...others])
+    const { ledger, writer } = cluster.partsOf("a")
+    cluster.get(cluster.deploy("a", "hello", "1"))
+    const draft = ledger.get("hello")?.versions[0]?.manifest
+    if (draft === undefined) throw new Error("it was deployed")
+    cluster.net.partition([cluster.node("a").ip], others.map((id) => cluster.node(id).ip))
+    cluster.fork(cluster.deploy("a", "other", "1")) // nobody makes a copy: the next write waits
+    cluster.world.runFor(50)
+    const late = cluster.fork(writer.deploy({ draft, alias: "live", holder: "a" }))
+    cluster.world.runFor(50)
+    cluster.reign(2, "b")
+    const second = cluster.get(cluster.deploy("b", "hello", "2"))
+    cluster.net.heal()
+    cluster.reign(3, "a")
+    assert.strictEqual(cluster.world.join(late, 10_000)?._tag, "Failure")
+    cluster.world.runFor(3000)
+    assert.strictEqual(cluster.live("a", "hello"), second)
+  })
+
+  it("goes to the next master at once when all others obey it already", () => {
+    const others = ["b", "c", "d", "e", "f", "g", "h"]
+    const cluster = started(["a", ...others])
+    cluster.get(cluster.deploy("a", "hello", "1"))
+    cluster.reign(2, "b", { to: others })
+    const from = cluster.world.now
+    const version = cluster.get(cluster.deploy("a", "hello", "2"))
+    assert.isBelow(cluster.world.now - from, 200)
+    assert.strictEqual(cluster.live("b", "hello"), version)
+  })
+
+  it("that arrives when its master reigns anew is refused: its caller has asked another one meanwhile", () => {
+    const cluster = started()
+    const name = "hello"
+    cluster.get(cluster.deploy("b", name, "1"))
+    const draft = cluster.partsOf("a").ledger.get(name)?.versions[0]?.manifest
+    if (draft === undefined) throw new Error("it was deployed")
+    const ask = (epoch: number) =>
+      cluster.partsOf("b").peers.call(
+        { id: "a", within: "1 second" },
+        (client) => client.CatalogDeploy({ draft, alias: "live", holder: "b", epoch })
+      )
+    cluster.reign(2, "b")
+    cluster.get(cluster.catalog("b").remove(name))
+    cluster.reign(3, "a")
+    cluster.world.runFor(500)
+    assert.strictEqual(cluster.error(ask(1))._tag, "NotMaster")
+    assert.isUndefined(cluster.live("a", name))
+    cluster.get(ask(3))
+    assert.isDefined(cluster.live("a", name))
+  })
+
+  it("that somebody holds prepared is ended by the master that began it, or by the next, also in the same epoch", () => {
+    const cluster = started()
+    cluster.get(cluster.deploy("a", "hello", "1"))
+    const { ledger } = cluster.partsOf("c")
+    const manifest = ledger.get("hello")?.versions[0]?.manifest
+    if (manifest === undefined) throw new Error("it was deployed")
+    const prepare = (alias: string, master: string) => {
+      const stamp = { epoch: 1, sequence: 50, master }
+      cluster.get(ledger.prepare(CatalogState.deployment({ manifest, alias, stamp, at: 1, over: undefined })))
+      cluster.world.runFor(5000)
+      return Object.keys(cluster.partsOf("b").ledger.get("hello")?.aliases ?? {})
+    }
+    assert.deepStrictEqual(prepare("begun", "a"), ["live"])
+    assert.lengthOf(ledger.pending, 1)
+    assert.sameMembers(prepare("left", "z"), ["live", "left"])
+    assert.lengthOf(ledger.pending, 1)
+  })
+})

@@ -1,0 +1,43 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Fs from "node:fs"
+import type { Facts, Peer } from "../../../src/admin/doctor/Facts.ts"
+import * as Findings from "../../../src/admin/doctor/Findings.ts"
+import * as Doctor from "../../../src/cli/commands/Doctor.ts"
+
+const peer = (id: string, ahead: number): Peer => ({
+  id,
+  silent: undefined,
+  clock: { ahead, within: 1 },
+  datagrams: { short: true, long: true },
+  closed: []
+})
+
+/** The cluster of the example in the docs. */
+const facts: Facts = {
+  self: "n1",
+  master: "n1",
+  hasJoined: true,
+  members: ["n1", "n2", "n3"].map((id) => ({ id, status: "alive", release: "0.2.0" })),
+  peers: [peer("n2", 2), peer("n3", 92_400)],
+  replication: { target: 3, underReplicated: 0, unavailable: 0, examples: [], unverified: [], problems: [] },
+  long: 1144,
+  requiresToken: true,
+  machine: {
+    disk: { folder: "/var/lib/shoal", free: 120_204 * 2 ** 20 },
+    descriptors: { limit: 256, open: 61 },
+    memory: 5310 * 2 ** 20
+  },
+  keys: ["n1", "n2", "n3"].map((node) => ({
+    node,
+    problem: undefined,
+    keys: [{ id: "6a1c0e5d9f2b7a34", primary: true }]
+  }))
+}
+
+describe("shoal doctor", () => {
+  it("reads as the docs show it", () => {
+    const page = Fs.readFileSync(new URL("../../../docs/page.md", import.meta.url), "utf8")
+    const shown = /```\n\$ shoal doctor\n([^]*?)\n```/.exec(page)?.[1]
+    assert.strictEqual(Doctor.render({ node: "n1", findings: Findings.of(facts) }, { color: false }), shown)
+  })
+})

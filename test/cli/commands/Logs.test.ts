@@ -1,0 +1,23 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Logs from "../../../src/cli/commands/Logs.ts"
+import * as Failure from "../../../src/cli/Failure.ts"
+import { Session } from "../../../src/cli/Session.ts"
+import * as Sessions from "../fixtures/Sessions.ts"
+
+const none = { follow: false, level: undefined, call: undefined, since: undefined, tail: undefined }
+
+describe("shoal logs", () => {
+  it.effect("says what is wrong with its arguments, before it asks a node", () =>
+    Effect.gen(function*() {
+      const refused = (flags: Partial<Logs.LogsFlags>) =>
+        Logs.logs({ ...none, name: undefined, server: "http://127.0.0.1:1", json: false, ...flags }).pipe(
+          Effect.provideService(Session, Sessions.make().session),
+          Effect.flip,
+          Effect.map(Failure.render)
+        )
+      assert.match(yield* refused({ name: "<b>" }), /"<b>" is not the name of a function/)
+      assert.match(yield* refused({ tail: "x" }), /--tail: "x" is not a number of lines/)
+      assert.match(yield* refused({ since: "yesterday" }), /--since: "yesterday" is neither/)
+    }))
+})

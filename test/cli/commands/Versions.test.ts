@@ -1,0 +1,125 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Deploy from "../../../src/cli/commands/Deploy.ts"
+import * as Versions from "../../../src/cli/commands/Versions.ts"
+import * as Failure from "../../../src/cli/Failure.ts"
+import * as KnownNames from "../../../src/cli/KnownNames.ts"
+import { Session } from "../../../src/cli/Session.ts"
+import { answering } from "../fixtures/Answering.ts"
+import * as Sessions from "../fixtures/Sessions.ts"
+
+const [blue, green] = ["b1".repeat(32), "9e".repeat(32)]
+const described = {
+  name: "hello",
+  aliases: { live: green, stable: blue, rollout: blue },
+  versions: [
+    { version: blue, createdAt: "2026-01-02T03:04:05.000Z", warm: [] },
+    { version: green, createdAt: "2026-01-03T03:04:05.000Z", warm: ["n2", "n1"] }
+  ],
+  previous: blue
+}
+const missing = (component: string, message: string) => ({ component, reason: "not-found", retryable: false, message })
+
+let phase = "over"
+let names: ReadonlyArray<string> = []
+
+/** A node whose `old` functions are on one of an older release. */
+const node = answering(({ body, method, url }) => {
+  if (url === "/system/functions/hello" && method === "GET") return { body: described }
+  if (url === "/system/functions/hello/rollout") return { body: { from: green, to: blue, share: 10, phase } }
+  if (url === "/system/functions/old/rollback") return { status: 404, body: missing("admin", "nothing at /system") }
+  if (url === "/system/functions/hello/versions/b1b1b1" && method === "DELETE") {
+    return { body: { name: "hello", version: blue, removed: true, unconfirmed: ["n3"] } }
+  }
+  if (url.startsWith("/system/functions?")) return { body: names.map((name) => ({ name })) }
+  if (url !== "/system/functions/hello/rollback") return { status: 404, body: missing("catalog", "no function x") }
+  const { version } = JSON.parse(body.toString() || "{}")
+  const unconfirmed = version === "b1" ? ["n3"] : []
+  return { body: { name: "hello", version: version ?? blue, former: green, unconfirmed } }
+})
+
+const run = Effect.fnUntraced(function*<E>(
+  command: (flags: { readonly server: string; readonly json: boolean }) => Effect.Effect<void, E, Session>,
+  json = false
+) {
+  const { printed, session } = Sessions.make()
+  yield* Effect.provideService(command({ server: node.url, json }), Session, session)
+  return printed
+})
+const rollback = (name: string, to?: string) => (flags: { readonly server: string; readonly json: boolean }) =>
+  Versions.rollback({ ...flags, name, to })
+
+describe("shoal remove NAME@VERSION", () => {
+  it.live("erases the version and names the nodes that still have it", () =>
+    Effect.gen(function*() {
+      const printed = JSON.stringify(yield* run((flags) => Deploy.remove({ ...flags, name: "hello@b1b1b1" })))
+      assert.include(printed, "erased hello@b1b1b1")
+      assert.include(printed, "n3 did not confirm")
+    }))
+
+  it.live("never takes a malformed version for the whole function", () =>
+    Effect.forEach(["hello@", "hello@b1", "hello@../..", "hello@b1b1b1@", "@b1b1b1"], (name) =>
+      Effect.map(
+        Effect.flip(run((flags) => Deploy.remove({ ...flags, name }))),
+        (error) => assert.instanceOf(error, Failure.UsageError)
+      )))
+})
+
+describe("shoal versions", () => {
+  it.effect("lists the newest first, with what uses them and where a rollback goes", () =>
+    Effect.gen(function*() {
+      const { stdout } = yield* run((flags) => Versions.versions({ ...flags, name: "hello" }))
+      assert.deepStrictEqual(stdout.split("\n"), [
+        "VERSION       DEPLOYED              IN USE  WARM ON",
+        "9e9e9e9e9e9e  2026-01-03 03:04:05Z  live    n1, n2",
+        "b1b1b1b1b1b1  2026-01-02 03:04:05Z  stable  nowhere",
+        "`shoal rollback hello` returns to b1b1b1b1b1b1",
+        ""
+      ])
+      phase = "growing"
+      const growing = yield* run((flags) => Versions.versions({ ...flags, name: "hello" }))
+      assert.match(growing.stdout, /^b1b1b1b1b1b1 .*  stable, 10% of the calls  nowhere$/m)
+      const json = yield* run((flags) => Versions.versions({ ...flags, name: "hello" }), true)
+      assert.deepStrictEqual(JSON.parse(json.stdout), described)
+    }))
+
+  it.effect("refuses what is no name before it asks", () =>
+    Effect.gen(function*() {
+      for (const name of ["", "Hello", "a/b", "../x"]) {
+        const error = yield* Effect.flip(run((flags) => Versions.versions({ ...flags, name })))
+        assert.match(Failure.render(error), /is not the name of a function/)
+      }
+    }))
+})
+
+describe("shoal rollback", () => {
+  it.effect("says what serves and what served", () =>
+    Effect.gen(function*() {
+      assert.strictEqual(
+        (yield* run(rollback("hello"))).stdout,
+        "hello serves b1b1b1b1b1b1 again in place of 9e9e9e9e9e9e\n"
+      )
+      assert.strictEqual((yield* run(rollback("hello", green))).stdout, "hello serves 9e9e9e9e9e9e already\n")
+      const { stdout } = yield* run(rollback("hello"), true)
+      assert.deepInclude(JSON.parse(stdout), { version: blue, former: green })
+    }))
+
+  it.effect("takes the version with the name too, and names nodes that did not confirm", () =>
+    Effect.gen(function*() {
+      const { stderr, stdout } = yield* run(rollback("hello@b1"))
+      assert.match(stdout, /serves b1 again/)
+      assert.match(stderr, /n3 did not confirm it in time/)
+    }))
+
+  it.effect("tells a node of an older release from an unknown function", () =>
+    Effect.gen(function*() {
+      const old = Failure.render(yield* Effect.flip(run(rollback("old"))))
+      assert.match(old, /of a release that cannot do this\n\s+Ask a newer one with --server URL/)
+      const unknown = yield* Effect.flip(run(rollback("other")))
+      assert.match(Failure.render(unknown), /no function x/)
+      const explained = () => run((flags) => Effect.flatMap(KnownNames.explain(unknown, flags), Effect.fail))
+      assert.match(Failure.render(yield* Effect.flip(explained())), /no function x.*\n.*Nothing is deployed yet/)
+      names = ["api", "hello"]
+      assert.match(Failure.render(yield* Effect.flip(explained())), /no function x.*\n.*Deployed: api, hello\./)
+    }))
+})

@@ -1,0 +1,115 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as fs from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { afterAll } from "vitest"
+import * as Deploy from "../../../src/cli/commands/Deploy.ts"
+import * as DevFunctions from "../../../src/cli/dev/DevFunctions.ts"
+import type * as DevView from "../../../src/cli/dev/DevView.ts"
+import { CommandError } from "../../../src/cli/Failure.ts"
+import { type BundlerModule, Session } from "../../../src/cli/Session.ts"
+import * as FakeBundler from "../fixtures/FakeBundler.ts"
+import * as Sessions from "../fixtures/Sessions.ts"
+
+const folder = fs.mkdtempSync(join(tmpdir(), "shoal-dev-functions-"))
+afterAll(() => fs.rmSync(folder, { recursive: true, force: true }))
+
+/** Follows a file over a cluster that starts whatever does not say otherwise. */
+const follow = Effect.fnUntraced(function*(name: string, text: string, bundler: BundlerModule = FakeBundler) {
+  const path = join(folder, `${name}.ts`)
+  const save = (next: string) => Effect.sync(() => fs.writeFileSync(path, next))
+  yield* save(text)
+  const deploys = yield* Queue.unbounded<string>()
+  const events = yield* Queue.unbounded<DevView.Event>()
+  const around: DevFunctions.Around = {
+    show: (event) => event.event === "saved" ? Effect.void : Queue.offer(events, event),
+    deploy: Effect.fnUntraced(function*({ code, parcel }) {
+      const deployed = Buffer.from(parcel?.index ?? code).toString()
+      yield* Queue.offer(deploys, deployed)
+      if (deployed.startsWith("hangs")) return yield* Effect.never
+      if (deployed.startsWith("throws")) return yield* new CommandError({ message: `${name} does not start` })
+      return { name, version: deployed, started: { node: "n1", tookMs: 5 } }
+    })
+  }
+  const session = Session.of({ ...Sessions.make().session, loadBundler: Effect.succeed(bundler) })
+  const bundle = yield* Effect.provideService(Deploy.bundle(path), Session, session)
+  const following = DevFunctions.follow(around, { path, bundle }, true)
+  yield* Effect.forkScoped(Effect.provideService(following, Session, session))
+  const next = Effect.map(
+    Queue.take(events),
+    (event) => event.event === "deployed" ? event.version : event.event === "broken" ? event.message : event.event
+  )
+  return { save, next, deploys }
+})
+
+describe("a function of shoal dev", () => {
+  it.live("is deployed again when its file is saved, and not when nothing in it changed", () =>
+    Effect.gen(function*() {
+      const { deploys, next, save } = yield* follow("saved", "one")
+      yield* save("two")
+      assert.strictEqual(yield* next, "two")
+      yield* save("two")
+      yield* save("three")
+      assert.strictEqual(yield* next, "three")
+      assert.deepStrictEqual(yield* Queue.takeAll(deploys), ["two", "three"])
+    }).pipe(Effect.scoped))
+
+  it.live("is told broken when it does not start or compile, and live once it is mended", () =>
+    Effect.gen(function*() {
+      const { deploys, next, save } = yield* follow("mended", "good")
+      yield* save("throws")
+      assert.match(yield* next, /does not start/)
+      yield* save("SYNTAX ERROR")
+      assert.match(yield* next, /mended\.ts:1:1 unexpected token/)
+      yield* save("good")
+      assert.strictEqual(yield* next, "good")
+      assert.deepStrictEqual(yield* Queue.takeAll(deploys), ["throws", "good"])
+    }).pipe(Effect.scoped))
+
+  it.live("is tried again when it is saved again, and not by itself", () =>
+    Effect.gen(function*() {
+      const { deploys, next, save } = yield* follow("again", "good")
+      yield* save("throws")
+      assert.match(yield* next, /does not start/)
+      yield* save("throws")
+      assert.match(yield* next, /does not start/)
+      yield* save("good")
+      assert.strictEqual(yield* next, "good")
+      assert.deepStrictEqual(yield* Queue.takeAll(deploys), ["throws", "throws", "good"])
+    }).pipe(Effect.scoped))
+
+  it.live("is deployed again when a file that travels with its code is saved", () =>
+    Effect.gen(function*() {
+      const code = new Uint8Array(1)
+      const { next, save } = yield* follow("files", "one", {
+        ...FakeBundler,
+        bundle: (path) =>
+          Effect.map(FakeBundler.bundle(path), ({ code: index }) => ({
+            code,
+            parcel: { index, parts: new Map(), files: 2, bytes: 2 }
+          }))
+      })
+      yield* save("two")
+      assert.strictEqual(yield* next, "two")
+    }).pipe(Effect.scoped))
+
+  it.live("does not wait for a version that hangs when the next one is saved", () =>
+    Effect.gen(function*() {
+      const { deploys, next, save } = yield* follow("hanging", "one")
+      yield* save("hangs")
+      assert.strictEqual(yield* Queue.take(deploys), "hangs")
+      yield* save("works")
+      assert.strictEqual(yield* next, "works")
+    }).pipe(Effect.scoped))
+
+  it.live("comes back with its file", () =>
+    Effect.gen(function*() {
+      const { next, save } = yield* follow("returning", "one")
+      fs.rmSync(join(folder, "returning.ts"))
+      assert.match(yield* next, /ENOENT/)
+      yield* save("one")
+      assert.strictEqual(yield* next, "one")
+    }).pipe(Effect.scoped))
+})

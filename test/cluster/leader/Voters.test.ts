@@ -1,0 +1,143 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Leader from "../../../src/cluster/Leader.ts"
+import * as Membership from "../../../src/membership/Membership.ts"
+import { SimNet } from "../../../src/testing/SimNet.ts"
+import { World } from "../../../src/testing/World.ts"
+import * as LeaderTrial from "./LeaderTrial.ts"
+import { alone, LeaderWorld } from "./LeaderWorld.ts"
+
+const abc = ["a", "b", "c"]
+
+/** Three voters and a member that does not vote. */
+const four = (seed = 1, votersOf: (name: string) => ReadonlyArray<string> = () => abc): LeaderWorld => {
+  const leader = (name: string) => Leader.layerVoters({ voters: votersOf(name) })
+  const cluster = new LeaderWorld(seed, { leader, rules: [alone] })
+  for (const name of [...abc, "d"]) {
+    cluster.start(name)
+    cluster.runFor(1)
+  }
+  cluster.runFor(10)
+  return cluster
+}
+
+/** Seconds from `at` until `name` does its first step. */
+const until = (cluster: LeaderWorld, name: string, at: number): number =>
+  ((cluster.steps.find((step) => step.name === name && step.at > at)?.at ?? Infinity) - at) / 1000
+
+const reasons = (cluster: LeaderWorld, name: string): string =>
+  cluster.logs.filter((line) => line.includes(` ${name} no leader`)).join("\n")
+
+describe("Leader by voters", () => {
+  it("runs work on one member, and on the next one when the lease of a killed one has ended", () => {
+    for (const seed of [1, 2, 3]) {
+      const cluster = four(seed)
+      const at = cluster.world.now
+      cluster.kill("a")
+      cluster.runFor(20)
+      assert.deepStrictEqual(cluster.leaders(), ["a", "b"], cluster.logs.join("\n"))
+      assert.isBelow(until(cluster, "b", at), 6)
+      assert.deepStrictEqual(cluster.violations, [])
+    }
+  })
+
+  it("moves the work at once when the leader closes its layers", () => {
+    const cluster = four()
+    const at = cluster.world.now
+    cluster.close("a")
+    cluster.runFor(10)
+    assert.isBelow(until(cluster, "b", at), 0.5, cluster.logs.join("\n"))
+    assert.deepStrictEqual(cluster.violations, [])
+  })
+
+  it("moves the work soon when the leader says goodbye while it works", () => {
+    const cluster = four()
+    const at = cluster.world.now
+    cluster.leave("a")
+    cluster.runFor(10)
+    assert.isBelow(until(cluster, "b", at), 1.5, cluster.logs.join("\n"))
+    assert.deepStrictEqual(cluster.violations, [])
+  })
+
+  it("lets none lead that cannot reach a majority, and names the voters that are missing", () => {
+    const cluster = four()
+    const at = cluster.world.now / 1000
+    cluster.partition(["a", "d"], ["b", "c"])
+    cluster.runFor(30)
+    assert.deepStrictEqual(cluster.leaders(at), ["a", "b"], cluster.logs.join("\n"))
+    assert.deepStrictEqual(cluster.leaders(at + 10), ["b"])
+    assert.match(reasons(cluster, "a"), /2 of 3 voters must answer, 1 does; missing: .*b.* \(not running, or cut off\)/)
+    cluster.net.heal()
+    cluster.runFor(30)
+    assert.deepStrictEqual(cluster.leaders(at + 10), ["b"])
+    assert.deepStrictEqual(cluster.violations, [])
+  })
+
+  it("waits for a voter to return when two of three are gone", () => {
+    const cluster = four()
+    cluster.kill("b")
+    cluster.kill("c")
+    cluster.runFor(30)
+    const at = cluster.world.now / 1000
+    assert.deepStrictEqual(cluster.leaders(at - 20), [])
+    assert.match(reasons(cluster, "d"), /missing: .*b.*, .*c.*Start a missing voter again under its name/)
+    cluster.start("c")
+    cluster.runFor(20)
+    assert.lengthOf(cluster.leaders(at), 1, cluster.logs.join("\n"))
+    assert.deepStrictEqual(cluster.violations, [])
+  })
+
+  it("lets a member with another list of voters not lead, and names a voter that differs", () => {
+    const cluster = four(1, (name) => name === "d" ? ["c", "d", "e"] : abc)
+    cluster.kill("a")
+    cluster.kill("b")
+    cluster.runFor(30)
+    assert.notInclude(cluster.leaders(), "d")
+    assert.match(reasons(cluster, "d"), /the voter .*c.* has another list of voters or another lease/)
+  })
+
+  it("lets a second process under the name of a voter neither lead nor vote", () => {
+    const cluster = four()
+    cluster.start("e", { name: "b" })
+    cluster.runFor(10)
+    cluster.kill("a")
+    cluster.kill("b")
+    cluster.runFor(30)
+    assert.deepStrictEqual(cluster.leaders(cluster.world.now / 1000 - 20), [], cluster.logs.join("\n"))
+    assert.match(reasons(cluster, "e"), /neither leads nor votes: a living member at .* has its name/)
+  })
+
+  it("refuses voters that cannot elect", () => {
+    const world = new World({ seed: 1 })
+    const problem = (voters: ReadonlyArray<string>, lease?: string) => {
+      const layer = Leader.layerVoters({ voters, lease: lease as "1 second" | undefined }).pipe(
+        Layer.provide(Membership.layer({ name: "a", bind: "10.0.0.1:7946" })),
+        Layer.provide(new SimNet(world).layer("10.0.0.1"))
+      )
+      const exit = world.join(world.fork(Effect.flip(Effect.scoped(Layer.build(layer)))), 10)
+      return exit?._tag === "Success" ? exit.value.message : String(exit)
+    }
+    assert.match(problem(["a", "b", "a"]), /"a" is named twice; name three or five different members/)
+    assert.match(problem(["a", "b"]), /2 are named; name three or five/)
+    assert.match(problem(["a", "b", "c "]), /"c " cannot be the name of a member/)
+    assert.match(problem(abc, "1 milli"), /a lease of 1 ms is not possible; choose 1 second to 10 minutes/)
+  })
+
+  it("never has two leaders while members are killed, paused and cut off, and clocks drift", () => {
+    for (let seed = 1; seed <= 30; seed++) {
+      const { faults, logs, violations } = LeaderTrial.run({ seed })
+      assert.deepStrictEqual(violations, [], `seed ${seed}\n${[...faults, ...logs].join("\n")}`)
+    }
+  })
+
+  for (const [name, { caught, judge }] of Object.entries(LeaderTrial.mutants)) {
+    it(`catches a voter that ${name}`, () => {
+      const seen = []
+      for (let seed = 1; seed <= 30 && seen.length === 0; seed++) {
+        seen.push(...LeaderTrial.run({ seed, judge }).violations.filter((violation) => caught.test(violation)))
+      }
+      assert.isAbove(seen.length, 0)
+    })
+  }
+})

@@ -1,0 +1,38 @@
+/** A process whose open files are all in use when a function is to start. They are freed once a start has failed for that,
+ * or, with the argument `ever`, never. Prints what the function answers, or why there is no instance. */
+import type { ChildProcess } from "node:child_process"
+import * as DiagnosticsChannel from "node:diagnostics_channel"
+import * as Fs from "node:fs"
+import process from "node:process"
+import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import * as Executor from "../../src/functions/protocol/Executor.ts"
+import * as Calls from "./Calls.ts"
+
+const held: Array<number> = []
+const free = (): void => held.splice(0).forEach((file) => Fs.closeSync(file))
+const fill = (): void => {
+  try {
+    while (true) held.push(Fs.openSync("/dev/null", "r"))
+  } catch {
+    // All are in use.
+  }
+}
+
+const pool = ExecutorPool.make({ spares: 0 })
+const spec = Calls.spec("hello")
+Fs.readFileSync(spec.bundlePath)
+let failed = 0
+DiagnosticsChannel.subscribe("child_process", (message) => {
+  const { process: child } = message as { readonly process: ChildProcess }
+  child.once("error", () => {
+    failed++
+    if (process.argv[2] !== "ever") free()
+  })
+})
+fill()
+const outcome = await pool.start(spec).then((instance) => Calls.call(instance, "/"), (error: unknown) => error)
+free()
+console.log(JSON.stringify(
+  Executor.isStartError(outcome) ? { failed, reason: outcome.reason, message: outcome.message } : { failed, outcome }
+))
+await pool.close()

@@ -1,0 +1,89 @@
+import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
+import * as Http from "node:http"
+import * as Zlib from "node:zlib"
+import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
+import type * as Executor from "../../src/functions/protocol/Executor.ts"
+import * as Calls from "./Calls.ts"
+
+const text = "a text that is worth being compressed, ".repeat(50)
+const encode: Readonly<Record<string, (text: string) => Uint8Array>> = {
+  gzip: Zlib.gzipSync,
+  br: Zlib.brotliCompressSync,
+  deflate: Zlib.deflateSync,
+  "gzip, br": (plain) => Zlib.brotliCompressSync(Zlib.gzipSync(plain)),
+  identity: (plain) => Buffer.from(plain)
+}
+
+/** An upstream that sends the text in the coding that its path names, with its length. */
+const upstream = Http.createServer((request, response) => {
+  const coding = decodeURIComponent((request.url ?? "").slice(1))
+  const body = encode[coding]?.(text) ?? Buffer.from(text)
+  response.setHeader("content-length", body.length)
+  response.setHeader("set-cookie", ["a=1", "b=2"])
+  if (coding !== "") response.setHeader("content-encoding", coding)
+  response.end(body)
+})
+const pool = ExecutorPool.make()
+let instance: Executor.Instance
+
+beforeAll(async () => {
+  await new Promise<void>((resolve) => upstream.listen(0, "127.0.0.1", resolve))
+  instance = await pool.start(Calls.spec("passes"))
+})
+afterAll(async () => {
+  await pool.close()
+  upstream.closeAllConnections()
+  await new Promise((resolve) => upstream.close(resolve))
+})
+
+/** What a function answers that passes it on in this way. */
+const pass = async (way: string, coding: string, method = "GET") => {
+  const bound = upstream.address()
+  const port = typeof bound === "object" ? bound?.port : 0
+  const from = encodeURIComponent(`http://127.0.0.1:${port}/${encodeURIComponent(coding)}`)
+  const { body, headers } = await Calls.call(instance, `/${way}?method=${method}&from=${from}`)
+  const all = (name: string) => headers.filter(([other]) => other === name).map(([, value]) => value)
+  return { body, coding: all("content-encoding"), length: all("content-length"), cookies: all("set-cookie") }
+}
+
+describe("FetchedResponse", () => {
+  for (const coding of ["gzip", "br", "deflate", "gzip, br"]) {
+    it(`describes what fetch has decoded from ${coding} as it is, however it is passed on`, async () => {
+      for (const way of ["direct", "clone", "body", "text", "headers", "each", "named"]) {
+        const passed = await pass(way, coding)
+        assert.deepInclude(passed, { body: text, coding: [], length: [] }, way)
+      }
+      const { body } = await pass("changed", coding)
+      assert.strictEqual(body.length, 2 * text.length)
+    })
+  }
+
+  it("keeps coding and length where fetch has decoded nothing", async () => {
+    const length = [String(text.length)]
+    assert.deepInclude(await pass("direct", ""), { body: text, coding: [], length })
+    assert.deepInclude(await pass("clone", ""), { body: text, coding: [], length })
+    assert.deepInclude(await pass("body", ""), { body: text, coding: [], length })
+    assert.deepInclude(await pass("direct", "identity"), { body: text, coding: ["identity"], length })
+    const head = await pass("direct", "gzip", "HEAD")
+    assert.deepInclude(head, { body: "", coding: ["gzip"], length: [String(encode["gzip"]?.(text).length)] })
+  })
+
+  it("takes the length of a fetched answer from a body that is another one", async () => {
+    const { body, length } = await pass("changed", "")
+    assert.deepStrictEqual([body.length, length], [2 * text.length, []])
+  })
+
+  it("leaves the coding that a function makes itself", async () => {
+    assert.deepInclude(await pass("again", "gzip"), { coding: ["gzip"] })
+  })
+
+  it("passes several cookies on as several", async () => {
+    for (const way of ["direct", "body", "each"]) {
+      assert.deepStrictEqual((await pass(way, "gzip")).cookies, ["a=1", "b=2"], way)
+    }
+  })
+
+  it("still tells the coding to a function that asks for it by name", async () => {
+    assert.strictEqual((await pass("told", "gzip")).body, `["gzip",true]`)
+  })
+})

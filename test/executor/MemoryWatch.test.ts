@@ -1,0 +1,34 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as MemoryWatch from "../../src/executor/MemoryWatch.ts"
+
+const MiB = 1024 * 1024
+
+describe("MemoryWatch", () => {
+  it("takes samples while a thread works, and none for the work that samples are", () => {
+    const watch = MemoryWatch.make(128 * MiB)
+    assert.isTrue(MemoryWatch.ask(watch, 5))
+    assert.isFalse(MemoryWatch.ask(watch, 50))
+    MemoryWatch.judge(watch, 10 * MiB, 0)
+    assert.isTrue(MemoryWatch.ask(watch, 50))
+    MemoryWatch.judge(watch, 10 * MiB, 0)
+    assert.isFalse(MemoryWatch.ask(watch, 50.2))
+    assert.isTrue(MemoryWatch.ask(watch, 51.1))
+  })
+
+  it("ends what stays above its limit, also when it stopped working there", () => {
+    const watch = MemoryWatch.make(128 * MiB)
+    const samples = Array.from({ length: 5 }, () => {
+      assert.isTrue(MemoryWatch.ask(watch, 5))
+      return MemoryWatch.judge(watch, 200 * MiB, 0)
+    })
+    assert.deepStrictEqual(samples, [undefined, undefined, undefined, undefined, "it held 200 MiB of 128"])
+  })
+
+  it("ends what holds far more at once, and leaves garbage alone", () => {
+    const watch = MemoryWatch.make(128 * MiB)
+    assert.isUndefined(MemoryWatch.judge(watch, 200 * MiB, 0))
+    assert.isUndefined(MemoryWatch.judge(watch, 100 * MiB, 0))
+    assert.strictEqual(watch.over, 0)
+    assert.strictEqual(MemoryWatch.judge(watch, 50 * MiB, 400 * MiB), "it held 450 MiB of 128")
+  })
+})

@@ -1,0 +1,281 @@
+/** In-memory doubles below the gateway: a control plane at the other end of the link, and an executor whose instances
+ * speak the real `Mux` to handlers given as functions. */
+import * as Manifest from "../../src/functions/Manifest.ts"
+import * as Executor from "../../src/functions/protocol/Executor.ts"
+import * as Link from "../../src/functions/protocol/Link.ts"
+import * as Mux from "../../src/functions/protocol/Mux.ts"
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder()
+
+export const bytesOf = (text: string): Uint8Array => encoder.encode(text)
+
+/** What a fake handler works with: the head, and the worker's end of the stream. */
+export type Handler = (head: Executor.CallHead, stream: Mux.MuxStream, instance: FakeInstance) => void
+
+export const reply = (
+  stream: Mux.MuxStream,
+  body: string | Uint8Array,
+  options: { readonly status?: number; readonly headers?: Array<[string, string]> } = {}
+): void => {
+  stream.head(bytesOf(JSON.stringify({ status: options.status ?? 200, headers: options.headers ?? [] })))
+  if (body.length > 0) stream.write(typeof body === "string" ? bytesOf(body) : body)
+  stream.end(bytesOf("{\"execMs\":1.5}"))
+}
+
+export class FakeInstance implements Executor.Instance {
+  readonly id: string
+  readonly version: string
+  readonly start = "prewarmed"
+  readonly initMs = 2
+  readonly exited: Promise<Executor.ExitReason>
+  stopped: string | undefined
+  #exit: (reason: Executor.ExitReason) => void = () => {}
+  #spinning = false
+  /** What came, or was to go, while it spun. */
+  #held: Array<() => void> = []
+  readonly #client: Mux.Mux
+  readonly #server: Mux.Mux
+
+  constructor(spec: Executor.StartSpec, id: string, handler: Handler) {
+    this.id = id
+    this.version = spec.version
+    this.exited = new Promise((done) => {
+      this.#exit = done
+    })
+    const deliver = (to: () => Mux.Mux) => (chunks: ReadonlyArray<Uint8Array>) =>
+      setImmediate(() => {
+        const receive = () => chunks.forEach((chunk) => to().receive(chunk))
+        if (this.#spinning) this.#held.push(receive)
+        else receive()
+      })
+    this.#client = new Mux.Mux({
+      role: "client",
+      write: deliver(() => this.#server),
+      onBroken: (reason) => this.end({ kind: "crashed", message: reason }),
+      maxStreams: 4096
+    })
+    this.#server = new Mux.Mux({
+      role: "server",
+      write: deliver(() => this.#client),
+      onBroken: (reason) => this.end({ kind: "crashed", message: reason }),
+      maxStreams: 4096,
+      onOpen: (stream, head) => handler(JSON.parse(decoder.decode(head)), stream, this)
+    })
+  }
+
+  get inflight(): number {
+    return this.#client.inflight
+  }
+
+  call(head: Executor.CallHead): Mux.MuxStream {
+    const stream = this.#client.open(bytesOf(JSON.stringify(head)))
+    if (stream === undefined) throw new Error("the fake has no more streams")
+    return stream
+  }
+
+  get spinning(): boolean {
+    return this.#spinning
+  }
+
+  /** Until it is set to false nothing is read or written. */
+  set spinning(spins: boolean) {
+    this.#spinning = spins
+    if (!spins) { for (const receive of this.#held.splice(0)) receive() }
+  }
+
+  ping(): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>()
+    void this.exited.then(() => resolve(false))
+    if (!this.#client.ping(() => resolve(true))) resolve(false)
+    return promise
+  }
+
+  /** It does something that no caller waits for. */
+  working = false
+
+  isIdle(): Promise<boolean> {
+    return Promise.resolve(!this.working && this.inflight === 0)
+  }
+
+  stop(reason: string): Promise<void> {
+    this.stopped = reason
+    this.end({ kind: "stopped", message: reason })
+    return Promise.resolve()
+  }
+
+  end(reason: Executor.ExitReason): void {
+    this.#exit(reason)
+    this.#client.closeAll(reason.kind, reason.message)
+  }
+}
+
+export class FakeExecutor implements Executor.Executor {
+  readonly spares = 1
+  isAble = true
+  readonly started: Array<FakeInstance> = []
+  /** Settles before an instance is ready. */
+  gate: Promise<void> = Promise.resolve()
+  failure: Executor.StartError | undefined
+  /** Instances at once. */
+  places = Infinity
+  readonly #name: string
+  readonly #handler: Handler
+  #running = 0
+
+  constructor(name: string, handler: Handler) {
+    this.#name = name
+    this.#handler = handler
+  }
+
+  get isFull(): boolean {
+    return this.#running >= this.places
+  }
+
+  async start(spec: Executor.StartSpec): Promise<Executor.Instance> {
+    await Promise.race([this.gate, new Promise((done) => spec.signal?.addEventListener("abort", done))])
+    if (spec.signal?.aborted === true) throw new Executor.StartError({ reason: "stopped", message: "given up" })
+    if (this.isFull) throw new Executor.StartError({ reason: "capacity", message: `${this.places} run already` })
+    if (this.failure !== undefined) throw this.failure
+    const instance = new FakeInstance(spec, `${this.#name}-${this.started.length}`, this.#handler)
+    this.#running++
+    void instance.exited.then(() => this.#running--)
+    this.started.push(instance)
+    return instance
+  }
+
+  close(): Promise<void> {
+    return Promise.resolve()
+  }
+}
+
+export const manifestOf = (name: string, limits: Manifest.PartialLimits = {}): Link.Version => ({
+  name: Manifest.FunctionName.make(name),
+  version: Buffer.from(name.padEnd(32, ".")).toString("hex"),
+  bundle: "b".repeat(64),
+  size: 10,
+  limits: { ...Manifest.defaults, ...limits },
+  env: {},
+  createdAt: 1
+})
+
+export const functionOf = (manifest: Link.Version): Link.Function => ({
+  name: manifest.name,
+  aliases: { live: manifest.version, canary: manifest.version },
+  manifests: [manifest]
+})
+
+/** The cluster as fakes see it: one routing table and one table of leases for all nodes, both exact. */
+export class FakeCluster {
+  readonly routes = new Map<string, Map<string, number>>()
+  readonly leases = new Map<string, string>()
+  readonly members: Array<Link.Member> = []
+  readonly ports: Array<Link.ControlPort> = []
+  functions: Array<Link.Function> = []
+  canaries: Link.Canaries | undefined
+
+  view(self: Link.Member): Link.ToGateway {
+    return {
+      _tag: "View",
+      self: self.id,
+      bootId: self.bootId,
+      role: "worker",
+      epoch: 1,
+      members: this.members.map((member) => ({ ...member }))
+    }
+  }
+}
+
+export class FakeControl {
+  readonly seen: Array<Link.ToControl> = []
+  readonly port: Link.ControlPort
+  readonly gateway: Link.GatewayPort
+  readonly #cluster: FakeCluster
+  #told: Array<string> = []
+  readonly self: Link.Member
+  /** Questions that get no answer. */
+  readonly silent = new Set<string>()
+  /** What happens when a bundle is said to be damaged; true if it was and is whole now. */
+  repair: () => boolean = () => false
+  /** Functions that only `Resolve` knows. */
+  readonly hidden: Array<Link.Version> = []
+  /** The methods that administration has, when it is to tell. */
+  methods: ReadonlyArray<string> | undefined
+  /** Where every bundle is. */
+  bundlePath = "/bundle.mjs"
+
+  constructor(cluster: FakeCluster, self: Link.Member) {
+    const { control, gateway } = Link.pair()
+    this.#cluster = cluster
+    this.self = self
+    this.port = control
+    this.gateway = gateway
+    control.onMessage((message) => {
+      this.seen.push(message)
+      if (!this.silent.has(message._tag)) setImmediate(() => this.#answer(message))
+    })
+  }
+
+  count(tag: Link.ToControl["_tag"]): number {
+    return this.seen.filter((message) => message._tag === tag).length
+  }
+
+  push(): void {
+    this.port.post(this.#cluster.view(this.self))
+    const { canaries, functions } = this.#cluster
+    const removed = this.#told.filter((name) => functions.every((one) => one.name !== name))
+    this.#told = functions.map(({ name }) => name)
+    this.port.post({ _tag: "Catalog", functions, removed, whole: true, canaries })
+  }
+
+  #answer(message: Link.ToControl): void {
+    const { routes, leases } = this.#cluster
+    const { bootId, id } = this.self
+    switch (message._tag) {
+      case "Locate": {
+        const nodes = [...routes.get(message.version) ?? []].map(([id, bootId]) => ({ id, bootId }))
+        const holder = leases.get(message.version)
+        if (nodes.length === 0 && holder === undefined) leases.set(message.version, id)
+        const lease = nodes.length > 0 ? "none" : holder === undefined || holder === id ? "granted" : "wait"
+        return this.port.post({ _tag: "Located", id: message.id, nodes, lease })
+      }
+      case "Resolve": {
+        const manifest = this.hidden.find(({ name }) => name === message.name)
+        return this.port.post({ _tag: "Resolved", id: message.id, manifest, unavailable: false })
+      }
+      case "Bundle":
+        return this.port.post({ _tag: "Bundled", id: message.id, path: this.bundlePath, message: "" })
+      case "Repair":
+        return this.port.post({ _tag: "Repaired", id: message.id, repaired: this.repair() })
+      case "Admin":
+        return this.port.post({
+          _tag: "AdminReply",
+          id: message.id,
+          status: 200,
+          contentType: "application/json",
+          ...(this.methods === undefined ? {} : { allow: this.methods }),
+          body: bytesOf(JSON.stringify({ method: message.method, path: message.path, query: message.query }))
+        })
+      case "Started": {
+        leases.delete(message.version)
+        const nodes = routes.get(message.version) ?? new Map<string, number>()
+        routes.set(message.version, nodes.set(id, bootId))
+        return
+      }
+      case "Stopped":
+        routes.get(message.version)?.delete(id)
+        return
+      case "LeaseEnd":
+        leases.delete(message.version)
+        return
+      case "LeaseRenew":
+      case "Taken":
+      case "Counted":
+      case "Drained":
+      case "Follows":
+      case "Tried":
+      case "Gone":
+        return
+    }
+  }
+}

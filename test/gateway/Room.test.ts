@@ -1,0 +1,145 @@
+/** A node whose places for instances are all taken. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Executor from "../../src/functions/protocol/Executor.ts"
+import type * as Mux from "../../src/functions/protocol/Mux.ts"
+import * as Fakes from "./Fakes.ts"
+import * as Nodes from "./Nodes.ts"
+
+const places = 4
+const names = Array.from({ length: 3 * places }, (_, at) => `f${at}`)
+const functions = names.map((name) => Fakes.manifestOf(name))
+
+/** Calls under `/keep` stay open; `/stream` begins its answer and stays open. */
+const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) => {
+  const kept: Array<Mux.MuxStream> = []
+  const nodes = await Nodes.start({
+    functions,
+    handler: (head, stream, instance) => {
+      if (head.url === "/") return Fakes.reply(stream, instance.id)
+      kept.push(stream)
+      if (head.url === "/stream") stream.head(Fakes.bytesOf("{\"status\":200,\"headers\":[]}"))
+    },
+    ...options
+  })
+  nodes.first.executor.places = places
+  const call = (name: string, url = "") => Nodes.call(nodes.first, `/function/${name}${url}`)
+  const stopped = () => nodes.first.executor.started.filter((instance) => instance.stopped !== undefined)
+  return { nodes, kept, call, stopped }
+}
+
+describe("a node whose places are all taken", () => {
+  it("ends the instance that was idle for the longest, of any function", async () => {
+    const { call, nodes, stopped } = await start()
+    await using _ = nodes
+    for (const name of ["f0", "f1", "f2", "f3", "f0", "f1"]) assert.strictEqual((await call(name)).status, 200)
+    for (const [name, ended] of [["f4", 2], ["f5", 3], ["f6", 0]] as const) {
+      const before = stopped()
+      assert.strictEqual((await call(name)).status, 200)
+      assert.deepStrictEqual(stopped().filter((one) => !before.includes(one)), [nodes.first.executor.started[ended]])
+    }
+    assert.strictEqual(nodes.first.control.count("Stopped"), 3)
+  })
+
+  it("finds a place for many new functions at once", async () => {
+    const { call, nodes } = await start()
+    await using _ = nodes
+    for (const name of names.slice(0, places)) await call(name)
+    const answers = await Promise.all(names.slice(places, 2 * places).map((name) => call(name)))
+    assert.deepStrictEqual(answers.map(({ status }) => status), answers.map(() => 200))
+  })
+
+  it("ends none that has a call or an answer under way; beyond that it answers 503, and serves as soon as one is free", async () => {
+    const { call, kept, nodes, stopped } = await start()
+    await using _ = nodes
+    const open = [call("f0", "/keep"), call("f1", "/stream"), call("f2", "/keep"), call("f3", "/keep")]
+    await Nodes.until(() => kept.length === places)
+    for (let attempt = 0; attempt < 3; attempt++) {
+      const refused = await call("f4")
+      assert.deepInclude(Nodes.errorOf(refused), { reason: "no-capacity", retryable: true })
+      assert.strictEqual(refused.status, 503)
+    }
+    assert.deepStrictEqual(stopped(), [])
+    assert.strictEqual(nodes.first.log.filter(({ message }) => message.includes("at capacity")).length, 1)
+    kept.splice(0, 1).forEach((stream) => Fakes.reply(stream, "kept"))
+    await open[0]
+    assert.strictEqual((await call("f4")).status, 200)
+    assert.deepStrictEqual(stopped().map(({ id }) => id), ["n1-0"])
+    kept.forEach((stream) => Fakes.reply(stream, "kept"))
+    await Promise.all(open)
+  })
+
+  it("lets a busy function have a place that an idle one holds", async () => {
+    const single = { concurrency: 1 }
+    const busy = Fakes.manifestOf("busy", single)
+    const { call, kept, nodes } = await start({ functions: [busy, ...functions] })
+    await using _ = nodes
+    for (const name of ["f0", "f1", "f2", "busy"]) await call(name)
+    const open = Array.from({ length: places }, () => call("busy", "/keep"))
+    await Nodes.until(() => kept.length === places)
+    kept.forEach((stream) => Fakes.reply(stream, "kept"))
+    for (const { status } of await Promise.all(open)) assert.strictEqual(status, 200)
+  })
+
+  it("ends none for a start that is refused for another reason", async () => {
+    const { call, nodes, stopped } = await start()
+    await using _ = nodes
+    await call("f0")
+    nodes.first.executor.failure = new Executor.StartError({
+      reason: "capacity",
+      message: "too many starts are waiting"
+    })
+    assert.strictEqual((await call("f1")).status, 503)
+    assert.deepStrictEqual(stopped(), [])
+  })
+
+  it("ends none that works on after its answer, neither for others nor after its idle time", async () => {
+    const brief = names.map((name) => Fakes.manifestOf(name, { idleMs: 1000 }))
+    const { call, nodes, stopped } = await start({ functions: brief })
+    await using _ = nodes
+    for (const name of names.slice(0, places)) await call(name)
+    const [first, second] = nodes.first.executor.started
+    if (first === undefined || second === undefined) throw new Error("they run")
+    first.working = true
+    assert.strictEqual((await call("f4")).status, 200)
+    assert.deepStrictEqual(stopped(), [second])
+    await Nodes.until(() => stopped().length === places)
+    assert.isUndefined(first.stopped)
+    first.working = false
+    await Nodes.until(() => first.stopped === "idle")
+  })
+
+  it("finds places for more deploys in a row than there are", async () => {
+    const { nodes } = await start({ functions: [] })
+    await using _ = nodes
+    const { control } = nodes.first
+    for (const [trial, manifest] of functions.entries()) {
+      control.port.post({ _tag: "Try", trial, manifest })
+      await Nodes.until(() => control.count("Tried") === trial + 1)
+      control.port.post({ _tag: "TryEnd", trial, live: true })
+    }
+    const outcomes = control.seen.flatMap((message) => message._tag === "Tried" ? [message.outcome._tag] : [])
+    assert.deepStrictEqual(outcomes, functions.map(() => "Started"))
+  })
+
+  it("lets other nodes start what has no place on it", async () => {
+    const { call, kept, nodes } = await start({ count: 2 })
+    await using _ = nodes
+    const open = names.slice(0, places).map((name) => call(name, "/keep"))
+    await Nodes.until(() => kept.length === places)
+    const answer = await call("f5")
+    assert.deepInclude(answer, { status: 200, text: "n2-0" })
+    kept.forEach((stream) => Fakes.reply(stream, "kept"))
+    await Promise.all(open)
+  })
+})
+
+describe("a node on which no function starts any more", () => {
+  it("lets others start them", async () => {
+    const { call, nodes } = await start({ count: 2 })
+    await using _ = nodes
+    assert.strictEqual((await call("f0")).status, 200)
+    nodes.first.executor.isAble = false
+    nodes.first.executor.failure = new Executor.StartError({ reason: "host-crash", message: "it cannot be started" })
+    for (const name of ["f1", "f2", "f1"]) assert.match((await call(name)).text, /^n2-/)
+  })
+})

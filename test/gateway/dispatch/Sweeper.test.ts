@@ -1,0 +1,65 @@
+import { assert, describe, it } from "@effect/vitest"
+import { patience, restFactor, Sweeper } from "../../../src/gateway/dispatch/Sweeper.ts"
+
+/** Runs what it was given when the test says so. */
+const machine = () => {
+  const state = { busy: false, looks: 0, waits: Array<number>(), due: (): void => {} }
+  const sweeper = new Sweeper({
+    everyMs: 20,
+    look: () => {
+      state.looks++
+      return state.busy
+    },
+    after: (millis, run) => {
+      state.waits.push(millis)
+      state.due = run
+      return () => {
+        state.due = () => {}
+      }
+    }
+  })
+  /** Nothing is under way for so long that it rests. */
+  const rest = () => {
+    state.busy = false
+    for (let look = 0; look < patience; look++) state.due()
+    state.looks = state.waits.length = 0
+  }
+  return { state, sweeper, rest }
+}
+
+describe("Sweeper", () => {
+  it("looks often until nothing was under way for a while, and rarely at rest", () => {
+    const { rest, state, sweeper } = machine()
+    sweeper.start()
+    for (let look = 1; look < patience; look++) state.due()
+    sweeper.wake()
+    for (let look = 1; look < patience; look++) state.due()
+    assert.isTrue(state.waits.every((millis) => millis === 20))
+    rest()
+    state.due()
+    assert.deepStrictEqual(state.waits, [20 * restFactor])
+  })
+
+  it("looks at once when something begins after a rest, and soon after", () => {
+    const { rest, state, sweeper } = machine()
+    sweeper.start()
+    sweeper.wake()
+    assert.strictEqual(state.looks, 0)
+    rest()
+    sweeper.wake()
+    assert.strictEqual(state.looks, 1)
+    sweeper.wake()
+    assert.strictEqual(state.looks, 1)
+    assert.deepStrictEqual(state.waits, [20])
+  })
+
+  it("looks at nothing once it was stopped", () => {
+    const { rest, state, sweeper } = machine()
+    sweeper.start()
+    rest()
+    sweeper.stop()
+    state.due()
+    sweeper.wake()
+    assert.strictEqual(state.looks, 0)
+  })
+})

@@ -1,0 +1,67 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Schema from "effect/Schema"
+import * as JsonText from "../../src/os/JsonText.ts"
+
+const isJson = (text: string): boolean => {
+  try {
+    JSON.parse(text)
+    return true
+  } catch {
+    return false
+  }
+}
+
+describe("JsonText", () => {
+  const mistakes: ReadonlyArray<readonly [string, number, RegExp]> = [
+    ["", 1, /empty/],
+    ["{\n  \"a\": 1, // why\n  \"b\": 2\n}", 2, /no comments/],
+    ["{\n  # why\n}", 2, /no comments/],
+    ["{\n  \"a\": [\n    1,\n  ]\n}", 3, /remove the comma before the closing \]/],
+    ["{\n  \"a\": 1,\n\n}", 2, /remove the comma before the closing }/],
+    ["{\n  \"a\": 1\n  \"b\": 2\n}", 3, /a comma is missing before/],
+    ["{ \"a\": 1,, \"b\": 2 }", 1, /a comma too many/],
+    ["{ \"a\" 1 }", 1, /a colon is missing/],
+    ["{ \"a\": }", 1, /a value is missing/],
+    ["{ a: 1 }", 1, /the name of a setting must be in double quotes/],
+    ["{ \"a\": 'b' }", 1, /a value must be in double quotes/],
+    ["{ \"a\": \"C:\\x\" }", 1, /not closed, or has a/],
+    ["{ \"a\": 1 } }", 1, /more text after the end/]
+  ]
+  for (const [text, line, cause] of mistakes) {
+    it(`names line and cause of ${JSON.stringify(text)}`, () => {
+      const mistake = JsonText.mistake(text)
+      assert.strictEqual(mistake?.line, line)
+      assert.match(mistake?.cause ?? "", cause)
+    })
+  }
+
+  const pieces = [
+    "{",
+    "}",
+    "[",
+    "]",
+    ",",
+    ":",
+    "\"a\"",
+    "\"\\u00e9\"",
+    "1",
+    "-0.5e3",
+    "01",
+    "true",
+    "nul",
+    " ",
+    "\n",
+    "/"
+  ]
+  it.prop("finds a mistake exactly where JSON.parse fails", [
+    Schema.Array(Schema.Literals(pieces)).check(Schema.isMaxLength(12))
+  ], ([parts]) => {
+    const text = parts.join("")
+    assert.strictEqual(JsonText.mistake(text) === undefined, isJson(text), text)
+  }, { arbitrary: { runs: 5000, seed: 1 } })
+
+  it.prop("finds none in what is JSON, however it is written", [Schema.Json], ([value]) => {
+    assert.isUndefined(JsonText.mistake(JSON.stringify(value)))
+    assert.isUndefined(JsonText.mistake(JSON.stringify(value, undefined, 2)))
+  })
+})

@@ -1,0 +1,44 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Os from "node:os"
+import * as SystemError from "../../src/os/SystemError.ts"
+
+const failed = (code: string) => Object.assign(new Error(`${code}: no`), { code })
+
+describe("SystemError", () => {
+  it("names cause and remedy for a port that only some may use", () => {
+    const refused = SystemError.ofListener("EACCES", { host: "127.0.0.1", port: 80 })
+    assert.match(refused ?? "", /^no permission to listen on port 80 .* from 1024 on, or grant CAP_NET_BIND_SERVICE/)
+    assert.notInclude(SystemError.ofListener("EACCES", { host: "127.0.0.1", port: 8080 }) ?? "", "1024")
+    assert.include(SystemError.ofListener("EMFILE", { host: "127.0.0.1", port: 8080 }) ?? "", "ulimit -n")
+  })
+
+  it("says what to do about a port that another process has", () => {
+    const taken = SystemError.ofListener("EADDRINUSE", { host: "127.0.0.1", port: 8080 })
+    assert.strictEqual(taken, "port 8080 is in use (127.0.0.1); end the process that has it, or take another port")
+  })
+
+  it("lists the addresses that there are in place of a missing one", () => {
+    const missing = SystemError.ofListener("EADDRNOTAVAIL", { host: "10.77.0.1", port: 80 })
+    assert.match(missing ?? "", /^this machine does not have the address 10\.77\.0\.1; it has .*127\.0\.0\.1 \(lo/)
+  })
+
+  it("says what to do about files, and keeps what it does not know", () => {
+    const told = (code: string) => SystemError.ofFile(failed(code), "/data")
+    assert.include(told("ENOSPC"), "free some space for /data")
+    assert.include(told("EROFS"), "read-only")
+    assert.include(told("EMFILE"), "ulimit -n")
+    assert.strictEqual(told("EISDIR"), "EISDIR: no")
+    assert.strictEqual(told("ENOENT"), "ENOENT: no")
+    const lost = SystemError.ofFile(failed("ENOENT"), `${Os.tmpdir()}/not/there`)
+    assert.include(lost, `the folder ${Os.tmpdir()}/not does not exist; make it`)
+  })
+
+  it("names the owner of a folder that this process may not use", () => {
+    const own = process.geteuid?.() ?? 0
+    assert.include(SystemError.ofFile(failed("EACCES"), Os.tmpdir()), `user ${own}`)
+    assert.match(
+      SystemError.ofFile(failed("EACCES"), `${Os.tmpdir()}/not/there`),
+      new RegExp(`${Os.tmpdir()}\\b(?!/not)`)
+    )
+  })
+})

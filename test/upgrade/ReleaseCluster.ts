@@ -1,0 +1,305 @@
+/** A cluster that releases itself, in virtual time: real catalogs and the real shell on every node, with an infrastructure, a source and
+ * calls in memory. The node `a` takes turns with `A`. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
+import * as Metric from "effect/Metric"
+import * as Option from "effect/Option"
+import * as References from "effect/References"
+import { Catalog } from "../../src/catalog/Catalog.ts"
+import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
+import type * as Release from "../../src/rollout/Release.ts"
+import { Figures } from "../../src/telemetry/stats/Figures.ts"
+import type * as Commands from "../../src/upgrade/Commands.ts"
+import { Infrastructure, InfrastructureError, type Launch } from "../../src/upgrade/Infrastructure.ts"
+import { type Announced, OwnNode } from "../../src/upgrade/OwnNode.ts"
+import * as Platform from "../../src/upgrade/Platform.ts"
+import * as Program from "../../src/upgrade/Program.ts"
+import { ReleaseSource, type SourceError } from "../../src/upgrade/ReleaseSource.ts"
+import * as UpgradeNode from "../../src/upgrade/UpgradeNode.ts"
+import { type Status, type UpgradeRefused, Upgrades } from "../../src/upgrade/Upgrades.ts"
+import { CatalogCluster } from "../catalog/CatalogCluster.ts"
+
+export const programOf = (version: string): Program.Program => ({
+  version,
+  digest: `sha256:${version.replaceAll(/\D/g, "").padStart(64, "a")}`,
+  location: `releases/shoal-${version}.tgz`
+})
+
+interface Begun {
+  readonly launch: Launch
+  isStarted: boolean
+  ended: string | undefined
+}
+
+export class ReleaseCluster {
+  readonly cluster: CatalogCluster
+  /** in the order in which nodes of the first release were there */
+  readonly services = new Map<string, Upgrades["Service"]>()
+  readonly versions = new Map<string, string>()
+  /** which nodes take calls at the address of their place */
+  readonly serving = new Set<string>()
+  readonly launches = new Map<string, Begun>()
+  /** the events of releases */
+  readonly announced: Array<Announced> = []
+  /** the steps in the log */
+  readonly logged: Array<unknown> = []
+  readonly metrics: Metric.MetricRegistry = new Map()
+  /** nodes whose process has ended, in this order */
+  readonly gone: Array<string> = []
+  /** the least number of nodes that served at a time */
+  leastServing = Infinity
+  /** what the source has */
+  offered: Program.Program | undefined
+  /** The source has it every other time, as a cache with an old copy would. */
+  isFlickering = false
+  private asked = 0
+  /** Functions do not start on nodes that were launched. */
+  isUnable = false
+  /** why a program does not start */
+  broken: string | undefined
+  sourceError: SourceError | undefined
+  /** of the calls of the new release */
+  errors = 0
+  callsEveryMs = 50
+  epoch = 1
+  private readonly since = new Map<string, number>()
+  private readonly settings: UpgradeNode.Settings
+
+  constructor(
+    ids: ReadonlyArray<string>,
+    plan: Partial<Release.Plan> = {},
+    options: { readonly announce?: boolean; readonly isInPlace?: boolean } = {}
+  ) {
+    const { announce = false } = options
+    this.isInPlace = options.isInPlace ?? false
+    this.settings = {
+      policy: "minor",
+      announce,
+      plan: { shares: [1000, 5000], holdMs: 2000, calls: 10, byHand: false, deadlineMs: 600_000, ...plan }
+    }
+    this.cluster = new CatalogCluster({ seed: 1, ids, kinds: [Platform.kind] })
+    for (const id of ids) {
+      this.versions.set(id, "0.2.0")
+      this.serving.add(id)
+      this.cluster.metas.set(id, { release: "0.2.0", eligible: true })
+    }
+    this.cluster.tellMembers()
+    this.cluster.world.runFor(100)
+    this.cluster.reign(1, ids[0] ?? "")
+    this.cluster.world.runFor(500)
+    for (const id of ids) this.drive(id, undefined)
+    this.cluster.world.runFor(100)
+  }
+  readonly isInPlace: boolean
+
+  successor(id: string): string {
+    if (this.isInPlace) return id
+    return id === id.toLowerCase() ? id.toUpperCase() : id.toLowerCase()
+  }
+
+  /** The process of a node is gone; the others know. */
+  end(id: string): void {
+    if (!this.cluster.nodes.has(id)) return
+    for (const begun of this.launches.values()) {
+      if (begun.launch.name === id && begun.isStarted) begun.ended ??= "it was ended"
+    }
+    this.serving.delete(id)
+    this.gone.push(id)
+    this.leastServing = Math.min(this.leastServing, this.serving.size)
+    this.services.delete(id)
+    this.cluster.kill(id)
+    this.settle()
+  }
+
+  /** All know who is there, and the oldest that may be is master. */
+  private settle(): void {
+    if (this.cluster.nodes.size === 0) return
+    this.cluster.tellMembers()
+    const view = this.cluster.viewOf([...this.cluster.nodes.keys()][0] ?? "")
+    if (view.reign !== undefined && this.cluster.nodes.get(view.reign.id)?.bootId === view.reign.bootId) {
+      this.epoch = Math.max(this.epoch, view.reign.epoch)
+      return
+    }
+    this.epoch = Math.max(this.epoch, view.reign?.epoch ?? 0) + 1
+    const next = [...this.cluster.nodes.keys()].find((id) => this.cluster.metas.get(id)?.eligible)
+    if (next !== undefined) this.cluster.reign(this.epoch, next)
+  }
+
+  private begin({ id, installed, name }: Launch): void {
+    const { version } = installed.program
+    const begun = this.launches.get(id)
+    if (begun === undefined || begun.ended !== undefined) return
+    begun.isStarted = true
+    this.versions.set(name, version)
+    this.cluster.metas.set(name, { release: version, eligible: false })
+    this.cluster.start(name, undefined, true)
+    this.cluster.tellMembers()
+    const view = this.cluster.viewOf([...this.cluster.nodes.keys()][0] ?? "")
+    if (view.reign !== undefined) this.cluster.reign(view.reign.epoch, view.reign.id)
+    if (this.isInPlace) this.serving.add(name)
+    this.drive(name, id)
+  }
+
+  private readonly logger = Logger.make(({ fiber }) => {
+    const { step } = fiber.getRef(References.CurrentLogAnnotations)
+    if (step !== undefined) this.logged.push(step)
+  })
+
+  private readonly figures = Figures.of({
+    of: (names) =>
+      Effect.sync(() =>
+        new Map(names.map((stage) => {
+          const { now } = this.cluster.world
+          if (!this.since.has(stage)) this.since.set(stage, now)
+          const total = Math.floor((now - (this.since.get(stage) ?? 0)) / this.callsEveryMs)
+          const errors = stage.endsWith("/next") ? Math.round(total * this.errors) : 0
+          return [stage, { total, errors, p50Ms: 1, p99Ms: 1 }]
+        }))
+      )
+  })
+
+  private readonly source = ReleaseSource.of({
+    name: "releases",
+    pauseMs: () => 1000,
+    newest: (running) =>
+      Effect.suspend(() =>
+        this.isFlickering && this.asked++ % 2 === 0
+          ? Effect.succeedNone
+          : this.sourceError === undefined
+          ? Effect.succeed(Option.filter(Option.fromUndefinedOr(this.offered), ({ version }) => version > running))
+          : Effect.fail(this.sourceError)
+      ),
+    find: (version) =>
+      Effect.sync(() => Option.filter(Option.fromUndefinedOr(this.offered), (one) => one.version === version)),
+    install: (program) => Effect.succeed({ program, entry: "shoal.js" }),
+    keep: () => Effect.void
+  })
+
+  private infrastructure(): Infrastructure["Service"] {
+    return Infrastructure.of({
+      name: "memory",
+      by: "node",
+      successor: (name) => this.successor(name),
+      launch: (launch) =>
+        Effect.suspend(() => {
+          if (this.launches.has(launch.id)) return Effect.void
+          const isBroken = this.broken !== undefined && launch.installed.program.version !== "0.2.0"
+          if (this.broken === "slow") return Effect.never
+          if (this.broken === "refused") {
+            return Effect.fail(new InfrastructureError({ reason: "refused", message: "no room" }))
+          }
+          this.launches.set(launch.id, { launch, isStarted: false, ended: isBroken ? this.broken : undefined })
+          if (!isBroken && !this.isInPlace) this.cluster.world.after(300, () => this.begin(launch))
+          return Effect.void
+        }),
+      list: Effect.sync(() =>
+        [...this.launches.values()].map(({ ended, launch }) => ({
+          id: launch.id,
+          state: ended === undefined ? "running" as const : "ended" as const,
+          detail: ended
+        }))
+      ),
+      end: (id) =>
+        Effect.sync(() => {
+          const begun = this.launches.get(id)
+          if (begun !== undefined && begun.ended === undefined) {
+            this.cluster.world.after(0, () => this.end(begun.launch.name))
+          }
+        })
+    })
+  }
+
+  private ownOf(id: string, launch: string | undefined): OwnNode["Service"] {
+    const version = this.versions.get(id) ?? ""
+    return OwnNode.of({
+      name: id,
+      version,
+      installed: { program: Program.installed("0.2.0"), entry: "shoal.js" },
+      launch,
+      isReady: Effect.sync(() => !this.isUnable),
+      setEligible: (eligible) =>
+        Effect.sync(() =>
+          void this.cluster.world.after(0, () => {
+            this.cluster.metas.set(id, { release: version, eligible })
+            this.settle()
+          })
+        ),
+      announce: (step) => Effect.sync(() => void this.announced.push(step)),
+      takeAddress: Effect.sync(() => void this.serving.add(id)),
+      leave: Effect.andThen(
+        Effect.sync(() => {
+          this.cluster.world.after(200, () => {
+            this.end(id)
+            const next = [...this.launches.values()].find(({ ended, isStarted, launch }) =>
+              launch.name === id && ended === undefined && !isStarted && launch.installed.program.version !== version
+            )
+            if (this.isInPlace && next !== undefined) this.cluster.world.after(300, () => this.begin(next.launch))
+          })
+        }),
+        Effect.never
+      )
+    })
+  }
+
+  private drive(id: string, launch: string | undefined): void {
+    const { cluster } = this
+    const node = cluster.node(id)
+    cluster.fork(
+      Effect.scoped(Effect.gen({ self: this }, function*() {
+        while (node.catalog === undefined) yield* Effect.sleep(1)
+        const layer = UpgradeNode.layer(this.settings).pipe(Layer.provide([
+          Layer.succeed(Figures, this.figures),
+          Layer.succeed(Catalog, node.catalog),
+          Layer.succeed(ClusterManager, cluster.manager(id)),
+          Layer.succeed(ReleaseSource, this.source),
+          Layer.succeed(Infrastructure, this.infrastructure()),
+          Layer.succeed(OwnNode, this.ownOf(id, launch))
+        ]))
+        this.services.set(id, Context.get(yield* Layer.build(layer), Upgrades))
+        while (cluster.nodes.get(id) === node) yield* Effect.sleep(1)
+      })).pipe(Effect.provide(Logger.layer([this.logger])), Effect.provideService(Metric.MetricRegistry, this.metrics))
+    )
+  }
+
+  runFor(ms: number): void {
+    this.cluster.world.runFor(ms)
+  }
+
+  /** What a person says at a node. */
+  tell(id: string, command: Commands.Command): Status {
+    return this.cluster.get(this.service(id).tell(command))
+  }
+
+  refused(id: string, command: Commands.Command): UpgradeRefused {
+    return this.cluster.error(this.service(id).tell(command))
+  }
+
+  status(id: string): Status {
+    return this.cluster.get(this.service(id).status)
+  }
+
+  private service(id: string): Upgrades["Service"] {
+    const service = this.services.get(id)
+    if (service === undefined) throw new Error(`${id} has no releases`)
+    return service
+  }
+
+  /** What the record says at the first node. */
+  get platform(): Platform.Platform {
+    const [id = ""] = this.cluster.nodes.keys()
+    return Option.getOrElse(
+      this.cluster.get(this.cluster.catalog(id).value(Platform.kind, Platform.name)),
+      () => Platform.empty
+    )
+  }
+
+  get steps(): ReadonlyArray<string> {
+    return (this.platform.upgrade?.steps ?? []).map(({ at, text }) => `${Math.round(at)} ${text}`)
+  }
+
+  get alive(): ReadonlyArray<string> {
+    return [...this.cluster.nodes.keys()].map((id) => `${id} ${this.versions.get(id)}`).sort()
+  }
+}

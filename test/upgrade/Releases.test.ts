@@ -1,0 +1,180 @@
+/** Whole releases of the platform in a simulated cluster, with real catalogs and the real shell on every node. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import { toStatus } from "../../src/admin/Releases.ts"
+import * as ReleaseWords from "../../src/admin/ReleaseWords.ts"
+import * as Metrics from "../../src/upgrade/Metrics.ts"
+import * as Places from "../../src/upgrade/Places.ts"
+import { programOf, ReleaseCluster } from "./ReleaseCluster.ts"
+
+const ids = ["a", "b", "c"]
+const next = programOf("0.3.0")
+
+/** Lets the source offer a higher release, and time pass. */
+const released = (cluster: ReleaseCluster, ms = 60_000): ReleaseCluster => {
+  cluster.offered = next
+  cluster.runFor(ms)
+  return cluster
+}
+
+describe("a cluster with a source of releases", () => {
+  it("replaces node after node by those of a higher release, the master last", () => {
+    const cluster = released(new ReleaseCluster(ids))
+    assert.deepStrictEqual(cluster.alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
+    assert.strictEqual(cluster.serving.size, 3)
+    assert.isAtLeast(cluster.leastServing, 3)
+    assert.deepStrictEqual(cluster.gone.at(-1), "a")
+    assert.strictEqual(cluster.platform.upgrade?.release.verdict?.reason, "judged")
+    // there is a way back for a while
+    assert.isFalse(cluster.platform.upgrade?.final)
+  })
+
+  it("tells each step in the log, by a metric and as an event", () => {
+    const cluster = released(new ReleaseCluster(ids))
+    const steps = (cluster.platform.upgrade?.steps ?? []).map(({ text }) => text)
+    const { count } = Effect.runSync(
+      Effect.provideService(Metric.value(Metrics.steps), Metric.MetricRegistry, cluster.metrics)
+    )
+    assert.isAbove(steps.length, 10)
+    assert.deepStrictEqual(cluster.logged, steps)
+    assert.deepStrictEqual(cluster.announced.map(({ text }) => text), steps)
+    assert.strictEqual(count, steps.length)
+  })
+
+  it("begins only when the source has said the same twice", () => {
+    const cluster = new ReleaseCluster(ids)
+    cluster.isFlickering = true
+    assert.isUndefined(released(cluster, 10_000).platform.upgrade)
+    cluster.isFlickering = false
+    assert.isDefined(released(cluster, 3000).platform.upgrade)
+  })
+
+  it("only tells of it when it is to be announced", () => {
+    const cluster = released(new ReleaseCluster(ids, {}, { announce: true }))
+    assert.deepStrictEqual([cluster.platform.found, cluster.platform.upgrade], [next, undefined])
+    cluster.tell("b", { _tag: "apply" })
+    cluster.runFor(60_000)
+    assert.deepStrictEqual(cluster.alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
+  })
+
+  it("gives up one that fails more often, and does not try it again until somebody says so", () => {
+    const cluster = new ReleaseCluster(ids)
+    cluster.errors = 0.3
+    released(cluster)
+    assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+    assert.match(cluster.platform.failed[0]?.reason ?? "", /^\d+ of \d+ calls failed, with 0\.2\.0 0 of/)
+    const { steps } = cluster
+    cluster.errors = 0
+    cluster.runFor(60_000)
+    assert.deepStrictEqual(cluster.steps, steps)
+    cluster.tell("c", { _tag: "retry" })
+    cluster.runFor(60_000)
+    assert.deepStrictEqual(cluster.alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
+  })
+
+  for (const broken of ["SyntaxError: unexpected token", "refused"]) {
+    it(`gives up one that does not start (${broken}), with the reason`, () => {
+      const cluster = new ReleaseCluster(ids)
+      cluster.broken = broken
+      released(cluster)
+      assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+      assert.match(cluster.platform.failed[0]?.reason ?? "", /^[BC] failed: (SyntaxError|no room)/)
+      assert.strictEqual(cluster.launches.size, broken === "refused" ? 0 : 3)
+      const { release } = toStatus(cluster.status("a"))
+      assert.isNotNull(release)
+      assert.match(ReleaseWords.standing(release), /given up, because [BC] failed: (SyntaxError|no room)/)
+    })
+  }
+
+  for (
+    const [why, broken, reason] of [
+      ["although calls arrive", undefined, "it was not promoted by the deadline"],
+      ["because its nodes are never started", "slow", "no node was ready by the deadline"]
+    ] as const
+  ) {
+    it(`goes back at the deadline when a release stands still ${why}`, () => {
+      const cluster = new ReleaseCluster(ids, { holdMs: 60_000, deadlineMs: 20_000 })
+      cluster.broken = broken
+      released(cluster, 40_000)
+      assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+      assert.strictEqual(cluster.platform.failed[0]?.reason, reason)
+    })
+  }
+
+  it("pauses at the deadline when there were no calls to judge it by", () => {
+    const cluster = new ReleaseCluster(ids, { deadlineMs: 30_000 })
+    cluster.callsEveryMs = Infinity
+    released(cluster)
+    assert.deepInclude(cluster.platform.upgrade?.release, { phase: "paused", paused: "no-traffic" })
+    assert.strictEqual(cluster.serving.size, 3)
+    cluster.tell("a", { _tag: "abort" })
+    cluster.runFor(10_000)
+    assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+  })
+
+  it("needs no calls where that was set, but a node that can run functions", () => {
+    const plan = { calls: 0, deadlineMs: 400_000 }
+    const cluster = new ReleaseCluster(ids, plan)
+    cluster.callsEveryMs = Infinity
+    assert.deepStrictEqual(released(cluster).alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
+    const unable = new ReleaseCluster(ids, plan)
+    unable.callsEveryMs = Infinity
+    unable.isUnable = true
+    released(unable, 500_000)
+    assert.deepStrictEqual(unable.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+    assert.match(unable.platform.failed[0]?.reason ?? "", /was not ready within 300 s/)
+  })
+
+  it("of one node is released too, and one whose nodes restart in place", () => {
+    assert.deepStrictEqual(released(new ReleaseCluster(["a"])).alive, ["A 0.3.0"])
+    const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }))
+    assert.deepStrictEqual(cluster.alive, ["a 0.3.0", "b 0.3.0", "c 0.3.0"])
+    assert.isAtLeast(cluster.leastServing, 2)
+    assert.deepStrictEqual(released(new ReleaseCluster(["a"], {}, { isInPlace: true })).alive, ["a 0.3.0"])
+  })
+
+  it("rolls back to the running release after an upgrade that failed in between", () => {
+    const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }), 25_000)
+    for (const [version, errors] of [["0.4.0", 0.3], ["0.5.0", 0]] as const) {
+      cluster.offered = programOf(version)
+      cluster.errors = errors
+      cluster.runFor(25_000)
+    }
+    assert.deepStrictEqual(cluster.alive, ["a 0.5.0", "b 0.5.0", "c 0.5.0"])
+    cluster.tell("a", { _tag: "abort" })
+    cluster.runFor(15_000)
+    assert.deepStrictEqual(cluster.alive, ["a 0.3.0", "b 0.3.0", "c 0.3.0"])
+  })
+
+  it("replaces a node that an earlier upgrade left behind, but not one that an operator upgraded", () => {
+    const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }), 25_000)
+    cluster.offered = programOf("0.4.0")
+    while (cluster.platform.upgrade?.program.version !== "0.4.0") cluster.runFor(10)
+    const { upgrade } = cluster.platform
+    const nodes = ["0.2.0", "0.4.0", "0.9.0"].map((version) => (
+      { name: `on-${version}`, version, run: 1, eligible: true, isAlive: true }
+    ))
+    const outdated = Places.othersThan("0.4.0", upgrade, { at: 0, nodes, successor: (name) => name })
+    assert.deepStrictEqual(outdated.map(({ version }) => version), ["0.2.0"])
+  })
+
+  it("stays aborted when a canary that was still starting joins afterwards", () => {
+    const cluster = new ReleaseCluster(ids)
+    cluster.offered = next
+    while (cluster.launches.size === 0) cluster.runFor(10)
+    cluster.tell("a", { _tag: "abort" })
+    cluster.runFor(3000)
+    assert.include(cluster.alive, "B 0.3.0")
+    assert.strictEqual(cluster.platform.upgrade?.release.phase, "over")
+    cluster.runFor(12_000)
+    assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+  })
+
+  it("goes back in place", () => {
+    const cluster = new ReleaseCluster(ids, {}, { isInPlace: true })
+    cluster.errors = 0.3
+    assert.deepStrictEqual(released(cluster).alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+    assert.strictEqual(cluster.platform.upgrade?.release.phase, "over")
+  })
+})

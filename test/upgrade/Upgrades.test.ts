@@ -1,0 +1,57 @@
+/** What people may ask of a release of the platform, at any node of a simulated cluster. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Program from "../../src/upgrade/Program.ts"
+import * as Upgrade from "../../src/upgrade/Upgrade.ts"
+import { programOf, ReleaseCluster } from "./ReleaseCluster.ts"
+
+const program = programOf("0.3.0")
+
+/** A source that has a release, of which the cluster only tells. */
+const offered = () => {
+  const cluster = new ReleaseCluster(["a", "b", "c"], {}, { announce: true })
+  cluster.offered = program
+  return cluster
+}
+
+describe("a release of the platform", () => {
+  it("begins when a person asks any node for what the source has, and is seen at every node", () => {
+    const cluster = new ReleaseCluster(["a", "b", "c"], {}, { announce: true })
+    assert.strictEqual(cluster.refused("b", { _tag: "apply" }).reason, "no-release")
+    cluster.offered = program
+    assert.match(cluster.refused("c", { _tag: "apply", version: "9.0.0" }).message, /9\.0\.0/)
+    cluster.tell("c", { _tag: "apply", version: "0.3.0" })
+    cluster.runFor(500)
+    for (const id of ["a", "b", "c"]) {
+      const { found, running, upgrade } = cluster.status(id)
+      assert.deepStrictEqual([running, found], ["0.2.0", undefined])
+      assert.deepInclude(upgrade, { program, former: Program.installed("0.2.0"), last: "a" })
+    }
+    assert.strictEqual(cluster.refused("a", { _tag: "apply" }).reason, "running")
+  })
+
+  it("that was given up is not released again until a person says retry", () => {
+    const cluster = offered()
+    cluster.tell("c", { _tag: "apply" })
+    const { failed, upgrade } = cluster.tell("b", { _tag: "abort" })
+    assert.deepInclude(failed[0], { version: "0.3.0", digest: program.digest })
+    assert.strictEqual(upgrade?.release.phase, "returning")
+    assert.match(cluster.refused("b", { _tag: "promote" }).message, /decided already: returned/)
+    cluster.runFor(5000)
+    assert.match(cluster.refused("b", { _tag: "apply" }).message, /a person asked for the way back.*retry/)
+    assert.strictEqual(cluster.tell("b", { _tag: "retry" }).upgrade?.release.phase, "growing")
+  })
+
+  it("gives a share of the calls to the new nodes that are ready, and none when it goes back", () => {
+    const launch = { id: "0".repeat(16), replaces: "b", name: "b.b", version: "0.3.0", at: 0, state: "ready" } as const
+    const { upgrade } = offered().tell("c", { _tag: "apply" })
+    assert.isDefined(upgrade)
+    if (upgrade === undefined) return
+    assert.isUndefined(Upgrade.canariesOf({ ...upgrade, launches: [{ ...launch, state: "asked" }] }))
+    const ready = { ...upgrade, launches: [launch, { ...launch, name: "c.b", state: "failed" as const }] }
+    assert.deepStrictEqual(Upgrade.canariesOf(ready), { nodes: ["b.b"], share: 1000, stage: "0.3.0/1/0" })
+    // half of all calls are too many for one node of three
+    const half = { ...ready, release: { ...upgrade.release, stage: 1 } }
+    assert.strictEqual(Upgrade.canariesOf(half)?.share, 2500)
+    assert.isUndefined(Upgrade.canariesOf({ ...ready, release: { ...upgrade.release, phase: "returning" } }))
+  })
+})
