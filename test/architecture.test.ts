@@ -39,7 +39,7 @@ const examples: ReadonlyArray<Example> = [
       { "src/swim/Swim.ts": `import * as Packet from "../wire/Packet.ts"` },
       { "src/wire/Packet.ts": `export type { Node } from "../node/Node.ts"` },
       { "src/cluster/Role.ts": `type Route = import("../functions/Router.ts").Route` },
-      { "src/rollout/Rollout.ts": `const node = () => import("../node/Node.ts")` },
+      { "src/rollout/RolloutRecord.ts": `const node = () => import("../node/Node.ts")` },
       { "src/executor/Call.ts": `import "../cluster/Store.ts"` },
       { "src/gateway/Gateway.ts": `import "../catalog/Catalog.ts"` },
       { "src/testing/World.ts": `import "../node/Node.ts"` },
@@ -110,7 +110,7 @@ const examples: ReadonlyArray<Example> = [
       { "src/swim/Prng.ts": "const seed = Math.random()" },
       { "src/cluster/Reign.ts": "/** PURE. */\nconst now = DateTime.nowUnsafe()" },
       { "src/wire/Packet.ts": "setTimeout(send, 1)" },
-      { "src/rollout/Rollout.ts": "/** PURE. */\nconst cwd = process.cwd()" }
+      { "src/rollout/RolloutRecord.ts": "/** PURE. */\nconst cwd = process.cwd()" }
     ],
     good: [
       { "src/swim/Swim.ts": "const size = Math.max(1, state.process)" },

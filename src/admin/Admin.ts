@@ -11,7 +11,7 @@ import * as Layer from "effect/Layer"
 import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import type { OldNodes } from "../catalog/Carried.ts"
+import type { OldNodes } from "../catalog/Assets.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import type { Invalid, NotDurable, NotFound } from "../catalog/CatalogRpc.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
@@ -22,33 +22,33 @@ import type { Keys, KeysUnready, Step } from "../cluster/keys/Keys.ts"
 import * as ClusterView from "../cluster/state/ClusterView.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as ProcessVariables from "../functions/ProcessVariables.ts"
-import type { NotStarted, Starter } from "../functions/Trials.ts"
+import type { NotStarted, Starter } from "../functions/StartupCheck.ts"
 import type { KeyringError } from "../membership/Keyring.ts"
 import type { Membership } from "../membership/Membership.ts"
-import * as Rollout from "../rollout/Rollout.ts"
-import type { RolloutRefused } from "../rollout/Rollouts.ts"
-import type * as Rollouts from "../rollout/Rollouts.ts"
+import type { RolloutRefused } from "../rollout/RolloutController.ts"
+import type * as RolloutController from "../rollout/RolloutController.ts"
+import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as Member from "../swim/Member.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
-import type { Figures } from "../telemetry/stats/Figures.ts"
+import type { Figures } from "../telemetry/stats/CallStats.ts"
 import type { UpgradeRefused, Upgrades } from "../upgrade/Upgrades.ts"
-import { Administration, type Reply, type Request } from "./Administration.ts"
+import * as AdminError from "./AdminError.ts"
+import { badRequest, decodeBody, json, maxDetail } from "./AdminError.ts"
+import { AdminHandler, type Reply, type Request } from "./AdminHandler.ts"
 import * as Listings from "./Listings.ts"
 import * as LogRoute from "./LogRoute.ts"
-import * as Refusal from "./Refusal.ts"
-import { badRequest, decodeBody, json, maxDetail } from "./Refusal.ts"
-import * as ReignRecord from "./ReignRecord.ts"
-import * as ReleaseRoutes from "./Releases.ts"
-import * as RolloutRoutes from "./Rollouts.ts"
-import * as Shapes from "./Shapes.ts"
-import * as Verdict from "./Verdict.ts"
+import * as ReignRecorder from "./ReignRecorder.ts"
+import * as RolloutRoutes from "./RolloutRoutes.ts"
+import * as Schemas from "./Schemas.ts"
+import * as StartupError from "./StartupError.ts"
+import * as ReleaseRoutes from "./UpgradeRoutes.ts"
 
-const DeployBody = Schema.fromJsonString(Shapes.Deploy)
-const RemoveBody = Schema.fromJsonString(Shapes.Remove)
+const DeployBody = Schema.fromJsonString(Schemas.Deploy)
+const RemoveBody = Schema.fromJsonString(Schemas.Remove)
 
 /** What a deploy in steps begins once its version is in the catalog; nothing where it replaces no other one. */
 const steps = Effect.fnUntraced(function*(
-  { alias, rollout, service }: typeof Shapes.Deploy.Type,
+  { alias, rollout, service }: typeof Schemas.Deploy.Type,
   { rollouts }: Asked
 ) {
   if (rollout === undefined) return undefined
@@ -76,15 +76,15 @@ const deploy = Effect.fnUntraced(function*(body: Uint8Array | undefined, asked: 
   const warnings = ProcessVariables.warnings(env ?? {})
   const bundle = typescript ? yield* withoutTypes(sent, strip) : sent
   const stepping = yield* steps(wanted, asked)
-  const alias = stepping === undefined ? wanted.alias : Rollout.alias
+  const alias = stepping === undefined ? wanted.alias : RolloutRecord.alias
   const deployment = { name: service, bundle, env, limits, alias }
   const { self } = yield* (yield* ClusterManager).view
   const answer = Effect.fnUntraced(
-    function*(manifest: Manifest.Manifest, more: Pick<Shapes.Deployed, "started">) {
+    function*(manifest: Manifest.Manifest, more: Pick<Schemas.Deployed, "started">) {
       const { members } = yield* (yield* ClusterManager).view
       const nodes = members.filter((member) => member.status === "alive").map((member): string => member.id).sort()
       const begun = stepping === undefined ? {} : yield* stepping.begin(manifest)
-      const deployed: Shapes.Deployed = { name: manifest.name, version: manifest.version, nodes, ...more, ...begun }
+      const deployed: Schemas.Deployed = { name: manifest.name, version: manifest.version, nodes, ...more, ...begun }
       return yield* json(200, warnings.length === 0 ? deployed : { ...deployed, warnings })
     }
   )
@@ -98,7 +98,7 @@ const deploy = Effect.fnUntraced(function*(body: Uint8Array | undefined, asked: 
   )
 })
 
-const withoutTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<Uint8Array, Refusal.Refusal> =>
+const withoutTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<Uint8Array, AdminError.AdminError> =>
   strip === undefined
     ? Effect.fail(badRequest("typescript: this node takes JavaScript only"))
     : Effect.mapError(
@@ -114,7 +114,7 @@ const notStarted = Effect.fnUntraced(function*(error: NotStarted, alias: string)
   const serving = record === undefined ? undefined : CatalogState.current(record, alias)?.version
   const more = { name, version, node: self, cause, tookMs, serving: serving ?? null }
   if (cause === "capacity" || cause === "closed") {
-    return yield* new Refusal.Refusal({
+    return yield* new AdminError.AdminError({
       status: 503,
       component: "executor",
       reason: cause === "capacity" ? "no-capacity" : "draining",
@@ -123,9 +123,9 @@ const notStarted = Effect.fnUntraced(function*(error: NotStarted, alias: string)
       more
     })
   }
-  const { error: what, remedy, source } = Verdict.of(error)
+  const { error: what, remedy, source } = StartupError.of(error)
   const where = source === undefined ? "" : ` (${source.file}:${source.line}:${source.column})`
-  return yield* new Refusal.Refusal({
+  return yield* new AdminError.AdminError({
     status: 422,
     component: "executor",
     reason: "start-failed",
@@ -142,24 +142,24 @@ const notStarted = Effect.fnUntraced(function*(error: NotStarted, alias: string)
   })
 })
 
-const PartsBody = Schema.fromJsonString(Shapes.Parts)
+const PartsBody = Schema.fromJsonString(Schemas.Parts)
 
 /** Which parts of a function's files a client has to send before it deploys. */
 const missingParts = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
   const { digests } = yield* decodeBody(PartsBody, body, `{ "digests": ["SHA256"] }`)
-  const missing: Shapes.Missing = { missing: yield* (yield* Catalog).missingParts(digests) }
+  const missing: Schemas.Missing = { missing: yield* (yield* Catalog).missingParts(digests) }
   return yield* json(200, missing)
 })
 
 const receivePart = Effect.fnUntraced(function*(digest: string, body: Uint8Array | undefined) {
   yield* (yield* Catalog).receivePart(digest, body ?? new Uint8Array(0))
-  return yield* json(200, { digest } satisfies Shapes.Received)
+  return yield* json(200, { digest } satisfies Schemas.Received)
 })
 
 const remove = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
   const { functionName } = yield* decodeBody(RemoveBody, body, `{ "functionName": "hello" }`)
   yield* (yield* Catalog).remove(functionName)
-  return yield* json(200, { name: functionName, removed: true } satisfies Shapes.Removed)
+  return yield* json(200, { name: functionName, removed: true } satisfies Schemas.Removed)
 })
 
 const leaving = Effect.fnUntraced(function*(leave: Effect.Effect<void>) {
@@ -168,17 +168,17 @@ const leaving = Effect.fnUntraced(function*(leave: Effect.Effect<void>) {
     Effect.tapCause((cause) => Effect.logError("leaving failed", cause)),
     Effect.ignoreCause
   ))
-  return yield* json(202, { self, leaving: true } satisfies Shapes.Leaving)
+  return yield* json(202, { self, leaving: true } satisfies Schemas.Leaving)
 })
 
-const HandoverBody = Schema.fromJsonString(Shapes.Handover)
+const HandoverBody = Schema.fromJsonString(Schemas.Handover)
 
 const handover = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
   const cluster = yield* ClusterManager
   const { to } = yield* decodeBody(HandoverBody, body, `{ "to": "n2" }`)
   const former = ClusterView.master(yield* cluster.view)?.id ?? null
   const [took, { closedMs, reign }] = yield* Effect.timed(cluster.handover(Member.id(to)))
-  const handed: Shapes.HandedOver = {
+  const handed: Schemas.HandedOver = {
     from: former,
     to: reign.id,
     epoch: reign.epoch,
@@ -190,24 +190,24 @@ const handover = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
 
 type Forgetting = Pick<Membership["Service"], "forget">
 
-const ForgetBody = Schema.fromJsonString(Shapes.Forget)
+const ForgetBody = Schema.fromJsonString(Schemas.Forget)
 
 const forget = Effect.fnUntraced(function*(membership: Forgetting, body: Uint8Array | undefined) {
   const { name } = yield* decodeBody(ForgetBody, body, `{ "name": "n2" }`)
-  yield* Effect.mapError(membership.forget(Member.id(name)), Refusal.ofNotFailed)
-  return yield* json(200, { name, forgotten: true } satisfies Shapes.Forgotten)
+  yield* Effect.mapError(membership.forget(Member.id(name)), AdminError.ofNotFailed)
+  return yield* json(200, { name, forgotten: true } satisfies Schemas.Forgotten)
 })
 
 // --- keys
 
-const KeyBody = Schema.fromJsonString(Shapes.InstallKey)
-const KeyIdBody = Schema.fromJsonString(Shapes.KeyStep)
+const KeyBody = Schema.fromJsonString(Schemas.InstallKey)
+const KeyIdBody = Schema.fromJsonString(Schemas.KeyStep)
 
 type KeysService = Keys["Service"]
 
 const listKeys = Effect.fnUntraced(function*(keys: KeysService) {
   const held = yield* keys.list
-  const shown = held.map(({ keys, node, problem }): Shapes.NodeKeys => ({
+  const shown = held.map(({ keys, node, problem }): Schemas.NodeKeys => ({
     node,
     keys: [...keys],
     problem: problem ?? null
@@ -217,7 +217,7 @@ const listKeys = Effect.fnUntraced(function*(keys: KeysService) {
 
 const applyStep = Effect.fnUntraced(function*(keys: KeysService, step: Step) {
   const outcomes = yield* keys.apply(step)
-  return yield* json(200, outcomes.map(({ node, problem }): Shapes.Outcome => ({ node, problem: problem ?? null })))
+  return yield* json(200, outcomes.map(({ node, problem }): Schemas.Outcome => ({ node, problem: problem ?? null })))
 })
 
 const installKey = Effect.fnUntraced(function*(keys: KeysService, body: Uint8Array | undefined) {
@@ -245,7 +245,7 @@ const openApi = Effect.flatMap(Effect.promise(() => import("./AdminApi.ts")), ({
 
 type Answer = Effect.Effect<
   Reply,
-  | Refusal.Refusal
+  | AdminError.AdminError
   | Invalid
   | NotFound
   | NotDurable
@@ -328,9 +328,9 @@ const routesOf = (request: Request, asked: Asked): Record<string, Answer> | unde
 
 const route = (request: Request, options: Asked): Answer => {
   const methods = routesOf(request, options)
-  if (methods === undefined) return Effect.fail(Refusal.noRoute(request.path))
+  if (methods === undefined) return Effect.fail(AdminError.noRoute(request.path))
   const chosen = Object.hasOwn(methods, request.method) ? methods[request.method] : undefined
-  return chosen ?? Effect.fail(Refusal.noMethod(request.path, Object.keys(methods)))
+  return chosen ?? Effect.fail(AdminError.noMethod(request.path, Object.keys(methods)))
 }
 
 export interface Options {
@@ -341,63 +341,63 @@ export interface Options {
   /** Without it no member can be forgotten. */
   readonly membership?: Forgetting
   /** Without it the node cannot be examined. */
-  readonly doctor?: Effect.Effect<Shapes.Checkup>
+  readonly doctor?: Effect.Effect<Schemas.Checkup>
   /** Without it nothing is answered about logs. */
   readonly logs?: Logs["Service"]
   /** Removes the types of a module; fails with what is wrong in it. */
   readonly strip?: (source: Uint8Array) => Effect.Effect<Uint8Array, string>
   /** Without it no function is released in steps. */
-  readonly rollouts?: Rollouts.Rollouts["Service"]
+  readonly rollouts?: RolloutController.RolloutController["Service"]
   /** Without it the node takes no part in releases of Shoal itself. */
   readonly upgrades?: Upgrades["Service"]
   /** Without it nothing is told of how functions are called. */
   readonly figures?: Figures["Service"]
   /** The masters so far; by default from now on. */
-  readonly reigns?: ReignRecord.Record
+  readonly reigns?: ReignRecorder.Record
 }
 
 interface Asked extends Options {
-  readonly reigns: ReignRecord.Record
+  readonly reigns: ReignRecorder.Record
   readonly starter: Starter | undefined
 }
 
 /** Answers from this node's cluster manager and catalog. */
-export const layer = (options: Options): Layer.Layer<Administration, never, Catalog | ClusterManager> =>
+export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalog | ClusterManager> =>
   Layer.effect(
-    Administration,
+    AdminHandler,
     Effect.gen(function*() {
       const context = yield* Effect.context<Catalog | ClusterManager>()
-      const reigns = options.reigns ?? (yield* ReignRecord.make)
+      const reigns = options.reigns ?? (yield* ReignRecorder.make)
       const handle = (request: Request, starter?: Starter): Effect.Effect<Reply> =>
         route(request, { ...options, starter, reigns }).pipe(
           Effect.catchTags({
             Invalid: (error) => badRequest(error.detail.slice(0, maxDetail)),
-            NotFound: Refusal.missing,
-            NotDurable: (error) => Refusal.unavailable("not-durable", error.message.slice(0, maxDetail)),
-            RolloutRefused: Refusal.ofRollout,
-            UpgradeRefused: Refusal.ofUpgrade,
-            KeyringError: Refusal.ofKeyring,
-            KeysUnready: Refusal.unready,
-            OldNodes: Refusal.unready,
-            FeatureUnavailable: Refusal.unready,
-            HandoverRefused: Refusal.ofHandover,
+            NotFound: AdminError.missing,
+            NotDurable: (error) => AdminError.unavailable("not-durable", error.message.slice(0, maxDetail)),
+            RolloutRefused: AdminError.ofRollout,
+            UpgradeRefused: AdminError.ofUpgrade,
+            KeyringError: AdminError.ofKeyring,
+            KeysUnready: AdminError.unready,
+            OldNodes: AdminError.unready,
+            FeatureUnavailable: AdminError.unready,
+            HandoverRefused: AdminError.ofHandover,
             NoMaster: ({ reign }) =>
-              Refusal.unavailable(
+              AdminError.unavailable(
                 "no-master",
                 `no master could be reached${
                   reign === undefined ? "" : ` (last known: ${reign.id}); run \`shoal doctor\``
                 }`
               )
           }),
-          Effect.catchTag("Refusal", (refusal) => Refusal.reply(request, refusal)),
+          Effect.catchTag("Refusal", (refusal) => AdminError.reply(request, refusal)),
           Effect.catchCause((cause) =>
             Effect.andThen(
               Effect.logError("an administration request failed", Cause.pretty(cause)),
-              Refusal.reply(request, Refusal.internal)
+              AdminError.reply(request, AdminError.internal)
             )
           ),
           Effect.provideContext(context)
         )
-      return Administration.of({ handle })
+      return AdminHandler.of({ handle })
     })
   )

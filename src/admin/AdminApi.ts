@@ -14,10 +14,10 @@ import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import * as BackupShapes from "./backup/BackupShapes.ts"
-import * as Shapes from "./Shapes.ts"
+import * as BackupSchemas from "./backup/BackupSchemas.ts"
+import * as Schemas from "./Schemas.ts"
 
-export * from "./Shapes.ts"
+export * from "./Schemas.ts"
 
 const refusal = {
   component: Schema.String,
@@ -81,40 +81,40 @@ const extensible = (schemas: unknown): unknown =>
 
 /** What a node answers about its cluster. */
 export class ClusterGroup extends HttpApiGroup.make("cluster").add(
-  HttpApiEndpoint.get("members", "/system/members", { query, success: paged(Shapes.Member), error })
+  HttpApiEndpoint.get("members", "/system/members", { query, success: paged(Schemas.Member), error })
     .annotateMerge(summary("List the members")),
-  HttpApiEndpoint.get("status", "/system/status", { success: Shapes.Status, error })
+  HttpApiEndpoint.get("status", "/system/status", { success: Schemas.Status, error })
     .annotateMerge(summary("Describe the cluster as the node sees it")),
-  HttpApiEndpoint.get("doctor", "/system/doctor", { success: Shapes.Checkup, error })
+  HttpApiEndpoint.get("doctor", "/system/doctor", { success: Schemas.Checkup, error })
     .annotateMerge(summary("Look at the node and its surroundings, which takes some seconds")),
   HttpApiEndpoint.get("logs", "/system/logs", {
-    query: Shapes.LogQuery,
-    success: HttpApiSchema.StreamNdjson({ schema: Shapes.LogEvent }),
+    query: Schemas.LogQuery,
+    success: HttpApiSchema.StreamNdjson({ schema: Schemas.LogEvent }),
     error
   }).annotateMerge(summary("Read the log of all nodes, as lines of JSON")),
   HttpApiEndpoint.post("handover", "/system/handover", {
-    payload: Shapes.Handover,
-    success: Shapes.HandedOver,
+    payload: Schemas.Handover,
+    success: Schemas.HandedOver,
     error
   }).annotateMerge(summary("Make another member master")),
-  HttpApiEndpoint.post("forget", "/system/forget", { payload: Shapes.Forget, success: Shapes.Forgotten, error })
+  HttpApiEndpoint.post("forget", "/system/forget", { payload: Schemas.Forget, success: Schemas.Forgotten, error })
     .annotateMerge(summary("Treat a failed member as one that left")),
   HttpApiEndpoint.post("leave", "/system/leave", {
-    success: Shapes.Leaving.pipe(HttpApiSchema.status(202)),
+    success: Schemas.Leaving.pipe(HttpApiSchema.status(202)),
     error
   }).annotateMerge(summary("Make the node leave and end"))
 ) {}
 
 const deploy = {
-  payload: Shapes.Deploy,
-  success: Shapes.Deployed,
+  payload: Schemas.Deploy,
+  success: Schemas.Deployed,
   error: [...error, StartFailed.pipe(HttpApiSchema.status(422))]
 } as const
-const describe = { params: name, success: Shapes.Described, error }
+const describe = { params: name, success: Schemas.Described, error }
 
 /** Deployed functions. */
 export class FunctionsGroup extends HttpApiGroup.make("functions").add(
-  HttpApiEndpoint.get("list", "/system/functions", { query, success: paged(Shapes.Listed), error })
+  HttpApiEndpoint.get("list", "/system/functions", { query, success: paged(Schemas.Listed), error })
     .annotateMerge(summary("List the functions")),
   HttpApiEndpoint.get("describe", "/system/functions/:name", describe)
     .annotateMerge(summary("Describe a function with its versions")),
@@ -125,31 +125,31 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
   HttpApiEndpoint.put("update", "/system/functions", deploy).annotateMerge(summary("The same")),
   HttpApiEndpoint.post("rollback", "/system/functions/:name/rollback", {
     params: name,
-    payload: Shapes.Rollback,
-    success: Shapes.RolledBack,
+    payload: Schemas.Rollback,
+    success: Schemas.RolledBack,
     error: deploy.error
   }).annotateMerge(summary("Return to an earlier version")),
-  HttpApiEndpoint.get("rollout", "/system/functions/:name/rollout", { params: name, success: Shapes.Rollout, error })
+  HttpApiEndpoint.get("rollout", "/system/functions/:name/rollout", { params: name, success: Schemas.Rollout, error })
     .annotateMerge(summary("Describe how a version is released in steps")),
   HttpApiEndpoint.post("changeRollout", "/system/functions/:name/rollout", {
     params: name,
-    payload: Shapes.RolloutCommand,
-    success: Shapes.Rollout,
+    payload: Schemas.RolloutCommand,
+    success: Schemas.Rollout,
     error
   }).annotateMerge(summary("Promote, pause, resume or abort a release in steps")),
-  HttpApiEndpoint.delete("remove", "/system/functions", { payload: Shapes.Remove, success: Shapes.Removed, error })
+  HttpApiEndpoint.delete("remove", "/system/functions", { payload: Schemas.Remove, success: Schemas.Removed, error })
     .annotateMerge(summary("Remove a function with all its versions")),
   HttpApiEndpoint.delete("erase", "/system/functions/:name/versions/:version", {
     params: { ...name, version: Schema.String },
-    success: Shapes.Erased,
+    success: Schemas.Erased,
     error
   }).annotateMerge(summary("Erase an unused version from every node")),
-  HttpApiEndpoint.post("missingFiles", "/system/files", { payload: Shapes.Parts, success: Shapes.Missing, error })
+  HttpApiEndpoint.post("missingFiles", "/system/files", { payload: Schemas.Parts, success: Schemas.Missing, error })
     .annotateMerge(summary("Tell which files of a function the node lacks")),
   HttpApiEndpoint.put("sendFile", "/system/files/:digest", {
     params: { digest: Schema.String },
     payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
-    success: Shapes.Received,
+    success: Schemas.Received,
     error
   }).annotateMerge(summary("Send a file of a function")),
   HttpApiEndpoint.get("backup", "/system/backup", {
@@ -160,12 +160,12 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
   HttpApiEndpoint.put("sendBundle", "/system/bundles/:digest", {
     params: { digest: Schema.String },
     payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
-    success: Shapes.Received,
+    success: Schemas.Received,
     error
   }).annotateMerge(summary("Upload a bundle from a backup")),
   HttpApiEndpoint.post("restore", "/system/restore", {
-    payload: BackupShapes.Restore,
-    success: BackupShapes.Restored,
+    payload: BackupSchemas.Restore,
+    success: BackupSchemas.Restored,
     error
   })
     .annotateMerge(summary("Restore one function from a backup"))
@@ -173,42 +173,42 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
 
 /** Releases of Shoal itself. */
 export class ReleaseGroup extends HttpApiGroup.make("release").add(
-  HttpApiEndpoint.get("status", "/system/release", { success: Shapes.ReleaseStatus, error })
+  HttpApiEndpoint.get("status", "/system/release", { success: Schemas.ReleaseStatus, error })
     .annotateMerge(summary("Describe how the cluster releases Shoal itself")),
   HttpApiEndpoint.post("change", "/system/release", {
-    payload: Shapes.ReleaseCommand,
-    success: Shapes.ReleaseStatus,
+    payload: Schemas.ReleaseCommand,
+    success: Schemas.ReleaseStatus,
     error
   }).annotateMerge(summary("Begin a release of Shoal, or change how it goes on"))
 ) {}
 
 /** The keys of the cluster. */
 export class KeysGroup extends HttpApiGroup.make("keys").add(
-  HttpApiEndpoint.get("list", "/system/keys", { success: Schema.Array(Shapes.NodeKeys), error })
+  HttpApiEndpoint.get("list", "/system/keys", { success: Schema.Array(Schemas.NodeKeys), error })
     .annotateMerge(summary("List the keys of every member by their fingerprints")),
   HttpApiEndpoint.post("install", "/system/keys", {
-    payload: Shapes.InstallKey,
-    success: Schema.Array(Shapes.Outcome),
+    payload: Schemas.InstallKey,
+    success: Schema.Array(Schemas.Outcome),
     error
   }).annotateMerge(summary("Install a key on every member")),
   HttpApiEndpoint.delete("remove", "/system/keys", {
-    payload: Shapes.KeyStep,
-    success: Schema.Array(Shapes.Outcome),
+    payload: Schemas.KeyStep,
+    success: Schema.Array(Schemas.Outcome),
     error
   }).annotateMerge(summary("Remove a key from every member")),
   HttpApiEndpoint.post("use", "/system/keys/use", {
-    payload: Shapes.KeyStep,
-    success: Schema.Array(Shapes.Outcome),
+    payload: Schemas.KeyStep,
+    success: Schema.Array(Schemas.Outcome),
     error
   }).annotateMerge(summary("Encrypt with an installed key"))
 ) {}
 
 /** What the page at `/ui` needs beside the rest. */
 export class PageGroup extends HttpApiGroup.make("page").add(
-  HttpApiEndpoint.post("token", "/system/token", { success: Shapes.PageToken, error })
+  HttpApiEndpoint.post("token", "/system/token", { success: Schemas.PageToken, error })
     .annotateMerge(summary("Get the token that opens the page of this node")),
   HttpApiEndpoint.post("call", "/system/call", {
-    payload: Shapes.Call,
+    payload: Schemas.Call,
     success: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
     error
   }).annotateMerge(
@@ -242,7 +242,7 @@ export class Api
 export const document = (): OpenApi.OpenAPISpec => {
   // Named schemas give generated clients one model per shape instead of one per use.
   const names = new Map(
-    Object.entries<unknown>(Shapes).flatMap(([name, shape]) =>
+    Object.entries<unknown>(Schemas).flatMap(([name, shape]) =>
       Schema.isSchema(shape) ? [[shape.ast, name] as const] : []
     )
   )

@@ -5,26 +5,26 @@ import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import * as Batching from "../catalog/Batching.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import type { Warm } from "../catalog/CatalogRpc.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
-import * as Turns from "../catalog/Turns.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as ClusterView from "../cluster/state/ClusterView.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { formatAddress } from "../membership/Transport.ts"
-import * as Release from "../rollout/Release.ts"
-import * as Rollout from "../rollout/Rollout.ts"
-import type { Figures } from "../telemetry/stats/Figures.ts"
-import type { Reply } from "./Administration.ts"
-import * as Page from "./Page.ts"
-import { badRequest, encodeJson, json, notFound, type Refusal } from "./Refusal.ts"
-import type * as Shapes from "./Shapes.ts"
+import * as RolloutRecord from "../rollout/RolloutRecord.ts"
+import * as RolloutState from "../rollout/RolloutState.ts"
+import type { Figures } from "../telemetry/stats/CallStats.ts"
+import { type AdminError, badRequest, encodeJson, json, notFound } from "./AdminError.ts"
+import type { Reply } from "./AdminHandler.ts"
+import * as Pagination from "./Pagination.ts"
+import type * as Schemas from "./Schemas.ts"
 
 const iso = (millis: number): string =>
   Option.match(DateTime.make(millis), { onNone: () => "", onSome: DateTime.formatIso })
 
-const toMember = (member: ClusterView.MemberView): Shapes.Member => ({
+const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
   id: member.id,
   address: formatAddress(member.address),
   status: member.status,
@@ -49,12 +49,12 @@ const paged = Effect.fnUntraced(function*<A>(
   items: ReadonlyArray<A>,
   nameOf: (item: A) => string,
   encode: (items: ReadonlyArray<A>) => Effect.Effect<Reply>
-): Effect.fn.Return<Reply, Refusal> {
-  const page = Page.of(query, items, nameOf)
+): Effect.fn.Return<Reply, AdminError> {
+  const page = Pagination.of(query, items, nameOf)
   if (Result.isFailure(page)) return yield* badRequest(page.failure)
   const { items: some, next } = page.success
   const reply = yield* encode(some)
-  return next === undefined ? reply : { ...reply, headers: { [Page.header]: encodeURIComponent(next) } }
+  return next === undefined ? reply : { ...reply, headers: { [Pagination.header]: encodeURIComponent(next) } }
 })
 
 export const members = Effect.fnUntraced(function*(query: string) {
@@ -62,7 +62,7 @@ export const members = Effect.fnUntraced(function*(query: string) {
   return yield* paged(query, [...members].sort(byId), ({ id }) => id, (some) => json(200, some.map(toMember)))
 })
 
-export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Shapes.Reign>, hasReleases: boolean) {
+export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.Reign>, hasReleases: boolean) {
   const cluster = yield* ClusterManager
   const catalog = yield* Catalog
   const view = yield* cluster.view
@@ -71,7 +71,7 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Shapes.R
     members.filter((member) => member.status === wanted).length
   const releases = [...(yield* running)].slice(0, maxReleases)
   const replication = yield* catalog.redundancy
-  const seen: Shapes.Status = {
+  const seen: Schemas.Status = {
     self,
     // a reign outlives its holder until the next claim: until then no node is master
     reign: reign === undefined ? null : { epoch: reign.epoch, master: ClusterView.master(view)?.id ?? null },
@@ -98,17 +98,17 @@ interface Beside {
   /** by version */
   readonly warm: ReadonlyMap<string, Warm>
   /** by function, while it is released in steps */
-  readonly releases: ReadonlyMap<string, Release.Release>
+  readonly releases: ReadonlyMap<string, RolloutState.RolloutState>
 }
 
-const toShare = (release: Release.Release): NonNullable<Shapes.Listed["rollout"]> => ({
+const toShare = (release: RolloutState.RolloutState): NonNullable<Schemas.Listed["rollout"]> => ({
   version: release.to,
-  share: Release.shareOf(release) * 100 / Release.whole,
+  share: RolloutState.shareOf(release) * 100 / RolloutState.whole,
   isPaused: release.paused !== undefined
 })
 
 /** A function as OpenFaaS lists it, with ours beside. */
-const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: Beside): Shapes.Listed => {
+const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: Beside): Schemas.Listed => {
   const release = releases.get(record.name)
   const move = CatalogState.current(record, Manifest.live) ?? Object.values(record.aliases)[0]?.[0]
   const manifest = move === undefined ? undefined : CatalogState.manifestOf(record, move.version)
@@ -129,11 +129,11 @@ const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: Besid
   }
 }
 
-const uncalled: Shapes.Calls = { total: 0, errors: 0, p50Ms: null, p99Ms: null }
+const uncalled: Schemas.Calls = { total: 0, errors: 0, p50Ms: null, p99Ms: null }
 
 const running = Effect.gen(function*() {
-  const all = yield* (yield* Catalog).values(Rollout.kind)
-  return new Map(all.filter(([, release]) => !Release.isOver(release)))
+  const all = yield* (yield* Catalog).values(RolloutRecord.kind)
+  return new Map(all.filter(([, release]) => !RolloutState.isOver(release)))
 })
 
 const beside: Effect.Effect<Beside, never, Catalog> = Effect.gen(function*() {
@@ -152,11 +152,11 @@ export const functions = Effect.fnUntraced(function*(query: string, figures: Fig
   const reply = Effect.fnUntraced(function*(page: typeof records) {
     const names = page.map(({ name }) => name)
     const calls = figures === undefined ? undefined : yield* figures.of(names)
-    const listed = (record: CatalogState.FunctionRecord): Shapes.Listed => {
+    const listed = (record: CatalogState.FunctionRecord): Schemas.Listed => {
       const one = toListed(record, known)
       return calls === undefined ? one : { ...one, calls: { ...calls.get(record.name) ?? uncalled } }
     }
-    const body = yield* Turns.jsonArray(page, (some) => encodeJson(some.map(listed)))
+    const body = yield* Batching.jsonArray(page, (some) => encodeJson(some.map(listed)))
     return { status: 200, contentType: "application/json", body }
   })
   return yield* paged(query, records, ({ name }) => name, reply)
@@ -171,7 +171,7 @@ export const describe = Effect.fnUntraced(function*(name: string) {
   }
   const record = found.value
   const known = yield* beside
-  const described: Shapes.Described = {
+  const described: Schemas.Described = {
     ...toListed(record, known),
     versions: record.versions.map(({ manifest }) => ({
       version: manifest.version,

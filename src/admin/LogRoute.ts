@@ -16,8 +16,8 @@ import type * as Event from "../telemetry/logs/Event.ts"
 import * as Line from "../telemetry/logs/Line.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
 import * as Since from "../telemetry/logs/Since.ts"
-import type { Reply } from "./Administration.ts"
-import { badRequest, encodeJson, notFound } from "./Refusal.ts"
+import { badRequest, encodeJson, notFound } from "./AdminError.ts"
+import type { Reply } from "./AdminHandler.ts"
 
 interface Query {
   readonly filter: Line.Filter

@@ -11,13 +11,9 @@ import { isBuiltin } from "node:module"
 import * as Path from "node:path"
 import type * as Rolldown from "rolldown"
 import { maxBundleBytes } from "../functions/Manifest.ts"
-import { Carrying } from "./Carrying.ts"
-import * as Contents from "./Contents.ts"
-import * as Entry from "./Entry.ts"
-import * as Named from "./Named.ts"
-import * as Packages from "./Packages.ts"
-import * as Parcel from "./Parcel.ts"
-import * as Places from "./Places.ts"
+import { AssetCollector } from "./AssetCollector.ts"
+import * as AssetLoader from "./AssetLoader.ts"
+import * as AssetPack from "./AssetPack.ts"
 import {
   BundleError,
   type Diagnostic,
@@ -26,11 +22,15 @@ import {
   maxProblems,
   type Problem,
   toBundleError
-} from "./Problem.ts"
+} from "./Diagnostic.ts"
+import * as Entry from "./Entry.ts"
+import * as ExternalPackages from "./ExternalPackages.ts"
+import * as ModulePaths from "./ModulePaths.ts"
+import * as RuntimeReferences from "./RuntimeReferences.ts"
 import * as SourceMap from "./SourceMap.ts"
 import * as Syntax from "./Syntax.ts"
 
-export { BundleError, Problem } from "./Problem.ts"
+export { BundleError, Problem } from "./Diagnostic.ts"
 export const nameOf = Entry.nameOf
 
 export interface Options {
@@ -49,7 +49,7 @@ export interface Bundled {
   /** packages that are not there and may not be needed */
   readonly warnings: ReadonlyArray<Problem>
   /** the code with the files that belong to it, when there are any */
-  readonly parcel?: Parcel.Parcel
+  readonly parcel?: AssetPack.AssetPack
   /** the function does not work without them; otherwise only a package may ask for them */
   readonly isNeeded?: boolean
 }
@@ -79,7 +79,7 @@ interface Wanted {
   readonly entryFolder: string
   /** where the result is to be, relative to the function's code */
   readonly place: string
-  readonly carrying: Carrying
+  readonly carrying: AssetCollector
   /** files that were read */
   readonly inputs: Set<string>
 }
@@ -97,9 +97,9 @@ const generate = async ({ carrying, entry, entryFolder, inputs, place }: Wanted)
     external: isBuiltin,
     plugins: [
       carrying.plugin(at),
-      Contents.plugin,
-      ...(at === "" ? [Named.plugin({ entryFolder, project, reads: mayRead, needs })] : []),
-      Places.plugin({ at, entryFolder, reads })
+      AssetLoader.plugin,
+      ...(at === "" ? [RuntimeReferences.plugin({ entryFolder, project, reads: mayRead, needs })] : []),
+      ModulePaths.plugin({ at, entryFolder, reads })
     ],
     onLog: (_, log) => {
       if (log.code === "UNRESOLVED_IMPORT") unresolved.push(log)
@@ -145,10 +145,10 @@ const codeOf = async (wanted: Wanted, warnings: Array<Problem>): Promise<Uint8Ar
 const make = async (path: string, { external = [], files: named = [] }: Options): Promise<Bundled> => {
   const entry = await Fs.realpath(await Entry.entryOf(path))
   const entryFolder = Path.dirname(entry)
-  const carrying = new Carrying({ entryFolder, external })
+  const carrying = new AssetCollector({ entryFolder, external })
   const warnings: Array<Problem> = []
   for (const pattern of named) carrying.include(pattern)
-  for (const name of external) carrying.needs(Packages.nameOf(name), entry)
+  for (const name of external) carrying.needs(ExternalPackages.nameOf(name), entry)
   const inputs = new Set<string>()
   const wanted = { entry, entryFolder, carrying, inputs, place: codeName }
   const code = await codeOf(wanted, warnings)
@@ -160,7 +160,7 @@ const make = async (path: string, { external = [], files: named = [] }: Options)
   if (files.length === 0 && code.length <= maxBundleBytes) return made
   const { isNeeded, platforms } = carrying
   if (platforms?.length === 0) throw failed(path, "uses packages with native code that no machine has in common")
-  const parcel = Parcel.pack({
+  const parcel = AssetPack.pack({
     entryFolder,
     entry: { path: codeName, bytes: code, executable: false },
     files,

@@ -5,7 +5,7 @@
  * Boundary: reads names and `package.json`, no source. */
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
-import { failed } from "./Problem.ts"
+import { failed } from "./Diagnostic.ts"
 
 /** Extensions of files that are code. */
 export const sources = [".ts", ".mts", ".js", ".mjs", ".tsx", ".jsx", ".cts", ".cjs"]

@@ -11,9 +11,9 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import type { Store, StoreError } from "../cluster/Store.ts"
-import * as Files from "../functions/Files.ts"
+import * as AssetIndex from "../functions/AssetIndex.ts"
+import { BlobStore, split, type Stock, stock } from "./BlobStore.ts"
 import { NoCopy } from "./CatalogRpc.ts"
-import { Shelf, split, type Stock, stock } from "./Shelf.ts"
 
 /** Files fetched at once. */
 const breadth = 4
@@ -43,7 +43,7 @@ export interface Bundles {
   /** The parts that the bundles here need. */
   readonly neededParts: () => ReadonlySet<string>
   /** The index that a bundle is, if it is one. */
-  readonly index: (digest: string) => Effect.Effect<Files.Index | undefined, NoCopy>
+  readonly index: (digest: string) => Effect.Effect<AssetIndex.Index | undefined, NoCopy>
   readonly parts: Stock
 }
 
@@ -53,11 +53,11 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
   const digests = yield* Digest.Digest
   const made = new Map<string, ReadonlyArray<string>>()
   const learn = (digest: string, bytes: Uint8Array) => {
-    const index = Result.getOrElse(Files.decode(bytes), () => undefined)
+    const index = Result.getOrElse(AssetIndex.decode(bytes), () => undefined)
     if (index !== undefined) made.set(digest, index.parts.map((part) => part.digest))
   }
-  const whole = yield* stock(new Shelf({ store, digests, folder: "bundles/", learn, spare }))
-  const parts = yield* stock(new Shelf({ store, digests, folder: "files/" }))
+  const whole = yield* stock(new BlobStore({ store, digests, folder: "bundles/", learn, spare }))
+  const parts = yield* stock(new BlobStore({ store, digests, folder: "files/" }))
   yield* parts.shelf.note
   // Which parts are needed stands in the bundles.
   yield* parts.shelf.seen.size > 0 ? whole.shelf.open : whole.shelf.postpone
@@ -107,7 +107,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
     neededParts,
     index: Effect.fnUntraced(function*(digest) {
       if (!made.has(digest)) return undefined
-      return Result.getOrElse(Files.decode(yield* read(digest)), () => undefined)
+      return Result.getOrElse(AssetIndex.decode(yield* read(digest)), () => undefined)
     }),
     parts
   }

@@ -18,7 +18,8 @@ import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as Aliases from "./Aliases.ts"
-import type { Carried } from "./Carried.ts"
+import type { Assets } from "./Assets.ts"
+import * as Batching from "./Batching.ts"
 import * as CatalogBackup from "./CatalogBackup.ts"
 import { warmHere } from "./CatalogHandlers.ts"
 import { CatalogNode } from "./CatalogNode.ts"
@@ -29,10 +30,9 @@ import * as Erasure from "./Erasure.ts"
 import type { FeatureUnavailable } from "./FeatureGate.ts"
 import type * as Kind from "./Kind.ts"
 import type { Redundancy } from "./Redundancy.ts"
-import * as Turns from "./Turns.ts"
 
 export type { Stamp } from "./Aliases.ts"
-export { OldNodes } from "./Carried.ts"
+export { OldNodes } from "./Assets.ts"
 export { Invalid, NoCopy, NotDurable, NotErased, NotFound, type Warm } from "./CatalogRpc.ts"
 export type { FunctionRecord } from "./CatalogState.ts"
 export { FeatureUnavailable } from "./FeatureGate.ts"
@@ -120,9 +120,9 @@ export class Catalog extends Context.Service<Catalog, {
   /** @internal Copies everything that would be under-replicated without this node to the nodes that stay. */
   readonly handOver: Effect.Effect<void>
   /** Which parts of files (`Files`) the cluster lacks. */
-  readonly missingParts: Carried["missing"]
+  readonly missingParts: Assets["missing"]
   /** Takes in a part, before the deploy that needs it. */
-  readonly receivePart: Carried["receive"]
+  readonly receivePart: Assets["receive"]
   /** @internal */
   readonly backup: CatalogBackup.CatalogBackup
 }>()("shoal/functions/catalog/Catalog") {}
@@ -445,7 +445,7 @@ const make = Effect.gen(function*() {
     erase: (target) => erase(node, cluster, target),
     describe: (name) =>
       Effect.sync(() => Option.filter(Option.fromUndefinedOr(ledger.get(name)), CatalogState.isVisible)),
-    list: Effect.suspend(() => Turns.sorted(CatalogState.visibleIn(ledger.state))),
+    list: Effect.suspend(() => Batching.sorted(CatalogState.visibleIn(ledger.state))),
     changes: ledger.feed.changes,
     taken: (piece) => Effect.sync(() => ledger.feed.taken(piece)),
     count: Effect.sync(() => ledger.state.visible),

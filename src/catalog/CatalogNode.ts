@@ -9,25 +9,25 @@ import * as Option from "effect/Option"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import { Store, type StoreError } from "../cluster/Store.ts"
 import type * as Peers from "../peers/Peers.ts"
+import * as AntiEntropy from "./AntiEntropy.ts"
+import { AssetCache } from "./AssetCache.ts"
+import * as Assets from "./Assets.ts"
 import * as Bundles from "./Bundles.ts"
-import * as Carried from "./Carried.ts"
-import { CatalogLedger } from "./CatalogLedger.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import * as CatalogState from "./CatalogState.ts"
-import * as CatalogSync from "./CatalogSync.ts"
 import * as CatalogWriter from "./CatalogWriter.ts"
 import * as Departure from "./Departure.ts"
-import { Folders } from "./Folders.ts"
 import type * as Kind from "./Kind.ts"
+import { RecordStore } from "./RecordStore.ts"
 import { Repair } from "./Repair.ts"
 
 export class CatalogNode extends Context.Service<CatalogNode, {
-  readonly ledger: CatalogLedger
+  readonly ledger: RecordStore
   readonly bundles: Bundles.Bundles
-  readonly carried: Carried.Carried
+  readonly carried: Assets.Assets
   readonly repair: Repair
   readonly departure: Departure.Departure
-  readonly sync: CatalogSync.CatalogSync
+  readonly sync: AntiEntropy.AntiEntropy
   readonly writer: CatalogWriter.CatalogWriter
   readonly peers: CatalogPeers.CatalogPeers["Service"]
 }>()("shoal/catalog/CatalogNode") {}
@@ -54,7 +54,7 @@ const open = Effect.gen(function*() {
   const peers = yield* CatalogPeers.CatalogPeers
   const digests = yield* Digest.Digest
   const scope = yield* Effect.scope
-  const ledger = yield* CatalogLedger.open(store, new Map((yield* Kinds).map((kind) => [kind.name, kind])))
+  const ledger = yield* RecordStore.open(store, new Map((yield* Kinds).map((kind) => [kind.name, kind])))
   const bundles = yield* Bundles.make(store, yield* Spare)
   yield* cluster.observeEpoch(ledger.epoch)
   yield* Effect.logInfo("the catalog was opened").pipe(
@@ -62,13 +62,13 @@ const open = Effect.gen(function*() {
   )
   const repair = new Repair({ peers, ledger, bundles })
   const departure = Departure.make({ peers, ledger, bundles })
-  const sync = CatalogSync.make({ cluster, peers, ledger, bundles, repair, joining: yield* Joining, scope })
-  const folders = Option.getOrUndefined(yield* Effect.serviceOption(Folders))
-  const carried = Carried.make({ cluster, peers, ledger, bundles, digests, folders })
+  const sync = AntiEntropy.make({ cluster, peers, ledger, bundles, repair, joining: yield* Joining, scope })
+  const folders = Option.getOrUndefined(yield* Effect.serviceOption(AssetCache))
+  const carried = Assets.make({ cluster, peers, ledger, bundles, digests, folders })
   const writer = CatalogWriter.make({ cluster, peers, ledger, bundles, sync, digests, scope })
   yield* cluster.takesPart({
     name: "catalog",
-    mark: Effect.sync(() => CatalogSync.markOf(ledger)),
+    mark: Effect.sync(() => AntiEntropy.markOf(ledger)),
     heard: sync.heard,
     calm: writer.calm,
     close: Effect.map(writer.idle, () => CatalogState.digest(ledger.state)),

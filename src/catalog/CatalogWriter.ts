@@ -26,15 +26,15 @@ import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { type MemberId, MemberIdSchema } from "../swim/Member.ts"
+import { type AntiEntropy, copies } from "./AntiEntropy.ts"
 import type { Bundles } from "./Bundles.ts"
-import type { CatalogLedger } from "./CatalogLedger.ts"
 import * as CatalogMetrics from "./CatalogMetrics.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Changed, Invalid, NotDurable, NotFound, type Put } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
-import { type CatalogSync, copies } from "./CatalogSync.ts"
 import * as Changes from "./Changes.ts"
 import * as FeatureGate from "./FeatureGate.ts"
+import type { RecordStore } from "./RecordStore.ts"
 import * as Stamp from "./Stamp.ts"
 
 /** For the copies to be made. */
@@ -82,9 +82,9 @@ export interface CatalogWriter {
 interface Parts {
   readonly cluster: ClusterManager["Service"]
   readonly peers: CatalogPeers.CatalogPeers["Service"]
-  readonly ledger: CatalogLedger
+  readonly ledger: RecordStore
   readonly bundles: Bundles
-  readonly sync: CatalogSync
+  readonly sync: AntiEntropy
   readonly digests: Digest.Digest["Service"]
   readonly scope: Scope.Scope
 }

@@ -5,11 +5,11 @@
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import type { CatalogLedger } from "./CatalogLedger.ts"
+import { copies } from "./AntiEntropy.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { maxInventory } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
-import { copies } from "./CatalogSync.ts"
+import type { RecordStore } from "./RecordStore.ts"
 
 const requestTimeout = "2 seconds"
 /** Nodes asked at once when the first three do not account for everything. */
@@ -31,7 +31,7 @@ export type Census = ReadonlyArray<Peer>
 
 export interface Parts {
   readonly peers: CatalogPeers.CatalogPeers["Service"]
-  readonly ledger: CatalogLedger
+  readonly ledger: RecordStore
 }
 
 /** The confirmed copies of a bundle on other nodes that are not leaving. */
@@ -90,7 +90,7 @@ export const take = Effect.fnUntraced(function*(
 })
 
 /** Moves the bundles that an alias points to to the front. */
-export const liveFirst = ({ state }: CatalogLedger, digests: ReadonlyArray<string>): ReadonlyArray<string> => {
+export const liveFirst = ({ state }: RecordStore, digests: ReadonlyArray<string>): ReadonlyArray<string> => {
   if (digests.length < 2) return digests
   const live = new Set(
     CatalogState.records(state).flatMap((record) =>

@@ -1,9 +1,9 @@
 /** Turns a census into the report that `status`, `doctor`, the dashboard and the metrics show. */
 import * as Arr from "effect/Array"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
+import { copies } from "./AntiEntropy.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import * as CatalogState from "./CatalogState.ts"
-import { copies } from "./CatalogSync.ts"
 import type * as Census from "./Census.ts"
 
 /** How well the retained versions are replicated. */

@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as Archive from "../admin/backup/Archive.ts"
-import * as DataFolder from "../os/DataFolder.ts"
+import * as DataDirectory from "../os/DataDirectory.ts"
 import * as SystemError from "../os/SystemError.ts"
 import { CommandError } from "./Failure.ts"
 
@@ -107,7 +107,7 @@ export const create = Effect.fnUntraced(function*(file: string) {
       yield* attempt(() => handle.sync())
       yield* attempt(() => Fs.rename(temporary, target))
       // Some file systems cannot sync a directory.
-      yield* Effect.ignore(attempt(() => DataFolder.sync(Path.dirname(target))))
+      yield* Effect.ignore(attempt(() => DataDirectory.sync(Path.dirname(target))))
       return (yield* attempt(() => handle.stat())).size
     }))
   }

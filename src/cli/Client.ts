@@ -225,7 +225,7 @@ const unreachable = (server: URL, error: NodeJS.ErrnoException): Effect.Effect<n
   Effect.gen(function*() {
     const isUsual = server.origin === defaultServer && error.code === "ECONNREFUSED"
     const other = isUsual
-      ? yield* Effect.flatMap(Effect.promise(() => import("./Nearby.ts")), ({ find }) => find(otherPorts))
+      ? yield* Effect.flatMap(Effect.promise(() => import("./LocalFallback.ts")), ({ find }) => find(otherPorts))
       : undefined
     return yield* new CommandError({
       reason: "unreachable",

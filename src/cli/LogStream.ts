@@ -10,7 +10,7 @@ import * as Event from "../telemetry/logs/Event.ts"
 import * as Since from "../telemetry/logs/Since.ts"
 import * as Client from "./Client.ts"
 import { CommandError } from "./Failure.ts"
-import * as OtherNodes from "./OtherNodes.ts"
+import * as FallbackNodes from "./FallbackNodes.ts"
 
 export interface Options {
   /** The node to begin with. */
@@ -125,11 +125,11 @@ export const read = (options: Options): Effect.Effect<void, CommandError> =>
     }
     let server = options.server
     while (true) {
-      const known = yield* OtherNodes.of(server)
+      const known = yield* FallbackNodes.of(server)
       const ended = yield* Effect.result(once(server, { path: path(), silence, use }))
       if (Result.isFailure(ended) && isFinal(ended.failure)) return yield* ended.failure
       yield* Effect.sleep(pause)
-      const next = yield* OtherNodes.ready([...known, server])
+      const next = yield* FallbackNodes.ready([...known, server])
       if (Option.isNone(next)) {
         return yield* Result.isFailure(ended)
           ? ended.failure

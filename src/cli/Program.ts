@@ -14,7 +14,7 @@ import * as Schema from "effect/Schema"
 import { homedir, hostname } from "node:os"
 import manifest from "../../package.json" with { type: "json" }
 import * as SystemError from "../os/SystemError.ts"
-import * as Launched from "../upgrade/drivers/Launched.ts"
+import * as LaunchInfo from "../upgrade/drivers/LaunchInfo.ts"
 import type { RunOptions } from "./Cli.ts"
 import { CommandError, exitCode, render, toJson, UsageError } from "./Failure.ts"
 import { type BundlerModule, type NodeModule, Session } from "./Session.ts"
@@ -33,7 +33,7 @@ const sameSignalMillis = 250
 export const run = (options: Options): void => {
   process.on("SIGUSR1", () => {}) // Log rotation sends it, and Node would open its debugger.
   const state = { serving: false, signals: 0, firstAt: 0 }
-  const launch = process.env[Launched.variable] // the node takes it away
+  const launch = process.env[LaunchInfo.variable] // the node takes it away
   const interactive = process.stdout.isTTY
   const color = interactive && (process.env.NO_COLOR ?? "") === "" && process.env.TERM !== "dumb"
   const session: Session["Service"] = {
@@ -100,7 +100,7 @@ export const run = (options: Options): void => {
   fiber.addObserver((exit) => {
     keepAlive.interruptUnsafe()
     const { code, line } = conclude(exit, state)
-    if (line !== "") Launched.tellEnd(launch, line)
+    if (line !== "") LaunchInfo.tellEnd(launch, line)
     Effect.runFork(Effect.gen(function*() {
       if (line !== "" && options.args.includes("--json")) yield* write(process.stdout, asJson(exit, options.args))
       if (line !== "") yield* write(process.stderr, `${line}\n`)

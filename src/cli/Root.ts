@@ -136,7 +136,7 @@ const agent = Command.make("agent", {
 const members = Command.make(
   "members",
   client,
-  (flags) => asClient(flags, () => import("./commands/Query.ts"), (_) => _.members(flags))
+  (flags) => asClient(flags, () => import("./commands/Inspect.ts"), (_) => _.members(flags))
 )
   .pipe(
     Command.withDescription("List the members of the cluster")
@@ -145,7 +145,7 @@ const members = Command.make(
 const status = Command.make(
   "status",
   client,
-  (flags) => asClient(flags, () => import("./commands/Query.ts"), (_) => _.status(flags))
+  (flags) => asClient(flags, () => import("./commands/Inspect.ts"), (_) => _.status(flags))
 )
   .pipe(
     Command.withDescription("Show the state of the cluster as one node sees it")
@@ -154,7 +154,7 @@ const status = Command.make(
 const functions = Command.make(
   "functions",
   client,
-  (flags) => asClient(flags, () => import("./commands/Query.ts"), (_) => _.functions(flags))
+  (flags) => asClient(flags, () => import("./commands/Inspect.ts"), (_) => _.functions(flags))
 ).pipe(Command.withDescription("List the deployed functions"))
 
 const doctor = Command.make(
@@ -284,7 +284,7 @@ const release = Command.make("release", {
   ),
   follow: Flag.withAlias(toggle("follow", "Print each step until the release is over"), "f"),
   ...client
-}, (flags) => asClient(flags, () => import("./commands/Release.ts"), (_) => _.release(flags))).pipe(
+}, (flags) => asClient(flags, () => import("./commands/Upgrade.ts"), (_) => _.release(flags))).pipe(
   Command.withDescription("Show or change how the cluster replaces its own program by a higher version"),
   Command.withExamples([{ command: "shoal release status -f" }, { command: "shoal release apply" }])
 )

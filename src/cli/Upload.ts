@@ -8,7 +8,7 @@ import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Client from "./Client.ts"
-import * as Query from "./commands/Query.ts"
+import * as Inspect from "./commands/Inspect.ts"
 import { CommandError } from "./Failure.ts"
 import { Session } from "./Session.ts"
 
@@ -72,7 +72,7 @@ export const upload = Effect.fn("Upload.upload")(function*(server: URL, { code, 
     return code
   }
   yield* Client.accepted(server, request, reply)
-  const { missing } = yield* Query.decode(Missing, Option.getOrUndefined(Client.parseJson(reply.body)), "the upload")
+  const { missing } = yield* Inspect.decode(Missing, Option.getOrUndefined(Client.parseJson(reply.body)), "the upload")
   yield* Effect.forEach(missing, (digest) => send(server, digest, parcel.parts.get(digest) ?? new Uint8Array(0)), {
     concurrency: breadth,
     discard: true

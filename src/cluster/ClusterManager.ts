@@ -19,15 +19,15 @@ import * as ClusterServer from "./ClusterServer.ts"
 import type * as Deadline from "./Deadline.ts"
 import * as Handover from "./Handover.ts"
 import type { Part } from "./HandoverParts.ts"
-import type * as LookUps from "./LookUps.ts"
+import type * as Lookups from "./Lookups.ts"
 import * as PeerCalls from "./PeerCalls.ts"
 import * as Roles from "./Roles.ts"
 import type { Where } from "./state/ClusterMessage.ts"
 import * as ClusterState from "./state/ClusterState.ts"
 import * as ClusterView from "./state/ClusterView.ts"
 import * as ElectionState from "./state/ElectionState.ts"
+import * as HandoverDriver from "./state/HandoverDriver.ts"
 import * as Reign from "./state/Reign.ts"
-import * as Succession from "./state/Succession.ts"
 import type * as Store from "./Store.ts"
 
 export { HandoverRefused, NoMaster, NotMaster } from "./ClusterError.ts"
@@ -154,7 +154,7 @@ const make = Effect.gen(function*() {
     routesOf: routesOf(actor),
     mastership: mastership(actor),
     writable: writable(actor),
-    isOpen: readOr(actor, (state) => Succession.isOpen(state.succession), false),
+    isOpen: readOr(actor, (state) => HandoverDriver.isOpen(state.succession), false),
     tenure: Effect.sync(() => actor.peek((state) => state.election.masterSince)),
     handover: (to) => Effect.withSpan(handover(actor, own, to), "ClusterManager.handover", { attributes: { to } }),
     retire: Effect.withSpan(retire(actor, own), "ClusterManager.retire"),
@@ -224,7 +224,7 @@ const located = (actor: Actor, version: string, where: Where): Effect.Effect<Fou
 
 /** The first one without a fiber of its own if its connection is at hand, the others when it failed. */
 const askReplicas =
-  (actor: Actor, to: ReadonlyArray<Run>, payload: LookUps.Payload): Deadline.Begin<Found> => (done) => {
+  (actor: Actor, to: ReadonlyArray<Run>, payload: Lookups.Payload): Deadline.Begin<Found> => (done) => {
     const { calls, replicaAnswer } = actor
     const oneOf = (to: ReadonlyArray<Run>): Effect.Effect<Found> =>
       ClusterServer.firstOf(

@@ -9,7 +9,7 @@ import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"
 import * as Schema from "effect/Schema"
-import * as LookUpFrames from "../peers/LookUpFrames.ts"
+import * as LookupFrames from "../peers/LookupFrames.ts"
 import { MemberIdSchema } from "../swim/Member.ts"
 import { Busy, HandoverRefused, Malformed, NotMaster } from "./ClusterError.ts"
 import * as Columns from "./state/Columns.ts"
@@ -60,7 +60,7 @@ export type Found = typeof Found.Type
 
 /** To a replica or the master: where is the version warm, or which node may start it? `live` is the number of entries that the
  * caller has registered: a replica that knows none of them asks for them. */
-export const Query = Rpc.make(LookUpFrames.tag, {
+export const Query = Rpc.make(LookupFrames.tag, {
   payload: { version: Schema.String, live: Schema.Number },
   success: Found,
   error: Busy

@@ -13,12 +13,12 @@ import * as RpcServer from "effect/rpc/RpcServer"
 import * as Stream from "effect/Stream"
 import { Caller } from "../peers/PeerServer.ts"
 import * as Member from "../swim/Member.ts"
-import * as Beats from "./Beats.ts"
 import { ClusterActor } from "./ClusterActor.ts"
 import { type Busy, Malformed, NotMaster } from "./ClusterError.ts"
 import { ClusterRpc, type Feed, type Found } from "./ClusterRpc.ts"
 import * as Handover from "./Handover.ts"
-import * as LookUps from "./LookUps.ts"
+import * as Heartbeats from "./Heartbeats.ts"
+import * as Lookups from "./Lookups.ts"
 import * as Metrics from "./Metrics.ts"
 import * as Replication from "./Replication.ts"
 import type { Answer, Where } from "./state/ClusterMessage.ts"
@@ -186,8 +186,8 @@ export const layerProtocol = Layer.effect(
   RpcServer.Protocol,
   Effect.gen(function*() {
     const actor = yield* ClusterActor
-    return LookUps.answering(
-      Beats.repeating(yield* RpcServer.makeProtocolSocketServer),
+    return Lookups.answering(
+      Heartbeats.repeating(yield* RpcServer.makeProtocolSocketServer),
       (payload, context) => glance(actor, payload, context)
     )
   })
@@ -197,7 +197,7 @@ export const layerProtocol = Layer.effect(
  * here: its hello is still to be heard. */
 const glance = (
   actor: Actor,
-  { live, version }: LookUps.Payload,
+  { live, version }: Lookups.Payload,
   context: Context.Context<never>
 ): Found | undefined => {
   const asker = Context.getOrUndefined(context, Caller)

@@ -13,13 +13,13 @@ import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as HeldClients from "../peers/HeldClients.ts"
+import * as ClientCache from "../peers/ClientCache.ts"
 import * as Peers from "../peers/Peers.ts"
 import type { Run } from "../swim/Member.ts"
 import type { NotMaster } from "./ClusterError.ts"
 import { ClusterRpc } from "./ClusterRpc.ts"
 import type * as HandoverParts from "./HandoverParts.ts"
-import * as LookUps from "./LookUps.ts"
+import * as Lookups from "./Lookups.ts"
 import type { Beat, Posted } from "./Mailbox.ts"
 import type { Output, Support } from "./state/ClusterMessage.ts"
 import * as Columns from "./state/Columns.ts"
@@ -34,8 +34,8 @@ export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable"
 
 /** All calls; a look-up takes a short way, and a shorter one by itself. */
 export type Client = Omit<Peers.Client<RpcGroup.Rpcs<typeof ClusterRpc>>, "ClusterQuery"> & {
-  readonly ClusterQuery: ReturnType<typeof LookUps.awaiting>
-  readonly lookUp: LookUps.Ask
+  readonly ClusterQuery: ReturnType<typeof Lookups.awaiting>
+  readonly lookUp: Lookups.Ask
 }
 
 /** One way to reach a run of a member. */
@@ -52,7 +52,7 @@ export interface Directory {
 /** A call, or several, on a connection. */
 export type Use<A, E> = (
   client: Client,
-  connection: HeldClients.Connection
+  connection: ClientCache.Connection
 ) => Effect.Effect<A, E | RpcClientError.RpcClientError>
 
 export interface PeerCalls {
@@ -88,8 +88,8 @@ const makeClients = Effect.fnUntraced(function*(directory: Directory) {
     const client = yield* clientOf(peer)
     const known = clients.get(client)
     if (known !== undefined) return known
-    const lookUp = yield* LookUps.asking(yield* peers.connect(peer))
-    const made: Client = { ...client, ClusterQuery: LookUps.awaiting(lookUp), lookUp }
+    const lookUp = yield* Lookups.asking(yield* peers.connect(peer))
+    const made: Client = { ...client, ClusterQuery: Lookups.awaiting(lookUp), lookUp }
     clients.set(client, made)
     return made
   })
@@ -133,13 +133,13 @@ export const soon = Effect.fnUntraced(function*(look: Effect.Effect<boolean>) {
 export const make = Effect.fnUntraced(function*(directory: Directory) {
   const peers = yield* Peers.Peers
   const clientOf = yield* makeClients(directory)
-  const held = yield* HeldClients.make(peers.connect, clientOf)
+  const held = yield* ClientCache.make(peers.connect, clientOf)
   const reach: PeerCalls["reach"] = <A, E>(to: Run, use: Use<A, E>) =>
     Effect.suspend(() => {
       const peer = directory.peerOf(to)
       if (peer === undefined) return Effect.fail(new Unavailable({ id: to.id, reason: "unknown" }))
       const found = held.find(peer)
-      const begin = ({ client, connection }: HeldClients.Held<Client>) => use(client, connection)
+      const begin = ({ client, connection }: ClientCache.Held<Client>) => use(client, connection)
       return Effect.catchCause(
         found === undefined ? Effect.flatMap(held.take(peer), begin) : begin(found),
         (cause) => failed(to, cause)
@@ -252,7 +252,7 @@ export const greeting = (self: Run): Reign => ({
 })
 
 /** Connections on which the calls of a failover were made. */
-const rehearsed = new WeakSet<HeldClients.Connection>()
+const rehearsed = new WeakSet<ClientCache.Connection>()
 
 /** Keeps the way to a member open. The first time it makes the calls of a failover, without effect: a first use costs many times what
  * the next ones do. */

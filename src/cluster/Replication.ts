@@ -14,9 +14,9 @@ import * as Option from "effect/Option"
 import * as PubSub from "effect/PubSub"
 import * as Stream from "effect/Stream"
 import type { MemberId, Run } from "../swim/Member.ts"
-import * as Beats from "./Beats.ts"
 import { Malformed } from "./ClusterError.ts"
 import type { Feed } from "./ClusterRpc.ts"
+import * as Heartbeats from "./Heartbeats.ts"
 import * as Metrics from "./Metrics.ts"
 import type * as PeerCalls from "./PeerCalls.ts"
 import type { Answer, Delta, Output } from "./state/ClusterMessage.ts"
@@ -44,7 +44,7 @@ export interface Replication {
   readonly beats: PubSub.PubSub<Beat | Resigned>
   /** Beats that differ from the one before, for whom the others are repeated. */
   readonly news: PubSub.PubSub<Beat | Resigned>
-  readonly listeners: Beats.Listeners
+  readonly listeners: Heartbeats.Listeners
   readonly feed: PubSub.PubSub<Changed | Resigned>
   /** The beat sent last, for whoever begins to listen. */
   readonly latest: () => Beat | Resigned | undefined
@@ -71,7 +71,7 @@ const chunkSize = 800
 export const make = Effect.fnUntraced(function*(directory: PeerCalls.Directory, calls: PeerCalls.PeerCalls) {
   const beats = yield* PubSub.sliding<Beat | Resigned>(beatBuffer)
   const news = yield* PubSub.sliding<Beat | Resigned>(beatBuffer)
-  const listeners = new Beats.Listeners()
+  const listeners = new Heartbeats.Listeners()
   const feed = yield* PubSub.sliding<Changed | Resigned>(feedBuffer)
   const watching = yield* FiberHandle.make()
   const following = yield* FiberHandle.make()

@@ -9,7 +9,7 @@ import type { IncomingHttpHeaders } from "node:http"
 import type { Socket } from "node:net"
 import * as Path from "node:path"
 import { isLoopback } from "../membership/Loopback.ts"
-import * as DataFolder from "../os/DataFolder.ts"
+import * as DataDirectory from "../os/DataDirectory.ts"
 import * as SystemError from "../os/SystemError.ts"
 import * as TextFile from "../os/TextFile.ts"
 
@@ -37,8 +37,8 @@ export const open = async (dataDir: string): Promise<LocalToken> => {
   const file = fileIn(dataDir)
   const { mode } = await Fs.stat(file).catch(async (cause: unknown) => {
     if (SystemError.codeOf(cause) !== "ENOENT") throw cause
-    await DataFolder.make(dataDir)
-    await DataFolder.put(file, `${Crypto.randomBytes(32).toString("base64url")}\n`)
+    await DataDirectory.make(dataDir)
+    await DataDirectory.put(file, `${Crypto.randomBytes(32).toString("base64url")}\n`)
     return Fs.stat(file)
   })
   await Fs.access(file, Fs.constants.R_OK)
@@ -52,8 +52,8 @@ export const open = async (dataDir: string): Promise<LocalToken> => {
 export const copy = async ({ from, to }: { readonly from: string; readonly to: string }): Promise<void> => {
   const token = read(fileIn(from))
   if (token === undefined) return
-  await DataFolder.make(to)
-  await DataFolder.put(fileIn(to), `${token}\n`)
+  await DataDirectory.make(to)
+  await DataDirectory.put(fileIn(to), `${token}\n`)
 }
 
 const isSameMachine = ({ localAddress, remoteAddress = "" }: Message["socket"]): boolean =>

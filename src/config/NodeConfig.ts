@@ -2,7 +2,7 @@
  *
  * Boundary: values only. The command line reads flags and variables into it; programs that embed a node write it. */
 import type * as Redacted from "effect/Redacted"
-import type { Given } from "../peers/GivenTags.ts"
+import type { Given } from "../peers/TagOptions.ts"
 import type { Address } from "../swim/Member.ts"
 
 /** More counts as this. */

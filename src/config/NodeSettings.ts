@@ -12,7 +12,7 @@ import * as JsonText from "../os/JsonText.ts"
 import * as Endpoint from "./Endpoint.ts"
 import * as HandlerSettings from "./HandlerSettings.ts"
 import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
-import * as ReleaseSettings from "./ReleaseSettings.ts"
+import * as UpgradeSettings from "./UpgradeSettings.ts"
 
 /** What `shoal up` needs to run a node. */
 export interface UpConfig extends NodeConfig {
@@ -185,7 +185,7 @@ export const settings = {
     default: "5s"
   },
   ...HandlerSettings.settings,
-  ...ReleaseSettings.settings,
+  ...UpgradeSettings.settings,
   logLevel: {
     flag: "log-level",
     env: "SHOAL_LOG_LEVEL",
@@ -245,7 +245,7 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
     const lingerMs = yield* linger(input)
     const datagramBytes = yield* datagramSize(input)
     const handlers = yield* HandlerSettings.resolve((key) => many(input, key))
-    const releases = yield* ReleaseSettings.resolve((key) => single(input, key), input.textOf ?? (() => undefined))
+    const releases = yield* UpgradeSettings.resolve((key) => single(input, key), input.textOf ?? (() => undefined))
     return {
       name,
       bind,

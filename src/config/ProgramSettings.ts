@@ -6,7 +6,7 @@ import * as Result from "effect/Result"
 import { homedir } from "node:os"
 import * as Path from "node:path"
 import * as ClusterKey from "../membership/ClusterKey.ts"
-import * as GivenTags from "../peers/GivenTags.ts"
+import * as TagOptions from "../peers/TagOptions.ts"
 import type { Address } from "../swim/Member.ts"
 import * as Endpoint from "./Endpoint.ts"
 import type { Key, NodeConfig, Settings } from "./NodeConfig.ts"
@@ -31,7 +31,7 @@ export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsE
       join: settings.join ?? [],
       dataDir: settings.dataDir ?? (yield* folder(settings.name)),
       profile: settings.profile ?? "lan",
-      tags: yield* Result.mapError(GivenTags.texts(tags), ({ message }) => refused("tags", message)),
+      tags: yield* Result.mapError(TagOptions.texts(tags), ({ message }) => refused("tags", message)),
       release: settings.release ?? "0",
       label: settings.label ?? "shoal"
     }

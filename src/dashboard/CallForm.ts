@@ -1,12 +1,12 @@
 /** Calls a function by a form and shows the answer as it comes.
  *
  * Boundary: the node makes the call, so the page never has to do with the function itself. The answer is shown as text. */
-import type * as Shapes from "../admin/Shapes.ts"
+import type * as Schemas from "../admin/Schemas.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
-import * as Feed from "./Feed.ts"
+import * as Polling from "./Polling.ts"
 import { changed } from "./State.ts"
-import * as Words from "./Words.ts"
+import * as Text from "./Text.ts"
 
 interface Answer {
   readonly status: number
@@ -88,7 +88,7 @@ const call = async (name: string, form: HTMLFormElement): Promise<void> => {
   if (calling !== own) return
   calling = undefined
   changed()
-  void Feed.refresh()
+  void Polling.refresh()
 }
 
 const isJson = (text: string): boolean => {
@@ -115,8 +115,8 @@ const answered = ({ bytes, headers, isOver, status, text, tookMs }: Answer): Ele
       "p",
       {},
       h("b", { class: status < 400 ? "good" : "bad" }, String(status)),
-      h("span", {}, isOver ? Words.duration(tookMs) : "still answering …"),
-      h("span", {}, Words.size(bytes)),
+      h("span", {}, isOver ? Text.duration(tookMs) : "still answering …"),
+      h("span", {}, Text.size(bytes)),
       node !== undefined && h("span", {}, `ran on ${node}${start === undefined ? "" : `, ${start}`}`)
     ),
     h("pre", { tabindex: "0", "aria-label": "Body of the answer" }, isOver ? pretty(text) : text),
@@ -130,7 +130,7 @@ const answered = ({ bytes, headers, isOver, status, text, tookMs }: Answer): Ele
   )
 }
 
-export const view = ({ name }: Shapes.Listed): Element =>
+export const view = ({ name }: Schemas.Listed): Element =>
   h(
     "form",
     {

@@ -3,10 +3,10 @@
  * Boundary: a file is one module of JavaScript or TypeScript; what imports others is for `shoal deploy`. */
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
-import * as Feed from "./Feed.ts"
-import * as Notices from "./Notices.ts"
+import * as Polling from "./Polling.ts"
 import { changed, state } from "./State.ts"
-import * as Words from "./Words.ts"
+import * as Text from "./Text.ts"
+import * as Toasts from "./Toasts.ts"
 
 export const example = `export default (request) => {
   const name = new URL(request.url).searchParams.get("name") ?? "world"
@@ -19,28 +19,28 @@ const maxBytes = 16 * 1024 * 1024
 const patience = 60_000
 
 const texts = (value: unknown): ReadonlyArray<string> =>
-  Array.isArray(value) ? value.map(String).slice(-6).map(Words.written) : typeof value === "string" ? [value] : []
+  Array.isArray(value) ? value.map(String).slice(-6).map(Text.written) : typeof value === "string" ? [value] : []
 
 const send = async (file: string, code: Uint8Array): Promise<void> => {
-  const service = Words.functionName(file)
-  const bad = (title: string, ...lines: ReadonlyArray<string>) => Notices.say({ kind: "bad", title, lines })
+  const service = Text.functionName(file)
+  const bad = (title: string, ...lines: ReadonlyArray<string>) => Toasts.say({ kind: "bad", title, lines })
   if (!/\.[cm]?[jt]s$/.test(file)) return void bad(`${file} is no .js or .ts file`)
   if (service === "") return void bad(`${file} has no letter or digit in its name`)
-  if (code.length > maxBytes) return void bad(`${file} is longer than ${Words.size(maxBytes)}`)
-  const id = Notices.say({ kind: "busy", title: `Starting ${service} …`, lines: [] })
+  if (code.length > maxBytes) return void bad(`${file} is longer than ${Text.size(maxBytes)}`)
+  const id = Toasts.say({ kind: "busy", title: `Starting ${service} …`, lines: [] })
   try {
     await Client.ask("system/functions", {
       method: "POST",
       signal: AbortSignal.timeout(patience),
       body: { service, bundle: Client.base64(code), ...(/\.[cm]?ts$/.test(file) ? { typescript: true } : {}) }
     })
-    Notices.say({ kind: "good", title: `${service} is live`, lines: [] }, id)
-    setTimeout(() => Notices.dismiss(id), 6000)
+    Toasts.say({ kind: "good", title: `${service} is live`, lines: [] }, id)
+    setTimeout(() => Toasts.dismiss(id), 6000)
   } catch (error) {
     const { answer = {}, message } = error as Partial<Client.Trouble> & Error
-    Notices.say({ kind: "bad", title: message, lines: [...texts(answer["remedy"]), ...texts(answer["lines"])] }, id)
+    Toasts.say({ kind: "bad", title: message, lines: [...texts(answer["remedy"]), ...texts(answer["lines"])] }, id)
   }
-  await Feed.refresh()
+  await Polling.refresh()
 }
 
 export const deployExample = (): Promise<void> => send("hello.js", new TextEncoder().encode(example))

@@ -1,11 +1,11 @@
 /** The list of functions: how much each is called, how fast it answers, where it is warm. One of them can be open. */
-import type * as Shapes from "../admin/Shapes.ts"
+import type * as Schemas from "../admin/Schemas.ts"
 import * as Deployment from "./Deployment.ts"
 import { type Child, type Element, h } from "./Dom.ts"
-import * as Feed from "./Feed.ts"
-import * as Panel from "./Panel.ts"
+import * as FunctionPanel from "./FunctionPanel.ts"
+import * as Polling from "./Polling.ts"
 import { type Cluster, maxRates, rates, state } from "./State.ts"
-import * as Words from "./Words.ts"
+import * as Text from "./Text.ts"
 
 /** Below it nobody needs a field to find one. */
 const few = 12
@@ -27,19 +27,19 @@ const line = (name: string): Element => {
 const figure = (value: string, name: string, kind?: string): Element =>
   h("span", { class: kind === undefined ? "figure" : `figure ${kind}` }, h("b", {}, value), ` ${name}`)
 
-const figures = ({ calls }: Shapes.Listed): ReadonlyArray<Child> => {
+const figures = ({ calls }: Schemas.Listed): ReadonlyArray<Child> => {
   if (calls === undefined) return []
   const { errors, p50Ms, p99Ms, total } = calls
   return [
-    figure(Words.amount(total), total === 1 ? "call" : "calls"),
-    figure(Words.amount(errors), errors === 1 ? "error" : "errors", errors > 0 ? "bad" : "none"),
-    figure(p50Ms === null ? "–" : Words.duration(p50Ms), "median"),
-    figure(p99Ms === null ? "–" : Words.duration(p99Ms), "p99")
+    figure(Text.amount(total), total === 1 ? "call" : "calls"),
+    figure(Text.amount(errors), errors === 1 ? "error" : "errors", errors > 0 ? "bad" : "none"),
+    figure(p50Ms === null ? "–" : Text.duration(p50Ms), "median"),
+    figure(p99Ms === null ? "–" : Text.duration(p99Ms), "p99")
   ]
 }
 
 /** One dot for each living node, full where the function is warm. */
-const warmth = ({ warm }: Shapes.Listed, nodes: ReadonlyArray<string>): Element => {
+const warmth = ({ warm }: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
   const text = warm.length === 0 ? "not warm; the next call starts it" : `warm on ${warm.toSorted().join(", ")}`
   return h(
     "span",
@@ -51,7 +51,7 @@ const warmth = ({ warm }: Shapes.Listed, nodes: ReadonlyArray<string>): Element 
   )
 }
 
-const row = (one: Shapes.Listed, nodes: ReadonlyArray<string>): Element => {
+const row = (one: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
   const isOpen = state.chosen === one.name
   return h(
     "li",
@@ -62,19 +62,19 @@ const row = (one: Shapes.Listed, nodes: ReadonlyArray<string>): Element => {
         class: "function",
         type: "button",
         "aria-expanded": String(isOpen),
-        on: { click: () => Panel.toggle(one.name) }
+        on: { click: () => FunctionPanel.toggle(one.name) }
       },
       h(
         "span",
         { class: "name" },
         one.name,
-        one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Words.share(one.rollout)}`)
+        one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
       ),
       line(one.name),
       h("span", { class: "figures" }, ...figures(one)),
       warmth(one, nodes)
     ),
-    isOpen && Panel.view(one)
+    isOpen && FunctionPanel.view(one)
   )
 }
 
@@ -88,7 +88,7 @@ const find = h("input", {
   on: {
     input: ({ target }: { readonly target: HTMLInputElement }) => {
       state.from = target.value.trim().toLowerCase()
-      void Feed.refresh()
+      void Polling.refresh()
     }
   }
 })
@@ -130,6 +130,6 @@ export const view = ({ functions, members, next, status }: Cluster): Element => 
     status.functions > 0 && shown.length === 0 &&
       h("p", { class: "quiet" }, `No function starts with “${state.from}”.`),
     next !== null && shown.length === functions.length &&
-      h("p", { class: "quiet" }, `The first ${shown.length} of ${Words.amount(status.functions)} functions.`)
+      h("p", { class: "quiet" }, `The first ${shown.length} of ${Text.amount(status.functions)} functions.`)
   )
 }

@@ -4,7 +4,7 @@
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
 import { changed } from "./State.ts"
-import * as Words from "./Words.ts"
+import * as Text from "./Text.ts"
 
 interface Line {
   readonly event: string
@@ -88,7 +88,7 @@ const view1 = ({ at, event, level, lines, node, problem, text }: Line): Element 
     { class: event === "line" ? level : "note" },
     h("time", { datetime: at, title: `${at} on ${node}` }, new Date(at).toTimeString().slice(0, 8)),
     event === "line"
-      ? Words.written(text ?? "")
+      ? Text.written(text ?? "")
       : event === "lost"
       ? `${lines} lines were lost here`
       : `${node}: ${problem}`

@@ -1,22 +1,22 @@
 /** The nodes in words, and who was master when. */
-import type * as Shapes from "../admin/Shapes.ts"
+import type * as Schemas from "../admin/Schemas.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
-import * as Feed from "./Feed.ts"
-import * as Notices from "./Notices.ts"
+import * as Polling from "./Polling.ts"
 import type { Cluster } from "./State.ts"
-import * as Words from "./Words.ts"
+import * as Text from "./Text.ts"
+import * as Toasts from "./Toasts.ts"
 
 const health = { alive: "healthy", suspect: "not answering", dead: "failed", left: "left" }
-const order = (a: Shapes.Member, b: Shapes.Member): number => a.id.localeCompare(b.id, "en", { numeric: true })
+const order = (a: Schemas.Member, b: Schemas.Member): number => a.id.localeCompare(b.id, "en", { numeric: true })
 
 const forget = async (name: string): Promise<void> => {
   try {
     await Client.ask("system/forget", { method: "POST", body: { name } })
   } catch (error) {
-    Notices.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
+    Toasts.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
   }
-  await Feed.refresh()
+  await Polling.refresh()
 }
 
 /** A member that will not return; one that does is a member again. */
@@ -29,7 +29,7 @@ const forgetting = (id: string): Element =>
     on: { click: () => void forget(id) }
   }, "Forget")
 
-const row = (member: Shapes.Member, self: string, now: number): Element => {
+const row = (member: Schemas.Member, self: string, now: number): Element => {
   const { id, release, role, startedAt, status } = member
   const isHere = status === "alive" || status === "suspect"
   return h(
@@ -39,7 +39,7 @@ const row = (member: Shapes.Member, self: string, now: number): Element => {
     h("td", { class: role === "master" ? "master" : undefined }, isHere ? role ?? "member" : "–"),
     h("td", {}, health[status]),
     h("td", {}, release ?? "–"),
-    h("td", { class: "number" }, isHere ? Words.age(now - startedAt) : status === "dead" ? forgetting(id) : "–")
+    h("td", { class: "number" }, isHere ? Text.age(now - startedAt) : status === "dead" ? forgetting(id) : "–")
   )
 }
 
@@ -64,7 +64,7 @@ export const view = ({ members, status }: Cluster): Element => {
       "details",
       {},
       h("summary", {}, "Changes of master"),
-      h("ol", {}, ...reigns.map((one) => h("li", { key: String(one.epoch) }, Words.began(one, now))))
+      h("ol", {}, ...reigns.map((one) => h("li", { key: String(one.epoch) }, Text.began(one, now))))
     )
   )
 }

@@ -1,14 +1,14 @@
 /** What the page knows, in one place. Whoever changes it says so with `changed`, and the page is drawn once for all changes.
  *
  * Invariants: M5 (histories and lists have a bound, so that a page may stay open). */
-import type * as Shapes from "../admin/Shapes.ts"
+import type * as Schemas from "../admin/Schemas.ts"
 
 export interface Cluster {
-  readonly status: Shapes.Status
-  readonly members: ReadonlyArray<Shapes.Member>
-  readonly functions: ReadonlyArray<Shapes.Listed>
+  readonly status: Schemas.Status
+  readonly members: ReadonlyArray<Schemas.Member>
+  readonly functions: ReadonlyArray<Schemas.Listed>
   /** undefined where the node takes no part in releases of Shoal */
-  readonly release: Shapes.ReleaseStatus | undefined
+  readonly release: Schemas.ReleaseStatus | undefined
   /** the cursor of the next functions */
   readonly next: string | null
   /** when it was asked for */
@@ -35,7 +35,7 @@ export const state = {
   /** the function that is looked at */
   chosen: undefined as string | undefined,
   tab: "call" as Tab,
-  described: undefined as Shapes.Described | undefined,
+  described: undefined as Schemas.Described | undefined,
   /** functions from this name on */
   from: "",
   /** a file is held above the page */

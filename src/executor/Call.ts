@@ -5,9 +5,9 @@
  * Invariants: F1 (`end` and `fail` both end the stream; the first of them counts). */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Mux from "../functions/protocol/Mux.ts"
-import * as Lines from "./Lines.ts"
+import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
-import * as Stacks from "./Stacks.ts"
+import * as StackTraces from "./StackTraces.ts"
 
 /** Handed to a handler as its third argument. */
 export interface Context {
@@ -38,7 +38,7 @@ export class Call {
   readonly body: RequestBody | undefined
   readonly context: Context
   /** Made when it prints. */
-  printing: Lines.Printing | undefined
+  printing: LogCapture.Printing | undefined
   /** What it waits for, for the log when its time is over. */
   awaits = "the promise of the handler"
   /** Called with an error of this call that nothing caught; for shapes whose answer does not come by a promise. */
@@ -103,7 +103,7 @@ export class Call {
 
   fail(error: unknown): void {
     working.delete(this)
-    this.stream.error("handler-error", Stacks.describe(error))
+    this.stream.error("handler-error", StackTraces.describe(error))
   }
 
   #abort(reason: string): void {
@@ -113,7 +113,7 @@ export class Call {
     this.body?.fail(this.#gone)
     if (performance.now() >= this.#started + this.head.timeoutMs - earlyMs) {
       const text = `the call was given up after ${this.head.timeoutMs} ms: it still waits for ${this.awaits}`
-      Lines.currentCall.run(this, () => console.error(text))
+      LogCapture.currentCall.run(this, () => console.error(text))
     }
     this.#controller?.abort(this.#gone)
     for (const listener of this.#listeners) listener(this.#gone)

@@ -12,12 +12,12 @@ import { fileURLToPath } from "node:url"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
 import type * as Control from "./Control.ts"
-import { Outgoing } from "./Outgoing.ts"
-import type { SocketFolder } from "./SocketFolder.ts"
+import type { SocketDirectory } from "./SocketDirectory.ts"
+import { WriteBuffer } from "./WriteBuffer.ts"
 
 export interface Options {
   /** For sockets; removed by whoever ends last. */
-  readonly folder: SocketFolder
+  readonly folder: SocketDirectory
   /** Its environment, and that of its threads at their start. */
   readonly env: Readonly<Record<string, string>>
   readonly onLine: (worker: ExecutorWorker, line: Control.Line) => void
@@ -67,7 +67,7 @@ export class ExecutorWorker {
     this.retired = retired.promise
     this.#resolve = exited.resolve
     this.#retire = retired.resolve
-    const outgoing = new Outgoing(socket, () => this.mux)
+    const outgoing = new WriteBuffer(socket, () => this.mux)
     this.mux = new Mux.Mux({
       role: "client",
       maxStreams: 4096,

@@ -11,7 +11,7 @@ import * as ExecutorHost from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
 import * as HostEnvironment from "./HostEnvironment.ts"
 import * as NodeCheck from "./NodeCheck.ts"
-import { SocketFolder } from "./SocketFolder.ts"
+import { SocketDirectory } from "./SocketDirectory.ts"
 
 export interface Options {
   /** Pre-warmed workers to keep. Default: 1, and 2 while functions start soon after one another. */
@@ -60,7 +60,7 @@ export const make = (options: Options = {}): ExecutorPool => new ExecutorPool(op
 
 export class ExecutorPool implements Executor.Executor {
   readonly #settings: Settings
-  readonly #folder: SocketFolder
+  readonly #folder: SocketDirectory
   readonly #instances = new Map<ExecutorHost.ExecutorWorker, ExecutorInstance>()
   readonly #hosts = new Set<ExecutorHost.ExecutorHost>()
   readonly #suspects = new Map<string, number>()
@@ -97,7 +97,7 @@ export class ExecutorPool implements Executor.Executor {
       nice: options.nice ?? 10,
       onLog: options.onLog ?? (() => {})
     }
-    this.#folder = new SocketFolder(options.folder)
+    this.#folder = new SocketDirectory(options.folder)
     this.#refill()
   }
 

@@ -6,8 +6,8 @@
  * body that the function has in hand.
  * Boundary: headers and bytes that a function makes itself pass untouched. */
 import process from "node:process"
-import * as LightRequest from "./LightRequest.ts"
-import * as Lines from "./Lines.ts"
+import * as LazyRequest from "./LazyRequest.ts"
+import * as LogCapture from "./LogCapture.ts"
 
 const [major = 0, minor = 0] = (process.versions["undici"] ?? "").split(".").map(Number)
 const codings = new Set(["gzip", "x-gzip", "deflate", "br"])
@@ -75,7 +75,7 @@ const fit = (response: Response): Response => {
 }
 
 const noteLength = (length: string | null): void => {
-  const call = Lines.currentCall.getStore()
+  const call = LogCapture.currentCall.getStore()
   if (call === undefined || length === null) return
   const noted = lengths.get(call)
   if (noted === undefined) lengths.set(call, new Set([length]))
@@ -86,7 +86,7 @@ const noteLength = (length: string | null): void => {
 export const install = (): void => {
   const original = globalThis.fetch
   globalThis.fetch = function fetch(input, init) {
-    return original(LightRequest.realOf(input), init).then(fit)
+    return original(LazyRequest.realOf(input), init).then(fit)
   }
 }
 
@@ -97,7 +97,7 @@ export const headersOf = ({ body, headers }: Response): Array<[string, string]> 
   const decoded = body === null ? undefined : bodies.get(body)
   if (decoded === true) return pairs.filter(([name]) => !ofEncoded(name))
   if (decoded === false || body === null) return pairs
-  const call = Lines.currentCall.getStore()
+  const call = LogCapture.currentCall.getStore()
   const copied = call === undefined ? undefined : lengths.get(call)
   return copied === undefined ? pairs : pairs.filter(([name, value]) => name !== "content-length" || !copied.has(value))
 }

@@ -5,10 +5,10 @@
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
 import { Call, type Context } from "./Call.ts"
-import * as LightRequest from "./LightRequest.ts"
-import * as Lines from "./Lines.ts"
-import * as Reply from "./Reply.ts"
-import * as Turns from "./Turns.ts"
+import * as CallBatcher from "./CallBatcher.ts"
+import * as LazyRequest from "./LazyRequest.ts"
+import * as LogCapture from "./LogCapture.ts"
+import * as ResponseWriter from "./ResponseWriter.ts"
 
 /** Answers one call on its stream; settles when the answer is complete. A rejection fails the call. */
 export type Handler = (call: Call) => Promise<void>
@@ -16,11 +16,16 @@ export type Handler = (call: Call) => Promise<void>
 export type Fetch = (request: Request, context: Context) => unknown
 
 /** Takes a call: its body from now on, its handler when `turns` say so. */
-export const call = (handler: Handler, stream: Mux.MuxStream, head: Executor.CallHead, turns: Turns.Turns): void => {
+export const call = (
+  handler: Handler,
+  stream: Mux.MuxStream,
+  head: Executor.CallHead,
+  turns: CallBatcher.CallBatcher
+): void => {
   const call = new Call(stream, head)
   turns.add(() => {
     if (stream.finished) call.end()
-    else void Lines.currentCall.run(call, run, handler, call)
+    else void LogCapture.currentCall.run(call, run, handler, call)
   })
 }
 
@@ -31,12 +36,12 @@ const run = async (handler: Handler, call: Call): Promise<void> => {
   } catch (error) {
     call.fail(error)
   }
-  Lines.end()
+  LogCapture.end()
 }
 
 export const fetchStyle = (fetch: Fetch): Handler => async (call) => {
-  const response = await fetch(LightRequest.make(call), call.context)
-  if (!call.stream.finished) await Reply.send(call, response)
+  const response = await fetch(LazyRequest.make(call), call.context)
+  if (!call.stream.finished) await ResponseWriter.send(call, response)
 }
 
 /** Has one call answered that nobody made, so that the first real one finds everything loaded and compiled. */
@@ -47,7 +52,7 @@ export const warm = async (): Promise<void> => {
   const handler = fetchStyle(async (request, { signal }) =>
     new Response(signal.aborted ? null : await request.text(), { headers: { a: new URL(request.url).pathname } })
   )
-  call(handler, stream, head, new Turns.Turns(() => {}))
+  call(handler, stream, head, new CallBatcher.CallBatcher(() => {}))
   stream.onData?.(Buffer.from("x"))
   stream.onEnd?.(Buffer.alloc(0))
   await promise

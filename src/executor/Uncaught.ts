@@ -7,8 +7,8 @@
  * end the start.
  * Invariants: F1, F2. */
 import process from "node:process"
-import * as Lines from "./Lines.ts"
-import * as Stacks from "./Stacks.ts"
+import * as LogCapture from "./LogCapture.ts"
+import * as StackTraces from "./StackTraces.ts"
 
 export interface Owner {
   /** The function is loading: this is why it does not start. False when it has loaded. */
@@ -22,12 +22,12 @@ const isOnly = (event: "unhandledRejection" | "uncaughtException"): boolean => p
 export const install = ({ failStart, retire }: Owner): void => {
   process.on("unhandledRejection", (error) => {
     if (!isOnly("unhandledRejection") || failStart(error)) return
-    console.error(`an error was not caught: ${Stacks.describe(error)}`)
-    Lines.currentCall.getStore()?.onLost?.(error)
+    console.error(`an error was not caught: ${StackTraces.describe(error)}`)
+    LogCapture.currentCall.getStore()?.onLost?.(error)
   })
   process.on("uncaughtException", (error) => {
     if (!isOnly("uncaughtException") || failStart(error)) return
-    Lines.currentCall.getStore()?.fail(error)
-    retire(Stacks.describe(error))
+    LogCapture.currentCall.getStore()?.fail(error)
+    retire(StackTraces.describe(error))
   })
 }

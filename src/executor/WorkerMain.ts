@@ -13,23 +13,23 @@ import { pathToFileURL } from "node:url"
 import { parentPort, workerData } from "node:worker_threads"
 import * as Mux from "../functions/protocol/Mux.ts"
 import * as IdleHeap from "../os/IdleHeap.ts"
+import * as AbortSignals from "./AbortSignals.ts"
 import * as Call from "./Call.ts"
+import * as CallBatcher from "./CallBatcher.ts"
+import * as CallDepth from "./CallDepth.ts"
 import * as CallText from "./CallText.ts"
-import * as Children from "./Children.ts"
+import * as ChildProcesses from "./ChildProcesses.ts"
 import * as Control from "./Control.ts"
-import * as Depth from "./Depth.ts"
 import * as FetchedResponse from "./FetchedResponse.ts"
 import * as Handler from "./Handler.ts"
-import * as LightRequest from "./LightRequest.ts"
-import * as LightResponse from "./LightResponse.ts"
-import * as Lines from "./Lines.ts"
-import * as Listening from "./Listening.ts"
-import { Outgoing } from "./Outgoing.ts"
-import * as Shape from "./Shape.ts"
-import * as Signals from "./Signals.ts"
-import * as Stacks from "./Stacks.ts"
-import * as Turns from "./Turns.ts"
+import * as HandlerDetection from "./HandlerDetection.ts"
+import * as LazyRequest from "./LazyRequest.ts"
+import * as LazyResponse from "./LazyResponse.ts"
+import * as ListenInterceptor from "./ListenInterceptor.ts"
+import * as LogCapture from "./LogCapture.ts"
+import * as StackTraces from "./StackTraces.ts"
 import * as Uncaught from "./Uncaught.ts"
+import { WriteBuffer } from "./WriteBuffer.ts"
 
 const OrphanMs = 1000
 
@@ -74,7 +74,10 @@ const defineModule = (): void => {
 
 /** A start that has failed keeps its first reason. */
 const failStart = (error: unknown): boolean => {
-  starting?.error(error instanceof Shape.NoHandler ? "no-handler" : "import-failed", Stacks.describe(error))
+  starting?.error(
+    error instanceof HandlerDetection.NoHandler ? "no-handler" : "import-failed",
+    StackTraces.describe(error)
+  )
   return handler === undefined
 }
 
@@ -83,9 +86,9 @@ const start = async (stream: Mux.MuxStream, head: Control.StartHead, flush: () =
     lowerPriority(head.nice)
     Object.assign(process.env, head.env)
     bundlePath = head.bundlePath
-    Stacks.follow(bundlePath)
+    StackTraces.follow(bundlePath)
     const module = await importModule(bundlePath)
-    const found = await Shape.find(module, head)
+    const found = await HandlerDetection.find(module, head)
     // A promise that was rejected meanwhile is reported before the next turn of the loop, and ends the start.
     await new Promise((resolve) => setImmediate(resolve))
     if (stream.finished) return
@@ -107,8 +110,8 @@ const lowerPriority = (nice: number): void => {
 }
 
 const serve = (socket: Net.Socket): void => {
-  const outgoing = new Outgoing(socket, () => mux)
-  const turns = new Turns.Turns(() => mux.flush())
+  const outgoing = new WriteBuffer(socket, () => mux)
+  const turns = new CallBatcher.CallBatcher(() => mux.flush())
   const onOpen = (stream: Mux.MuxStream, head: Uint8Array): void => {
     const text = decode(head)
     if (text === Control.isIdle) return stream.end(Buffer.from(Call.isWorking() ? "" : Control.idle))
@@ -134,20 +137,20 @@ const serve = (socket: Net.Socket): void => {
 }
 
 if (data.nice > 0) lowerPriority(data.nice)
-Stacks.install()
-Lines.install((line) => post({ _tag: "Line", line }))
+StackTraces.install()
+LogCapture.install((line) => post({ _tag: "Line", line }))
 Uncaught.install({ failStart, retire: (cause) => post({ _tag: "Retired", cause }) })
-Signals.install()
-LightRequest.install()
-LightResponse.install()
-Depth.install()
-Children.install((child) => post({ _tag: "Child", ...child }))
+AbortSignals.install()
+LazyRequest.install()
+LazyResponse.install()
+CallDepth.install()
+ChildProcesses.install((child) => post({ _tag: "Child", ...child }))
 defineModule()
 FetchedResponse.install()
 await Handler.warm()
 const nothing: Control.StartHead = { name: "", version: "", bundlePath: "", env: {}, memoryMb: 0, nice: 0 }
-await Shape.find({ default: (request: Request) => request }, nothing)
-Listening.install()
+await HandlerDetection.find({ default: (request: Request) => request }, nothing)
+ListenInterceptor.install()
 IdleHeap.shrink()
 // One connection, then the path is gone: closing the server unlinks it. When the node dies its socket stays half open until this
 // process ends as well: to close it is work in the moments in which others take over.

@@ -5,13 +5,13 @@
  * limit, so the longest of them bounds how long that takes.
  * Boundary: when a node leaves, and what comes before and after, is `Node`'s business.
  * Invariants: F3. */
-import type { Placement } from "./dispatch/Placement.ts"
-import type { Warming } from "./dispatch/Warming.ts"
+import type { Dispatcher } from "./dispatch/Dispatcher.ts"
+import type { Prewarm } from "./dispatch/Prewarm.ts"
 import type { PeerListener } from "./forward/PeerListener.ts"
 import type { PeerPool } from "./forward/PeerPool.ts"
 import type { Log } from "./Gateway.ts"
-import type { Admission } from "./http/Admission.ts"
-import { toldMs } from "./http/Clients.ts"
+import type { ConnectionLimit } from "./http/ConnectionLimit.ts"
+import { toldMs } from "./http/HttpServer.ts"
 import type { Listeners } from "./http/Listeners.ts"
 
 /** For all other nodes to confirm that they send no more calls, milliseconds. */
@@ -29,11 +29,11 @@ const pollMs = 20
 
 export interface Parts {
   readonly listeners: Listeners
-  readonly placement: Placement
+  readonly placement: Dispatcher
   readonly peers: PeerPool
   readonly listener: PeerListener
-  readonly admission: Admission
-  readonly warming: Warming
+  readonly admission: ConnectionLimit
+  readonly warming: Prewarm
   readonly now: () => number
   readonly log: Log
 }

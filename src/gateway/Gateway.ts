@@ -5,25 +5,25 @@
  * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Link from "../functions/protocol/Link.ts"
-import { Complaints } from "../membership/Complaints.ts"
+import { LogThrottle } from "../membership/LogThrottle.ts"
 import * as Tcp from "../os/Tcp.ts"
 import * as Hello from "../peers/Hello.ts"
 import { ControlLink, type Receiver } from "./ControlLink.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
-import * as Directory from "./dispatch/Directory.ts"
-import { Placement } from "./dispatch/Placement.ts"
+import { Dispatcher } from "./dispatch/Dispatcher.ts"
+import * as FunctionIndex from "./dispatch/FunctionIndex.ts"
+import { Prewarm } from "./dispatch/Prewarm.ts"
 import * as RouteCache from "./dispatch/RouteCache.ts"
+import { Trials } from "./dispatch/StartupProbe.ts"
 import { Sweeper } from "./dispatch/Sweeper.ts"
-import { Trials } from "./dispatch/Trials.ts"
-import { Warming } from "./dispatch/Warming.ts"
 import * as Drain from "./Drain.ts"
 import { PeerListener } from "./forward/PeerListener.ts"
 import { PeerPool } from "./forward/PeerPool.ts"
-import * as Front from "./Front.ts"
-import { Admission } from "./http/Admission.ts"
+import { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { type Address, listen, type Listener, Listeners } from "./http/Listeners.ts"
 import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
+import * as Router from "./Router.ts"
 
 /** Times and sizes with their defaults; milliseconds where not said otherwise. */
 export interface Tuning {
@@ -95,7 +95,7 @@ export interface Options {
   /** Returns the admin tokens of the cluster keys, primary first. Undefined without a key. */
   readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
   /** What an operator may set about clients. */
-  readonly clients?: Front.Settings | undefined
+  readonly clients?: Router.Settings | undefined
   /** How data connections are made; default: in clear. */
   readonly tcp?: Tcp.Tcp | undefined
   /** Default: nothing is exported. */
@@ -153,7 +153,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
     onSilent: (node) => placement.silent(node)
   })
   const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
-  const placement = new Placement({
+  const placement = new Dispatcher({
     ...tuned,
     self: self.id,
     executor,
@@ -179,7 +179,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
     complain: (reason, from) => warn("refused a data connection", { reason, from })
   })
   const read = () => gauges({ placement, executor, routes, peers, admission })
-  const front = new Front.Front({
+  const front = new Router.Router({
     ...options.clients,
     ...tuned,
     self: self.id,
@@ -195,11 +195,11 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
     isYielded: () => listeners.isYielded,
     holdUntil: http.descriptor === undefined ? undefined : now() + holdMs
   })
-  const admission = new Admission({ ...options.clients, server: front.server, metrics, now, log })
+  const admission = new ConnectionLimit({ ...options.clients, server: front.server, metrics, now, log })
   const listeners = new Listeners({ server: front.server, admit: (server) => admission.admit(server) })
   options.telemetry?.measure(() => metrics.families(read()))
   const sweeper = sweeperOf({ placement, admission, peers, link, metrics, now, everyMs: tuned.sweepMs })
-  const warming = new Warming({ self: self.id, placement, peers, now })
+  const warming = new Prewarm({ self: self.id, placement, peers, now })
   const begin = () => link.receive(receiver({ front, known, link, peers, placement, warming }))
   return { front, admission, metrics, listener, listeners, placement, peers, link, begin, now, log, sweeper, warming }
 }
@@ -225,7 +225,7 @@ const others = (
     serializations: []
   })
   const warn = (message: string, fields: Readonly<Record<string, unknown>>) => log({ level: "warn", message, fields })
-  const silences = new Complaints()
+  const silences = new LogThrottle()
   const peers = new PeerPool({
     self: self.id,
     tcp,
@@ -265,12 +265,12 @@ const nothing: Known = {
 }
 
 const receiver = ({ front, known, link, peers, placement, warming }: {
-  readonly front: Front.Front
+  readonly front: Router.Router
   readonly known: Known
   readonly link: ControlLink
   readonly peers: PeerPool
-  readonly placement: Placement
-  readonly warming: Warming
+  readonly placement: Dispatcher
+  readonly warming: Prewarm
 }): Receiver => {
   const trials = new Trials({ placement, link, isKnown: (version) => front.directory.versions.has(version) })
   const divide = () => {
@@ -288,7 +288,7 @@ const receiver = ({ front, known, link, peers, placement, warming }: {
       if (known.canaries !== undefined) divide()
     },
     catalog: (change) => {
-      Directory.update(front.directory, change)
+      FunctionIndex.update(front.directory, change)
       const isDivided = known.canaries !== undefined || change.canaries !== undefined
       known.canaries = change.canaries
       if (isDivided) divide()
@@ -326,11 +326,11 @@ const reportMs = 1000
 
 const sweeperOf = (
   { admission, everyMs, link, metrics, now, peers, placement }: {
-    readonly admission: Admission
+    readonly admission: ConnectionLimit
     readonly link: ControlLink
     readonly metrics: GatewayMetrics
     readonly peers: PeerPool
-    readonly placement: Placement
+    readonly placement: Dispatcher
     readonly now: () => number
     readonly everyMs: number
   }

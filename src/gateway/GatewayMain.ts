@@ -2,7 +2,7 @@
 const { enableCompileCache, flushCompileCache } = process.getBuiltinModule("node:module")
 enableCompileCache()
 const { parentPort } = process.getBuiltinModule("node:worker_threads")
-const { serve } = await import("./GatewayRoom.ts")
+const { serve } = await import("./ThreadServer.ts")
 if (parentPort !== null) serve(parentPort)
 // As in `Compiled.keep`.
 setTimeout(flushCompileCache, 2000).unref()

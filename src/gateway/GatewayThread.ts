@@ -11,10 +11,10 @@ import type * as Link from "../functions/protocol/Link.ts"
 import type { Ring } from "../membership/Keyring.ts"
 import type * as Tcp from "../os/Tcp.ts"
 import type * as Gateway from "./Gateway.ts"
-import type { FromGatewayThread, Settings, ToGatewayThread } from "./GatewayRoom.ts"
 import * as GatewayWorker from "./GatewayWorker.ts"
 import type { Listener } from "./http/Listeners.ts"
-import * as KeyCopies from "./KeyCopies.ts"
+import * as KeyringMirror from "./KeyringMirror.ts"
+import type { FromGatewayThread, Settings, ToGatewayThread } from "./ThreadServer.ts"
 
 export interface Options extends Omit<Settings, "keys"> {
   readonly ring: Ring | undefined
@@ -104,10 +104,10 @@ export class GatewayThread {
       }
     })
     void this.#ended.promise.then((cause) => opened.reject(new Error(cause)))
-    const keys = ring === undefined ? undefined : KeyCopies.of(ring)
+    const keys = ring === undefined ? undefined : KeyringMirror.of(ring)
     this.#opened = true
     this.#post({ _tag: "Open", settings: { ...settings, keys } })
-    const unfollow = ring?.onChanged(() => this.#post({ _tag: "Keys", keys: KeyCopies.of(ring) }))
+    const unfollow = ring?.onChanged(() => this.#post({ _tag: "Keys", keys: KeyringMirror.of(ring) }))
     void this.#exited.promise.then(unfollow)
     link.onMessage((message) => this.#post({ _tag: "Link", message }))
     return opened.promise

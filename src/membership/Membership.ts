@@ -28,9 +28,9 @@ import type * as Broadcast from "./Broadcast.ts"
 import type * as Changes from "./Changes.ts"
 import * as Config from "./Config.ts"
 import * as Discovery from "./Discovery.ts"
+import * as MessageSender from "./MessageSender.ts"
 import type * as Metrics from "./Metrics.ts"
 import * as Shell from "./Shell.ts"
-import * as Speaking from "./Speaking.ts"
 import type * as Traffic from "./Traffic.ts"
 import * as Transport from "./Transport.ts"
 
@@ -222,8 +222,8 @@ const make = Effect.fnUntraced(function*(
       Deferred.await(signals.conflict),
       (other) => new NameConflict({ name: other.id, address: Transport.formatAddress(other.address) })
     ),
-    broadcast: Speaking.broadcast(shell),
-    send: Speaking.send(shell),
+    broadcast: MessageSender.broadcast(shell),
+    send: MessageSender.send(shell),
     messages: (definition) => shell.messages.read(definition),
     saved: Effect.map(
       Clock.currentTimeMillis,

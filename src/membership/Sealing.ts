@@ -14,7 +14,7 @@ import type { Decoder, StreamFrame } from "../wire/StreamFrame.ts"
 import type { Cipher } from "./Cipher.ts"
 import type { ClusterKey } from "./ClusterKey.ts"
 import type { Ring } from "./Keyring.ts"
-import * as Replays from "./Replays.ts"
+import * as ReplayWindow from "./ReplayWindow.ts"
 
 export interface Sealing {
   /** Bytes around a payload. */
@@ -47,7 +47,7 @@ export interface Options {
 
 export const sealed = ({ cipher, label, ring }: Options): Sealing => {
   const nonces = new Nonces(cipher)
-  const replays = Replays.make()
+  const replays = ReplayWindow.make()
   let sealer: Sealer | undefined
   return {
     overhead: Envelope.sealedOverhead,
@@ -71,7 +71,7 @@ export const sealed = ({ cipher, label, ring }: Options): Sealing => {
         known = true
         const payload = key.aead.open({ ...envelope, additional })
         if (payload === undefined) continue
-        return Replays.isFresh(replays, envelope.nonce) ? unwrapped(payload) : Result.fail("replayed")
+        return ReplayWindow.isFresh(replays, envelope.nonce) ? unwrapped(payload) : Result.fail("replayed")
       }
       return Result.fail(known ? "forged" : "unknown-key")
     }
@@ -150,17 +150,17 @@ class Nonces {
 
   constructor(cipher: Cipher["Service"]) {
     this.cipher = cipher
-    this.prefix = cipher.random(Replays.senderBytes)
+    this.prefix = cipher.random(ReplayWindow.senderBytes)
   }
 
   next(): Uint8Array {
     if (this.counter > maxCounter) {
       this.counter = 0
-      this.prefix = this.cipher.random(Replays.senderBytes)
+      this.prefix = this.cipher.random(ReplayWindow.senderBytes)
     }
     const nonce = new Uint8Array(Envelope.nonceBytes)
     nonce.set(this.prefix)
-    new DataView(nonce.buffer).setUint32(Replays.senderBytes, this.counter++)
+    new DataView(nonce.buffer).setUint32(ReplayWindow.senderBytes, this.counter++)
     return nonce
   }
 

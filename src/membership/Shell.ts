@@ -26,13 +26,13 @@ import { Actor, type Mail } from "./Actor.ts"
 import * as Alarm from "./Alarm.ts"
 import { Changes } from "./Changes.ts"
 import { ClockJumps } from "./ClockJumps.ts"
-import { Complaints } from "./Complaints.ts"
 import { type Config, InvalidConfig, WireCodec } from "./Config.ts"
 import * as Discovery from "./Discovery.ts"
 import { Keyring } from "./Keyring.ts"
-import * as LastingDatagrams from "./LastingDatagrams.ts"
+import { LogThrottle } from "./LogThrottle.ts"
 import { Messages } from "./Messages.ts"
 import * as Metrics from "./Metrics.ts"
+import * as RebindingSocket from "./RebindingSocket.ts"
 import * as Reports from "./Reports.ts"
 import * as Sealing from "./Sealing.ts"
 import { Streams } from "./Streams.ts"
@@ -205,7 +205,7 @@ const wire = Effect.fnUntraced(function*(
 ) {
   const codec = yield* WireCodec
   const label = Envelope.label(config.label)
-  const complaints = new Complaints()
+  const complaints = new LogThrottle()
   return {
     packet: Sealing.around(Packet.make(codec), yield* sealingOf(label, transport)),
     framing: Sealing.greeted(StreamFrame.make(codec), label),
@@ -346,7 +346,7 @@ const machine = Effect.fnUntraced(function*(
 })
 
 interface Sockets {
-  readonly datagrams: LastingDatagrams.LastingDatagrams
+  readonly datagrams: RebindingSocket.RebindingSocket
   readonly listener: Transport.Listener
   readonly address: Member.Address
 }
@@ -361,7 +361,7 @@ const open = Effect.fnUntraced(function*(
     const both = yield* Scope.fork(scope)
     const exit = yield* Effect.exit(
       Effect.gen(function*() {
-        const datagrams = yield* LastingDatagrams.open(transport, config.bind)
+        const datagrams = yield* RebindingSocket.open(transport, config.bind)
         // the address that was bound: one IP for both, also where the setting is a name
         const listener = yield* transport.listen(datagrams.address)
         return { datagrams, listener, address: datagrams.address }

@@ -14,14 +14,14 @@ import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
-import { Administration } from "../admin/Administration.ts"
+import { AdminHandler } from "../admin/AdminHandler.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import type * as Link from "../functions/protocol/Link.ts"
-import { Trials } from "../functions/Trials.ts"
-import { FigureBook } from "../telemetry/stats/FigureRpc.ts"
-import { Bodies } from "./Bodies.ts"
+import { Trials } from "../functions/StartupCheck.ts"
+import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
+import { ResponseStreams } from "./ResponseStreams.ts"
 
 export const maxQuestions = 2048
 export const maxNews = 16_384
@@ -62,10 +62,10 @@ const toView = (view: ClusterView): Link.ToGateway => ({
 interface Services {
   readonly cluster: ClusterManager["Service"]
   readonly catalog: Catalog["Service"]
-  readonly administration: Administration["Service"]
+  readonly administration: AdminHandler["Service"]
   readonly figures: FigureBook["Service"]
   readonly trials: Trials
-  readonly bodies: Bodies
+  readonly bodies: ResponseStreams
 }
 
 type Plain = Exclude<Question, { readonly _tag: "Admin" }>
@@ -146,7 +146,7 @@ interface Shared extends Omit<Services, "trials" | "bodies"> {
 
 const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort) {
   const { catalog, cluster } = shared
-  const services = { ...shared, trials: new Trials(port), bodies: new Bodies(port, shared.leaving) }
+  const services = { ...shared, trials: new Trials(port), bodies: new ResponseStreams(port, shared.leaving) }
   const news = yield* Queue.dropping<News>(maxNews)
   const questions = yield* FiberSet.make<void>()
   const fork = yield* FiberSet.runtime(questions)()
@@ -189,7 +189,7 @@ const make = Effect.gen(function*() {
   const services = {
     cluster: yield* ClusterManager,
     catalog: yield* Catalog,
-    administration: yield* Administration,
+    administration: yield* AdminHandler,
     figures: yield* FigureBook,
     leaving: Deferred.await(leaving)
   }
@@ -208,7 +208,7 @@ const make = Effect.gen(function*() {
   })
 })
 
-export const layer: Layer.Layer<LinkServer, never, ClusterManager | Catalog | Administration | FigureBook> = Layer
+export const layer: Layer.Layer<LinkServer, never, ClusterManager | Catalog | AdminHandler | FigureBook> = Layer
   .effect(
     LinkServer,
     make

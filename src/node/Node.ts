@@ -12,8 +12,8 @@ import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
-import { Administration } from "../admin/Administration.ts"
-import * as ReignRecord from "../admin/ReignRecord.ts"
+import { AdminHandler } from "../admin/AdminHandler.ts"
+import * as ReignRecorder from "../admin/ReignRecorder.ts"
 import * as Catalog from "../catalog/Catalog.ts"
 import * as CatalogNode from "../catalog/CatalogNode.ts"
 import * as ClusterManager from "../cluster/ClusterManager.ts"
@@ -28,8 +28,8 @@ import * as Environment from "../config/Environment.ts"
 import { type Addresses, defaultLingerMs, maxLingerMs, type NodeConfig, type Settings } from "../config/NodeConfig.ts"
 import * as ProgramSettings from "../config/ProgramSettings.ts"
 import type { SettingsError } from "../config/SettingsError.ts"
+import { Tallies } from "../functions/protocol/CallHistogram.ts"
 import * as Link from "../functions/protocol/Link.ts"
-import { Tallies } from "../functions/protocol/Tally.ts"
 import type { GatewayThread } from "../gateway/GatewayThread.ts"
 import type * as Handler from "../hooks/Handler.ts"
 import * as Handlers from "../hooks/Handlers.ts"
@@ -39,34 +39,34 @@ import type { InvalidConfig } from "../membership/Config.ts"
 import { Keyring, type KeyringError } from "../membership/Keyring.ts"
 import * as Membership from "../membership/Membership.ts"
 import { formatAddress, Transport, type TransportError } from "../membership/Transport.ts"
-import * as FolderLock from "../os/FolderLock.ts"
+import * as DirectoryLock from "../os/DirectoryLock.ts"
 import * as PeerNetwork from "../peers/PeerNetwork.ts"
 import * as Peers from "../peers/Peers.ts"
 import * as PeerServer from "../peers/PeerServer.ts"
-import * as Rollout from "../rollout/Rollout.ts"
-import * as Rollouts from "../rollout/Rollouts.ts"
+import * as RolloutController from "../rollout/RolloutController.ts"
+import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as Member from "../swim/Member.ts"
-import * as Keeper from "../telemetry/logs/Keeper.ts"
-import * as LogBook from "../telemetry/logs/LogBook.ts"
+import * as LogReplicator from "../telemetry/logs/LogReplicator.ts"
 import * as Logs from "../telemetry/logs/Logs.ts"
+import * as LogStore from "../telemetry/logs/LogStore.ts"
 import * as NodeLogger from "../telemetry/logs/NodeLogger.ts"
-import { FigureBook } from "../telemetry/stats/FigureRpc.ts"
-import * as Figures from "../telemetry/stats/Figures.ts"
-import * as Platform from "../upgrade/Platform.ts"
+import * as CallStats from "../telemetry/stats/CallStats.ts"
+import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
 import type { SourceError } from "../upgrade/ReleaseSource.ts"
+import * as UpgradeRecord from "../upgrade/UpgradeRecord.ts"
 import { Upgrades } from "../upgrade/Upgrades.ts"
+import * as DataPlane from "./DataPlane.ts"
 import * as Installation from "./Installation.ts"
 import * as LinkServer from "./LinkServer.ts"
 import type * as NodeAdmin from "./NodeAdmin.ts"
-import * as NodeFolders from "./NodeFolders.ts"
-import * as NodeFunctions from "./NodeFunctions.ts"
+import * as NodeAssetCache from "./NodeAssetCache.ts"
 import * as NodeRpc from "./NodeRpc.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
 import * as NodeStore from "./NodeStore.ts"
 import * as NodeTransport from "./NodeTransport.ts"
 import * as SavedMembers from "./SavedMembers.ts"
 import * as ClientAddress from "./upgrade/ClientAddress.ts"
-import type * as NodeReleases from "./upgrade/NodeReleases.ts"
+import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 
 /** A node could not start or had to stop; `message` names cause and place. `listener`: an address cannot be used. `folder`: the
  * data folder is locked, damaged or not writable. `name-taken`: an older living node has this name. `configuration`: a setting is
@@ -114,20 +114,20 @@ interface Process {
   /** Called when the node begins to leave. */
   readonly onLeaving?: (() => void) | undefined
   /** Releases of the program that the node runs, as long as that runs. */
-  readonly releases?: NodeReleases.Make | undefined
+  readonly releases?: NodeUpgrades.Make | undefined
 }
 
 const make = Effect.fnUntraced(function*(config: NodeConfig, process: Process = {}) {
   yield* Installation.check
-  const thread = yield* NodeFunctions.thread(process.thread) // loads while the rest is opened
+  const thread = yield* DataPlane.thread(process.thread) // loads while the rest is opened
   const bootId = yield* Random.nextIntBetween(1, Member.maxBootId)
-  const book = LogBook.make({ node: config.name, run: bootId })
+  const book = LogStore.make({ node: config.name, run: bootId })
   return yield* NodeLogger.provide(open(config, { bootId, book, thread, process }), book)
 })
 
 interface Begun {
   readonly bootId: Member.BootId
-  readonly book: LogBook.LogBook["Service"]
+  readonly book: LogStore.LogStore["Service"]
   readonly thread: GatewayThread
   readonly process: Process
 }
@@ -148,10 +148,10 @@ const open = Effect.fnUntraced(function*(
   )
   const { homeDir, pageToken, socket } = process
   const gateway = yield* Effect.mapError(
-    NodeFunctions.make({ config, bootId, port: gatewayPort, security, thread, book, socket, pageToken, homeDir }),
+    DataPlane.make({ config, bootId, port: gatewayPort, security, thread, book, socket, pageToken, homeDir }),
     toNodeError
   )
-  yield* FolderLock.tellAddress(config.dataDir, formatAddress(gateway.addresses.http))
+  yield* DirectoryLock.tellAddress(config.dataDir, formatAddress(gateway.addresses.http))
   const meta = yield* metadata(config, {
     http: gateway.addresses.http,
     rpc: Context.get(accepting, PeerServer.PeerServer).address,
@@ -169,7 +169,7 @@ const open = Effect.fnUntraced(function*(
   })
   const askedToLeave = yield* Deferred.make<void>()
   const cluster = yield* Layer.build(
-    Layer.mergeAll(NodeRpc.layer, PeerNetwork.layerNode, Catalog.layer, Keys.layer, Logs.layer, Figures.layer).pipe(
+    Layer.mergeAll(NodeRpc.layer, PeerNetwork.layerNode, Catalog.layer, Keys.layer, Logs.layer, CallStats.layer).pipe(
       Layer.provideMerge(catalogOf(joining)),
       Layer.provideMerge(manager),
       Layer.provideMerge(Layer.mergeAll(membership, Peers.layer(self), booksOf(book)))
@@ -215,16 +215,16 @@ const open = Effect.fnUntraced(function*(
   return Context.merge(cluster, forProgram(node, member, base))
 })
 
-const keeping = Effect.tap(Keeper.make, (keeper) => Effect.forkScoped(keeper.run))
+const keeping = Effect.tap(LogReplicator.make, (keeper) => Effect.forkScoped(keeper.run))
 
-const released = ({ releases }: Process, node: NodeReleases.Opened) =>
+const released = ({ releases }: Process, node: NodeUpgrades.Opened) =>
   releases === undefined
     ? Effect.undefined
     : Effect.map(Layer.build(releases(node)), (built) => Context.get(built, Upgrades))
 
 /** What the node writes down of its functions. */
-const booksOf = (book: LogBook.LogBook["Service"]) =>
-  Layer.merge(Layer.succeed(LogBook.LogBook, book), Layer.succeed(FigureBook, new Tallies()))
+const booksOf = (book: LogStore.LogStore["Service"]) =>
+  Layer.merge(Layer.succeed(LogStore.LogStore, book), Layer.succeed(FigureBook, new Tallies()))
 
 const forProgram = (
   node: Node["Service"],
@@ -241,7 +241,7 @@ const catalogOf = (joining: boolean) =>
     CatalogNode.layer,
     Layer.mergeAll(
       Layer.succeed(CatalogNode.Joining, joining),
-      Layer.succeed(CatalogNode.Kinds, [Rollout.kind, Platform.kind]),
+      Layer.succeed(CatalogNode.Kinds, [RolloutRecord.kind, UpgradeRecord.kind]),
       Layer.effect(CatalogNode.Spare, NodeStore.temporary)
     )
   )
@@ -255,8 +255,8 @@ const linkServer = Effect.fnUntraced(function*({ adminAuth, dataDir }: NodeConfi
     dataDir,
     requiresToken: adminAuth === "required",
     leave: askToLeave,
-    reigns: yield* ReignRecord.make,
-    rollouts: Context.get(yield* Layer.build(Rollouts.layer), Rollouts.Rollouts),
+    reigns: yield* ReignRecorder.make,
+    rollouts: Context.get(yield* Layer.build(RolloutController.layer), RolloutController.RolloutController),
     ...(upgrades === undefined ? {} : { upgrades })
   }
   const admin = yield* Effect.promise(() => import("./NodeAdmin.ts")).pipe(
@@ -265,10 +265,10 @@ const linkServer = Effect.fnUntraced(function*({ adminAuth, dataDir }: NodeConfi
     Effect.provideContext(yield* Effect.context<NodeAdmin.Services>()),
     Effect.cached
   )
-  const administration = Administration.of({
+  const administration = AdminHandler.of({
     handle: (request, starter) => Effect.flatMap(admin, ({ handle }) => handle(request, starter))
   })
-  const link = Layer.provide(LinkServer.layer, Layer.succeed(Administration, administration))
+  const link = Layer.provide(LinkServer.layer, Layer.succeed(AdminHandler, administration))
   return Context.get(yield* Layer.build(link), LinkServer.LinkServer)
 })
 
@@ -276,7 +276,7 @@ const linkServer = Effect.fnUntraced(function*({ adminAuth, dataDir }: NodeConfi
 const foundation = Effect.fnUntraced(function*(config: NodeConfig) {
   const crypto = yield* Installation.nodeCrypto
   const { dataDir: dir } = config
-  const store = Layer.provideMerge(NodeFolders.layer({ dir }), NodeStore.layer({ dir })) // only who holds it clears it
+  const store = Layer.provideMerge(NodeAssetCache.layer({ dir }), NodeStore.layer({ dir })) // only who holds it clears it
   const folder = yield* Layer.build(Layer.merge(store, crypto.layer))
   yield* NodeKeyring.check(config.keys ?? [])
   const security = yield* Effect.provideContext(NodeSecurity.make(config), folder)
@@ -407,15 +407,15 @@ type Trouble =
   | SourceError
   | SettingsError
   | MembersFile.MembersFileError
-  | FolderLock.FolderLocked
+  | DirectoryLock.FolderLocked
   | NodeKeyring.KeyringDamaged
   | KeyringError
   | NodeSecurity.KeyNeeded
   | NodeSecurity.TokenFileError
   | StoreError
   | TransportError
-  | NodeFunctions.GatewayNotOpened
-  | NodeFunctions.GatewayEnded
+  | DataPlane.GatewayNotOpened
+  | DataPlane.GatewayEnded
   | InvalidConfig
   | Membership.NameConflict
 

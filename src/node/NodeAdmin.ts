@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import * as Admin from "../admin/Admin.ts"
-import { Administration } from "../admin/Administration.ts"
+import { AdminHandler } from "../admin/AdminHandler.ts"
 import * as Doctor from "../admin/doctor/Doctor.ts"
 import * as TypeScript from "../bundler/TypeScript.ts"
 import type { Catalog } from "../catalog/Catalog.ts"
@@ -13,7 +13,7 @@ import { Keys } from "../cluster/keys/Keys.ts"
 import { Membership } from "../membership/Membership.ts"
 import type { Peers } from "../peers/Peers.ts"
 import { Logs } from "../telemetry/logs/Logs.ts"
-import { Figures } from "../telemetry/stats/Figures.ts"
+import { Figures } from "../telemetry/stats/CallStats.ts"
 import * as Machine from "./Machine.ts"
 
 export interface Options extends Pick<Admin.Options, "leave" | "reigns" | "rollouts" | "upgrades"> {
@@ -26,7 +26,7 @@ export type Services = Catalog | ClusterManager | Figures | Keys | Logs | Member
 
 export const make = Effect.fnUntraced(function*(
   { dataDir, requiresToken, ...options }: Options
-): Effect.fn.Return<Administration["Service"], never, Services> {
+): Effect.fn.Return<AdminHandler["Service"], never, Services> {
   const [keys, membership] = [yield* Keys, yield* Membership]
   const admin = Admin.layer({
     ...options,
@@ -37,5 +37,5 @@ export const make = Effect.fnUntraced(function*(
     logs: yield* Logs,
     figures: yield* Figures
   })
-  return Context.get(yield* Layer.build(admin), Administration)
+  return Context.get(yield* Layer.build(admin), AdminHandler)
 })

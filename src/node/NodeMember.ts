@@ -23,7 +23,7 @@ import * as Discovery from "../membership/Discovery.ts"
 import { Keyring } from "../membership/Keyring.ts"
 import * as Membership from "../membership/Membership.ts"
 import { formatAddress, Transport, type TransportError } from "../membership/Transport.ts"
-import * as GivenTags from "../peers/GivenTags.ts"
+import * as TagOptions from "../peers/TagOptions.ts"
 import { maxMeta } from "../swim/Member.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
 import * as NodeTransport from "./NodeTransport.ts"
@@ -35,7 +35,7 @@ export interface Options extends Omit<MembershipOptions, "bind" | "metadata"> {
   /** Keys of the cluster, at most 8: the first one encrypts, all of them decrypt. Default: none, everything is in clear. */
   readonly keys?: ReadonlyArray<Key> | undefined
   /** Short texts by name that all members see, also typed ones (`Tags.of`); with the names of services at most about 400 bytes. */
-  readonly tags?: GivenTags.Given | undefined
+  readonly tags?: TagOptions.Given | undefined
   /** The release of the program, visible to all members. Default: none. */
   readonly release?: string | undefined
 }
@@ -88,12 +88,12 @@ const checkRuntime = (hasKeys: boolean): Effect.Effect<void, InvalidConfig> => {
     : Effect.void
 }
 
-const toMetadata = (tags: GivenTags.Given, release: string | undefined): Result.Result<Uint8Array, InvalidConfig> =>
+const toMetadata = (tags: TagOptions.Given, release: string | undefined): Result.Result<Uint8Array, InvalidConfig> =>
   Result.mapError(
-    Result.flatMap(GivenTags.texts(tags), (texts) => {
+    Result.flatMap(TagOptions.texts(tags), (texts) => {
       const bytes = new TextEncoder().encode(JSON.stringify({ release, tags: texts }))
       return bytes.length > maxMeta
-        ? Result.fail(GivenTags.tooLarge({ bytes: bytes.length, limit: maxMeta }))
+        ? Result.fail(TagOptions.tooLarge({ bytes: bytes.length, limit: maxMeta }))
         : Result.succeed(bytes)
     }),
     ({ message }) => new InvalidConfig({ field: "tags", problem: message })

@@ -11,15 +11,15 @@ import { maxLingerMs, type NodeConfig } from "../config/NodeConfig.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type { GatewayThread } from "../gateway/GatewayThread.ts"
 import type * as Handler from "../hooks/Handler.ts"
-import * as Compiled from "../os/Compiled.ts"
-import * as FolderLock from "../os/FolderLock.ts"
+import * as DirectoryLock from "../os/DirectoryLock.ts"
 import * as IdleHeap from "../os/IdleHeap.ts"
 import * as ServiceManager from "../os/ServiceManager.ts"
-import * as Become from "../upgrade/drivers/Become.ts"
+import * as V8Flags from "../os/V8Flags.ts"
 import type * as InPlace from "../upgrade/drivers/InPlace.ts"
-import * as Launched from "../upgrade/drivers/Launched.ts"
+import * as LaunchInfo from "../upgrade/drivers/LaunchInfo.ts"
+import * as Reexec from "../upgrade/drivers/Reexec.ts"
 import * as Node from "./Node.ts"
-import type * as NodeReleases from "./upgrade/NodeReleases.ts"
+import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 import * as Resume from "./upgrade/Resume.ts"
 
 /** Every call has a limit, and so has the time to linger; a node that takes longer hangs. */
@@ -29,7 +29,7 @@ const mostLeavingMs = maxHandoverMs + maxLingerMs + Manifest.longestCallMs + 60_
 const betweenLooks = "50 millis"
 
 export type Run = (
-  config: NodeConfig & { readonly handlers?: Handler.Settings; readonly program: NodeReleases.Running },
+  config: NodeConfig & { readonly handlers?: Handler.Settings; readonly program: NodeUpgrades.Running },
   onReady: (ready: Node.Ready) => void,
   onListening?: (ready: Node.Ready) => void
 ) => Effect.Effect<void, Node.NodeError>
@@ -68,7 +68,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
     const reporting = (reports: Effect.Effect<unknown>) => void fork(Effect.forkIn(reports, scope))
     const begin = (ready: Node.Ready) => {
       onListening?.(ready)
-      Compiled.keep()
+      V8Flags.keep()
       IdleHeap.shrink()
       const watch = Effect.forkIn(resumed.onReady ?? Effect.void, scope)
       reporting(started(ready, manager, Effect.map(watch, () => onReady(ready))))
@@ -100,9 +100,9 @@ const afterLeaving = ({ failure, next }: InPlace.Successor): Effect.Effect<void,
 }
 
 /** Most nodes take part in no release: what that needs is loaded by those that do. */
-const parts = Effect.promise(() => import("./upgrade/NodeReleases.ts"))
+const parts = Effect.promise(() => import("./upgrade/NodeUpgrades.ts"))
 
-const isLaunched = (): boolean => process.env[Launched.variable] !== undefined
+const isLaunched = (): boolean => process.env[LaunchInfo.variable] !== undefined
 
 const launchedFor = (folder: string) =>
   Effect.promise(() => import("../upgrade/drivers/External.ts")).pipe(
@@ -113,7 +113,7 @@ const launchedFor = (folder: string) =>
 /** On the way back a node takes the folder and the addresses of one that has left, and may still finish its calls. Whoever started this one
  * gives it up when that takes too long. */
 const isFree = (folder: string): Effect.Effect<void> =>
-  Effect.scoped(FolderLock.acquire(folder)).pipe(
+  Effect.scoped(DirectoryLock.acquire(folder)).pipe(
     Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced(betweenLooks) }),
     Effect.ignore // the node itself says what is wrong with its folder
   )
@@ -151,7 +151,7 @@ const started = (
 }
 
 const handedOver = Effect.gen(function*() {
-  const kept = Become.take(process.env)
+  const kept = Reexec.take(process.env)
   if (kept !== undefined) return kept
   const sockets = ServiceManager.sockets(process.env, process.pid)
   switch (sockets._tag) {

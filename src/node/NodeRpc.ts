@@ -14,11 +14,11 @@ import { Store } from "../cluster/Store.ts"
 import * as Peers from "../peers/Peers.ts"
 import * as PeerServer from "../peers/PeerServer.ts"
 import * as LogRpc from "../telemetry/logs/LogRpc.ts"
-import * as FigureRpc from "../telemetry/stats/FigureRpc.ts"
+import * as StatsRpc from "../telemetry/stats/StatsRpc.ts"
 import * as Machine from "./Machine.ts"
 
 /** Everything that one node may ask of another. */
-export const group = ClusterRpc.merge(CatalogRpc).merge(KeyRpc.KeyRpc).merge(LogRpc.LogRpc).merge(FigureRpc.FigureRpc)
+export const group = ClusterRpc.merge(CatalogRpc).merge(KeyRpc.KeyRpc).merge(LogRpc.LogRpc).merge(StatsRpc.StatsRpc)
   .merge(ClockRpc.ClockRpc).merge(ProbeRpc.ProbeRpc)
 
 export const layer = Layer.effectDiscard(Effect.gen(function*() {
@@ -33,7 +33,7 @@ export const layer = Layer.effectDiscard(Effect.gen(function*() {
           CatalogHandlers.layer,
           KeyRpc.layer,
           LogRpc.layer,
-          FigureRpc.layer,
+          StatsRpc.layer,
           ProbeRpc.layer(Effect.map(machine, ({ disk }) => disk?.free ?? null)),
           ClockRpc.layer
         ]),

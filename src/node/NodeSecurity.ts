@@ -12,8 +12,8 @@ import type { Store, StoreError } from "../cluster/Store.ts"
 import * as LocalToken from "../config/LocalToken.ts"
 import type { NodeConfig } from "../config/NodeConfig.ts"
 import { monotonicMillis } from "../membership/Alarm.ts"
-import { Complaints } from "../membership/Complaints.ts"
 import type * as Keyring from "../membership/Keyring.ts"
+import { LogThrottle } from "../membership/LogThrottle.ts"
 import { isLoopback } from "../membership/Loopback.ts"
 import { formatAddress } from "../membership/Transport.ts"
 import * as SystemError from "../os/SystemError.ts"
@@ -92,7 +92,7 @@ export const make = Effect.fnUntraced(function*(config: NodeConfig): Effect.fn.R
   })
   const say = Effect.runForkWith(yield* Effect.context<never>())
   const clock = yield* Clock.Clock
-  const complaints = new Complaints()
+  const complaints = new LogThrottle()
   const onRefused = ({ reason, remote }: Tcp.Refused) => {
     say(Metric.update(Metric.withAttributes(PeerServer.rejected, { reason: `tls ${reason}` }), 1))
     if (!complaints.due(remote, monotonicMillis(clock))) return

@@ -15,10 +15,10 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { check, isPath, maxFileBytes, type Read, Store, StoreError } from "../cluster/Store.ts"
-import * as DataFolder from "../os/DataFolder.ts"
-import * as FolderLock from "../os/FolderLock.ts"
+import * as DataDirectory from "../os/DataDirectory.ts"
+import * as DirectoryLock from "../os/DirectoryLock.ts"
 import * as SystemError from "../os/SystemError.ts"
-import * as FolderVersion from "./FolderVersion.ts"
+import * as DataVersion from "./DataVersion.ts"
 
 const suffix = ".tmp"
 /** Files a listing returns at most. */
@@ -90,7 +90,7 @@ const inFolder = async <A>(folder: string, write: () => Promise<A>): Promise<A> 
     return await write()
   } catch (cause) {
     if (!isMissing(cause)) throw cause
-    await DataFolder.make(folder)
+    await DataDirectory.make(folder)
     return write()
   }
 }
@@ -102,7 +102,7 @@ const replaceFile = async (file: string, bytes: Uint8Array, temporary: string): 
     await Fs.rm(temporary, { force: true })
     throw cause
   })
-  await DataFolder.sync(folder)
+  await DataDirectory.sync(folder)
 }
 
 const appendFile = async (file: string, bytes: Uint8Array): Promise<void> => {
@@ -116,7 +116,7 @@ const appendFile = async (file: string, bytes: Uint8Array): Promise<void> => {
   } finally {
     await handle.close()
   }
-  if (size === undefined) await DataFolder.sync(folder)
+  if (size === undefined) await DataDirectory.sync(folder)
 }
 
 const tooLarge = (): RangeError => new RangeError(`a file has at most ${maxFileBytes} bytes`)
@@ -155,20 +155,20 @@ const moveFile = async (from: string, to: string): Promise<void> => {
   const [before, after] = [Path.dirname(from), Path.dirname(to)]
   try {
     await Fs.access(from)
-    await DataFolder.make(after)
+    await DataDirectory.make(after)
     await Fs.rename(from, to)
   } catch (cause) {
     if (isMissing(cause)) return
     throw cause
   }
-  await DataFolder.sync(after)
-  if (before !== after) await DataFolder.sync(before)
+  await DataDirectory.sync(after)
+  if (before !== after) await DataDirectory.sync(before)
 }
 
 const removeFile = async (file: string): Promise<void> => {
   try {
     await Fs.unlink(file)
-    await DataFolder.sync(Path.dirname(file))
+    await DataDirectory.sync(Path.dirname(file))
   } catch (cause) {
     if (!isMissing(cause)) throw cause
   }
@@ -222,17 +222,17 @@ export const temporary: Effect.Effect<Store["Service"], never, Scope.Scope> = Ef
 /** Opens the folder, creating it if need be, and holds it until the scope closes. */
 export const layer = (options: {
   readonly dir: string
-}): Layer.Layer<Store, StoreError | FolderLock.FolderLocked> =>
+}): Layer.Layer<Store, StoreError | DirectoryLock.FolderLocked> =>
   Layer.effect(
     Store,
     Effect.gen(function*() {
       const root = Path.resolve(options.dir)
-      const later = yield* Effect.promise(() => FolderVersion.problem(root))
+      const later = yield* Effect.promise(() => DataVersion.problem(root))
       if (later !== undefined) {
         return yield* new StoreError({ operation: "read", path: root, reason: "Unknown", detail: later })
       }
-      yield* attempt("create", root, root, () => DataFolder.make(root))
-      yield* FolderLock.acquire(root)
+      yield* attempt("create", root, root, () => DataDirectory.make(root))
+      yield* DirectoryLock.acquire(root)
       yield* attempt("list", root, root, () => clean(root))
       return make(root)
     })

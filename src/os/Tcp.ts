@@ -12,7 +12,7 @@ import * as Crypto from "node:crypto"
 import * as Net from "node:net"
 import * as Tls from "node:tls"
 import type { Address } from "../swim/Member.ts"
-import { lookup } from "./Names.ts"
+import { lookup } from "./Dns.ts"
 
 export interface Tcp {
   /** A server that is not listening yet; it hears only of connections that may talk. */

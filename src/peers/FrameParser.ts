@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as RpcMessage from "effect/rpc/RpcMessage"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
-import * as LookUpFrames from "./LookUpFrames.ts"
+import * as LookupFrames from "./LookupFrames.ts"
 
 /** In the place of an encoded payload: the message as it goes out. */
 export class Framed {
@@ -34,9 +34,9 @@ const framed = (message: Message): Uint8Array | undefined => {
 }
 
 /** What the RPC library sees of a short frame. */
-const toMessage = (frame: LookUpFrames.Asked | LookUpFrames.Answered): unknown =>
-  frame instanceof LookUpFrames.Asked
-    ? { _tag: "Request", id: frame.request, tag: LookUpFrames.tag, payload: frame, headers: [] }
+const toMessage = (frame: LookupFrames.Asked | LookupFrames.Answered): unknown =>
+  frame instanceof LookupFrames.Asked
+    ? { _tag: "Request", id: frame.request, tag: LookupFrames.tag, payload: frame, headers: [] }
     : { _tag: "Exit", requestId: frame.request, exit: frame }
 
 const empty = new Uint8Array(0)
@@ -61,7 +61,7 @@ const frameAt = (bytes: Uint8Array, from: number): { readonly end: number; reado
     if (byte > 0x7f) continue
     const kind = bytes[from + i + 1]
     if (kind === undefined) return undefined
-    return { end: from + i + 1 + length, short: i === 1 && LookUpFrames.isKind(kind) }
+    return { end: from + i + 1 + length, short: i === 1 && LookupFrames.isKind(kind) }
   }
   return { end: Infinity, short: false } // no library reads that
 }
@@ -88,7 +88,7 @@ export const make = (library: RpcSerialization.Parser): Parser => {
         break
       }
       // a short one that is malformed is refused by the library
-      const read = frame.short ? LookUpFrames.decode(bytes, at, frame.end) : undefined
+      const read = frame.short ? LookupFrames.decode(bytes, at, frame.end) : undefined
       if (read !== undefined) {
         if (done < at) append(library.decode(bytes.subarray(done, at)))
         append([toMessage(read)])

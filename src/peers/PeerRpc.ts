@@ -20,8 +20,8 @@ import type * as Scope from "effect/Scope"
 import * as SocketServer from "effect/socket/SocketServer"
 import * as Stream from "effect/Stream"
 import type { BootId, MemberId } from "../swim/Member.ts"
-import * as Attempts from "./Attempts.ts"
 import * as Drain from "./Drain.ts"
+import * as Failover from "./Failover.ts"
 import * as KeyRing from "./KeyRing.ts"
 import type { Failure } from "./PeerFailure.ts"
 import { type NotAnnounced, type Peer, PeerNetwork, type Server } from "./PeerNetwork.ts"
@@ -175,13 +175,13 @@ const connect = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   const announced = Effect.map(network.peers, (peers) => [...new Set(peers.flatMap(({ serves }) => serves))].sort())
   const procedures = Array.from(group.requests.values(), (rpc: Rpc.Any) => {
     const { _tag: procedure, annotations, successSchema } = rpc as Rpc.AnyWithProps
-    const attempt: Attempts.Attempt = ({ peer, rpc }) =>
+    const attempt: Failover.Attempt = ({ peer, rpc }) =>
       Effect.map(
         clientOf({ id: peer.id, bootId: peer.bootId, rpc, service }),
-        (found) => (found as Record<string, Attempts.Method>)[procedure] ?? neverMade
+        (found) => (found as Record<string, Failover.Method>)[procedure] ?? neverMade
       )
     const target = { service, procedure, schema, isIdempotent: Context.get(annotations, Idempotent) }
-    return { target, attempt, make: RpcSchema.isStreamSchema(successSchema) ? Attempts.streaming : Attempts.calling }
+    return { target, attempt, make: RpcSchema.isStreamSchema(successSchema) ? Failover.streaming : Failover.calling }
   })
   const clientFor = (candidates: Effect.Effect<ReadonlyArray<Server>>) => {
     const calls: Record<string, unknown> = {}
@@ -193,4 +193,4 @@ const connect = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   return { clientFor, schema, servers }
 })
 
-const neverMade: Attempts.Method = () => Effect.die("the group has no such procedure")
+const neverMade: Failover.Method = () => Effect.die("the group has no such procedure")

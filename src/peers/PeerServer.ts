@@ -13,8 +13,8 @@ import type * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as Socket from "effect/socket/Socket"
 import * as SocketServer from "effect/socket/SocketServer"
 import { monotonicTime } from "../membership/Alarm.ts"
-import { Complaints } from "../membership/Complaints.ts"
 import * as LibraryLog from "../membership/LibraryLog.ts"
+import { LogThrottle } from "../membership/LogThrottle.ts"
 import { formatAddress, Transport, type TransportError } from "../membership/Transport.ts"
 import type { Address } from "../swim/Member.ts"
 import * as Hello from "./Hello.ts"
@@ -102,7 +102,7 @@ export const layer = (options: {
       const accepted: Accepted = { handlers: new Map(), services: 0 }
       const level = yield* LibraryLog.Level
       let open = 0
-      const complaints = new Complaints()
+      const complaints = new LogThrottle()
       const refuse = (reason: string, remote: Address) =>
         Effect.gen(function*() {
           yield* Metric.update(Metric.withAttributes(rejected, { reason: countedAs(reason) }), 1)

@@ -8,12 +8,12 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { Membership } from "../membership/Membership.ts"
 import { isActive, type Member } from "../swim/Member.ts"
-import * as GivenTags from "./GivenTags.ts"
 import * as PeerMeta from "./PeerMeta.ts"
+import * as TagOptions from "./TagOptions.ts"
 
-export { type Given, TagsRefused, type Texts, Typed } from "./GivenTags.ts"
+export { type Given, TagsRefused, type Texts, Typed } from "./TagOptions.ts"
 
-type Texts = GivenTags.Texts
+type Texts = TagOptions.Texts
 
 /** A living member and its tags. */
 export interface Tagged<A> {
@@ -24,9 +24,9 @@ export interface Tagged<A> {
 /** Tags of one schema. */
 export interface Tags<A> {
   /** For the setting `tags` of `NodeMember.layer` and `Node.layer`. */
-  readonly of: (tags: A) => GivenTags.Typed
+  readonly of: (tags: A) => TagOptions.Typed
   /** Changes these tags of this member and announces them. Everything else that it announces stays. */
-  readonly set: (tags: A) => Effect.Effect<void, GivenTags.TagsRefused, Membership>
+  readonly set: (tags: A) => Effect.Effect<void, TagOptions.TagsRefused, Membership>
   /** The tags of a member; none if it does not have all of them. */
   readonly read: (member: Pick<Member, "meta">) => Option.Option<A>
   /** The living members that have these tags, this one included. */
@@ -43,16 +43,16 @@ export const define = <A>(schema: Schema.Codec<A, Texts>): Tags<A> => {
   const encode = (tags: A) =>
     Result.mapError(
       encodeValue(tags),
-      ({ message }) => new GivenTags.TagsRefused({ reason: "invalid", detail: message })
+      ({ message }) => new TagOptions.TagsRefused({ reason: "invalid", detail: message })
     )
   const read = (member: Pick<Member, "meta">) => Result.getSuccess(decode(PeerMeta.read(member.meta).tags ?? {}))
   return {
-    of: (tags) => new GivenTags.Typed(() => encode(tags)),
+    of: (tags) => new TagOptions.Typed(() => encode(tags)),
     set: Effect.fnUntraced(function*(tags) {
       const texts = yield* Effect.fromResult(encode(tags))
       const { self, updateMetadata } = yield* Membership
       if (PeerMeta.write((yield* self).meta, {}) === undefined) {
-        return yield* new GivenTags.TagsRefused({ reason: "metadata", detail: "its metadata is no JSON object" })
+        return yield* new TagOptions.TagsRefused({ reason: "metadata", detail: "its metadata is no JSON object" })
       }
       const change = (meta: Uint8Array) => {
         const rest = { ...PeerMeta.read(meta).tags }
@@ -60,7 +60,7 @@ export const define = <A>(schema: Schema.Codec<A, Texts>): Tags<A> => {
         for (const name of Object.keys(Option.getOrElse(before, () => ({})))) delete rest[name]
         return PeerMeta.write(meta, { tags: { ...rest, ...texts } }) ?? meta
       }
-      yield* Effect.mapError(updateMetadata(change), GivenTags.tooLarge)
+      yield* Effect.mapError(updateMetadata(change), TagOptions.tooLarge)
     }),
     read,
     members: Effect.gen(function*() {

@@ -14,8 +14,8 @@ import { NotFound } from "../catalog/CatalogRpc.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Conflicts from "../catalog/Conflicts.ts"
 import * as Manifest from "../functions/Manifest.ts"
-import type { Starter } from "../functions/Trials.ts"
-import type { Rollouts } from "./Rollouts.ts"
+import type { Starter } from "../functions/StartupCheck.ts"
+import type { RolloutController } from "./RolloutController.ts"
 
 /** There is no version to return to. Fault: the caller's. State: unchanged. Retry: with one of the versions that are kept. */
 export class NoVersion extends Schema.TaggedError<NoVersion>()("NoVersion", {
@@ -78,7 +78,7 @@ export const rollback = Effect.fn("Rollback.rollback")(function*(options: {
   readonly name: string
   readonly version?: string | undefined
   readonly starter?: Starter | undefined
-  readonly rollouts?: Rollouts["Service"] | undefined
+  readonly rollouts?: RolloutController["Service"] | undefined
 }) {
   const { name, rollouts, starter, version } = options
   const catalog = yield* Catalog

@@ -2,11 +2,11 @@
  *
  * Invariants: D2 (`Release`); a program that has failed begins again by `retry` only. */
 import * as Result from "effect/Result"
-import * as Judgement from "../rollout/Judgement.ts"
-import * as Release from "../rollout/Release.ts"
-import * as Platform from "./Platform.ts"
-import * as Program from "./Program.ts"
+import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
+import * as RolloutState from "../rollout/RolloutState.ts"
+import * as Release from "./Release.ts"
 import * as Upgrade from "./Upgrade.ts"
+import * as UpgradeRecord from "./UpgradeRecord.ts"
 
 export type Command =
   /** Releases what the source has: this version of it, or whatever it is. */
@@ -30,25 +30,25 @@ export interface Refused {
 export interface Now {
   readonly at: number
   /** of the present share */
-  readonly numbers: Judgement.Numbers
+  readonly numbers: CanaryAnalysis.Numbers
   /** an old node has answered within the last second */
   readonly canReturn: boolean
   /** the version of the node that decides */
   readonly running: string
-  readonly plan: Release.Plan
+  readonly plan: RolloutState.Plan
   /** the name of the master */
   readonly master: string | undefined
   /** the number of nodes */
   readonly size: number
 }
 
-type Changed = Result.Result<Platform.Platform, Refused>
+type Changed = Result.Result<UpgradeRecord.UpgradeRecord, Refused>
 
 const refused = (reason: Refused["reason"], detail: string): Result.Result<never, Refused> =>
   Result.fail({ reason, detail })
 
-export const isRunning = ({ upgrade }: Platform.Platform): boolean =>
-  upgrade !== undefined && !Release.isOver(upgrade.release)
+export const isRunning = ({ upgrade }: UpgradeRecord.UpgradeRecord): boolean =>
+  upgrade !== undefined && !RolloutState.isOver(upgrade.release)
 
 const nothing = "no release of Shoal is under way or was found"
 
@@ -56,17 +56,17 @@ const maxEarlier = 16
 
 /** Writes down that a program is to take the place of the running one. */
 export const begin = (
-  platform: Platform.Platform,
-  program: Program.Program,
+  platform: UpgradeRecord.UpgradeRecord,
+  program: Release.Release,
   { at, master, plan, running, size }: Omit<Now, "numbers" | "canReturn">
-): Platform.Platform => {
+): UpgradeRecord.UpgradeRecord => {
   const before = platform.upgrade
   const { found: _, ...rest } = platform
   const upgrade: Upgrade.Upgrade = {
     program,
-    former: [before?.program, before?.former].find((one) => one?.version === running) ?? Program.installed(running),
+    former: [before?.program, before?.former].find((one) => one?.version === running) ?? Release.installed(running),
     ...(before === undefined ? {} : { earlier: Upgrade.knownVersions(before).slice(-maxEarlier) }),
-    release: Release.begin({ from: running, to: program.version, plan, before: before?.release, now: at }),
+    release: RolloutState.begin({ from: running, to: program.version, plan, before: before?.release, now: at }),
     launches: [],
     leaving: before?.leaving ?? [],
     size,
@@ -81,30 +81,30 @@ export const begin = (
 const nodeWithinMs = 10_000
 
 /** To replace all nodes takes its own time. */
-export const timed = (release: Release.Release, at: number, size: number): Release.Release =>
+export const timed = (release: RolloutState.RolloutState, at: number, size: number): RolloutState.RolloutState =>
   release.phase === "promoting" ? { ...release, until: at + release.plan.deadlineMs + size * nodeWithinMs } : release
 
 /** The program is not released again by itself. */
-export const given = (platform: Platform.Platform, program: Program.Program, at: number, reason: string) => ({
+export const given = (platform: UpgradeRecord.UpgradeRecord, program: Release.Release, at: number, reason: string) => ({
   ...platform,
   failed: [
     ...platform.failed.filter(({ digest }) => digest !== program.digest),
     { version: program.version, digest: program.digest, reason: reason.slice(0, 300), at }
-  ].slice(-Platform.maxFailures)
+  ].slice(-UpgradeRecord.maxFailures)
 })
 
 /** The former program takes the place of the new one, node after node, as that one did. */
 const reversed = (
-  platform: Platform.Platform,
+  platform: UpgradeRecord.UpgradeRecord,
   upgrade: Upgrade.Upgrade,
   { at, master, numbers }: Pick<Now, "at" | "master" | "numbers">,
   failure?: string
 ) => {
   const { former, program, release, steps } = upgrade
   const { from, plan, to } = release
-  const begun = Release.begin({ from: to, to: from, plan, before: release, now: at })
+  const begun = RolloutState.begin({ from: to, to: from, plan, before: release, now: at })
   const reason = failure === undefined ? "by-hand" : "errors"
-  const verdict: Release.Verdict = { outcome: "promoted", reason, at, numbers }
+  const verdict: RolloutState.Verdict = { outcome: "promoted", reason, at, numbers }
   const next: Upgrade.Upgrade = {
     program: former,
     former: program,
@@ -127,20 +127,20 @@ const reversed = (
 /** Rolls back a promoted release that kept crashing on a node. Fails with `settled` if there is nothing to roll back, and with `unknown`
  * if the upgrade record has not arrived yet. */
 export const fallBack = (
-  platform: Platform.Platform,
+  platform: UpgradeRecord.UpgradeRecord,
   { name, version }: { readonly name: string; readonly version: string },
   now: Pick<Now, "at" | "master">
-): Result.Result<Platform.Platform, "settled" | "unknown"> => {
+): Result.Result<UpgradeRecord.UpgradeRecord, "settled" | "unknown"> => {
   const { upgrade } = platform
   if (upgrade === undefined) return Result.fail("unknown")
   if (upgrade.final || upgrade.program.version !== version || Upgrade.wantedBy(upgrade) !== version) {
     return Result.fail("settled")
   }
   const failure = `${version} kept crashing on ${name}`
-  return Result.succeed(reversed(platform, upgrade, { ...now, numbers: Judgement.none }, failure))
+  return Result.succeed(reversed(platform, upgrade, { ...now, numbers: CanaryAnalysis.none }, failure))
 }
 
-const apply = (platform: Platform.Platform, version: string | undefined, now: Now): Changed => {
+const apply = (platform: UpgradeRecord.UpgradeRecord, version: string | undefined, now: Now): Changed => {
   const { failed, found, upgrade } = platform
   if (isRunning(platform)) return refused("running", `${upgrade?.program.version} is being released already`)
   if (found === undefined) {
@@ -169,9 +169,9 @@ export const reopened = (upgrade: Upgrade.Upgrade, at: number): Upgrade.Upgrade 
   }
 }
 
-const retry = (platform: Platform.Platform, now: Now): Changed => {
+const retry = (platform: UpgradeRecord.UpgradeRecord, now: Now): Changed => {
   const { failed, found, upgrade } = platform
-  if (upgrade !== undefined && Release.isOver(upgrade.release) && (upgrade.left ?? 0) > 0) {
+  if (upgrade !== undefined && RolloutState.isOver(upgrade.release) && (upgrade.left ?? 0) > 0) {
     const again = reopened(upgrade, now.at)
     return Result.succeed({
       ...platform,
@@ -186,7 +186,7 @@ const retry = (platform: Platform.Platform, now: Now): Changed => {
   return Result.succeed(begin(open, program, now))
 }
 
-const abort = (platform: Platform.Platform, upgrade: Upgrade.Upgrade, now: Now): Changed => {
+const abort = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: Now): Changed => {
   const { final, release } = upgrade
   if (release.phase === "returning" || release.verdict?.outcome === "returned") {
     return refused("decided", `${release.to} is given up already`)
@@ -199,12 +199,12 @@ const abort = (platform: Platform.Platform, upgrade: Upgrade.Upgrade, now: Now):
 }
 
 const told = (
-  platform: Platform.Platform,
+  platform: UpgradeRecord.UpgradeRecord,
   upgrade: Upgrade.Upgrade,
-  command: Release.Command,
+  command: RolloutState.Command,
   { at, numbers }: Now
 ): Changed =>
-  Result.mapBoth(Release.tell(upgrade.release, command, at, numbers), {
+  Result.mapBoth(RolloutState.tell(upgrade.release, command, at, numbers), {
     onFailure: (detail) => ({ reason: "decided", detail }),
     onSuccess: (release) => {
       const next = Upgrade.noted(
@@ -217,7 +217,7 @@ const told = (
     }
   })
 
-const finalize = (platform: Platform.Platform, upgrade: Upgrade.Upgrade, now: Now): Changed => {
+const finalize = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: Now): Changed => {
   if (isRunning(platform)) return refused("running", `${upgrade.program.version} is still being released`)
   return Result.succeed({
     ...platform,
@@ -226,7 +226,7 @@ const finalize = (platform: Platform.Platform, upgrade: Upgrade.Upgrade, now: No
 }
 
 /** The record after a person's word, or why that cannot be. */
-export const tell = (platform: Platform.Platform, command: Command, now: Now): Changed => {
+export const tell = (platform: UpgradeRecord.UpgradeRecord, command: Command, now: Now): Changed => {
   const { upgrade } = platform
   if (command._tag === "apply") return apply(platform, command.version, now)
   if (command._tag === "retry") return retry(platform, now)

@@ -3,7 +3,7 @@ import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import type { Program } from "./Program.ts"
+import type { Release } from "./Release.ts"
 import type * as Poll from "./sources/Poll.ts"
 
 /** A release could not be found or brought here; `message` names cause and remedy. Fault: the source or its settings. State: what was
@@ -25,7 +25,7 @@ export class SourceError extends Schema.TaggedError<SourceError>()("SourceError"
 
 /** A program on this machine that was checked and can be started. */
 export interface Installed {
-  readonly program: Program
+  readonly program: Release
   /** its `shoal.js`, or the reference of its image */
   readonly entry: string
 }
@@ -36,11 +36,11 @@ export class ReleaseSource extends Context.Service<ReleaseSource, {
   /** The pause until the next look, in ms: longer for a server than for a folder, and after failures. */
   readonly pauseMs: (looked: Poll.Looked) => number
   /** The highest release that the policy allows beside the running one; none when that is the highest. */
-  readonly newest: (running: string) => Effect.Effect<Option.Option<Program>, SourceError>
+  readonly newest: (running: string) => Effect.Effect<Option.Option<Release>, SourceError>
   /** A certain release, whatever the policy says; none when the source does not have it. */
-  readonly find: (version: string) => Effect.Effect<Option.Option<Program>, SourceError>
+  readonly find: (version: string) => Effect.Effect<Option.Option<Release>, SourceError>
   /** Brings it to this machine. Again: the same, at once. */
-  readonly install: (program: Program) => Effect.Effect<Installed, SourceError>
+  readonly install: (program: Release) => Effect.Effect<Installed, SourceError>
   /** Removes all that was installed on this machine except these; what cannot be removed stays for the next time. */
-  readonly keep: (programs: ReadonlyArray<Program>) => Effect.Effect<void>
+  readonly keep: (programs: ReadonlyArray<Release>) => Effect.Effect<void>
 }>()("shoal/upgrade/ReleaseSource") {}

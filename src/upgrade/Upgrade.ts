@@ -4,9 +4,9 @@
  * process may end between two steps.
  * Boundary: shares, judgement and verdict are `Release`'s. Invariants: M5 (it fits into a value of the catalog). */
 import * as Schema from "effect/Schema"
-import * as Release from "../rollout/Release.ts"
-import * as Rollout from "../rollout/Rollout.ts"
-import { Program } from "./Program.ts"
+import * as RolloutRecord from "../rollout/RolloutRecord.ts"
+import * as RolloutState from "../rollout/RolloutState.ts"
+import { Release } from "./Release.ts"
 
 const Text = Schema.String.check(Schema.isMaxLength(300))
 
@@ -43,12 +43,12 @@ export const Step = Schema.Struct({ at: Schema.Finite, text: Text })
 export type Step = typeof Step.Type
 
 export const Upgrade = Schema.Struct({
-  program: Program,
-  former: Program,
+  program: Release,
+  former: Release,
   /** Versions from earlier upgrades. A node that still runs one of them is replaced too. */
-  earlier: Schema.optionalKey(Schema.Array(Program.fields.version)),
+  earlier: Schema.optionalKey(Schema.Array(Release.fields.version)),
   /** `from` and `to` are the versions of the two programs */
-  release: Release.Release,
+  release: RolloutState.RolloutState,
   /** those under way, those that have failed, and canaries */
   launches: Schema.Array(Launch),
   /** those that were given up, for a while */
@@ -121,13 +121,13 @@ export interface Canaries {
 
 /** How many nodes are to run a share of all calls: none gets much more of them than a node had before. */
 export const canariesFor = ({ release, size }: Upgrade): number =>
-  Math.max(1, Math.ceil(size * Release.shareOf(release) / Release.whole))
+  Math.max(1, Math.ceil(size * RolloutState.shareOf(release) / RolloutState.whole))
 
 export const canariesOf = (upgrade: Upgrade): Canaries | undefined => {
   const { launches, release } = upgrade
   const nodes = launches.filter(({ state, version }) =>
     version === release.to && (state === "ready" || state === "serving")
   ).map(({ name }) => name)
-  const share = Math.floor(Release.shareOf(release) * Math.min(1, nodes.length / canariesFor(upgrade)))
-  return share === 0 ? undefined : { nodes, share, stage: Rollout.stageOf(release) }
+  const share = Math.floor(RolloutState.shareOf(release) * Math.min(1, nodes.length / canariesFor(upgrade)))
+  return share === 0 ? undefined : { nodes, share, stage: RolloutRecord.stageOf(release) }
 }

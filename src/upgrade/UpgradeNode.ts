@@ -8,18 +8,18 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type { Catalog } from "../catalog/Catalog.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
-import type { Figures } from "../telemetry/stats/Figures.ts"
-import * as Book from "./Book.ts"
+import type { Figures } from "../telemetry/stats/CallStats.ts"
 import * as Commands from "./Commands.ts"
-import * as Crew from "./Crew.ts"
+import * as Coordinator from "./Coordinator.ts"
 import type { Infrastructure } from "./Infrastructure.ts"
-import * as Lead from "./Lead.ts"
-import { OwnNode } from "./OwnNode.ts"
-import type * as Platform from "./Platform.ts"
+import { LocalNode } from "./LocalNode.ts"
+import * as NodeReconciler from "./NodeReconciler.ts"
 import { ReleaseSource } from "./ReleaseSource.ts"
+import type * as UpgradeRecord from "./UpgradeRecord.ts"
 import { UpgradeRefused, Upgrades } from "./Upgrades.ts"
+import * as UpgradeStore from "./UpgradeStore.ts"
 
-export interface Settings extends Lead.Settings {
+export interface Settings extends Coordinator.Settings {
   /** in the words of the setting, for people */
   readonly policy: string
 }
@@ -27,13 +27,13 @@ export interface Settings extends Lead.Settings {
 const make = Effect.fnUntraced(function*(settings: Settings) {
   const cluster = yield* ClusterManager
   const source = yield* ReleaseSource
-  const own = yield* OwnNode
-  const book = yield* Book.make
-  yield* Effect.forkScoped(Crew.duties(book))
-  yield* Effect.forkScoped(Lead.orders(book))
-  yield* Effect.forkScoped(Lead.looks(book, settings))
+  const own = yield* LocalNode
+  const book = yield* UpgradeStore.make
+  yield* Effect.forkScoped(NodeReconciler.duties(book))
+  yield* Effect.forkScoped(Coordinator.orders(book))
+  yield* Effect.forkScoped(Coordinator.looks(book, settings))
 
-  const statusOf = Effect.fnUntraced(function*(platform: Platform.Platform) {
+  const statusOf = Effect.fnUntraced(function*(platform: UpgradeRecord.UpgradeRecord) {
     const { failed, found, problem, upgrade } = platform
     const { policy } = settings
     const numbers = yield* book.numbersOf(platform)
@@ -41,7 +41,7 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
   })
 
   /** What `apply` is about, if the record does not have it: people need not wait until the source was read twice. */
-  const wanted = Effect.fnUntraced(function*(command: Commands.Command, { found }: Platform.Platform) {
+  const wanted = Effect.fnUntraced(function*(command: Commands.Command, { found }: UpgradeRecord.UpgradeRecord) {
     if (command._tag !== "apply") return undefined
     const { version } = command
     if (found !== undefined && (version === undefined || version === found.version)) return undefined
@@ -86,5 +86,5 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
 
 export const layer = (
   settings: Settings
-): Layer.Layer<Upgrades, never, Catalog | ClusterManager | Figures | ReleaseSource | Infrastructure | OwnNode> =>
+): Layer.Layer<Upgrades, never, Catalog | ClusterManager | Figures | ReleaseSource | Infrastructure | LocalNode> =>
   Layer.effect(Upgrades, make(settings))

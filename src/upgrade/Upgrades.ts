@@ -2,11 +2,11 @@
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import type * as Judgement from "../rollout/Judgement.ts"
+import type * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
 import type * as Commands from "./Commands.ts"
-import type * as Platform from "./Platform.ts"
-import type { Program } from "./Program.ts"
+import type { Release } from "./Release.ts"
 import type * as Upgrade from "./Upgrade.ts"
+import type * as UpgradeRecord from "./UpgradeRecord.ts"
 
 /** A command is not carried out. Fault: the caller's, but for `not-written`: no master, or too few copies. State: unchanged. Retry: when
  * what `detail` names has changed. */
@@ -25,15 +25,15 @@ export interface Status {
   readonly source?: string | undefined
   readonly policy: string
   /** a higher release that is not being released */
-  readonly found?: Program | undefined
+  readonly found?: Release | undefined
   /** why the source cannot be read */
   readonly problem?: string | undefined
   /** what is not released again by itself */
-  readonly failed: ReadonlyArray<Platform.Failure>
+  readonly failed: ReadonlyArray<UpgradeRecord.Failure>
   /** the last one, also when it is over */
   readonly upgrade?: Upgrade.Upgrade | undefined
   /** calls and errors on the present share */
-  readonly numbers: Judgement.Numbers
+  readonly numbers: CanaryAnalysis.Numbers
 }
 
 export class Upgrades extends Context.Service<Upgrades, {

@@ -5,17 +5,17 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
-import type { Book } from "./Book.ts"
 import * as Commands from "./Commands.ts"
-import { OwnNode } from "./OwnNode.ts"
-import type * as Platform from "./Platform.ts"
+import { LocalNode } from "./LocalNode.ts"
 import { ReleaseSource } from "./ReleaseSource.ts"
 import * as Upgrade from "./Upgrade.ts"
+import type * as UpgradeRecord from "./UpgradeRecord.ts"
+import type { UpgradeStore } from "./UpgradeStore.ts"
 
 /** Rolls the cluster back if this node fell back at startup; otherwise the master would upgrade it again. Retries until recorded. */
-export const reportCrashLoop = Effect.fnUntraced(function*(book: Book) {
+export const reportCrashLoop = Effect.fnUntraced(function*(book: UpgradeStore) {
   const cluster = yield* ClusterManager
-  const { crashed: version, name } = yield* OwnNode
+  const { crashed: version, name } = yield* LocalNode
   if (version === undefined) return
   while (true) {
     const now = { at: yield* Clock.currentTimeMillis, master: (yield* cluster.view).reign?.id }
@@ -27,10 +27,10 @@ export const reportCrashLoop = Effect.fnUntraced(function*(book: Book) {
 
 /** Returns a step that cleans up once when an upgrade ends, and once more when it is finalized. */
 export const cleanup = Effect.gen(function*() {
-  const own = yield* OwnNode
+  const own = yield* LocalNode
   const source = yield* ReleaseSource
   let cleaned: string | undefined
-  return Effect.fnUntraced(function*({ upgrade }: Platform.Platform) {
+  return Effect.fnUntraced(function*({ upgrade }: UpgradeRecord.UpgradeRecord) {
     if (upgrade?.release.phase !== "over" || Upgrade.wantedBy(upgrade) !== own.version) return
     const { final, former, left = 0, program, release } = upgrade
     const state = `${release.serial} ${final} ${left}`

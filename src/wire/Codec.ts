@@ -9,7 +9,7 @@ import * as Schema from "effect/Schema"
 import * as Member from "../swim/Member.ts"
 import * as Message from "../swim/Message.ts"
 import * as Binary from "./Binary.ts"
-import * as Frequent from "./Frequent.ts"
+import * as FastCodec from "./FastCodec.ts"
 
 /** Turns a message into bytes and back. All members of a cluster use the same codec. */
 export interface Codec {
@@ -125,7 +125,7 @@ const fromSchema = (options: {
 })
 
 const { decode, encode } = Binary.of(Message.Message)
-const [read, write] = [Frequent.reader(encode), Frequent.writer(encode)]
+const [read, write] = [FastCodec.reader(encode), FastCodec.writer(encode)]
 
 /** Compact binary, the default of the membership. */
 export const binary: Codec = fromSchema({

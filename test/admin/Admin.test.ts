@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import type * as Shapes from "../../src/admin/Shapes.ts"
+import type * as Schemas from "../../src/admin/Schemas.ts"
 import { started } from "./AdminWorld.ts"
 
 const base64 = (code: string): string => Buffer.from(code).toString("base64")
@@ -38,7 +38,7 @@ describe("the administration", () => {
     cluster.get(cluster.deploy("a", "hello", "1"))
     cluster.tellGone(["b"], ["c"])
     cluster.world.runFor(100)
-    const { reigns, ...status } = ask("b", "GET", "/system/status").body as Shapes.Status
+    const { reigns, ...status } = ask("b", "GET", "/system/status").body as Schemas.Status
     assert.deepInclude(reigns?.[0], { epoch: 4, master: "a", former: null, cause: "joined" })
     assert.deepStrictEqual<unknown>(status, {
       self: "b",

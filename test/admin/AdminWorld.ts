@@ -4,14 +4,14 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
 import * as Admin from "../../src/admin/Admin.ts"
-import { Administration, type Request } from "../../src/admin/Administration.ts"
+import { AdminHandler, type Request } from "../../src/admin/AdminHandler.ts"
 import * as Catalog from "../../src/catalog/Catalog.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
 import { NotFailed } from "../../src/membership/Membership.ts"
-import * as Rollout from "../../src/rollout/Rollout.ts"
-import * as Rollouts from "../../src/rollout/Rollouts.ts"
+import * as RolloutController from "../../src/rollout/RolloutController.ts"
+import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
 import type { Logs } from "../../src/telemetry/logs/Logs.ts"
-import { Figures } from "../../src/telemetry/stats/Figures.ts"
+import { Figures } from "../../src/telemetry/stats/CallStats.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 import * as MemoryUpgrades from "./MemoryUpgrades.ts"
 
@@ -58,7 +58,7 @@ const whole = (body: Uint8Array | Stream.Stream<Uint8Array>): Effect.Effect<Uint
     : Effect.map(Stream.runCollect(body), (parts) => Buffer.concat(parts))
 
 export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
-  const cluster = new CatalogCluster({ seed: 1, ids, kinds: [Rollout.kind] })
+  const cluster = new CatalogCluster({ seed: 1, ids, kinds: [RolloutRecord.kind] })
   const { upgrades } = MemoryUpgrades.make()
   let left = 0
   cluster.world.runFor(100)
@@ -67,7 +67,7 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
   const ask = (at: string, method: string, url: string, body?: unknown): Asked => {
     const [path = "", query = ""] = url.split("?")
     const admin = Layer.unwrap(
-      Effect.map(Rollouts.Rollouts, (rollouts) =>
+      Effect.map(RolloutController.RolloutController, (rollouts) =>
         Admin.layer({
           doctor: Effect.succeed({ node: at, findings: [] }),
           membership,
@@ -77,7 +77,7 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
           leave: Effect.sync(() => void left++)
         }))
     ).pipe(
-      Layer.provide(Rollouts.layer),
+      Layer.provide(RolloutController.layer),
       Layer.provide(Layer.succeed(Figures, { of: () => Effect.succeed(new Map()) })),
       Layer.provide(Layer.succeed(Catalog.Catalog, cluster.catalog(at))),
       Layer.provide(Layer.succeed(ClusterManager, cluster.manager(at)))
@@ -92,7 +92,7 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
     }
     const reply = cluster.get(Effect.scoped(
       Effect.gen(function*() {
-        const reply = yield* Context.get(yield* Layer.build(admin), Administration).handle(request)
+        const reply = yield* Context.get(yield* Layer.build(admin), AdminHandler).handle(request)
         return { ...reply, body: yield* whole(reply.body) }
       })
     ))

@@ -2,15 +2,15 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Commands from "../../src/upgrade/Commands.ts"
-import * as Platform from "../../src/upgrade/Platform.ts"
-import type * as Program from "../../src/upgrade/Program.ts"
+import type * as Release from "../../src/upgrade/Release.ts"
 import type * as Upgrade from "../../src/upgrade/Upgrade.ts"
+import * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
 import { UpgradeRefused, Upgrades } from "../../src/upgrade/Upgrades.ts"
 
 const minutes = 60_000
 export const start = Date.UTC(2026, 0, 31, 12)
 
-export const found: Program.Program = {
+export const found: Release.Release = {
   version: "0.3.0",
   digest: `sha256:${"a".repeat(64)}`,
   location: "releases/0.3.0.tgz"
@@ -21,7 +21,7 @@ export const make = (): {
   /** Of the release under way, as nodes would. */
   readonly change: (change: (upgrade: Upgrade.Upgrade) => Partial<Upgrade.Upgrade>) => void
 } => {
-  let platform: Platform.Platform = { ...Platform.empty, found }
+  let platform: UpgradeRecord.UpgradeRecord = { ...UpgradeRecord.empty, found }
   let at = start
   const numbers = { former: { calls: 900, errors: 9 }, next: { calls: 30, errors: 0 } }
   const status = Effect.sync(() => ({

@@ -4,15 +4,15 @@ import * as Effect from "effect/Effect"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
-import * as Refusal from "../../src/admin/Refusal.ts"
-import * as AdminReleases from "../../src/admin/Releases.ts"
-import type * as Shapes from "../../src/admin/Shapes.ts"
-import * as PageBuild from "../../src/gateway/admin/PageBuild.ts"
+import * as AdminError from "../../src/admin/AdminError.ts"
+import type * as Schemas from "../../src/admin/Schemas.ts"
+import * as AdminReleases from "../../src/admin/UpgradeRoutes.ts"
+import * as DashboardBuild from "../../src/gateway/admin/DashboardBuild.ts"
 import * as MemoryUpgrades from "../admin/MemoryUpgrades.ts"
 
 const page = Path.resolve(import.meta.dirname, "../../src/dashboard")
 
-const member = (id: string, release: string, role: Shapes.Member["role"]): Shapes.Member => ({
+const member = (id: string, release: string, role: Schemas.Member["role"]): Schemas.Member => ({
   id,
   address: "127.0.0.1:7946",
   status: "alive",
@@ -28,7 +28,7 @@ export const start = async () => {
   let members = ["n1", "n2", "n3", "n4", "n5"].map((id, at) =>
     member(id, "0.2.0", at === 0 ? "master" : at < 3 ? "replica" : "worker")
   )
-  const status: Shapes.Status = {
+  const status: Schemas.Status = {
     self: "n1",
     reign: { epoch: 1, master: "n1" },
     role: "master",
@@ -42,8 +42,8 @@ export const start = async () => {
   const release = (request: Http.IncomingMessage, body: Uint8Array) => {
     const asked = { method: request.method ?? "", path: request.url ?? "", query: "", body, callId: "1" }
     return (asked.method === "GET" ? AdminReleases.read(upgrades) : AdminReleases.tell(upgrades, body)).pipe(
-      Effect.catchTag("UpgradeRefused", Refusal.ofUpgrade),
-      Effect.catchTag("Refusal", (refusal) => Refusal.reply(asked, refusal))
+      Effect.catchTag("UpgradeRefused", AdminError.ofUpgrade),
+      Effect.catchTag("Refusal", (refusal) => AdminError.reply(asked, refusal))
     )
   }
   const answer = async (request: Http.IncomingMessage, body: Uint8Array) => {
@@ -53,7 +53,7 @@ export const start = async () => {
       "/system/members": members,
       "/system/functions": []
     }
-    if (path === "/ui") return { type: "text/html", status: 200, body: await PageBuild.current(page) }
+    if (path === "/ui") return { type: "text/html", status: 200, body: await DashboardBuild.current(page) }
     if (path !== "/system/release") return { type: "application/json", status: 200, body: JSON.stringify(values[path]) }
     const reply = await Effect.runPromise(release(request, body))
     return { type: "application/json", status: reply.status, body: reply.body as Uint8Array }

@@ -6,7 +6,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import { pathToFileURL } from "node:url"
 import type * as Bundler from "../../src/bundler/Bundler.ts"
-import * as Files from "../../src/functions/Files.ts"
+import * as AssetIndex from "../../src/functions/AssetIndex.ts"
 
 const make = (prefix: string): string => Fs.realpathSync(Fs.mkdtempSync(Path.join(Os.tmpdir(), prefix)))
 
@@ -28,8 +28,8 @@ export const of = (files: Record<string, string | Uint8Array>) =>
     (folder) => Effect.sync(() => Fs.rmSync(folder, { recursive: true, force: true }))
   )
 
-export const indexOf = ({ parcel }: Bundler.Bundled): Files.Index => {
-  const index = Result.getOrThrow(Files.decode(parcel?.index ?? new Uint8Array(0)))
+export const indexOf = ({ parcel }: Bundler.Bundled): AssetIndex.Index => {
+  const index = Result.getOrThrow(AssetIndex.decode(parcel?.index ?? new Uint8Array(0)))
   if (index === undefined) throw new Error("there are no files")
   return index
 }

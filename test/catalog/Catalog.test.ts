@@ -10,7 +10,7 @@ import * as Conflicts from "../../src/catalog/Conflicts.ts"
 import * as Store from "../../src/cluster/Store.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
-import * as Directory from "../../src/gateway/dispatch/Directory.ts"
+import * as FunctionIndex from "../../src/gateway/dispatch/FunctionIndex.ts"
 import { CatalogCluster, reignOf } from "./CatalogCluster.ts"
 
 const three = ["a", "b", "c"]
@@ -532,13 +532,13 @@ describe("changes", () => {
   /** What a reader at a node was told, and what it makes of it. */
   const follow = (cluster: CatalogCluster, id: string) => {
     const told: Array<Link.Functions> = []
-    const known = Directory.make()
+    const known = FunctionIndex.make()
     const fiber = cluster.fork(
       cluster.catalog(id).changes.pipe(
         Stream.runForEach((change) =>
           Effect.sync(() => {
             told.push(change)
-            Directory.update(known, change)
+            FunctionIndex.update(known, change)
           })
         )
       )

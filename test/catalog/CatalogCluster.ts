@@ -12,12 +12,12 @@ import * as RpcServer from "effect/rpc/RpcServer"
 import * as Schema from "effect/Schema"
 import * as SocketServer from "effect/socket/SocketServer"
 import * as SubscriptionRef from "effect/SubscriptionRef"
+import { AssetCache, type ReadPart } from "../../src/catalog/AssetCache.ts"
 import * as Catalog from "../../src/catalog/Catalog.ts"
 import * as CatalogHandlers from "../../src/catalog/CatalogHandlers.ts"
 import * as CatalogNode from "../../src/catalog/CatalogNode.ts"
 import { CatalogRpc } from "../../src/catalog/CatalogRpc.ts"
 import * as CatalogState from "../../src/catalog/CatalogState.ts"
-import { Folders, type ReadPart } from "../../src/catalog/Folders.ts"
 import type * as Kind from "../../src/catalog/Kind.ts"
 import * as ClusterError from "../../src/cluster/ClusterError.ts"
 import { ClusterManager, type NodeRef } from "../../src/cluster/ClusterManager.ts"
@@ -25,7 +25,7 @@ import type { ClusterView, MemberView } from "../../src/cluster/state/ClusterVie
 import * as FeatureLevel from "../../src/cluster/state/FeatureLevel.ts"
 import * as Reign from "../../src/cluster/state/Reign.ts"
 import * as Store from "../../src/cluster/Store.ts"
-import type * as Files from "../../src/functions/Files.ts"
+import type * as AssetIndex from "../../src/functions/AssetIndex.ts"
 import * as Peers from "../../src/peers/Peers.ts"
 import * as PeerServer from "../../src/peers/PeerServer.ts"
 import type { MemberId } from "../../src/swim/Member.ts"
@@ -241,7 +241,7 @@ export class CatalogCluster {
       Layer.provide(this.net.layer(ip)),
       Layer.provide(Layer.succeed(ClusterManager, managerOf(node, (to) => this.handOver(to)))),
       Layer.provide(Layer.succeed(Store.Store, store(this.disks.get(id) ?? new Map()))),
-      Layer.provide(Layer.succeed(Folders, this.foldersOf(id))),
+      Layer.provide(Layer.succeed(AssetCache, this.foldersOf(id))),
       Layer.provide(
         Layer.mergeAll(
           NodeCrypto.layerDigest,
@@ -262,10 +262,10 @@ export class CatalogCluster {
     return node
   }
 
-  private foldersOf(id: string): Folders["Service"] {
+  private foldersOf(id: string): AssetCache["Service"] {
     const folders = new Map<string, Map<string, Uint8Array>>()
     this.folders.set(id, folders)
-    const all = Effect.fnUntraced(function*<E>(index: Files.Index, read: ReadPart<E>) {
+    const all = Effect.fnUntraced(function*<E>(index: AssetIndex.Index, read: ReadPart<E>) {
       const files = new Map<string, Uint8Array>()
       for (const { path, slices } of index.files) {
         const pieces: Array<Uint8Array> = []
@@ -276,7 +276,7 @@ export class CatalogCluster {
       }
       return files
     })
-    return Folders.of({
+    return AssetCache.of({
       platform: "test-machine",
       make: (name, index, read) => Effect.map(all(index, read), (files) => void folders.set(name, files)),
       isWhole: (name, index, read) =>

@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Kind from "../../src/catalog/Kind.ts"
-import * as Platform from "../../src/upgrade/Platform.ts"
+import * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const name = "hello"
@@ -70,12 +70,12 @@ describe("erasing a version", () => {
 
   it("waits for an upgrade from an older release to be finalized", () => {
     const { cluster, erase, version } = started()
-    const kind = Kind.make({ name: Platform.kind.name, schema: Schema.Json })
+    const kind = Kind.make({ name: UpgradeRecord.kind.name, schema: Schema.Json })
     const upgrade = (from: string, final: boolean) =>
       cluster.get(
         cluster.catalog("b").update(
           kind,
-          Platform.name,
+          UpgradeRecord.name,
           () => Result.succeed({ upgrade: { final, release: { from } } })
         )
       )

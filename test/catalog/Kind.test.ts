@@ -4,9 +4,9 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import { CatalogLedger } from "../../src/catalog/CatalogLedger.ts"
 import * as CatalogState from "../../src/catalog/CatalogState.ts"
 import * as Kind from "../../src/catalog/Kind.ts"
+import { RecordStore } from "../../src/catalog/RecordStore.ts"
 import * as Store from "../../src/cluster/Store.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
@@ -210,13 +210,13 @@ describe("the disk", () => {
   it.effect("keeps values where release 0.1.0 does not look, so that it opens the folder", () =>
     Effect.gen(function*() {
       const files = new Map<string, Uint8Array>()
-      const ledger = yield* CatalogLedger.open(Store.makeMemory(files), new Map([["counter", counter]]))
+      const ledger = yield* RecordStore.open(Store.makeMemory(files), new Map([["counter", counter]]))
       const stamp = ledger.nextStamp(1, "a")
       const text = counter.encode({ count: 1, by: "a" })
       yield* ledger.prepare(CatalogState.valuation("counter", name, { stamp: ledger.nextStamp(1, "b"), text }))
       yield* ledger.commit(CatalogState.valuation("counter", name, { stamp, text }))
       assert.deepStrictEqual([...files.keys()].filter((path) => /^(records|prepared)\//.test(path)), [])
-      const again = yield* CatalogLedger.open(Store.makeMemory(files))
+      const again = yield* RecordStore.open(Store.makeMemory(files))
       assert.strictEqual(again.get("counter/hello")?.value?.text, text)
       assert.strictEqual(CatalogState.digest(again.state), CatalogState.digest(ledger.state))
     }))

@@ -5,7 +5,7 @@ import * as Stream from "effect/Stream"
 import { createHash } from "node:crypto"
 import * as LegacyCopy from "../../src/catalog/LegacyCopy.ts"
 import * as Store from "../../src/cluster/Store.ts"
-import * as Files from "../../src/functions/Files.ts"
+import * as AssetIndex from "../../src/functions/AssetIndex.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
@@ -18,7 +18,7 @@ const setup = () => {
   cluster.world.runFor(100)
   const asset = Buffer.from("export default () => 1")
   const digest = createHash("sha256").update(asset).digest("hex")
-  const index = Files.encode({
+  const index = AssetIndex.encode({
     entry: "code.mjs",
     parts: [{ digest, size: asset.length }],
     files: [{ path: "code.mjs", slices: [[0, 0, asset.length]] }]

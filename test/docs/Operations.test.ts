@@ -19,8 +19,8 @@ const named: Readonly<Record<string, RegExp>> = {
   "cluster/Replication.ts": /closedBy\(cause, "([^"]+)"/g,
   "functions/protocol/Executor.ts": /(?<=logged = .*)(?:line|failure): "([^"]+)"/g,
   "cluster/keys/NodeKeyring.ts": /^ {2}(?:removed|full): "([^"]+)"/gm,
-  "gateway/http/Admission.ts": /"(too many clients[^"]+)"/g,
-  "gateway/dispatch/Pool.ts": /\.log\(level, "([^"]+)"/g,
+  "gateway/http/ConnectionLimit.ts": /"(too many clients[^"]+)"/g,
+  "gateway/dispatch/InstancePool.ts": /\.log\(level, "([^"]+)"/g,
   "telemetry/otel/Exporters.ts": /\blog\("([^"]+)"/g,
   "gateway/metrics/GatewayTelemetry.ts": /\blog\("([^"]+)"/g
 }
@@ -31,12 +31,12 @@ const indirect =
 
 const indirectFiles = [
   "cluster/Replication.ts",
-  "node/NodeFunctions.ts", // takes what the gateway logs
+  "node/DataPlane.ts", // takes what the gateway logs
   "cluster/keys/NodeKeyring.ts",
-  "gateway/http/Admission.ts",
+  "gateway/http/ConnectionLimit.ts",
   "gateway/Gateway.ts", // passes on
-  "gateway/GatewayRoom.ts", // passes on what telemetry logs
-  "gateway/dispatch/Placement.ts", // `Executor.logged`
+  "gateway/ThreadServer.ts", // passes on what telemetry logs
+  "gateway/dispatch/Dispatcher.ts", // `Executor.logged`
   "node/NodeTelemetry.ts" // passes on
 ]
 

@@ -1,7 +1,7 @@
 /** `shoal doctor` on real nodes: one that is well, and others on machines with a trouble each. */
 import { spawnSync } from "node:child_process"
 import { afterAll, assert, beforeAll, describe, it } from "vitest"
-import type * as Shapes from "../../src/admin/Shapes.ts"
+import type * as Schemas from "../../src/admin/Schemas.ts"
 import { LocalCluster, type Node, shoal } from "./LocalCluster.ts"
 
 /** What a node's process runs first. */
@@ -46,7 +46,7 @@ describe("shoal doctor", () => {
   /** The checks that found something, with what they say. */
   const wrong = async ({ http }: Node): Promise<Readonly<Record<string, string>>> => {
     const { code, stdout } = await shoal(["doctor", "--json", "--server", http])
-    const { findings } = JSON.parse(stdout) as Shapes.Checkup
+    const { findings } = JSON.parse(stdout) as Schemas.Checkup
     const found = findings.filter(({ isWell }) => !isWell)
     assert.strictEqual(code, found.length > 0 ? 1 : 0)
     for (const { remedy } of found) assert.match(remedy ?? "", /\w+ .*\.$/)

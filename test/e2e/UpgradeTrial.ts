@@ -5,13 +5,13 @@
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
-import type * as Shapes from "../../src/admin/Shapes.ts"
+import type * as Schemas from "../../src/admin/Schemas.ts"
 import * as Leftovers from "../tools/Leftovers.ts"
 import { ended, LocalCluster, persist, request, type Status, waitUntil } from "./LocalCluster.ts"
 import * as Load from "./UpgradeLoad.ts"
 import * as Package from "./UpgradePackage.ts"
 
-type Release = Shapes.ReleaseStatus
+type Release = Schemas.ReleaseStatus
 
 export interface Running {
   readonly name: string

@@ -2,18 +2,18 @@
  * is compared follows the sections of the Fetch standard on `Headers`, bodies, `Request` and `Response`. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import { inspect } from "node:util"
+import * as AbortSignals from "../../src/executor/AbortSignals.ts"
 import { Call } from "../../src/executor/Call.ts"
-import * as LightRequest from "../../src/executor/LightRequest.ts"
-import * as LightResponse from "../../src/executor/LightResponse.ts"
-import * as Signals from "../../src/executor/Signals.ts"
+import * as LazyRequest from "../../src/executor/LazyRequest.ts"
+import * as LazyResponse from "../../src/executor/LazyResponse.ts"
 import * as Mux from "../../src/functions/protocol/Mux.ts"
 import * as Prng from "../../src/swim/Prng.ts"
 
 const usual = { Request: globalThis.Request, Response: globalThis.Response }
 const usualJson = Object.getOwnPropertyDescriptor(Response, "json")
-Signals.install()
-LightRequest.install()
-LightResponse.install()
+AbortSignals.install()
+LazyRequest.install()
+LazyResponse.install()
 afterAll(() => {
   Object.assign(globalThis, usual)
 })
@@ -149,7 +149,7 @@ const requests = (asked: {
     headers: [...headers, ...length].map(([name, value]): [string, string] => [name, value]),
     ...(method === "GET" || method === "HEAD" ? {} : { body: ReadableStream.from(chunks), duplex: "half" as const })
   })
-  return { call, pair: [LightRequest.make(call), real] as const, stream }
+  return { call, pair: [LazyRequest.make(call), real] as const, stream }
 }
 
 describe("A light request", () => {
@@ -208,7 +208,7 @@ describe("A light request", () => {
     for (const read of ["text", "json", "bytes", "arrayBuffer", "blob"] as const) {
       const stream = Mux.silent()
       const head = { callId: "c", method: "POST", url: "/", headers: [], timeoutMs: 60_000, depth: 0 }
-      const request = LightRequest.make(new Call(stream, head))
+      const request = LazyRequest.make(new Call(stream, head))
       const { signal } = request
       const copy = new Request(request.url, { signal })
       const reading = outcome(() => reads[read](request))
@@ -318,13 +318,13 @@ describe("A light response", () => {
     for (const body of bodies) {
       for (const init of inits) {
         const light = await outcome(() => construct(Response, [body, init]))
-        const plain = LightResponse.take(light)
+        const plain = LazyResponse.take(light)
         if (plain === undefined || !(light instanceof Response)) continue
         const real = construct(usual.Response, [body, init])
         const sent = { status: real.status, headers: [...real.headers], text: real.body === null ? undefined : body }
         assert.deepStrictEqual<unknown>(plain, sent, inspect([body, init]))
         assert.strictEqual(light.bodyUsed, body !== null && body !== undefined)
-        assert.isUndefined(LightResponse.take(light))
+        assert.isUndefined(LazyResponse.take(light))
       }
     }
   })
@@ -332,8 +332,8 @@ describe("A light response", () => {
   it("is not sent as it was made once it has been looked at", () => {
     const response = new Response("a", { headers: { a: "1" } })
     response.headers.set("a", "2")
-    assert.isUndefined(LightResponse.take(response))
-    assert.isUndefined(LightResponse.take("text"))
-    assert.isUndefined(LightResponse.take(new (class extends Response {})("a")))
+    assert.isUndefined(LazyResponse.take(response))
+    assert.isUndefined(LazyResponse.take("text"))
+    assert.isUndefined(LazyResponse.take(new (class extends Response {})("a")))
   })
 })

@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as PlainRequest from "../../src/gateway/http/PlainRequest.ts"
+import * as FastParser from "../../src/gateway/http/FastParser.ts"
 import * as Readers from "./Readers.ts"
 import type { Read } from "./Side.ts"
 
@@ -7,7 +7,7 @@ import type { Read } from "./Side.ts"
 const changed = (pattern: RegExp, into = ""): Read => (text, size) => {
   const other = text.replace(pattern, into)
   const less = text.length - other.length
-  const found = PlainRequest.read(other, size - less)
+  const found = FastParser.read(other, size - less)
   return found && { ...found, head: found.head + less }
 }
 

@@ -2,8 +2,8 @@
  *
  * What was sent is made by `Requests`; a failure names the seed that makes it again. */
 import type * as Http from "node:http"
-import * as Clients from "../../src/gateway/http/Clients.ts"
-import * as PlainRequest from "../../src/gateway/http/PlainRequest.ts"
+import * as FastParser from "../../src/gateway/http/FastParser.ts"
+import * as HttpServer from "../../src/gateway/http/HttpServer.ts"
 import { GatewayMetrics } from "../../src/gateway/metrics/GatewayMetrics.ts"
 import * as Prng from "../../src/swim/Prng.ts"
 import type { Report } from "./Fuzz.ts"
@@ -44,11 +44,11 @@ const report = ({ began, failure, name, plain, requests }: Compared): Report => 
 })
 
 /** Gives what is read as one plain request to `node:http` too, which must find the same one and nothing else. */
-export const requests = async ({ count, read = PlainRequest.read, seed }: Options): Promise<Report> => {
+export const requests = async ({ count, read = FastParser.read, seed }: Options): Promise<Report> => {
   const began = performance.now()
   const random = Prng.make(seed)
   let found: Array<Http.IncomingMessage> = []
-  const server = Clients.createServer({
+  const server = HttpServer.createServer({
     bootId: 1,
     metrics: new GatewayMetrics(),
     state: { draining: false },
@@ -81,7 +81,7 @@ export const requests = async ({ count, read = PlainRequest.read, seed }: Option
 }
 
 const isSame = (
-  { head, headers, method, url }: PlainRequest.PlainRequest,
+  { head, headers, method, url }: FastParser.PlainRequest,
   chunk: Buffer,
   [first, ...others]: ReadonlyArray<Http.IncomingMessage>
 ): boolean => {
@@ -99,7 +99,7 @@ const answersOf = ({ sent }: Socket): string => sent.replace(/Date: [^\r]*/g, "D
 
 /** Has two gateways serve the same clients, one of which leaves all to `node:http`. Functions must see the same calls, and clients the
  * same answers and ends. */
-export const connections = async ({ count, read = PlainRequest.read, seed }: Options): Promise<Report> => {
+export const connections = async ({ count, read = FastParser.read, seed }: Options): Promise<Report> => {
   const began = performance.now()
   const random = Prng.make(seed)
   const sides = [new Side(read), new Side(undefined)] as const

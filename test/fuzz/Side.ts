@@ -4,17 +4,17 @@ import * as Link from "../../src/functions/protocol/Link.ts"
 import * as Mux from "../../src/functions/protocol/Mux.ts"
 import { ControlLink } from "../../src/gateway/ControlLink.ts"
 import type { Call } from "../../src/gateway/dispatch/Call.ts"
-import * as Directory from "../../src/gateway/dispatch/Directory.ts"
-import { Placement } from "../../src/gateway/dispatch/Placement.ts"
+import { Dispatcher } from "../../src/gateway/dispatch/Dispatcher.ts"
+import * as FunctionIndex from "../../src/gateway/dispatch/FunctionIndex.ts"
 import * as RouteCache from "../../src/gateway/dispatch/RouteCache.ts"
 import { PeerPool } from "../../src/gateway/forward/PeerPool.ts"
-import { Front } from "../../src/gateway/Front.ts"
-import type * as PlainRequest from "../../src/gateway/http/PlainRequest.ts"
+import type * as FastParser from "../../src/gateway/http/FastParser.ts"
 import { GatewayMetrics } from "../../src/gateway/metrics/GatewayMetrics.ts"
+import { Router } from "../../src/gateway/Router.ts"
 import * as Tcp from "../../src/os/Tcp.ts"
 import * as Fakes from "../gateway/Fakes.ts"
 
-export type Read = typeof PlainRequest.read
+export type Read = typeof FastParser.read
 
 interface Written {
   readonly chunk: Buffer | string
@@ -74,7 +74,7 @@ const streamOf = (onEnd: (body: string) => void): Mux.MuxStream => {
   }
 }
 
-const placementOf = (link: ControlLink, metrics: GatewayMetrics): Placement => {
+const placementOf = (link: ControlLink, metrics: GatewayMetrics): Dispatcher => {
   const now = () => 0
   const times = {
     skipMs: 1,
@@ -90,7 +90,7 @@ const placementOf = (link: ControlLink, metrics: GatewayMetrics): Placement => {
   const hello = () => {
     throw new Error("there are no other nodes")
   }
-  return new Placement({
+  return new Dispatcher({
     ...times,
     self: "n1",
     executor: new Fakes.FakeExecutor("n1", () => {}),
@@ -121,8 +121,8 @@ export class Side {
   readonly calls = new Map<string, Array<unknown>>()
   /** Requests that were read without `node:http`. */
   plain = 0
-  readonly #front: Front
-  readonly #placement: Placement
+  readonly #front: Router
+  readonly #placement: Dispatcher
   #turns = 0
   readonly #due: Array<{ readonly at: number; readonly what: () => void }> = []
 
@@ -132,7 +132,7 @@ export class Side {
     const metrics = new GatewayMetrics()
     this.#placement = placementOf(link, metrics)
     this.#placement.begin = (call) => this.#begin(call)
-    this.#front = new Front({
+    this.#front = new Router({
       self: "n1",
       bootId: 1,
       bound: new Set(),
@@ -151,7 +151,7 @@ export class Side {
         return found
       })
     })
-    Directory.update(this.#front.directory, { functions, removed: [] })
+    FunctionIndex.update(this.#front.directory, { functions, removed: [] })
   }
 
   connect(address: string): Socket {

@@ -22,7 +22,7 @@ import * as Sealing from "../../src/membership/Sealing.ts"
 import * as NodeCipher from "../../src/node/NodeCipher.ts"
 import * as FrameParser from "../../src/peers/FrameParser.ts"
 import * as Hello from "../../src/peers/Hello.ts"
-import * as LookUpFrames from "../../src/peers/LookUpFrames.ts"
+import * as LookupFrames from "../../src/peers/LookupFrames.ts"
 import * as Member from "../../src/swim/Member.ts"
 import type * as Message from "../../src/swim/Message.ts"
 import * as Params from "../../src/swim/Params.ts"
@@ -249,8 +249,8 @@ const calls: Target = {
       const id = Prng.below(random, 100)
       const node = { id: Member.id(`n${id}`), bootId: 1 + Prng.below(random, 2 ** 31) }
       const short = [
-        LookUpFrames.encodeLookUp(id, { version: "a".repeat(id), live: id }),
-        LookUpFrames.encodeKnown(id, { _tag: "Known", nodes: [node] })
+        LookupFrames.encodeLookUp(id, { version: "a".repeat(id), live: id }),
+        LookupFrames.encodeKnown(id, { _tag: "Known", nodes: [node] })
       ][Prng.below(random, 3)]
       const message = { _tag: "Request", id, tag: "Other", payload: new Uint8Array(id), headers: [] }
       return short ?? Uint8Array.from(Buffer.from(binary.makeUnsafe().encode(message) ?? ""))

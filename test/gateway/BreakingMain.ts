@@ -1,6 +1,6 @@
 /** A gateway's thread that ends with an exception when it first hears of the members. */
 import { parentPort } from "node:worker_threads"
-import { serve, type ToGatewayThread } from "../../src/gateway/GatewayRoom.ts"
+import { serve, type ToGatewayThread } from "../../src/gateway/ThreadServer.ts"
 
 if (parentPort !== null) {
   serve(parentPort)

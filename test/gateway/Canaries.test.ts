@@ -1,8 +1,8 @@
 /** Gateways that divide calls between the nodes of two releases. `n1` and `n2` run the former one. */
 import { assert, describe, it } from "@effect/vitest"
+import * as CallHistogram from "../../src/functions/protocol/CallHistogram.ts"
 import * as Executor from "../../src/functions/protocol/Executor.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
-import * as Tally from "../../src/functions/protocol/Tally.ts"
 import * as Fakes from "./Fakes.ts"
 import * as Nodes from "./Nodes.ts"
 
@@ -37,7 +37,7 @@ const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) =
   }
   /** Calls and errors of both sides, once they are reported. */
   const counted = async (calls: number) => {
-    const all = new Tally.Tallies()
+    const all = new CallHistogram.Tallies()
     let read = 0
     const sums = () => {
       const { seen } = nodes.first.control
@@ -45,7 +45,7 @@ const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) =
         if (message._tag === "Counted") message.tallies.forEach((one) => all.add(one))
       }
       read = seen.length
-      return all.read(["s/former", "s/next"]).map((tally) => ({ name: tally.name, ...Tally.sum(tally) }))
+      return all.read(["s/former", "s/next"]).map((tally) => ({ name: tally.name, ...CallHistogram.sum(tally) }))
     }
     let found = sums()
     await Nodes.until(() => {

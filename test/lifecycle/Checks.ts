@@ -1,5 +1,5 @@
 /** Compares a cluster, or one side of a partition, with the model. */
-import type * as Shapes from "../../src/admin/Shapes.ts"
+import type * as Schemas from "../../src/admin/Schemas.ts"
 import { type Client, Violation } from "./Client.ts"
 import * as Model from "./Model.ts"
 
@@ -12,9 +12,9 @@ export interface Side {
 /** Every node sees exactly the nodes on its side, and they agree on a master. */
 export const membership = (client: Client, { machines }: Side): Promise<void> =>
   client.eventually("membership", [machines], async () => {
-    const statuses: Array<Shapes.Status> = []
+    const statuses: Array<Schemas.Status> = []
     for (const machine of machines) {
-      const status = await client.read<Shapes.Status>(machine, "/system/status")
+      const status = await client.read<Schemas.Status>(machine, "/system/status")
       if (status === undefined) return `n${machine} does not respond`
       if (status.members.alive !== machines.length || status.members.suspect > 0) {
         return `n${machine} sees ${JSON.stringify(status.members)}, expected ${machines.length} alive`
@@ -26,7 +26,7 @@ export const membership = (client: Client, { machines }: Side): Promise<void> =>
     return isAgreed ? undefined : `the nodes follow the masters ${JSON.stringify(masters)}`
   })
 
-const findDifference = (model: Model.Model, actual: Shapes.Described | undefined): string | undefined => {
+const findDifference = (model: Model.Model, actual: Schemas.Described | undefined): string | undefined => {
   const known = new Map(model.entries.map(({ version }) => [version.id, version.response]))
   const label = (id: string | null | undefined) => known.get(id ?? "") ?? id?.slice(0, 12) ?? "none"
   const compare = (what: string, id: string | null | undefined, expected: Model.Version | undefined) =>
@@ -43,7 +43,7 @@ const findDifference = (model: Model.Model, actual: Shapes.Described | undefined
 /** Every node lists the expected versions and rollouts. */
 export const converged = (client: Client, { functions, machines }: Side): Promise<void> =>
   client.eventually("converged", machines, async (machine) => {
-    const status = await client.read<Shapes.Status>(machine, "/system/status")
+    const status = await client.read<Schemas.Status>(machine, "/system/status")
     if (status === undefined) return `n${machine} does not respond`
     for (const [name, model] of functions) {
       const difference = findDifference(model, await client.read(machine, `/system/functions/${name}`))
@@ -93,7 +93,7 @@ export const release = (
   { attempted, version }: { readonly version: string; readonly attempted?: string }
 ): Promise<void> =>
   client.eventually("upgradable", machines, async (machine) => {
-    const status = await client.read<Shapes.ReleaseStatus>(machine, "/system/release")
+    const status = await client.read<Schemas.ReleaseStatus>(machine, "/system/release")
     if (status === undefined) return `n${machine} does not respond`
     const { phase = "over", steps = [], to, verdict } = status.release ?? {}
     const isOver = phase === "over" && (attempted === undefined || to === attempted)

@@ -32,7 +32,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "ready-without-code",
-    file: "src/catalog/CatalogSync.ts",
+    file: "src/catalog/AntiEntropy.ts",
     original: "yield* parts.repair.fill",
     replacement: "",
     violates: "replicated",
@@ -56,7 +56,7 @@ export const all: ReadonlyArray<Mutant> = [
   },
   {
     name: "promotion-overrides-deploy",
-    file: "src/rollout/Rollouts.ts",
+    file: "src/rollout/RolloutController.ts",
     original: "over, asOf: Rollout.rankOf(record, release)",
     replacement: "over",
     violates: "converged",

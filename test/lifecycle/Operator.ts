@@ -1,7 +1,7 @@
 /** Performs a scenario as an operator would, and checks the cluster against the model after every step. */
 import { hash } from "node:crypto"
 import { inspect } from "node:util"
-import type * as Shapes from "../../src/admin/Shapes.ts"
+import type * as Schemas from "../../src/admin/Schemas.ts"
 import * as Checks from "./Checks.ts"
 import { Client, keyOf, Violation } from "./Client.ts"
 import { type Driver, initialVersion } from "./Driver.ts"
@@ -16,7 +16,7 @@ export interface Failure {
 }
 
 /** Promotes itself after a few calls, and never without them. */
-const rolloutPlan: Shapes.Steps = { shares: [50], holdMs: 0, calls: 3 }
+const rolloutPlan: Schemas.Steps = { shares: [50], holdMs: 0, calls: 3 }
 
 /** Three crashes in quicker succession are a crash loop, which rightly rolls back an upgrade. */
 const crashLoopWindowMs = 35_000
@@ -140,7 +140,7 @@ class Operator {
     // A name that an upgrade assigned is lost with the disk. That member blocks key rotation until it is forgotten.
     await Checks.membership(this.#client, this.#cluster)
     for (const contact of this.#cluster.machines) {
-      const members = await this.#client.read<ReadonlyArray<Shapes.Member>>(contact, "/system/members") ?? []
+      const members = await this.#client.read<ReadonlyArray<Schemas.Member>>(contact, "/system/members") ?? []
       for (const { id, status } of members) {
         if (status !== "dead" || !machines.some((machine) => id === `n${machine}.b`)) continue
         await this.#client.request(contact, "/system/forget", "POST", { name: id })
@@ -218,14 +218,14 @@ class Operator {
         const response = `${name}-v${time}`
         const code = `export default () => new Response("${response}")`
         const body = { service: name, bundle: btoa(code), rollout: op === "rollout" ? rolloutPlan : undefined }
-        const { version } = await client.send<Shapes.Deployed>(machine, "POST", "/system/functions", body)
+        const { version } = await client.send<Schemas.Deployed>(machine, "POST", "/system/functions", body)
         const record = op === "deploy" ? Model.deploy : Model.rollout
         return record(model, { id: version, bundle: hash("sha256", code), response }, time)
       }
       case "promote":
         await client.eventually("converged", [machine], async () => {
           for (let i = 0; i < 4; i++) await client.request(machine, `/function/${name}`)
-          const rollout = await client.read<Shapes.Rollout>(machine, `${path}/rollout`)
+          const rollout = await client.read<Schemas.Rollout>(machine, `${path}/rollout`)
           return rollout?.phase === "over" ? undefined : `the rollout is unfinished: ${JSON.stringify(rollout)}`
         })
         return Model.promote(model)
@@ -247,7 +247,7 @@ class Operator {
     const next = keyOf(old.generation + 1)
     const apply = async (method: "POST" | "DELETE", path: string, body: object) => {
       const machine = machineAt(this.#cluster, old.generation)
-      for (const { node, problem } of await client.send<ReadonlyArray<Shapes.Outcome>>(machine, method, path, body)) {
+      for (const { node, problem } of await client.send<ReadonlyArray<Schemas.Outcome>>(machine, method, path, body)) {
         if (problem !== null) throw new Violation("available", `${method} ${path} failed on ${node}: ${problem}`)
       }
     }
@@ -278,7 +278,7 @@ class Operator {
     this.#abortTarget = undefined
   }
 
-  #command(command: typeof Shapes.ReleaseCommand.Type): Promise<unknown> {
+  #command(command: typeof Schemas.ReleaseCommand.Type): Promise<unknown> {
     return this.#client.send(machineAt(this.#cluster, this.#releases), "POST", "/system/release", command)
   }
 }

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
-import * as Served from "../../src/upgrade/drivers/Served.ts"
+import * as ActiveRelease from "../../src/upgrade/drivers/ActiveRelease.ts"
 import { request } from "../e2e/LocalCluster.ts"
 import * as Package from "../e2e/UpgradePackage.ts"
 import * as Leftovers from "../tools/Leftovers.ts"
@@ -122,7 +122,7 @@ export class RealDriver implements Driver {
   /** Looks in the data directory that the node would use after a reboot. */
   async hasBundle(machine: number, digest: string): Promise<boolean> {
     const configured = Path.join(this.#homeOf(machine), "data")
-    const { dataDir = configured } = await Served.read(configured) ?? {}
+    const { dataDir = configured } = await ActiveRelease.read(configured) ?? {}
     return Fs.existsSync(Path.resolve(configured, dataDir, "bundles", digest))
   }
 

@@ -4,12 +4,12 @@
  * bundle. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import { Administration } from "../../src/admin/Administration.ts"
+import { AdminHandler } from "../../src/admin/AdminHandler.ts"
 import { Catalog } from "../../src/catalog/Catalog.ts"
 import { Store } from "../../src/cluster/Store.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
-import * as Rollout from "../../src/rollout/Rollout.ts"
-import { FigureBook } from "../../src/telemetry/stats/FigureRpc.ts"
+import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
+import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
 import type { Request, Response } from "./Driver.ts"
 
 const unconfirmed: Response = { status: 503, body: JSON.stringify({ reason: "unavailable", retryable: true }) }
@@ -43,12 +43,12 @@ export class SimGateway {
 
   handle(
     { body, method, path }: Request
-  ): Effect.Effect<Response, never, Administration | Catalog | FigureBook | Store> {
+  ): Effect.Effect<Response, never, AdminHandler | Catalog | FigureBook | Store> {
     if (path === "/readyz") return Effect.succeed({ status: this.isReady ? 200 : 503, body: "" })
     const [, name, reference = ""] = /^\/function\/(\w+)(.*)$/.exec(path) ?? []
     if (name !== undefined) return this.#call(name, reference)
     const request = { method, path, query: "", callId: "", body: body === undefined ? body : Buffer.from(body) }
-    return Effect.map(Effect.flatMap(Administration, ({ handle }) => handle(request)), (reply) => ({
+    return Effect.map(Effect.flatMap(AdminHandler, ({ handle }) => handle(request)), (reply) => ({
       status: reply.status,
       body: reply.body instanceof Uint8Array ? new TextDecoder().decode(reply.body) : ""
     }))
@@ -63,7 +63,7 @@ export class SimGateway {
       const location = yield* catalog.bundlePath(bundle)
       const code = Option.getOrUndefined(yield* store.read(location.slice(store.location("").length)))
       if (split !== undefined) {
-        figures.add({ name: Rollout.countsOf(split.stage)[isCanary ? 1 : 0], errors: 0, first: 0, counts: [1] })
+        figures.add({ name: RolloutRecord.countsOf(split.stage)[isCanary ? 1 : 0], errors: 0, first: 0, counts: [1] })
       }
       return { status: 200, body: /"(.*)"/.exec(new TextDecoder().decode(code))?.[1] ?? "" }
     }).pipe(

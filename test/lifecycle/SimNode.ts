@@ -17,7 +17,7 @@ import * as NodeKeyring from "../../src/cluster/keys/NodeKeyring.ts"
 import * as NodeMetadata from "../../src/cluster/NodeMetadata.ts"
 import * as NodeMeta from "../../src/cluster/state/NodeMeta.ts"
 import type { Store } from "../../src/cluster/Store.ts"
-import { Tallies } from "../../src/functions/protocol/Tally.ts"
+import { Tallies } from "../../src/functions/protocol/CallHistogram.ts"
 import * as ClusterKey from "../../src/membership/ClusterKey.ts"
 import { Keyring } from "../../src/membership/Keyring.ts"
 import * as Membership from "../../src/membership/Membership.ts"
@@ -27,16 +27,16 @@ import * as NodeRpc from "../../src/node/NodeRpc.ts"
 import * as SavedMembers from "../../src/node/SavedMembers.ts"
 import * as Peers from "../../src/peers/Peers.ts"
 import * as PeerServer from "../../src/peers/PeerServer.ts"
-import * as Rollout from "../../src/rollout/Rollout.ts"
-import * as Rollouts from "../../src/rollout/Rollouts.ts"
+import * as RolloutController from "../../src/rollout/RolloutController.ts"
+import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
 import * as Member from "../../src/swim/Member.ts"
-import * as LogBook from "../../src/telemetry/logs/LogBook.ts"
-import { FigureBook } from "../../src/telemetry/stats/FigureRpc.ts"
-import * as Figures from "../../src/telemetry/stats/Figures.ts"
-import { OwnNode } from "../../src/upgrade/OwnNode.ts"
-import * as Platform from "../../src/upgrade/Platform.ts"
-import * as Program from "../../src/upgrade/Program.ts"
+import * as LogStore from "../../src/telemetry/logs/LogStore.ts"
+import * as CallStats from "../../src/telemetry/stats/CallStats.ts"
+import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
+import { LocalNode } from "../../src/upgrade/LocalNode.ts"
+import * as Release from "../../src/upgrade/Release.ts"
 import * as UpgradeNode from "../../src/upgrade/UpgradeNode.ts"
+import * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
 import { Upgrades } from "../../src/upgrade/Upgrades.ts"
 import type { Image, Request, Response } from "./Driver.ts"
 import { SimGateway } from "./SimGateway.ts"
@@ -83,7 +83,7 @@ const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seed
     files: true
   })
   const join = seeds.map((seed) => `${seed}:7946`)
-  return Layer.mergeAll(NodeRpc.layer, Catalog.layer, Keys.layer, Figures.layer).pipe(
+  return Layer.mergeAll(NodeRpc.layer, Catalog.layer, Keys.layer, CallStats.layer).pipe(
     Layer.provideMerge(CatalogNode.layer),
     Layer.provideMerge(ClusterManager.layer({ joining, onEpoch: (next) => void (epoch = next) })),
     Layer.provideMerge(Layer.mergeAll(
@@ -94,9 +94,9 @@ const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seed
     Layer.provide([
       PeerServer.layer({ self, bind: { host: ip, port: 7947 } }),
       Layer.provide(Layer.effect(Keyring, Effect.flatMap(keyring, Effect.fromNullishOr)), NodeCipher.layer),
-      Layer.succeed(LogBook.LogBook, LogBook.make({ node: name, run: bootId })),
+      Layer.succeed(LogStore.LogStore, LogStore.make({ node: name, run: bootId })),
       Layer.succeed(CatalogNode.Joining, joining),
-      Layer.succeed(CatalogNode.Kinds, [Rollout.kind, Platform.kind]),
+      Layer.succeed(CatalogNode.Kinds, [RolloutRecord.kind, UpgradeRecord.kind]),
       NodeCrypto.layerDigest
     ])
   )
@@ -108,12 +108,12 @@ const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Opti
     const member = yield* Membership.Membership
     const saveMembers = Effect.provideContext(SavedMembers.save(member), yield* Effect.context<Store>())
     const takeAddress = Effect.map(saveMembers, onTakeover)
-    return OwnNode.of({
+    return LocalNode.of({
       name,
       version,
       launch,
       leave,
-      installed: { program: Program.installed(image.version), entry: "shoal.js" },
+      installed: { program: Release.installed(image.version), entry: "shoal.js" },
       isReady: Effect.sync(() => gateway.isReady),
       setEligible: (eligible) =>
         Effect.orDie(member.updateMetadata((meta) => NodeMetadata.changed(meta, { eligible }))),
@@ -127,12 +127,12 @@ const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Opti
       leave,
       membership: yield* Membership.Membership,
       keys: yield* Keys.Keys,
-      rollouts: yield* Rollouts.Rollouts,
+      rollouts: yield* RolloutController.RolloutController,
       upgrades: yield* Upgrades
     })
   })).pipe(
-    Layer.provide([Rollouts.layer, UpgradeNode.layer(upgradeSettings)]),
-    Layer.provide(Layer.effect(OwnNode, own))
+    Layer.provide([RolloutController.layer, UpgradeNode.layer(upgradeSettings)]),
+    Layer.provide(Layer.effect(LocalNode, own))
   )
 }
 

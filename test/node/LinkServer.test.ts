@@ -3,17 +3,17 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as SubscriptionRef from "effect/SubscriptionRef"
-import { Administration } from "../../src/admin/Administration.ts"
+import { AdminHandler } from "../../src/admin/AdminHandler.ts"
 import * as Catalog from "../../src/catalog/Catalog.ts"
 import { NoCopy, NotFound } from "../../src/catalog/CatalogRpc.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
 import type { ClusterView } from "../../src/cluster/state/ClusterView.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
+import { Tallies } from "../../src/functions/protocol/CallHistogram.ts"
 import * as Link from "../../src/functions/protocol/Link.ts"
-import { Tallies } from "../../src/functions/protocol/Tally.ts"
 import * as LinkServer from "../../src/node/LinkServer.ts"
 import type { BootId, MemberId } from "../../src/swim/Member.ts"
-import { FigureBook } from "../../src/telemetry/stats/FigureRpc.ts"
+import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
 
 const id = "a" as MemberId
 const bootId: BootId = 1
@@ -71,7 +71,7 @@ const setup = Effect.gen(function*() {
       bundlePath: (digest) =>
         digest === manifest.bundle ? Effect.succeed("/bundle") : Effect.fail(new NoCopy({ detail: "nobody has it" }))
     }),
-    Layer.mock(Administration, {
+    Layer.mock(AdminHandler, {
       handle: ({ path }) =>
         path === "/broken"
           ? Effect.die("a defect")

@@ -10,8 +10,8 @@ import * as Path from "node:path"
 import { fileURLToPath } from "node:url"
 import * as Store from "../../src/cluster/Store.ts"
 import * as NodeStore from "../../src/node/NodeStore.ts"
-import * as FolderLock from "../../src/os/FolderLock.ts"
-import * as HolderSocket from "../../src/os/HolderSocket.ts"
+import * as DirectoryLock from "../../src/os/DirectoryLock.ts"
+import * as LockSocket from "../../src/os/LockSocket.ts"
 import { suiteWith } from "../conformance/Store.ts"
 
 const temporary = Effect.acquireRelease(
@@ -102,10 +102,12 @@ describe("NodeStore on a real folder", () => {
       assert.strictEqual(error._tag, "FolderLocked")
       assert.include(error.message, `in use by process ${process.pid}`)
       const other = yield* useStore(dir, () =>
-        Effect.andThen(FolderLock.tellAddress(dir, "127.0.0.1:80"), Effect.flip(useStore(dir, () => Effect.void))))
+        Effect.andThen(
+          DirectoryLock.tellAddress(dir, "127.0.0.1:80"),
+          Effect.flip(useStore(dir, () => Effect.void))
+        ))
       assert.include(other.message, "`shoal status --server http://127.0.0.1:80`")
-      const third = yield* useStore(dir, () =>
-        Effect.flip(useStore(dir, () => Effect.void)))
+      const third = yield* useStore(dir, () => Effect.flip(useStore(dir, () => Effect.void)))
       assert.notInclude(third.message, "http")
     }).pipe(Effect.scoped))
 
@@ -127,7 +129,7 @@ describe("NodeStore on a real folder", () => {
   it.live("refuses a folder that a node in another container has, and takes it when that one is gone", () =>
     Effect.gen(function*() {
       const dir = yield* temporary
-      const socket = yield* Effect.promise(() => HolderSocket.open(dir))
+      const socket = yield* Effect.promise(() => LockSocket.open(dir))
       if (socket === undefined) return assert.notStrictEqual(process.platform, "linux")
       // Process ids of containers mean nothing here.
       const holder = { pid: 1, started: "1", boot: "", free: false, socket: socket.name }

@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as FrameParser from "../../src/peers/FrameParser.ts"
-import * as LookUpFrames from "../../src/peers/LookUpFrames.ts"
+import * as LookupFrames from "../../src/peers/LookupFrames.ts"
 import * as Member from "../../src/swim/Member.ts"
 import * as Prng from "../../src/swim/Prng.ts"
 import * as Mutation from "../fuzz/Mutation.ts"
@@ -16,7 +16,7 @@ const present = <A>(value: A | undefined): A => {
   return value
 }
 
-const known: LookUpFrames.Known = {
+const known: LookupFrames.Known = {
   _tag: "Known",
   nodes: [{ id: Member.id("b"), bootId: Member.maxBootId }, { id: Member.id("node-7"), bootId: 1 }]
 }
@@ -27,16 +27,16 @@ type Pair = readonly [out: unknown, read: unknown]
 const lookUp = (id: number): Pair => {
   const asked = { version: String(id).padStart(64, "0"), live: id * 7919 }
   const request = { _tag: "Request", id, tag: "ClusterQuery", headers: [] }
-  const payload = new FrameParser.Framed(present(LookUpFrames.encodeLookUp(id, asked)))
-  return [{ ...request, payload }, { ...request, payload: new LookUpFrames.Asked(id, asked) }]
+  const payload = new FrameParser.Framed(present(LookupFrames.encodeLookUp(id, asked)))
+  return [{ ...request, payload }, { ...request, payload: new LookupFrames.Asked(id, asked) }]
 }
 
 const answer = (requestId: number): Pair => {
-  const exit = new FrameParser.Framed(present(LookUpFrames.encodeKnown(requestId, known)))
+  const exit = new FrameParser.Framed(present(LookupFrames.encodeKnown(requestId, known)))
   return [{ _tag: "Exit", requestId, exit }, {
     _tag: "Exit",
     requestId,
-    exit: new LookUpFrames.Answered(requestId, known)
+    exit: new LookupFrames.Answered(requestId, known)
   }]
 }
 
@@ -70,7 +70,7 @@ describe("FrameParser", () => {
   it.effect("leaves what is malformed to the library, which refuses it", () =>
     Effect.gen(function*() {
       for (
-        const frame of [LookUpFrames.encodeLookUp(1, { version: "", live: 0 }), LookUpFrames.encodeKnown(1, known)]
+        const frame of [LookupFrames.encodeLookUp(1, { version: "", live: 0 }), LookupFrames.encodeKnown(1, known)]
       ) {
         const bytes = present(frame).slice(0, -1)
         bytes[0] = (bytes[0] ?? 0) - 1
@@ -87,13 +87,13 @@ describe("FrameParser", () => {
 
 describe("LookUpFrames", () => {
   it("has no frame for what would not come out the same", () => {
-    assert.isUndefined(LookUpFrames.encodeLookUp(1, { version: "fünf", live: 0 }))
-    assert.isUndefined(LookUpFrames.encodeLookUp(1, { version: "f", live: 2 ** 32 }))
-    assert.isUndefined(LookUpFrames.encodeLookUp("1", { version: "f", live: 0 }))
-    assert.isUndefined(LookUpFrames.encodeLookUp(2 ** 32, { version: "f", live: 0 }))
-    assert.isUndefined(LookUpFrames.encodeLookUp(1, { version: "f".repeat(LookUpFrames.maxBytes), live: 0 }))
-    assert.isUndefined(LookUpFrames.encodeKnown(1, { _tag: "Known", nodes: [{ id: Member.id("é"), bootId: 1 }] }))
+    assert.isUndefined(LookupFrames.encodeLookUp(1, { version: "fünf", live: 0 }))
+    assert.isUndefined(LookupFrames.encodeLookUp(1, { version: "f", live: 2 ** 32 }))
+    assert.isUndefined(LookupFrames.encodeLookUp("1", { version: "f", live: 0 }))
+    assert.isUndefined(LookupFrames.encodeLookUp(2 ** 32, { version: "f", live: 0 }))
+    assert.isUndefined(LookupFrames.encodeLookUp(1, { version: "f".repeat(LookupFrames.maxBytes), live: 0 }))
+    assert.isUndefined(LookupFrames.encodeKnown(1, { _tag: "Known", nodes: [{ id: Member.id("é"), bootId: 1 }] }))
     const many = Array.from({ length: 3000 }, (_, i) => ({ id: Member.id(`n${i}`), bootId: i }))
-    assert.isUndefined(LookUpFrames.encodeKnown(1, { _tag: "Known", nodes: many }))
+    assert.isUndefined(LookupFrames.encodeKnown(1, { _tag: "Known", nodes: many }))
   })
 })

@@ -1,16 +1,16 @@
 /** One release under faults, in virtual time: several drivers that decide by what they see and act later or never, writes that fail,
  * people who change their mind, parts that do not answer. After each event the invariants D1 to D5 of `Release` are checked. */
 import * as Result from "effect/Result"
-import type * as Judgement from "../../src/rollout/Judgement.ts"
-import * as Release from "../../src/rollout/Release.ts"
+import type * as CanaryAnalysis from "../../src/rollout/CanaryAnalysis.ts"
+import * as RolloutState from "../../src/rollout/RolloutState.ts"
 import * as Prng from "../../src/swim/Prng.ts"
 
-export type Step = typeof Release.step
+export type Step = typeof RolloutState.step
 
 interface Decision {
-  readonly action: Release.Action
-  readonly before: Release.Release
-  readonly observed: Release.Observed
+  readonly action: RolloutState.Action
+  readonly before: RolloutState.RolloutState
+  readonly observed: RolloutState.Observed
   readonly at: number
   /** the move by which the live version was live */
   readonly move: number
@@ -33,8 +33,8 @@ class Trial {
   private now = 1_000_000
   private live = former
   private moves = 0
-  private written: Release.Release
-  private counts: Judgement.Numbers = none
+  private written: RolloutState.RolloutState
+  private counts: CanaryAnalysis.Numbers = none
   /** what each driver has decided and not done yet */
   private readonly decided: Array<Decision | undefined> = [undefined, undefined, undefined]
   private faults = true
@@ -49,14 +49,14 @@ class Trial {
     this.errorRate = this.pick([0, 0, 0.01, 0.2, 1])
     this.rate = this.pick([0, 1, 20, 500])
     const shares = this.pick([[1000], [100, 1000, 5000], [9999]])
-    const plan: Release.Plan = {
+    const plan: RolloutState.Plan = {
       shares,
       holdMs: this.pick([0, 10, 60]) * second,
       calls: this.pick([1, 100, 1000]),
       byHand: this.chance(0.2),
       deadlineMs: this.pick([60, 600]) * second
     }
-    this.written = Release.begin({ from: former, to: next, plan, before: undefined, now: this.now })
+    this.written = RolloutState.begin({ from: former, to: next, plan, before: undefined, now: this.now })
   }
 
   private pick<A>(all: ReadonlyArray<A>): A {
@@ -72,7 +72,7 @@ class Trial {
   }
 
   private traffic(ms: number): void {
-    const share = Release.shareOf(this.written) / Release.whole
+    const share = RolloutState.shareOf(this.written) / RolloutState.whole
     const calls = Math.round(this.rate * ms / second)
     const toNext = Math.round(calls * share)
     const { former, next } = this.counts
@@ -90,12 +90,12 @@ class Trial {
     if (before.plan.byHand) this.violated("D3", "went on without a person's word")
   }
 
-  private write(after: Release.Release): void {
+  private write(after: RolloutState.RolloutState): void {
     const { serial, verdict } = this.written
     if (verdict !== undefined && after.serial === serial && JSON.stringify(verdict) !== JSON.stringify(after.verdict)) {
       this.violated("D2", "a verdict was changed")
     }
-    const [had, has] = [Release.shareOf(this.written), Release.shareOf(after)]
+    const [had, has] = [RolloutState.shareOf(this.written), RolloutState.shareOf(after)]
     if (has < had && has !== 0) this.violated("D5", `the share fell from ${had} to ${has}`)
     if (after.stage !== this.written.stage) this.counts = none
     if (after.phase === "over" && this.written.phase !== "over") {
@@ -105,7 +105,7 @@ class Trial {
   }
 
   private decide(driver: number): void {
-    const observed: Release.Observed = {
+    const observed: RolloutState.Observed = {
       live: this.live,
       isApplied: !this.faults || this.chance(0.8),
       canReturn: !this.faults || this.chance(0.9),
@@ -139,21 +139,21 @@ class Trial {
   }
 
   private person(): void {
-    const command = this.pick<Release.Command>([
+    const command = this.pick<RolloutState.Command>([
       { _tag: "promote" },
       { _tag: "promote", share: 3000 },
       { _tag: "pause" },
       { _tag: "resume" },
       { _tag: "abort" }
     ])
-    const told = Release.tell(this.written, command, this.now, this.counts)
+    const told = RolloutState.tell(this.written, command, this.now, this.counts)
     if (Result.isSuccess(told)) this.write(told.success)
   }
 
   /** As `Rollback` does it: the release ends, and what somebody is about to make live is refused. */
   private rollback(): void {
-    if (Release.isOver(this.written)) return
-    this.write(Release.end(this.written, this.now, this.counts))
+    if (RolloutState.isOver(this.written)) return
+    this.write(RolloutState.end(this.written, this.now, this.counts))
     this.live = former
     this.moves++
     this.isRolledBack = true
@@ -188,9 +188,9 @@ class Trial {
   }
 }
 
-const none: Judgement.Numbers = { former: { calls: 0, errors: 0 }, next: { calls: 0, errors: 0 } }
+const none: CanaryAnalysis.Numbers = { former: { calls: 0, errors: 0 }, next: { calls: 0, errors: 0 } }
 
-export const run = (seed: number, step: Step = Release.step): Outcome => {
+export const run = (seed: number, step: Step = RolloutState.step): Outcome => {
   const trial = new Trial(seed, step)
   trial.run()
   return trial

@@ -4,7 +4,7 @@ import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import { Catalog } from "../../src/catalog/Catalog.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
-import { NotStarted, type Starter } from "../../src/functions/Trials.ts"
+import { NotStarted, type Starter } from "../../src/functions/StartupCheck.ts"
 import * as Rollback from "../../src/rollout/Rollback.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 

@@ -21,7 +21,7 @@ export const groups = (src: string): Array<CodeSplittingGroup> => {
   const prepare = (find: Find) => {
     const from = (...files: ReadonlyArray<string>) => reached(files.map((file) => Path.join(src, file)), find)
     const first = from("gateway/GatewayWorker.ts")
-    const gateway = from("gateway/GatewayRoom.ts", "gateway/GatewayThread.ts")
+    const gateway = from("gateway/ThreadServer.ts", "gateway/GatewayThread.ts")
     const command = from("cli/Program.ts")
     const client = from("cli/Root.ts", "cli/Client.ts")
     const node = from("cli/commands/Up.ts", "node/NodeProgram.ts", "node/NodeProcess.ts")

@@ -17,7 +17,7 @@ export const gateway = ["src/gateway/GatewayMain.ts"]
 export const handlers = ["src/hooks/StarterMain.ts"]
 
 /** The page that every node serves, made into one file. */
-export const page = "src/dashboard/PageMain.ts"
+export const page = "src/dashboard/DashboardMain.ts"
 
 export const isEntry = (file: string): boolean =>
   [...library, command, ...executor, ...gateway, ...handlers, page].includes(file)

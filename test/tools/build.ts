@@ -11,7 +11,7 @@ import process from "node:process"
 import { publint } from "publint"
 import { formatMessage } from "publint/utils"
 import { build, type InputOptions, type OutputOptions, type Plugin } from "rolldown"
-import * as PageBuild from "../../src/gateway/admin/PageBuild.ts"
+import * as DashboardBuild from "../../src/gateway/admin/DashboardBuild.ts"
 import * as Chunks from "./Chunks.ts"
 import * as Entries from "./Entries.ts"
 import * as Published from "./Published.ts"
@@ -76,10 +76,10 @@ const indexes = (): void => {
   }
 }
 
-/** A module that is the text of the page: `gateway/admin/Page` imports it. */
+/** A module that is the text of the page: `gateway/admin/Dashboard` imports it. */
 const page = async (): Promise<void> => {
   const file = Path.join(dist, `${Published.outputName(Entries.page)}.js`)
-  const html = await PageBuild.make(Path.dirname(Path.join(root, Entries.page)))
+  const html = await DashboardBuild.make(Path.dirname(Path.join(root, Entries.page)))
   Fs.mkdirSync(Path.dirname(file), { recursive: true })
   Fs.writeFileSync(file, `export default ${JSON.stringify(html)}\n`)
 }

@@ -2,10 +2,10 @@ import { describe } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { Infrastructure, InfrastructureError, type Launched } from "../../src/upgrade/Infrastructure.ts"
-import type { Program } from "../../src/upgrade/Program.ts"
+import type { Release } from "../../src/upgrade/Release.ts"
 import { complaint, suite } from "./InfrastructureSuite.ts"
 
-const program: Program = { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "memory" }
+const program: Release = { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "memory" }
 
 /** Nodes that are nothing but entries. */
 const all = new Map<string, Launched>()

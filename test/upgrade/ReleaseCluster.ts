@@ -9,19 +9,19 @@ import * as Option from "effect/Option"
 import * as References from "effect/References"
 import { Catalog } from "../../src/catalog/Catalog.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
-import type * as Release from "../../src/rollout/Release.ts"
-import { Figures } from "../../src/telemetry/stats/Figures.ts"
+import type * as RolloutState from "../../src/rollout/RolloutState.ts"
+import { Figures } from "../../src/telemetry/stats/CallStats.ts"
 import type * as Commands from "../../src/upgrade/Commands.ts"
 import { Infrastructure, InfrastructureError, type Launch } from "../../src/upgrade/Infrastructure.ts"
-import { type Announced, OwnNode } from "../../src/upgrade/OwnNode.ts"
-import * as Platform from "../../src/upgrade/Platform.ts"
-import * as Program from "../../src/upgrade/Program.ts"
+import { type Announced, LocalNode } from "../../src/upgrade/LocalNode.ts"
+import * as Release from "../../src/upgrade/Release.ts"
 import { ReleaseSource, type SourceError } from "../../src/upgrade/ReleaseSource.ts"
 import * as UpgradeNode from "../../src/upgrade/UpgradeNode.ts"
+import * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
 import { type Status, type UpgradeRefused, Upgrades } from "../../src/upgrade/Upgrades.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 
-export const programOf = (version: string): Program.Program => ({
+export const programOf = (version: string): Release.Release => ({
   version,
   digest: `sha256:${version.replaceAll(/\D/g, "").padStart(64, "a")}`,
   location: `releases/shoal-${version}.tgz`
@@ -51,7 +51,7 @@ export class ReleaseCluster {
   /** the least number of nodes that served at a time */
   leastServing = Infinity
   /** what the source has */
-  offered: Program.Program | undefined
+  offered: Release.Release | undefined
   /** The source has it every other time, as a cache with an old copy would. */
   isFlickering = false
   private asked = 0
@@ -69,7 +69,7 @@ export class ReleaseCluster {
 
   constructor(
     ids: ReadonlyArray<string>,
-    plan: Partial<Release.Plan> = {},
+    plan: Partial<RolloutState.Plan> = {},
     options: { readonly announce?: boolean; readonly isInPlace?: boolean } = {}
   ) {
     const { announce = false } = options
@@ -79,7 +79,7 @@ export class ReleaseCluster {
       announce,
       plan: { shares: [1000, 5000], holdMs: 2000, calls: 10, byHand: false, deadlineMs: 600_000, ...plan }
     }
-    this.cluster = new CatalogCluster({ seed: 1, ids, kinds: [Platform.kind] })
+    this.cluster = new CatalogCluster({ seed: 1, ids, kinds: [UpgradeRecord.kind] })
     for (const id of ids) {
       this.versions.set(id, "0.2.0")
       this.serving.add(id)
@@ -211,12 +211,12 @@ export class ReleaseCluster {
     })
   }
 
-  private ownOf(id: string, launch: string | undefined): OwnNode["Service"] {
+  private ownOf(id: string, launch: string | undefined): LocalNode["Service"] {
     const version = this.versions.get(id) ?? ""
-    return OwnNode.of({
+    return LocalNode.of({
       name: id,
       version,
-      installed: { program: Program.installed("0.2.0"), entry: "shoal.js" },
+      installed: { program: Release.installed("0.2.0"), entry: "shoal.js" },
       launch,
       isReady: Effect.sync(() => !this.isUnable),
       setEligible: (eligible) =>
@@ -255,7 +255,7 @@ export class ReleaseCluster {
           Layer.succeed(ClusterManager, cluster.manager(id)),
           Layer.succeed(ReleaseSource, this.source),
           Layer.succeed(Infrastructure, this.infrastructure()),
-          Layer.succeed(OwnNode, this.ownOf(id, launch))
+          Layer.succeed(LocalNode, this.ownOf(id, launch))
         ]))
         this.services.set(id, Context.get(yield* Layer.build(layer), Upgrades))
         while (cluster.nodes.get(id) === node) yield* Effect.sleep(1)
@@ -287,11 +287,11 @@ export class ReleaseCluster {
   }
 
   /** What the record says at the first node. */
-  get platform(): Platform.Platform {
+  get platform(): UpgradeRecord.UpgradeRecord {
     const [id = ""] = this.cluster.nodes.keys()
     return Option.getOrElse(
-      this.cluster.get(this.cluster.catalog(id).value(Platform.kind, Platform.name)),
-      () => Platform.empty
+      this.cluster.get(this.cluster.catalog(id).value(UpgradeRecord.kind, UpgradeRecord.name)),
+      () => UpgradeRecord.empty
     )
   }
 

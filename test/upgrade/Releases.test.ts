@@ -2,10 +2,10 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
-import { toStatus } from "../../src/admin/Releases.ts"
-import * as ReleaseWords from "../../src/admin/ReleaseWords.ts"
+import { toStatus } from "../../src/admin/UpgradeRoutes.ts"
+import * as UpgradeText from "../../src/admin/UpgradeText.ts"
 import * as Metrics from "../../src/upgrade/Metrics.ts"
-import * as Places from "../../src/upgrade/Places.ts"
+import * as Replacement from "../../src/upgrade/Replacement.ts"
 import { programOf, ReleaseCluster } from "./ReleaseCluster.ts"
 
 const ids = ["a", "b", "c"]
@@ -83,7 +83,7 @@ describe("a cluster with a source of releases", () => {
       assert.strictEqual(cluster.launches.size, broken === "refused" ? 0 : 3)
       const { release } = toStatus(cluster.status("a"))
       assert.isNotNull(release)
-      assert.match(ReleaseWords.standing(release), /given up, because [BC] failed: (SyntaxError|no room)/)
+      assert.match(UpgradeText.standing(release), /given up, because [BC] failed: (SyntaxError|no room)/)
     })
   }
 
@@ -155,7 +155,7 @@ describe("a cluster with a source of releases", () => {
     const nodes = ["0.2.0", "0.4.0", "0.9.0"].map((version) => (
       { name: `on-${version}`, version, run: 1, eligible: true, isAlive: true }
     ))
-    const outdated = Places.othersThan("0.4.0", upgrade, { at: 0, nodes, successor: (name) => name })
+    const outdated = Replacement.othersThan("0.4.0", upgrade, { at: 0, nodes, successor: (name) => name })
     assert.deepStrictEqual(outdated.map(({ version }) => version), ["0.2.0"])
   })
 

@@ -1,8 +1,8 @@
 /** What must hold at every moment of a release of the platform. */
-import type * as Duties from "../../src/upgrade/Duties.ts"
-import type * as Order from "../../src/upgrade/Order.ts"
-import type * as Platform from "../../src/upgrade/Platform.ts"
+import type * as NodeTasks from "../../src/upgrade/NodeTasks.ts"
+import type * as Planner from "../../src/upgrade/Planner.ts"
 import * as Upgrade from "../../src/upgrade/Upgrade.ts"
+import type * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
 
 /** How a node takes the place of another: beside it, started by that one or by the master; or by restarting with another program. */
 export type Mode = "by node" | "by master" | "in place"
@@ -13,18 +13,18 @@ export interface Process {
   readonly run: number
   readonly version: string
   readonly launch: string | undefined
-  memory: Duties.Memory
+  memory: NodeTasks.Memory
   eligible: boolean
   isServing: boolean
   side: number
   /** what it has of the record */
-  known: Platform.Platform
+  known: UpgradeRecord.UpgradeRecord
   pausedUntil: number
   /** it leaves: others know at once, its process ends later */
   isLeaving: boolean
   /** nodes that it has started and follows */
   readonly follows: Set<string>
-  decided: { readonly action: Order.Action; readonly revision: number } | undefined
+  decided: { readonly action: Planner.Action; readonly revision: number } | undefined
   refusedAt: number | undefined
 }
 
@@ -35,7 +35,7 @@ export interface World {
   readonly mode: Mode
   readonly processes: ReadonlyArray<Process>
   /** one record for each side of a partition */
-  readonly records: ReadonlyArray<Platform.Platform>
+  readonly records: ReadonlyArray<UpgradeRecord.UpgradeRecord>
   readonly begun: ReadonlyMap<string, { readonly launch: Upgrade.Launch; readonly state: string }>
   readonly wasParted: boolean
   readonly wasEverParted: boolean
@@ -89,7 +89,11 @@ export class UpgradeChecks {
   }
 
   /** A write of the record. */
-  written(side: number, { failed, upgrade: before }: Platform.Platform, { upgrade }: Platform.Platform): void {
+  written(
+    side: number,
+    { failed, upgrade: before }: UpgradeRecord.UpgradeRecord,
+    { upgrade }: UpgradeRecord.UpgradeRecord
+  ): void {
     if (upgrade === undefined) return
     const { launches, leaving, program, release } = upgrade
     const isNew = before === undefined || before.release.startedAt !== release.startedAt

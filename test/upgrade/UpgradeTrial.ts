@@ -3,31 +3,31 @@
  * each event the invariants D2, D4 and P1 to P7 are checked. */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import type * as Judgement from "../../src/rollout/Judgement.ts"
-import * as Release from "../../src/rollout/Release.ts"
+import type * as CanaryAnalysis from "../../src/rollout/CanaryAnalysis.ts"
+import * as RolloutState from "../../src/rollout/RolloutState.ts"
 import * as Prng from "../../src/swim/Prng.ts"
 import * as Commands from "../../src/upgrade/Commands.ts"
-import * as Duties from "../../src/upgrade/Duties.ts"
-import * as Order from "../../src/upgrade/Order.ts"
-import type * as Places from "../../src/upgrade/Places.ts"
-import * as Platform from "../../src/upgrade/Platform.ts"
+import * as NodeTasks from "../../src/upgrade/NodeTasks.ts"
+import * as Planner from "../../src/upgrade/Planner.ts"
+import type * as Replacement from "../../src/upgrade/Replacement.ts"
 import * as Upgrade from "../../src/upgrade/Upgrade.ts"
+import * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
 import { programOf } from "./ReleaseCluster.ts"
 import { type Mode, placeOf, type Process, UpgradeChecks, type World } from "./UpgradeChecks.ts"
 
 /** What a broken machine replaces. */
 export interface Rules {
-  readonly step: typeof Order.step
-  readonly duties: typeof Duties.of
-  readonly isEligible: typeof Duties.isEligible
-  readonly found: typeof Order.found
+  readonly step: typeof Planner.step
+  readonly duties: typeof NodeTasks.of
+  readonly isEligible: typeof NodeTasks.isEligible
+  readonly found: typeof Planner.found
 }
 
 export const rules: Rules = {
-  step: Order.step,
-  duties: Duties.of,
-  isEligible: Duties.isEligible,
-  found: Order.found
+  step: Planner.step,
+  duties: NodeTasks.of,
+  isEligible: NodeTasks.isEligible,
+  found: Planner.found
 }
 
 /** Who is killed, or what a person asks for. */
@@ -61,12 +61,12 @@ const second = 1000
 const next = programOf("0.3.0")
 const commands = ["apply", "retry", "promote", "pause", "resume", "abort", "finalize"] as const
 
-const none: Judgement.Numbers = { former: { calls: 0, errors: 0 }, next: { calls: 0, errors: 0 } }
+const none: CanaryAnalysis.Numbers = { former: { calls: 0, errors: 0 }, next: { calls: 0, errors: 0 } }
 
 /** As the catalog does it with each write, too. */
-const merged = (a: Platform.Platform, b: Platform.Platform): Platform.Platform => {
+const merged = (a: UpgradeRecord.UpgradeRecord, b: UpgradeRecord.UpgradeRecord): UpgradeRecord.UpgradeRecord => {
   if (a.upgrade?.release === b.upgrade?.release) return b
-  const { decode, encode, merge } = Platform.kind
+  const { decode, encode, merge } = UpgradeRecord.kind
   const [one, other] = [encode(a), encode(b)]
   const text = one === other ? one : merge(one, other)
   return Option.getOrThrow(decode(text ?? ""))
@@ -79,20 +79,20 @@ export class UpgradeTrial implements World {
   readonly incident: Options["incident"]
   readonly size: number
   readonly mode: Mode
-  readonly plan: Release.Plan
+  readonly plan: RolloutState.Plan
   now = 1_000_000
   faults: boolean
   processes: Array<Process> = []
   ghosts: Array<Ghost> = []
   /** one record for each side of a partition */
-  records: Array<Platform.Platform> = [Platform.empty]
+  records: Array<UpgradeRecord.UpgradeRecord> = [UpgradeRecord.empty]
   readonly masters: Array<number | undefined> = [undefined]
   readonly masterlessSince: Array<number> = [0]
   healsAt: number | undefined
   private partedUntil = 0
   readonly begun = new Map<string, Begun>()
   /** what is in the data folder of a node that is gone */
-  readonly disks = new Map<string, Platform.Platform>()
+  readonly disks = new Map<string, UpgradeRecord.UpgradeRecord>()
   writes = 0
   private writtenAt = 0
   private runs = 0
@@ -146,11 +146,11 @@ export class UpgradeTrial implements World {
       run: ++this.runs,
       version,
       launch,
-      memory: Duties.start(this.now),
+      memory: NodeTasks.start(this.now),
       eligible: false,
       isServing: false,
       side,
-      known: this.disks.get(name) ?? Platform.empty,
+      known: this.disks.get(name) ?? UpgradeRecord.empty,
       pausedUntil: 0,
       isLeaving: false,
       follows: new Set(),
@@ -168,7 +168,7 @@ export class UpgradeTrial implements World {
 
   // ---- what a node sees
 
-  private nodesAt(side: number): ReadonlyArray<Places.Node> {
+  private nodesAt(side: number): ReadonlyArray<Replacement.Node> {
     const here = this.processes.filter((one) => one.side === side && !one.isLeaving)
     const gone = this.ghosts.filter(({ process }) =>
       process.side === side && here.every(({ name }) => name !== process.name)
@@ -183,12 +183,15 @@ export class UpgradeTrial implements World {
   }
 
   /** A write goes to the master, and may be done although nobody hears of it. */
-  private write(side: number, change: (now: Platform.Platform) => Result.Result<Platform.Platform, unknown>): boolean {
+  private write(
+    side: number,
+    change: (now: UpgradeRecord.UpgradeRecord) => Result.Result<UpgradeRecord.UpgradeRecord, unknown>
+  ): boolean {
     const before = this.records[side]
     if (before === undefined || this.master(side) === undefined || this.chance(0.05)) return false
     const after = change(before)
     if (Result.isFailure(after)) return false
-    this.records[side] = merged(before, Platform.next(before, after.success, this.now))
+    this.records[side] = merged(before, UpgradeRecord.next(before, after.success, this.now))
     this.checks.written(side, before, this.records[side] ?? before)
     this.writes++
     this.writtenAt = this.now
@@ -200,7 +203,7 @@ export class UpgradeTrial implements World {
 
   private happen(what: Incident, side: number): void {
     if (what === "abort") return this.person({ _tag: "abort" }, side)
-    const { upgrade } = this.records[side] ?? Platform.empty
+    const { upgrade } = this.records[side] ?? UpgradeRecord.empty
     const master = this.master(side)
     const others = this.processes.filter((one) => one !== master && !one.isLeaving)
     const isCanary = ({ launch }: Process) => upgrade?.launches.some(({ id }) => id === launch) ?? false
@@ -264,7 +267,7 @@ export class UpgradeTrial implements World {
     }
     const master = this.processes.find(({ run }) => run === this.masters[0])
     const side = master?.side ?? 0
-    this.records = [this.records[0] ?? Platform.empty, this.records[0] ?? Platform.empty]
+    this.records = [this.records[0] ?? UpgradeRecord.empty, this.records[0] ?? UpgradeRecord.empty]
     this.masters[0] = side === 0 ? master?.run : undefined
     this.masters[1] = side === 1 ? master?.run : undefined
     this.masterlessSince[0] = this.masterlessSince[1] = this.now
@@ -281,7 +284,7 @@ export class UpgradeTrial implements World {
 
   private heal(): void {
     this.healsAt = undefined
-    const [a = Platform.empty, b = Platform.empty] = this.records
+    const [a = UpgradeRecord.empty, b = UpgradeRecord.empty] = this.records
     this.records = [merged(a, b)]
     this.masters[0] = this.masters.find((run) => run !== undefined)
     this.masters[1] = undefined
@@ -291,7 +294,7 @@ export class UpgradeTrial implements World {
   }
 
   private person(command: Commands.Command, side: number): void {
-    const { upgrade } = this.records[side] ?? Platform.empty
+    const { upgrade } = this.records[side] ?? UpgradeRecord.empty
     this.checks.isAsked = true
     this.write(side, (platform) =>
       Commands.tell(platform, command, {
@@ -342,7 +345,7 @@ export class UpgradeTrial implements World {
 
   private lead(process: Process): void {
     const { side } = process
-    const platform = this.records[side] ?? Platform.empty
+    const platform = this.records[side] ?? UpgradeRecord.empty
     const decided = process.decided
     process.decided = undefined
     const action = decided?.action ?? this.rules.step(platform, {
@@ -377,7 +380,7 @@ export class UpgradeTrial implements World {
   private tell(process: Process, id: string, state: Upgrade.Launch["state"], detail?: string): void {
     this.write(
       process.side,
-      (platform) => Duties.told(platform, { id, state, at: this.now, ...(detail === undefined ? {} : { detail }) })
+      (platform) => NodeTasks.told(platform, { id, state, at: this.now, ...(detail === undefined ? {} : { detail }) })
     )
   }
 
@@ -424,15 +427,15 @@ export class UpgradeTrial implements World {
 
   private work(process: Process): void {
     const { launch, memory, name, run, side, version } = process
-    if (!this.chance(0.4)) process.known = this.records[side] ?? Platform.empty
-    const seen: Duties.Seen = {
+    if (!this.chance(0.4)) process.known = this.records[side] ?? UpgradeRecord.empty
+    const seen: NodeTasks.Seen = {
       at: this.now,
       nodes: this.nodesAt(side),
       by: this.mode === "by master" ? "master" : "node"
     }
-    process.memory = Duties.remembered(process.known, { ...memory, launch, version }, seen)
+    process.memory = NodeTasks.remembered(process.known, { ...memory, launch, version }, seen)
     const isMaster = this.masters[side] === run
-    const own: Duties.Own = {
+    const own: NodeTasks.Own = {
       ...process.memory,
       name,
       run,
@@ -474,13 +477,13 @@ export class UpgradeTrial implements World {
   }
 
   private traffic(ms: number): void {
-    const { upgrade } = this.records[0] ?? Platform.empty
+    const { upgrade } = this.records[0] ?? UpgradeRecord.empty
     if (upgrade === undefined) return
     const { serial, stage } = upgrade.release
     if (this.stage !== `${serial}/${stage}`) this.counts = none
     this.stage = `${serial}/${stage}`
     const calls = Math.round(this.rate * ms / second)
-    const toNext = Math.round(calls * (Upgrade.canariesOf(upgrade)?.share ?? 0) / Release.whole)
+    const toNext = Math.round(calls * (Upgrade.canariesOf(upgrade)?.share ?? 0) / RolloutState.whole)
     const { former, next } = this.counts
     this.counts = {
       former: { calls: former.calls + calls - toNext, errors: former.errors },

@@ -1,6 +1,6 @@
 /** What people may ask of a release of the platform, at any node of a simulated cluster. */
 import { assert, describe, it } from "@effect/vitest"
-import * as Program from "../../src/upgrade/Program.ts"
+import * as Release from "../../src/upgrade/Release.ts"
 import * as Upgrade from "../../src/upgrade/Upgrade.ts"
 import { programOf, ReleaseCluster } from "./ReleaseCluster.ts"
 
@@ -24,7 +24,7 @@ describe("a release of the platform", () => {
     for (const id of ["a", "b", "c"]) {
       const { found, running, upgrade } = cluster.status(id)
       assert.deepStrictEqual([running, found], ["0.2.0", undefined])
-      assert.deepInclude(upgrade, { program, former: Program.installed("0.2.0"), last: "a" })
+      assert.deepInclude(upgrade, { program, former: Release.installed("0.2.0"), last: "a" })
     }
     assert.strictEqual(cluster.refused("a", { _tag: "apply" }).reason, "running")
   })

@@ -16,9 +16,9 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as Files from "../../functions/Files.ts"
+import * as AssetIndex from "../../functions/AssetIndex.ts"
 import * as Manifest from "../../functions/Manifest.ts"
-import { SavedFunction } from "./BackupShapes.ts"
+import { SavedFunction } from "./BackupSchemas.ts"
 
 const format = 1
 const headerPath = "shoal-backup.json"
@@ -64,7 +64,7 @@ const fromJson = <A>(
   Effect.mapError(Schema.decodeEffect(schema)(new TextDecoder().decode(bytes)), () => corrupt(`${path} is malformed`))
 
 const partsOf = (bundle: Uint8Array): ReadonlyArray<string> =>
-  Result.getOrUndefined(Files.decode(bundle))?.parts.map(({ digest }) => digest) ?? []
+  Result.getOrUndefined(AssetIndex.decode(bundle))?.parts.map(({ digest }) => digest) ?? []
 
 export interface Contents<E> {
   readonly createdAt: DateTime.Utc
@@ -173,7 +173,7 @@ const readEntry = Effect.fnUntraced(function*(reader: Reader, path: string, byte
     return [...ended, { _tag: "Begin", saved }]
   }
   if (current?.saved.function.name !== name) return yield* unexpected()
-  if (current[kind].size >= current.saved.function.versions.length * Files.maxParts) return yield* unexpected()
+  if (current[kind].size >= current.saved.function.versions.length * AssetIndex.maxParts) return yield* unexpected()
   if (kind === "bundles" && !partsOf(bytes).every((part) => current.files.has(part))) return []
   current[kind].add(digest)
   return [{ _tag: "Blob", blob: { kind, digest, bytes } }]

@@ -14,13 +14,13 @@ import * as CatalogMetrics from "../../catalog/CatalogMetrics.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Snapshot from "../../catalog/Snapshot.ts"
 import type * as Manifest from "../../functions/Manifest.ts"
-import * as Release from "../../rollout/Release.ts"
-import * as Rollout from "../../rollout/Rollout.ts"
-import { RolloutRefused } from "../../rollout/Rollouts.ts"
-import type { Reply } from "../Administration.ts"
-import { badRequest, decodeBody, json, unavailable } from "../Refusal.ts"
+import { RolloutRefused } from "../../rollout/RolloutController.ts"
+import * as RolloutRecord from "../../rollout/RolloutRecord.ts"
+import * as RolloutState from "../../rollout/RolloutState.ts"
+import { badRequest, decodeBody, json, unavailable } from "../AdminError.ts"
+import type { Reply } from "../AdminHandler.ts"
 import * as Archive from "./Archive.ts"
-import { Restore, type Restored, type SavedFunction } from "./BackupShapes.ts"
+import { Restore, type Restored, type SavedFunction } from "./BackupSchemas.ts"
 
 /** Streams the archive. A blob that no node has aborts the response, unless the query has `allowMissing=true`. */
 export const backup = Effect.fnUntraced(function*(query: string) {
@@ -30,7 +30,7 @@ export const backup = Effect.fnUntraced(function*(query: string) {
   if (!hasJoined && (yield* catalog.count) === 0) {
     return yield* unavailable("unavailable", "this node has not joined its cluster yet, so the backup would be empty")
   }
-  const rollouts = new Map(yield* catalog.values(Rollout.kind))
+  const rollouts = new Map(yield* catalog.values(RolloutRecord.kind))
   // A function whose only aliased version was erased cannot be restored.
   const records = (yield* catalog.list).filter((record) => Object.keys(CatalogState.targets(record)).length > 0)
   const functions = yield* Effect.forEach(records, (record) =>
@@ -68,12 +68,12 @@ export const receiveBundle = Effect.fnUntraced(function*(digest: string, body: U
 const noCalls = { calls: 0, errors: 0 }
 
 /** Restores a rollout as history. One that was in progress is not resumed: its canary may have failed since the backup. */
-const restoreRollout = Effect.fnUntraced(function*(name: Manifest.FunctionName, saved: Release.Release) {
+const restoreRollout = Effect.fnUntraced(function*(name: Manifest.FunctionName, saved: RolloutState.RolloutState) {
   const { verdict: _, ...undecided } = saved
-  const ended = Release.isOver(saved)
+  const ended = RolloutState.isOver(saved)
     ? saved
-    : Release.end(undecided, yield* Clock.currentTimeMillis, { former: noCalls, next: noCalls })
-  yield* (yield* Catalog).update(Rollout.kind, name, (existing) => Result.succeed(existing ?? ended))
+    : RolloutState.end(undecided, yield* Clock.currentTimeMillis, { former: noCalls, next: noCalls })
+  yield* (yield* Catalog).update(RolloutRecord.kind, name, (existing) => Result.succeed(existing ?? ended))
 })
 
 const RestoreBody = Schema.fromJsonString(Restore)
@@ -87,8 +87,8 @@ export const restore = Effect.fnUntraced(function*(body: Uint8Array | undefined)
   )
   const { name } = snapshot
   const { missing, outcome: expected } = yield* catalog.backup.preview({ snapshot, overwrite })
-  const existing = yield* catalog.value(Rollout.kind, name)
-  if (expected === "overwritten" && Option.isSome(existing) && !Release.isOver(existing.value)) {
+  const existing = yield* catalog.value(RolloutRecord.kind, name)
+  if (expected === "overwritten" && Option.isSome(existing) && !RolloutState.isOver(existing.value)) {
     const detail = `${name} has a rollout in progress: run \`shoal rollout ${name} abort\` first`
     return yield* new RolloutRefused({ reason: "running", detail })
   }

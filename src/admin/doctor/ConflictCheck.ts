@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import type { FunctionRecord } from "../../catalog/CatalogState.ts"
 import * as Conflicts from "../../catalog/Conflicts.ts"
 import * as Manifest from "../../functions/Manifest.ts"
-import type * as Shapes from "../Shapes.ts"
+import type * as Schemas from "../Schemas.ts"
 
 type Conflict = Conflicts.Conflict & { readonly name: string }
 
@@ -30,7 +30,7 @@ const remedyFor = ({ alias, lost, name, serving }: Conflict): string => {
 
 export const examine = Effect.fnUntraced(function*(
   records: ReadonlyArray<FunctionRecord>
-): Effect.fn.Return<Shapes.Finding> {
+): Effect.fn.Return<Schemas.Finding> {
   const conflicts: Array<Conflict> = []
   for (const [i, record] of records.entries()) {
     for (const conflict of Conflicts.of(record)) conflicts.push({ ...conflict, name: record.name })

@@ -19,7 +19,7 @@ import type { Membership } from "../../membership/Membership.ts"
 import { formatAddress } from "../../membership/Transport.ts"
 import * as Peers from "../../peers/Peers.ts"
 import type { Address } from "../../swim/Member.ts"
-import type * as Shapes from "../Shapes.ts"
+import type * as Schemas from "../Schemas.ts"
 import { ClockRpc } from "./ClockRpc.ts"
 import * as ConflictCheck from "./ConflictCheck.ts"
 import type * as Facts from "./Facts.ts"
@@ -126,7 +126,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
     return peer
   })
 
-  const checkup = Effect.gen(function*(): Effect.fn.Return<Shapes.Checkup> {
+  const checkup = Effect.gen(function*(): Effect.fn.Return<Schemas.Checkup> {
     const view = yield* cluster.view
     const long = yield* longest
     const others = view.members.filter(({ id, meta, status }) =>

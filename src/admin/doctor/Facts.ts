@@ -1,5 +1,5 @@
 /** What was measured of a node and its surroundings, as data. PURE. */
-import type { Replication } from "../Shapes.ts"
+import type { Replication } from "../Schemas.ts"
 
 /** Another living node, as this one reaches it. */
 export interface Peer {

@@ -1,10 +1,10 @@
 /** What the facts mean: for each check one sentence, and what to do where something is wrong. PURE.
  *
  * Boundary: nothing is measured here. A check that could not be made says so and counts as well. */
-import type * as Shapes from "../Shapes.ts"
+import type * as Schemas from "../Schemas.ts"
 import type { Facts, Peer } from "./Facts.ts"
 
-type Finding = Shapes.Finding
+type Finding = Schemas.Finding
 type Check = (facts: Facts) => Finding
 
 /** Clocks further apart order logs and the age of nodes wrongly. */

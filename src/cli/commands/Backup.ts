@@ -8,9 +8,9 @@ import * as Client from "../Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
 import { Session } from "../Session.ts"
-import type * as Query from "./Query.ts"
+import type * as Inspect from "./Inspect.ts"
 
-export interface Flags extends Query.Flags {
+export interface Flags extends Inspect.Flags {
   readonly file: string
   readonly allowMissing: boolean
 }

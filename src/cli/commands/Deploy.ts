@@ -14,18 +14,18 @@ import { dirname, resolve } from "node:path"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import * as Client from "../Client.ts"
+import * as DeployPath from "../DeployPath.ts"
 import * as EnvFile from "../EnvFile.ts"
 import { CommandError, render, toJson, UsageError } from "../Failure.ts"
 import * as FunctionSettings from "../FunctionSettings.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
-import * as Source from "../Source.ts"
-import * as Start from "../Start.ts"
+import * as StartupReport from "../StartupReport.ts"
 import type * as Table from "../Table.ts"
 import * as Upload from "../Upload.ts"
-import type { Flags } from "./Query.ts"
-import * as Query from "./Query.ts"
+import type { Flags } from "./Inspect.ts"
+import * as Inspect from "./Inspect.ts"
 import * as Rollout from "./Rollout.ts"
 import * as Versions from "./Versions.ts"
 
@@ -60,7 +60,7 @@ export const Deployed = Schema.Struct({
   name: Schema.String,
   version: Schema.String,
   nodes: Schema.optional(Schema.Unknown),
-  started: Schema.optional(Start.Started),
+  started: Schema.optional(StartupReport.Started),
   warnings: Schema.optional(Schema.Array(Schema.String)),
   /** Of a deploy in steps; null when the version serves already. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
@@ -76,7 +76,7 @@ export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, externa
     bundler.bundle(settings.path, { external: [...external, ...settings.external], files: settings.files }),
     ({ message }) => new CommandError({ message, reason: "not-bundled" })
   )
-  const warning = warnings.length === 0 ? "" : Source.leftOut(warnings)
+  const warning = warnings.length === 0 ? "" : DeployPath.leftOut(warnings)
   const bundle: Bundle = {
     name: settings.name ?? bundler.nameOf(path),
     ...sent,
@@ -111,7 +111,7 @@ export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
   yield* Effect.forEach(bundles, ({ warning }) => warning === "" ? Effect.void : complain(warning), { discard: true })
   const names = yield* Effect.forEach(
     bundles,
-    (bundle, at) => Source.named(paths[at] ?? "", name ?? bundle.name, remedy)
+    (bundle, at) => DeployPath.named(paths[at] ?? "", name ?? bundle.name, remedy)
   )
   const twice = names.findIndex((name, index) => names.indexOf(name) < index)
   if (twice === -1) return bundles.map((bundle, at) => ({ ...bundle, name: names[at] ?? bundle.name }))
@@ -148,11 +148,11 @@ export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Want
   const request = { method: "POST", path: "/system/functions", body, contentType: "application/json" } as const
   const value = yield* Effect.catchIf(
     Client.json(server, request, patience),
-    ({ answer }) => Option.isSome(Start.failed(answer)),
+    ({ answer }) => Option.isSome(StartupReport.failed(answer)),
     (error) => explained(error, wanted)
   )
   const isWhole = code !== wanted.bundle.code
-  return { value, isWhole, deployed: yield* Query.decode(Deployed, value, "the deploy") }
+  return { value, isWhole, deployed: yield* Inspect.decode(Deployed, value, "the deploy") }
 })
 
 /** Columns before an excerpt, where errors and `shoal dev` show it. */
@@ -160,7 +160,7 @@ const margin = 12
 
 /** A start that failed, with the line of the source. */
 const explained = Effect.fnUntraced(function*(error: CommandError, { bundle: { folder }, isHeard }: Wanted) {
-  const start = Start.failed(error.answer)
+  const start = StartupReport.failed(error.answer)
   if (Option.isNone(start)) return yield* error
   const { source } = start.value
   const text = source === null
@@ -168,9 +168,9 @@ const explained = Effect.fnUntraced(function*(error: CommandError, { bundle: { f
     : yield* Effect.option(Effect.tryPromise(() => readFile(resolve(folder, source.file), "utf8")))
   const { terminal } = yield* Session
   const width = terminal.interactive ? (terminal.columns() || 80) - margin : undefined
-  const code = source === null || Option.isNone(text) ? [] : Start.excerpt(source, text.value, width)
+  const code = source === null || Option.isNone(text) ? [] : StartupReport.excerpt(source, text.value, width)
   return yield* new CommandError({
-    message: Start.describe(start.value, code, isHeard).join("\n"),
+    message: StartupReport.describe(start.value, code, isHeard).join("\n"),
     reason: start.value.reason,
     ...(error.answer === undefined ? {} : { answer: error.answer })
   })
@@ -198,7 +198,7 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
     for (const warning of deployed.warnings ?? []) yield* session.complain(`warning: ${warning}\n`)
     if (!flags.json) {
       yield* session.print(describe(server, deployed, isWhole ? bundle : { ...bundle, parcel: undefined }))
-      if (steps !== undefined) yield* session.print(`${begun(deployed, Query.style(session))}\n`)
+      if (steps !== undefined) yield* session.print(`${begun(deployed, Inspect.style(session))}\n`)
     }
     return value
   })
@@ -256,7 +256,7 @@ const describe = (server: URL, { name, started, version }: Deployed, { code, par
   const files = parcel === undefined || count === 0
     ? ""
     : ` and ${count} file${count === 1 ? "" : "s"} of ${parcel.bytes - code.byteLength} bytes`
-  const where = started === undefined ? "" : `, started on ${started.node} in ${Start.duration(started.tookMs)}`
+  const where = started === undefined ? "" : `, started on ${started.node} in ${StartupReport.duration(started.tookMs)}`
   const url = new URL(`/function/${name}`, server)
   return `deployed ${name} (${Report.shortVersion(version)}, ${code.byteLength} bytes${files})${where}\n${url.href}\n`
 }

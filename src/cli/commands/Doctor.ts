@@ -8,7 +8,7 @@ import * as Client from "../Client.ts"
 import { CommandError } from "../Failure.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
-import * as Query from "./Query.ts"
+import * as Inspect from "./Inspect.ts"
 
 const Checkup = Schema.Struct({
   node: Schema.String,
@@ -40,15 +40,15 @@ export const render = ({ findings, node }: typeof Checkup.Type, style: Table.Sty
   return [...lines, "", Table.clean(sum)].join("\n")
 }
 
-export const doctor = Effect.fn("Doctor.doctor")(function*(flags: Query.Flags) {
+export const doctor = Effect.fn("Doctor.doctor")(function*(flags: Inspect.Flags) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
   const value = yield* Client.json(server, { method: "GET", path: "/system/doctor" }).pipe(
     Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? tooOld : error)
   )
-  const checkup = yield* Query.decode(Checkup, value, "/system/doctor")
+  const checkup = yield* Inspect.decode(Checkup, value, "/system/doctor")
   yield* session.print(
-    `${flags.json ? Formatter.formatJson(value, { space: 2 }) : render(checkup, Query.style(session))}\n`
+    `${flags.json ? Formatter.formatJson(value, { space: 2 }) : render(checkup, Inspect.style(session))}\n`
   )
   const wrong = checkup.findings.filter(({ isWell }) => !isWell).map(({ check }) => check)
   if (wrong.length > 0) {

@@ -5,9 +5,9 @@ import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Client from "../Client.ts"
 import { Session } from "../Session.ts"
-import type * as Query from "./Query.ts"
+import type * as Inspect from "./Inspect.ts"
 
-export const forget = Effect.fn("Forget.forget")(function*(flags: Query.Flags & { readonly name: string }) {
+export const forget = Effect.fn("Forget.forget")(function*(flags: Inspect.Flags & { readonly name: string }) {
   const { env, print } = yield* Session
   const server = yield* Client.serverUrl(flags.server, env)
   const value = yield* Client.json(server, {

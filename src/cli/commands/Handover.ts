@@ -7,9 +7,9 @@ import * as Schema from "effect/Schema"
 import * as Client from "../Client.ts"
 import { UsageError } from "../Failure.ts"
 import { Session } from "../Session.ts"
-import * as Query from "./Query.ts"
+import * as Inspect from "./Inspect.ts"
 
-export interface Flags extends Query.Flags {
+export interface Flags extends Inspect.Flags {
   readonly to: string | undefined
 }
 
@@ -39,7 +39,7 @@ export const handover = Effect.fn("Handover.handover")(function*(flags: Flags) {
     contentType: "application/json"
   }, patience)
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const done = yield* Query.decode(Done, value, "/system/handover")
+  const done = yield* Inspect.decode(Done, value, "/system/handover")
   yield* session.print(
     `${done.to} is master in reign ${done.epoch}, handed over by ${
       done.from ?? "no node"

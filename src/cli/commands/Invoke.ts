@@ -10,7 +10,7 @@ import * as CallBody from "../CallBody.ts"
 import * as Client from "../Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import { Session } from "../Session.ts"
-import type { Flags } from "./Query.ts"
+import type { Flags } from "./Inspect.ts"
 
 export interface InvokeFlags extends Flags {
   readonly name: string

@@ -17,7 +17,7 @@ import * as KeyOption from "../KeyOption.ts"
 import * as KeyToken from "../KeyToken.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
-import * as Query from "./Query.ts"
+import * as Inspect from "./Inspect.ts"
 
 interface Flags extends KeyOption.Flags {
   readonly server: string | undefined
@@ -76,7 +76,7 @@ export const list = Effect.fn("Key.list")(function*(flags: Flags) {
   const server = yield* Client.serverUrl(flags.server, session.env)
   const value = yield* Client.json(server, { method: "GET", path: "/system/keys" })
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const held = yield* Query.decode(Held, value, "/system/keys")
+  const held = yield* Inspect.decode(Held, value, "/system/keys")
   const asked = held.filter(({ problem }) => problem === null)
   const ids = [...new Set(asked.flatMap(({ keys }) => keys.map(({ id }) => id)))].sort()
   const rows = ids.map((id) => {
@@ -84,7 +84,7 @@ export const list = Effect.fn("Key.list")(function*(flags: Flags) {
     const used = found.filter(({ primary }) => primary).length
     return [id, String(found[0]?.bits ?? ""), `${found.length} of ${asked.length}`, `${used} of ${asked.length}`]
   })
-  yield* session.print(`${Table.render(["KEY", "BITS", "INSTALLED", "USED BY"], rows, Query.style(session))}\n`)
+  yield* session.print(`${Table.render(["KEY", "BITS", "INSTALLED", "USED BY"], rows, Inspect.style(session))}\n`)
   for (const { node, problem } of held) {
     if (problem !== null) yield* session.complain(`shoal: ${Table.clean(`${node}: ${problem}`)}\n`)
   }
@@ -105,7 +105,7 @@ const step = Effect.fn("Key.step")(function*(
     body: Formatter.formatJson(body),
     contentType: "application/json"
   })
-  const outcomes = yield* Query.decode(Outcomes, value, path)
+  const outcomes = yield* Inspect.decode(Outcomes, value, path)
   const failed = outcomes.filter(({ problem }) => problem !== null)
   const count = `${outcomes.length - failed.length} of ${outcomes.length} members`
   yield* session.print(flags.json ? `${Formatter.formatJson(value, { space: 2 })}\n` : `${done} on ${count}\n`)

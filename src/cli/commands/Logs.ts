@@ -11,7 +11,7 @@ import { UsageError } from "../Failure.ts"
 import * as LogStream from "../LogStream.ts"
 import * as LogText from "../LogText.ts"
 import { Session } from "../Session.ts"
-import type { Flags } from "./Query.ts"
+import type { Flags } from "./Inspect.ts"
 import * as Versions from "./Versions.ts"
 
 export interface LogsFlags extends Flags {

@@ -6,10 +6,10 @@ import * as Formatter from "effect/Formatter"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import type * as Archive from "../../admin/backup/Archive.ts"
-import { type Restore, Restored, type SavedFunction } from "../../admin/backup/BackupShapes.ts"
+import { type Restore, Restored, type SavedFunction } from "../../admin/backup/BackupSchemas.ts"
 import * as Snapshot from "../../catalog/Snapshot.ts"
 import * as Manifest from "../../functions/Manifest.ts"
-import * as Release from "../../rollout/Release.ts"
+import * as RolloutState from "../../rollout/RolloutState.ts"
 import * as BackupFile from "../BackupFile.ts"
 import * as Client from "../Client.ts"
 import { CommandError } from "../Failure.ts"
@@ -17,7 +17,7 @@ import * as Progress from "../Progress.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Backup from "./Backup.ts"
-import * as Query from "./Query.ts"
+import * as Inspect from "./Inspect.ts"
 
 export interface Flags extends Backup.Flags {
   readonly names: ReadonlyArray<string>
@@ -59,7 +59,7 @@ const post = (server: URL, request: Restore): Effect.Effect<Restored, CommandErr
     contentType: "application/json",
     body: JSON.stringify(request)
   })
-    .pipe(Effect.flatMap((response) => Query.decode(Restored, response, "the restore")))
+    .pipe(Effect.flatMap((response) => Inspect.decode(Restored, response, "the restore")))
 
 const begin = Effect.fnUntraced(function*(run: Run, saved: SavedFunction) {
   const { name } = saved.function
@@ -87,7 +87,7 @@ const finish = Effect.fnUntraced(function*(run: Run) {
     versions: request.function.versions.length
   })
   const isWritten = outcome === "restored" || outcome === "overwritten"
-  if (isWritten && request.rollout !== undefined && !Release.isOver(request.rollout)) {
+  if (isWritten && request.rollout !== undefined && !RolloutState.isOver(request.rollout)) {
     run.warnings.push(`the rollout of ${name} is not resumed; its canary is available as ${name}:rollout`)
   }
 })
@@ -154,7 +154,7 @@ const report = Effect.fnUntraced(function*({ flags, rows, warnings }: Run) {
   if (!flags.json && rows.length > 0) {
     const cells = rows.map((row) => [row.name, row.outcome, row.live?.slice(0, 12) ?? "-", String(row.versions)])
     yield* session.print(
-      `${Table.render(["NAME", "RESULT", "LIVE IN BACKUP", "VERSIONS"], cells, Query.style(session))}\n`
+      `${Table.render(["NAME", "RESULT", "LIVE IN BACKUP", "VERSIONS"], cells, Inspect.style(session))}\n`
     )
   }
   for (const warning of warnings) yield* session.complain(`shoal: ${warning}\n`)

@@ -16,7 +16,7 @@ import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
 import type * as Table from "../Table.ts"
 import { paint } from "../Table.ts"
-import * as Query from "./Query.ts"
+import * as Inspect from "./Inspect.ts"
 import * as Versions from "./Versions.ts"
 
 export interface StepFlags {
@@ -141,7 +141,7 @@ export const describe = (rollout: Rollout, style: Table.Style): string => {
   return lines.map(([title, text]) => `${paint(title.padEnd(width), "dim", style)}${text}`).join("\n")
 }
 
-export interface Flags extends Query.Flags {
+export interface Flags extends Inspect.Flags {
   readonly name: string
   readonly action: string | undefined
   readonly share?: string | undefined
@@ -171,6 +171,6 @@ export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {
   const asking = Effect.mapError(Client.json(server, request, patience), Versions.needsNewer)
   const value = yield* json ? asking : Progress.during(`telling every node of ${name}`, asking)
   if (json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const decoded = yield* Query.decode(Rollout, value, "the question for the rollout")
-  yield* session.print(`${describe(decoded, Query.style(session))}\n`)
+  const decoded = yield* Inspect.decode(Rollout, value, "the question for the rollout")
+  yield* session.print(`${describe(decoded, Inspect.style(session))}\n`)
 })

@@ -14,7 +14,7 @@ import * as DurationText from "../../os/DurationText.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
-import * as Query from "./Query.ts"
+import * as Inspect from "./Inspect.ts"
 
 export interface Flags {
   readonly scenario: string | undefined
@@ -227,7 +227,7 @@ const printList = Effect.fnUntraced(function*({ Scenarios }: Simulator, json: bo
     ]
       .join("; ")
   ])
-  yield* session.print(`${Table.render(["scenario", "nodes", "what happens"], rows, Query.style(session))}\n`)
+  yield* session.print(`${Table.render(["scenario", "nodes", "what happens"], rows, Inspect.style(session))}\n`)
 })
 
 /** What failed, how to see it again, and the smallest plan that still fails. */
@@ -272,7 +272,7 @@ export const simulate = Effect.fn("Simulate.simulate")(function*(flags: Flags) {
   if (flags.plot !== undefined) yield* write("plot", flags.plot, kind === "svg" ? Plot.svg(series) : Plot.html(series))
   if (flags.json) yield* session.print(`${Formatter.formatJson(Report.data(series), { space: 2 })}\n`)
   else {
-    const table = Table.render([...Report.head], Report.cells(series), Query.style(session))
+    const table = Table.render([...Report.head], Report.cells(series), Inspect.style(session))
     yield* session.print([Report.title(series), "", table, "", ...Report.notes(series), ""].join("\n"))
   }
   if (series.failures.length > 0) return yield* explain(simulator, experiment, flags, again)

@@ -11,7 +11,7 @@ import * as Client from "../Client.ts"
 import { CommandError } from "../Failure.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
-import * as Query from "./Query.ts"
+import * as Inspect from "./Inspect.ts"
 
 type Env = Readonly<Record<string, string | undefined>>
 
@@ -44,18 +44,18 @@ const withoutPage = new CommandError({
   remedy: "Name one of a newer release with --server URL; `shoal members` shows the releases."
 })
 
-export const ui = Effect.fn("Ui.ui")(function*(flags: Query.Flags & { readonly noOpen: boolean }) {
+export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly noOpen: boolean }) {
   const session = yield* Session
   const { env, print } = session
   const server = yield* Client.serverUrl(flags.server, env)
   const value = yield* Client.json(server, { method: "POST", path: "/system/token" }).pipe(
     Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? withoutPage : error)
   )
-  const { token } = yield* Query.decode(Answer, value, "/system/token")
+  const { token } = yield* Inspect.decode(Answer, value, "/system/token")
   const url = new URL("/ui", server)
   const opened = !flags.noOpen && (yield* show(url, env))
   if (flags.json) return yield* print(`${Formatter.formatJson({ url: url.href, token, opened }, { space: 2 })}\n`)
-  const dim = (text: string) => Table.paint(text, "dim", Query.style(session))
+  const dim = (text: string) => Table.paint(text, "dim", Inspect.style(session))
   yield* print(
     `${dim("page ")}  ${url.href}${opened ? "" : dim("   open this address in a browser")}\n` +
       `${dim("token")}  ${token}${dim("   paste it into the page; valid until the node stops or the key is removed")}\n`

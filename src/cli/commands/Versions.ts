@@ -11,11 +11,11 @@ import { CommandError, UsageError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
-import * as Start from "../Start.ts"
+import * as StartupReport from "../StartupReport.ts"
 import * as Table from "../Table.ts"
-import * as Query from "./Query.ts"
+import * as Inspect from "./Inspect.ts"
 
-export interface Flags extends Query.Flags {
+export interface Flags extends Inspect.Flags {
   readonly name: string
 }
 
@@ -84,7 +84,7 @@ export const versions = Effect.fn("Versions.versions")(function*(flags: Flags) {
   const server = yield* Client.serverUrl(flags.server, session.env)
   const value = yield* Client.json(server, { method: "GET", path: yield* pathOf(flags.name) })
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const described = yield* Query.decode(Described, value, "the question for its versions")
+  const described = yield* Inspect.decode(Described, value, "the question for its versions")
   const rollout = yield* Effect.option(
     Client.json(server, { method: "GET", path: `${yield* pathOf(flags.name)}/rollout` })
   )
@@ -92,7 +92,7 @@ export const versions = Effect.fn("Versions.versions")(function*(flags: Flags) {
     Option.flatMap(rollout, Schema.decodeUnknownOption(Running)),
     ({ phase }) => phase !== "over"
   )
-  yield* session.print(`${render(described, Option.getOrUndefined(running), Query.style(session))}\n`)
+  yield* session.print(`${render(described, Option.getOrUndefined(running), Inspect.style(session))}\n`)
 })
 
 const RolledBack = Schema.Struct({
@@ -117,7 +117,7 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
   )
   const value = yield* flags.json ? asking : Progress.during(`returning ${name} to an earlier version`, asking)
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const { former, unconfirmed, version } = yield* Query.decode(RolledBack, value, "the rollback")
+  const { former, unconfirmed, version } = yield* Inspect.decode(RolledBack, value, "the rollback")
   const serves = `${name} serves ${Report.shortVersion(version)}`
   yield* session.print(
     former === version
@@ -145,7 +145,7 @@ export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
   }
   const value = yield* Effect.mapError(Client.json(server, { method: "DELETE", path }, patience), needsNewer)
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value)}\n`)
-  const { unconfirmed, version } = yield* Query.decode(Erased, value, "the removal")
+  const { unconfirmed, version } = yield* Inspect.decode(Erased, value, "the removal")
   yield* session.print(
     `erased ${name}@${Report.shortVersion(version)}; code that no other version uses is deleted in about 10 minutes\n`
   )
@@ -155,9 +155,9 @@ export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
 
 /** An earlier version that does not start any more, as a deploy reports it. */
 const notStarted = (error: CommandError): CommandError => {
-  const start = Start.failed(error.answer)
+  const start = StartupReport.failed(error.answer)
   return Option.isNone(start) ? error : new CommandError({
-    message: Start.describe(start.value, []).join("\n"),
+    message: StartupReport.describe(start.value, []).join("\n"),
     reason: start.value.reason,
     ...(error.answer === undefined ? {} : { answer: error.answer })
   })

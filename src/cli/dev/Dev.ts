@@ -15,15 +15,15 @@ import * as fs from "node:fs/promises"
 import { createServer } from "node:net"
 import { tmpdir } from "node:os"
 import * as path from "node:path"
-import * as Shapes from "../../admin/Shapes.ts"
+import * as Schemas from "../../admin/Schemas.ts"
 import * as NodeSettings from "../../config/NodeSettings.ts"
 import { format, type Secret } from "../../membership/ClusterKey.ts"
-import * as DataFolder from "../../os/DataFolder.ts"
+import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Since from "../../telemetry/logs/Since.ts"
 import * as Client from "../Client.ts"
 import * as Deploy from "../commands/Deploy.ts"
-import * as Query from "../commands/Query.ts"
+import * as Inspect from "../commands/Inspect.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as KeyOption from "../KeyOption.ts"
 import * as LogStream from "../LogStream.ts"
@@ -130,7 +130,7 @@ const dataFolder = (given: string | undefined): Effect.Effect<string, CommandErr
       attempt(() => fs.mkdtemp(path.join(tmpdir(), "shoal-dev-")), "a temporary folder cannot be made"),
       (folder) => Effect.ignore(attempt(() => fs.rm(folder, { recursive: true, force: true }), "not removed"))
     )
-    : Effect.as(attempt(() => DataFolder.make(path.resolve(given)), `--data-dir ${given}`), path.resolve(given))
+    : Effect.as(attempt(() => DataDirectory.make(path.resolve(given)), `--data-dir ${given}`), path.resolve(given))
 
 const attempt = <A>(run: () => Promise<A>, what: string): Effect.Effect<A, CommandError> =>
   Effect.tryPromise({
@@ -144,7 +144,7 @@ const releasesIn = (folder: string): Effect.Effect<string, CommandError> => {
   const releases = path.join(folder, "releases")
   return Effect.as(
     attempt(
-      () => fs.rm(releases, { recursive: true, force: true }).then(() => DataFolder.make(releases)),
+      () => fs.rm(releases, { recursive: true, force: true }).then(() => DataDirectory.make(releases)),
       "a folder for releases cannot be made"
     ),
     releases
@@ -284,7 +284,7 @@ const settled = (nodes: ReadonlyArray<Node>): Effect.Effect<void, CommandError> 
 const status = (server: URL) =>
   Effect.flatMap(
     Client.json(server, { method: "GET", path: "/system/status" }, "1 second"),
-    (value) => Query.decode(Report.Status, value, "/system/status")
+    (value) => Inspect.decode(Report.Status, value, "/system/status")
   )
 
 /** Deploys through the first node that runs; what a moment refuses is tried again. */
@@ -329,17 +329,17 @@ const look = (nodes: ReadonlyArray<Node>): Effect.Effect<DevView.Snapshot | unde
     for (const node of nodes) {
       const get = (path: string) => Client.json(server(node), { method: "GET", path }, "1 second")
       const seen = yield* Effect.result(Effect.all({
-        members: Effect.flatMap(get("/system/members"), (value) => Query.decode(Report.Members, value, "members")),
-        status: Effect.flatMap(get("/system/status"), (value) => Query.decode(Report.Status, value, "status")),
+        members: Effect.flatMap(get("/system/members"), (value) => Inspect.decode(Report.Members, value, "members")),
+        status: Effect.flatMap(get("/system/status"), (value) => Inspect.decode(Report.Status, value, "status")),
         functions: Effect.flatMap(
           get("/system/functions"),
-          (value) => Query.decode(Report.Functions, value, "functions")
+          (value) => Inspect.decode(Report.Functions, value, "functions")
         )
       }, { concurrency: "unbounded" }))
       if (Result.isFailure(seen)) continue
       const release = seen.success.status.releases === true
         ? yield* Effect.option(
-          Effect.flatMap(get("/system/release"), (value) => Query.decode(Shapes.ReleaseStatus, value, "release"))
+          Effect.flatMap(get("/system/release"), (value) => Inspect.decode(Schemas.ReleaseStatus, value, "release"))
         )
         : Option.none()
       return { ...seen.success, release: Option.getOrUndefined(release)?.release ?? undefined }

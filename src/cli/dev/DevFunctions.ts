@@ -9,7 +9,7 @@ import * as Result from "effect/Result"
 import * as Deploy from "../commands/Deploy.ts"
 import type { CommandError } from "../Failure.ts"
 import type { Session } from "../Session.ts"
-import * as Start from "../Start.ts"
+import * as StartupReport from "../StartupReport.ts"
 import type * as DevView from "./DevView.ts"
 import * as SourceWatch from "./SourceWatch.ts"
 
@@ -47,7 +47,7 @@ export const deploy = ({ deploy, show }: Around, bundle: Deploy.Bundle): Effect.
   })
 
 const brokenOf = (name: string, error: CommandError): DevView.Event => {
-  const start = Option.getOrUndefined(Start.failed(error.answer))
+  const start = Option.getOrUndefined(StartupReport.failed(error.answer))
   if (start === undefined) {
     return { event: "broken", name, reason: error.reason ?? "failed", message: error.message }
   }

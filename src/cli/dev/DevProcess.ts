@@ -11,7 +11,7 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import { spawn as spawnChild } from "node:child_process"
 import { createInterface } from "node:readline"
-import * as ProcessMark from "../../os/ProcessMark.ts"
+import * as ProcessIdentity from "../../os/ProcessIdentity.ts"
 import { CommandError } from "../Failure.ts"
 import type { Ready } from "../Session.ts"
 
@@ -79,7 +79,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
     const lines: Array<string> = []
     const state = { name: options.name, pid: 0, running: true }
     /** Nodes that the node has started to take its place. */
-    const successors: Array<{ readonly name: string; readonly mark: Promise<ProcessMark.ProcessMark> }> = []
+    const successors: Array<{ readonly name: string; readonly mark: Promise<ProcessIdentity.ProcessIdentity> }> = []
     const fork = Effect.runForkWith(yield* Effect.context<never>())
     const child = spawnChild(process.execPath, [options.entry, "up", ...options.args, "--json", "--die-with-parent"], {
       detached: true,
@@ -99,7 +99,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
     const replaced = Effect.gen(function*() {
       for (let next = successors.shift(); next !== undefined; next = successors.shift()) {
         const mark = yield* Effect.promise(() => next.mark)
-        const isRunning = Effect.promise(() => ProcessMark.isRunning(mark))
+        const isRunning = Effect.promise(() => ProcessIdentity.isRunning(mark))
         if (!(yield* isRunning)) continue
         const { name: former } = state
         Object.assign(state, { name: next.name, pid: mark.pid, running: true })
@@ -129,7 +129,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
       const { event, name, pid = child.pid } = message
       Deferred.doneUnsafe(ready, Effect.succeed(message))
       if (event === "ready" && pid !== undefined && pid !== child.pid) {
-        successors.push({ name, mark: ProcessMark.of(pid) })
+        successors.push({ name, mark: ProcessIdentity.of(pid) })
       }
     })
     createInterface({ input: child.stderr }).on("line", (line) => {

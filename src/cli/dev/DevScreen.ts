@@ -5,7 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Semaphore from "effect/Semaphore"
-import * as Query from "../commands/Query.ts"
+import * as Inspect from "../commands/Inspect.ts"
 import { Session } from "../Session.ts"
 import * as DevView from "./DevView.ts"
 
@@ -54,7 +54,7 @@ export const make = (json: boolean): Effect.Effect<DevScreen, never, Session> =>
         state.snapshot = snapshot ?? state.snapshot
         if (!draws) return yield* Effect.forEach(events, show, { discard: true })
         // A terminal that does not know its size reports 0.
-        const style = { ...Query.style(session), height: (session.terminal.rows() || usualRows) - 1 }
+        const style = { ...Inspect.style(session), height: (session.terminal.rows() || usualRows) - 1 }
         const frame = DevView.frame(snapshot, processes, style, saves)
         if (frame !== state.frame || steps.length > 0) yield* redraw(steps.map(DevView.describe), frame)
       })

@@ -6,12 +6,12 @@ import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
-import * as Shapes from "../../admin/Shapes.ts"
+import * as Schemas from "../../admin/Schemas.ts"
 import * as Client from "../Client.ts"
-import * as Query from "../commands/Query.ts"
+import * as Inspect from "../commands/Inspect.ts"
 import { CommandError } from "../Failure.ts"
 import type * as DevScreen from "./DevScreen.ts"
-import * as NextProgram from "./NextProgram.ts"
+import * as NextRelease from "./NextRelease.ts"
 
 /** Shares and pauses that people can watch. */
 export const settings = (releases: string): Readonly<Record<string, string>> => ({
@@ -73,11 +73,11 @@ const statusOf = (servers: ReadonlyArray<URL>) =>
     Effect.firstSuccessOf(
       servers.map((server) => Client.json(server, { method: "GET", path: "/system/release" }, "2 seconds"))
     ),
-    (value) => Query.decode(Shapes.ReleaseStatus, value, "the question for the release")
+    (value) => Inspect.decode(Schemas.ReleaseStatus, value, "the question for the release")
   )
 
 /** The release once it is over. */
-const over = (servers: ReadonlyArray<URL>, version: string): Effect.Effect<Shapes.Upgrade> =>
+const over = (servers: ReadonlyArray<URL>, version: string): Effect.Effect<Schemas.Upgrade> =>
   Effect.gen(function*() {
     while (true) {
       const status = yield* Effect.option(statusOf(servers))
@@ -96,11 +96,11 @@ export const run = Effect.fn("DevUpgrade.run")(function*(options: Options) {
   yield* Client.json(first, { method: "POST", path: "/system/functions", body, contentType: "application/json" })
   // a folder that was used before knows a release of the last time
   const { release: last } = yield* statusOf(servers)
-  const version = NextProgram.versionAfter(running, last === null ? [] : [last.from, last.to])
+  const version = NextRelease.versionAfter(running, last === null ? [] : [last.from, last.to])
   const counted: Counted = { calls: 0, lost: 0, slowestMs: 0 }
   const began = yield* Clock.currentTimeMillis
   const releasing = Effect.andThen(
-    NextProgram.release({ entry, releases, running, version }),
+    NextRelease.release({ entry, releases, running, version }),
     over(servers, version)
   )
   const { from, to, verdict } = yield* Effect.raceFirst(releasing, calling(servers, counted))

@@ -1,11 +1,11 @@
 /** What `shoal dev` shows: the events of a cluster as lines, and the whole of it as a table. PURE.
  *
  * Boundary: compares two looks at the cluster; when to look and where to print is up to `Dev`. */
-import * as ReleaseWords from "../../admin/ReleaseWords.ts"
-import type * as Shapes from "../../admin/Shapes.ts"
+import type * as Schemas from "../../admin/Schemas.ts"
+import * as UpgradeText from "../../admin/UpgradeText.ts"
 import * as LogEvent from "../../telemetry/logs/Event.ts"
 import * as Report from "../Report.ts"
-import * as Start from "../Start.ts"
+import * as StartupReport from "../StartupReport.ts"
 import * as Table from "../Table.ts"
 
 /** One look at the cluster, through one node. */
@@ -14,7 +14,7 @@ export interface Snapshot {
   readonly status: Report.Status
   readonly functions: ReadonlyArray<Report.Function>
   /** The last release of Shoal itself. */
-  readonly release?: Shapes.Upgrade | undefined
+  readonly release?: Schemas.Upgrade | undefined
 }
 
 /** A process of this cluster. `http` is empty until it is ready. */
@@ -52,7 +52,7 @@ export type Event =
     readonly reason: string
     readonly message: string
     readonly node?: string
-    readonly source?: Start.Place | null
+    readonly source?: StartupReport.Place | null
     /** the last lines that it wrote */
     readonly lines?: ReadonlyArray<string>
     readonly serving?: string | null
@@ -153,7 +153,7 @@ export const changes = (before: Snapshot | undefined, now: Snapshot): ReadonlyAr
 
 /** Steps of a release that came since the last look. */
 export const stepsSince = (before: Snapshot | undefined, now: Snapshot): ReadonlyArray<Event> => {
-  const key = ({ at, text }: Shapes.Upgrade["steps"][number]) => `${at} ${text}`
+  const key = ({ at, text }: Schemas.Upgrade["steps"][number]) => `${at} ${text}`
   const known = new Set(before?.release?.steps.map(key))
   return (now.release?.steps ?? []).filter((step) => !known.has(key(step))).map(({ at, text }) => ({
     event: "step",
@@ -200,7 +200,7 @@ export const describe = (event: Event): string => {
       return `node      ${event.name} runs as process ${event.pid}, http://${event.http}`
     case "deployed":
       return `deployed  ${event.name} (${event.version}, ${event.bytes} bytes)${
-        event.node === undefined ? "" : `, started on ${event.node} in ${Start.duration(event.tookMs ?? 0)}`
+        event.node === undefined ? "" : `, started on ${event.node} in ${StartupReport.duration(event.tookMs ?? 0)}`
       }`
     case "saved":
       return `saved     ${event.name}`
@@ -302,11 +302,11 @@ export const frame = (
 
 /** What is wider than the terminal would break the place of the table. */
 const standing = (
-  release: Shapes.Upgrade,
+  release: Schemas.Upgrade,
   { width = Number.POSITIVE_INFINITY }: Table.Style
 ): ReadonlyArray<string> => {
-  const next = ReleaseWords.next(release, (at) => Report.time(at).slice(11))
-  return [`release: ${ReleaseWords.standing(release)}`, `next: ${next}`].flatMap((text) =>
+  const next = UpgradeText.next(release, (at) => Report.time(at).slice(11))
+  return [`release: ${UpgradeText.standing(release)}`, `next: ${next}`].flatMap((text) =>
     Table.wrap(Table.clean(text), width)
   )
 }
@@ -334,7 +334,10 @@ const verdict = (save: Save): Table.Cell => {
     return { text: first.startsWith(`${save.name} `) ? first.slice(save.name.length + 1) : first, color: "red" }
   }
   const { node, tookMs = 0 } = save
-  return { text: node === undefined ? "live" : `live, started in ${Start.duration(tookMs)} on ${node}`, color: "green" }
+  return {
+    text: node === undefined ? "live" : `live, started in ${StartupReport.duration(tookMs)} on ${node}`,
+    color: "green"
+  }
 }
 
 const row = (

@@ -10,8 +10,9 @@ import type { Answer, Input, Output, Where } from "./ClusterMessage.ts"
 import type { ClusterView, Role } from "./ClusterView.ts"
 import * as Election from "./Election.ts"
 import * as ElectionState from "./ElectionState.ts"
-import * as Heir from "./Heir.ts"
+import * as HandoverDriver from "./HandoverDriver.ts"
 import * as Leases from "./Leases.ts"
+import * as PendingRegistrations from "./PendingRegistrations.ts"
 import * as Registrations from "./Registrations.ts"
 import * as Reign from "./Reign.ts"
 import * as Rendezvous from "./Rendezvous.ts"
@@ -19,7 +20,6 @@ import * as Replica from "./Replica.ts"
 import * as RoleOf from "./Role.ts"
 import * as RoutingTable from "./RoutingTable.ts"
 import type { Entry } from "./RoutingTable.ts"
-import * as Succession from "./Succession.ts"
 import * as Topology from "./Topology.ts"
 
 export interface Options {
@@ -35,7 +35,7 @@ export interface Options {
   /** what the former state of this same run had registered */
   readonly registrations?: Registrations.Registrations | undefined
   /** the handover that state was in: a grant that is out stays out */
-  readonly succession?: Succession.Succession | undefined
+  readonly succession?: HandoverDriver.HandoverDriver | undefined
   /** a former state of this same run had a defect */
   readonly rebuilt?: boolean | undefined
 }
@@ -47,8 +47,8 @@ export interface ClusterState {
   readonly replica: Replica.Replica
   readonly registrations: Registrations.Registrations
   readonly leases: Leases.Leases
-  readonly succession: Succession.Succession
-  readonly heir: Heir.Heir
+  readonly succession: HandoverDriver.HandoverDriver
+  readonly heir: PendingRegistrations.PendingRegistrations
   role: Role
   /** the reign under which the own entries were last told in full */
   registeredUnder: Reign.Reign | undefined
@@ -70,8 +70,8 @@ export const make = (options: Options): ClusterState => ({
     ? Registrations.make(options.self)
     : Registrations.restore(options.registrations, options.now),
   leases: Leases.make(),
-  succession: Succession.make(options.self, options.succession),
-  heir: Heir.make(),
+  succession: HandoverDriver.make(options.self, options.succession),
+  heir: PendingRegistrations.make(),
   role: "worker",
   registeredUnder: undefined,
   servedUnder: undefined,
@@ -91,8 +91,8 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
     // a reign from disk must be beaten by whoever reigns now, so everybody has to hear of it
     if (self.election.reign !== undefined) out.push({ _tag: "SetItem", reign: self.election.reign })
   }
-  if (now - self.election.expected > ElectionState.lateness && !Succession.isOpen(self.succession)) {
-    Succession.cancel(self, "the process was paused", now, out)
+  if (now - self.election.expected > ElectionState.lateness && !HandoverDriver.isOpen(self.succession)) {
+    HandoverDriver.cancel(self, "the process was paused", now, out)
   }
   apply(self, input, out)
   if (isLookup(input)) return // changes nothing that has consequences
@@ -106,12 +106,12 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
     Topology.refresh(self.topology, self.election.reign, now)
   }
   settleRole(self, now, out)
-  for (const told of Heir.release(self.heir, self.election.reign)) apply(self, { ...told, now }, out)
-  for (const { ask } of Heir.expire(self.heir, now)) refuse(self, ask, out)
+  for (const told of PendingRegistrations.release(self.heir, self.election.reign)) apply(self, { ...told, now }, out)
+  for (const { ask } of PendingRegistrations.expire(self.heir, now)) refuse(self, ask, out)
   settleRegistrations(self, now, out)
   Replica.settle(self.replica, self.topology, now, out)
-  Succession.settle(self, now, out)
-  for (const held of Succession.release(self.succession)) apply(self, { ...held, now }, out)
+  HandoverDriver.settle(self, now, out)
+  for (const held of HandoverDriver.release(self.succession)) apply(self, { ...held, now }, out)
   if (self.changed) {
     self.changed = false
     out.push({ _tag: "ViewChanged" })
@@ -129,8 +129,8 @@ const nextWake = (self: ClusterState, now: number): number => {
     Math.min(
       Election.nextWake(self.election, self.topology, now),
       Replica.nextWake(self.replica),
-      Succession.nextWake(self.succession),
-      Heir.nextWake(self.heir),
+      HandoverDriver.nextWake(self.succession),
+      PendingRegistrations.nextWake(self.heir),
       registerAt(self, now),
       Topology.nextChange(self.topology, now)
     )
@@ -175,7 +175,7 @@ const apply = (self: ClusterState, input: Input, out: Array<Output>): void => {
     case "PartsClosed":
     case "PartsLoaded":
     case "Retiring":
-      return Succession.apply(self, input, out)
+      return HandoverDriver.apply(self, input, out)
     case "Locate":
     case "Query":
     case "LeaseAsked":
@@ -227,7 +227,7 @@ const applyElection = (
       Election.hear(election, topology, input.reign, input.from, now, out)
       return reply(out, input.ask, { _tag: "Acknowledged", reign: election.reign })
     case "Persisted":
-      Succession.persisted(self, input, out)
+      HandoverDriver.persisted(self, input, out)
       return Claim.persisted(election, topology, input, now, out)
     case "BeatReceived":
       return Election.beat(election, topology, input, now, out)
@@ -237,8 +237,8 @@ const applyElection = (
       return Election.verdict(election, topology, input, now, out)
     case "SupportAsked": {
       const answer = Election.support(election, topology, input.claim, now)
-      if (answer.support === "supported" && Succession.isFollowing(self.succession)) {
-        Succession.cancel(self, "the node supports another claim", now, out)
+      if (answer.support === "supported" && HandoverDriver.isFollowing(self.succession)) {
+        HandoverDriver.cancel(self, "the node supports another claim", now, out)
       }
       return reply(out, input.ask, answer)
     }
@@ -287,11 +287,12 @@ const applyRegistration = (
       const isMaster = ElectionState.isMaster(self.election)
       const inherits = input.next === true && Reign.isSuccessor(reign, input.reign)
       if (!isMaster || !(admitted || inherits)) {
-        const keeps = input.next === true && admitted && reign !== undefined && Heir.keep(self.heir, input, reign)
+        const keeps = input.next === true && admitted && reign !== undefined &&
+          PendingRegistrations.keep(self.heir, input, reign)
         return keeps ? undefined : refuse(self, input.ask, out)
       }
-      if (!Succession.isOpen(self.succession)) {
-        if (!Succession.hold(self.succession, input)) refuse(self, input.ask, out)
+      if (!HandoverDriver.isOpen(self.succession)) {
+        if (!HandoverDriver.hold(self.succession, input)) refuse(self, input.ask, out)
         return
       }
       const own = input.entries.filter((entry) => isOwnEntry(entry, from))
@@ -319,8 +320,8 @@ const logFirst = (self: ClusterState, from: Run, now: number, out: Array<Output>
 const applyWrite = (self: ClusterState, input: Of<"WriteAsked">, out: Array<Output>): void => {
   const { reign } = self.election
   if (reign === undefined || !ElectionState.isMaster(self.election)) return refuse(self, input.ask, out)
-  if (Succession.isOpen(self.succession)) return reply(out, input.ask, { _tag: "Writable", reign })
-  if (!Succession.hold(self.succession, input)) refuse(self, input.ask, out)
+  if (HandoverDriver.isOpen(self.succession)) return reply(out, input.ask, { _tag: "Writable", reign })
+  if (!HandoverDriver.hold(self.succession, input)) refuse(self, input.ask, out)
 }
 
 const isOwnEntry = (entry: Entry, from: Run): boolean =>
@@ -473,7 +474,7 @@ const settleRole = (self: ClusterState, now: number, out: Array<Output>): void =
     self.changed = true
   }
   // whoever is to succeed follows the table like a replica, whatever its rank
-  const follows = role === "worker" && Succession.isFollowing(self.succession)
+  const follows = role === "worker" && HandoverDriver.isFollowing(self.succession)
   Replica.assume(self.replica, follows ? "replica" : role, reign, now, out)
   if (reign !== undefined && !Reign.equals(reign, self.registeredUnder)) {
     const handed = reign.kind === "granted" && reign.predecessor !== undefined &&
@@ -498,7 +499,7 @@ const registrarOf = (self: ClusterState, now: number): Run | undefined => {
 
 const registerAt = (self: ClusterState, now: number): number => {
   const { registrations, succession, topology } = self
-  if (topology.assignment.master === undefined || !Succession.isOpen(succession)) return Number.POSITIVE_INFINITY
+  if (topology.assignment.master === undefined || !HandoverDriver.isOpen(succession)) return Number.POSITIVE_INFINITY
   const at = Registrations.nextWake(registrations)
   return registrarOf(self, now) === undefined ? Math.max(at, registrations.orphanedUntil) : at
 }
@@ -507,7 +508,7 @@ const settleRegistrations = (self: ClusterState, now: number, out: Array<Output>
   const { election, registrations } = self
   const { reign } = election
   const registrar = registrarOf(self, now)
-  if (reign === undefined || registrar === undefined || !Succession.isOpen(self.succession)) return
+  if (reign === undefined || registrar === undefined || !HandoverDriver.isOpen(self.succession)) return
   const to = { id: registrar.id, bootId: registrar.bootId }
   const next = Reign.isHeldBy(reign, to) ? undefined : true
   for (;;) {

@@ -7,9 +7,9 @@
  * Invariants: F1 (`answered` settles when the answer is complete, or can no longer be). */
 import { Duplex } from "node:stream"
 import type { Call } from "../Call.ts"
-import * as Reply from "../Reply.ts"
-import * as Stacks from "../Stacks.ts"
-import { Answer } from "./Answer.ts"
+import * as ResponseWriter from "../ResponseWriter.ts"
+import * as StackTraces from "../StackTraces.ts"
+import { Answer } from "./ResponseParser.ts"
 
 type Done = (error?: Error | null) => void
 
@@ -73,13 +73,13 @@ export class CallSocket extends Duplex {
 
   /** The app failed: the call does too, unless it was answered already. */
   fail(error: unknown): void {
-    if (this.#answer.isDone) console.error(`the call was answered already: ${Stacks.describe(error)}`)
+    if (this.#answer.isDone) console.error(`the call was answered already: ${StackTraces.describe(error)}`)
     else this.#settle.reject(error)
   }
 
   /** Answers with what the app returned instead of writing it. */
   async reply(returned: unknown): Promise<void> {
-    await Reply.send(this.#call, returned)
+    await ResponseWriter.send(this.#call, returned)
     this.#settle.resolve()
   }
 
@@ -112,7 +112,7 @@ export class CallSocket extends Duplex {
   override _write(chunk: Buffer, _encoding: BufferEncoding, done: Done): void {
     const wrong = this.#answer.push(chunk)
     if (wrong !== undefined) {
-      const mistake = new Stacks.Mistake(wrong)
+      const mistake = new StackTraces.Mistake(wrong)
       this.#settle.reject(mistake)
       return done(mistake)
     }
@@ -161,7 +161,7 @@ export class CallSocket extends Duplex {
 
   #close(): void {
     if (this.#answer.end()) return
-    this.#settle.reject(new Stacks.Mistake("the app closed the connection before its answer was complete"))
+    this.#settle.reject(new StackTraces.Mistake("the app closed the connection before its answer was complete"))
   }
 
   /** In a turn of its own, as a socket of the system completes a write: the server counts on nothing being sent between a

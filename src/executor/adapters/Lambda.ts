@@ -9,8 +9,8 @@ import type * as Executor from "../../functions/protocol/Executor.ts"
 import type { Call } from "../Call.ts"
 import type * as Control from "../Control.ts"
 import type { Handler } from "../Handler.ts"
-import * as Reply from "../Reply.ts"
-import * as Stacks from "../Stacks.ts"
+import * as ResponseWriter from "../ResponseWriter.ts"
+import * as StackTraces from "../StackTraces.ts"
 
 type Method = (...values: ReadonlyArray<unknown>) => unknown
 type Fields = Readonly<Record<string, unknown>>
@@ -113,7 +113,7 @@ const contextOf = (call: Call, about: Control.StartHead, answer: Answer): Fields
   logStreamName: about.version,
   getRemainingTimeInMillis: () => Math.max(0, call.context.deadline - Date.now()),
   done: answer,
-  fail: (error: unknown) => answer(error ?? new Stacks.Mistake("the handler called context.fail()")),
+  fail: (error: unknown) => answer(error ?? new StackTraces.Mistake("the handler called context.fail()")),
   succeed: (result: unknown) => answer(null, result)
 })
 
@@ -148,14 +148,14 @@ const resultOf = (
 /** A result without status is the body, as JSON unless it is text. */
 const responseOf = (result: unknown): Response => {
   if (!isObject(result) || !("statusCode" in result)) {
-    if (result === undefined) throw new Stacks.Mistake("the handler returned nothing: is a `return` missing?")
+    if (result === undefined) throw new StackTraces.Mistake("the handler returned nothing: is a `return` missing?")
     const text = typeof result === "string" ? result : JSON.stringify(result)
     return new Response(text, { headers: { "content-type": "application/json" } })
   }
   const { body, cookies, headers, isBase64Encoded, multiValueHeaders, statusCode } = result
   const status = Number(statusCode)
   if (!Number.isInteger(status) || status < 200 || status > 599) {
-    throw new Stacks.Mistake(`the handler returned ${String(statusCode)} as its statusCode`)
+    throw new StackTraces.Mistake(`the handler returned ${String(statusCode)} as its statusCode`)
   }
   const all = new Headers()
   for (const [name, value] of entriesOf(headers)) all.set(name, String(value))
@@ -176,5 +176,5 @@ const entriesOf = (fields: unknown): ReadonlyArray<[string, unknown]> =>
 export const make = (handler: Method, about: Control.StartHead): Handler => async (call) => {
   call.awaits = "the promise of the handler, or its callback"
   const event = eventOf(call.head, await wholeOf(call))
-  await Reply.send(call, responseOf(await resultOf(handler, call, { event, about })))
+  await ResponseWriter.send(call, responseOf(await resultOf(handler, call, { event, about })))
 }

@@ -4,7 +4,7 @@
  * Boundary: an answer comes by `response.end`, so what a listener returns or throws counts only as long as there is none. */
 import * as Http from "node:http"
 import type { Handler } from "../Handler.ts"
-import * as Reply from "../Reply.ts"
+import * as ResponseWriter from "../ResponseWriter.ts"
 import { CallSocket } from "./CallSocket.ts"
 
 /** An error that nothing caught may be that of a handler whose app does not wait for it, as express 4: it will not answer.
@@ -80,7 +80,7 @@ const run = async (response: Http.ServerResponse, listener: () => unknown): Prom
   response.on("error", (error) => socket.fail(error))
   try {
     const returned = await listener()
-    if (Reply.isReply(returned) && !response.headersSent) await socket.reply(returned)
+    if (ResponseWriter.isReply(returned) && !response.headersSent) await socket.reply(returned)
   } catch (error) {
     socket.fail(error)
   }

@@ -7,8 +7,8 @@
  * `id`, and an answer that comes too late is dropped by the gateway.
  * Invariants: M5 (a port holds messages only until its receiver is set, at most `maxHeld`). */
 import type * as Manifest from "../Manifest.ts"
+import type { CallHistogram } from "./CallHistogram.ts"
 import type * as Executor from "./Executor.ts"
-import type { Tally } from "./Tally.ts"
 
 /** A function version as the gateway needs it: limits, environment and the digest of its bundle. */
 export type Version = Manifest.Manifest
@@ -130,7 +130,7 @@ export type ToControl =
   /** What came of the `Try` of this number. */
   | { readonly _tag: "Tried"; readonly trial: number; readonly outcome: Tried }
   /** Calls of clients that have ended since the last of these. */
-  | { readonly _tag: "Counted"; readonly tallies: ReadonlyArray<Tally> }
+  | { readonly _tag: "Counted"; readonly tallies: ReadonlyArray<CallHistogram> }
   /** The gateway has finished every call it had accepted and takes no more. */
   | { readonly _tag: "Drained" }
 

@@ -10,7 +10,7 @@
  * Invariants: M5 (streams, windows and frames are bounded; a broken frame ends the connection with a reason), F1 (every
  * stream ends exactly once for each side: end, error or cancel). */
 import * as Frame from "./Frame.ts"
-import { Streams } from "./Streams.ts"
+import { StreamTable } from "./StreamTable.ts"
 
 /** Bytes a sender may have on the way per stream and direction. */
 export const Window = 256 * 1024
@@ -112,7 +112,7 @@ const CreditStep = Window / 4
 export class Mux {
   readonly #options: Options
   readonly #maxStreams: number
-  readonly #streams = new Streams<Stream>()
+  readonly #streams = new StreamTable<Stream>()
   readonly #decoder = new Frame.Decoder()
   readonly #onFrame: Frame.OnFrame
   readonly #pongs: Array<{ readonly token: number; readonly done: () => void }> = []

@@ -8,7 +8,7 @@ import * as LocalToken from "../../config/LocalToken.ts"
 import type { Exchange } from "../http/Exchange.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as AdminGuard from "./AdminGuard.ts"
-import * as PageAccess from "./PageAccess.ts"
+import * as DashboardAccess from "./DashboardAccess.ts"
 
 export interface Settings {
   /** The seed of dashboard tokens. Default: a random one. */
@@ -42,7 +42,7 @@ export class AdminAccess {
 
   constructor(options: Options) {
     this.#options = options
-    this.#seed = options.pageToken ?? PageAccess.make()
+    this.#seed = options.pageToken ?? DashboardAccess.make()
   }
 
   /** Calls `proceed` if the request is allowed, and responds with an error otherwise. */
@@ -66,12 +66,12 @@ export class AdminAccess {
 
   /** Issues a dashboard token for an allowed request. It expires with the key that authorized the request, or else the primary key. */
   pageToken(exchange: Exchange): string {
-    return PageAccess.derive(this.#seed, this.#keyOf(bearer(exchange)) ?? this.#options.keyTokens?.()[0])
+    return DashboardAccess.derive(this.#seed, this.#keyOf(bearer(exchange)) ?? this.#options.keyTokens?.()[0])
   }
 
   #keyOf(token: string | undefined): string | undefined {
     return this.#options.keyTokens?.().find((key) =>
-      equals(token, key) || equals(token, PageAccess.derive(this.#seed, key))
+      equals(token, key) || equals(token, DashboardAccess.derive(this.#seed, key))
     )
   }
 

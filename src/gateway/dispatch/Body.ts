@@ -3,7 +3,7 @@
  * Boundary: bytes only. The source pushes and is told to pause; the stream that takes them says when it is full.
  * Invariants: M5 (at most one window here before a stream is there, `replayBytes` kept afterwards). */
 import type * as Mux from "../../functions/protocol/Mux.ts"
-import * as Invocation from "./Invocation.ts"
+import * as DispatchState from "./DispatchState.ts"
 
 /** Where a body comes from. */
 export interface Source {
@@ -33,8 +33,8 @@ export class Body {
 
   /** It is, or may become, more than can be sent twice. */
   get large(): boolean {
-    if (this.#ended) return this.#received > Invocation.replayBytes
-    return this.#announced === undefined || this.#announced > Invocation.replayBytes
+    if (this.#ended) return this.#received > DispatchState.replayBytes
+    return this.#announced === undefined || this.#announced > DispatchState.replayBytes
   }
 
   /** It can still be sent from its beginning. */
@@ -49,12 +49,12 @@ export class Body {
     const stream = this.#stream
     this.#keptBytes += chunk.length
     if (this.#kept !== undefined) {
-      if (stream === undefined || this.#keptBytes <= Invocation.replayBytes) this.#kept.push(chunk)
+      if (stream === undefined || this.#keptBytes <= DispatchState.replayBytes) this.#kept.push(chunk)
       else this.#kept = undefined
     }
     if (stream === undefined) {
       this.#owed += chunk.length
-      if (this.#keptBytes >= Invocation.replayBytes) this.#pause()
+      if (this.#keptBytes >= DispatchState.replayBytes) this.#pause()
     } else if (stream.write(chunk)) this.#source.took(chunk.length)
     else {
       this.#owed += chunk.length
@@ -74,7 +74,7 @@ export class Body {
     stream.onWritable = () => this.#resume()
     let writable = true
     for (const chunk of this.#kept ?? []) writable = stream.write(chunk)
-    if (this.#keptBytes > Invocation.replayBytes) this.#kept = undefined
+    if (this.#keptBytes > DispatchState.replayBytes) this.#kept = undefined
     if (this.#ended) stream.end()
     else if (writable) this.#resume()
   }

@@ -9,8 +9,8 @@ import type * as Headers from "../http/Headers.ts"
 import type * as Body from "./Body.ts"
 import type * as CallError from "./CallError.ts"
 import type { Canaries } from "./Canaries.ts"
-import * as Invocation from "./Invocation.ts"
-import type * as Pool from "./Pool.ts"
+import * as DispatchState from "./DispatchState.ts"
+import type * as InstancePool from "./InstancePool.ts"
 import type { Slot } from "./Slot.ts"
 
 export interface Asked {
@@ -50,10 +50,10 @@ export const letGo = (stream: Mux.MuxStream): void => {
 
 export abstract class Call {
   readonly asked: Asked
-  readonly invocation: Invocation.Invocation
+  readonly invocation: DispatchState.DispatchState
   readonly arrivedAt: number
   readonly deadline: number
-  readonly pool: Pool.Pool
+  readonly pool: InstancePool.InstancePool
   body: Body.Body | undefined
   /** Its place in `Calls`. */
   index = 0
@@ -75,12 +75,16 @@ export abstract class Call {
   isOnCanary = false
   #owed = 0
 
-  constructor(asked: Asked, pool: Pool.Pool, times: { readonly arrivedAt: number; readonly deadline: number }) {
+  constructor(
+    asked: Asked,
+    pool: InstancePool.InstancePool,
+    times: { readonly arrivedAt: number; readonly deadline: number }
+  ) {
     this.asked = asked
     this.pool = pool
     this.arrivedAt = times.arrivedAt
     this.deadline = times.deadline
-    this.invocation = Invocation.make(asked)
+    this.invocation = DispatchState.make(asked)
   }
 
   /** Of the answer, once it is known here. */
@@ -127,5 +131,5 @@ export abstract class Call {
   /** Answers with an error of the platform, or cuts the reply off where it has begun. */
   abstract fail(reason: CallError.Reason, detail: CallError.Detail): void
   /** Gives the call back to the node it came from. */
-  abstract refuse(refusal: Invocation.Refusal): void
+  abstract refuse(refusal: DispatchState.Refusal): void
 }

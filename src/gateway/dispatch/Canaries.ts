@@ -5,7 +5,7 @@
  * Invariants: D5 (a key that reached the next release stays there while the share grows). */
 import type * as Link from "../../functions/protocol/Link.ts"
 import { hash } from "../../swim/TextHash.ts"
-import type { Local } from "./Invocation.ts"
+import type { Local } from "./DispatchState.ts"
 
 export interface Canaries {
   readonly told: Link.Canaries

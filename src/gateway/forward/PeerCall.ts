@@ -5,8 +5,8 @@ import type * as Mux from "../../functions/protocol/Mux.ts"
 import { Body } from "../dispatch/Body.ts"
 import { Call, letGo } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
-import type * as Invocation from "../dispatch/Invocation.ts"
-import type * as Pool from "../dispatch/Pool.ts"
+import type * as DispatchState from "../dispatch/DispatchState.ts"
+import type * as InstancePool from "../dispatch/InstancePool.ts"
 import * as Hop from "./Hop.ts"
 
 export interface Driver {
@@ -21,7 +21,7 @@ export class PeerCall extends Call {
   constructor(options: {
     readonly stream: Mux.MuxStream
     readonly request: Hop.Request
-    readonly pool: Pool.Pool
+    readonly pool: InstancePool.InstancePool
     readonly now: number
     readonly driver: Driver
   }) {
@@ -75,7 +75,7 @@ export class PeerCall extends Call {
     letGo(this.#stream)
   }
 
-  refuse(refusal: Invocation.Refusal): void {
+  refuse(refusal: DispatchState.Refusal): void {
     this.#stream.error(Hop.refusedCode(refusal), "")
     letGo(this.#stream)
   }

@@ -5,11 +5,11 @@
 import type * as Net from "node:net"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
-import { Complaints } from "../../membership/Complaints.ts"
+import { LogThrottle } from "../../membership/LogThrottle.ts"
 import type { Tcp } from "../../os/Tcp.ts"
 import type * as Hello from "../../peers/Hello.ts"
-import * as Invocation from "../dispatch/Invocation.ts"
-import type { Placement } from "../dispatch/Placement.ts"
+import type { Dispatcher } from "../dispatch/Dispatcher.ts"
+import * as DispatchState from "../dispatch/DispatchState.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as DataSocket from "./DataSocket.ts"
 import * as Hop from "./Hop.ts"
@@ -22,7 +22,7 @@ export interface Options {
   readonly tcp: Tcp
   readonly hello: () => Hello.Hello
   readonly helloMs: number
-  readonly placement: Placement
+  readonly placement: Dispatcher
   /** A version in the catalog. */
   readonly versionOf: (version: string) => Link.Version | undefined
   readonly metrics: GatewayMetrics
@@ -36,7 +36,7 @@ export class PeerListener {
   readonly server: Net.Server
   readonly #options: Options
   readonly #connections = new Set<DataSocket.DataSocket>()
-  readonly #complaints = new Complaints()
+  readonly #complaints = new LogThrottle()
 
   constructor(options: Options) {
     this.#options = options
@@ -102,7 +102,7 @@ export class PeerListener {
       return stream.error(Hop.failedCode("bad-request"), "")
     }
     metrics.received++
-    const breach = Invocation.breach({ ...request, self })
+    const breach = DispatchState.breach({ ...request, self })
     if (breach !== undefined) return stream.error(Hop.failedCode(breach), [...request.path, self].join(" "))
     const manifest = request.starts === true ? versionOf(request.version) : undefined
     const pool = manifest === undefined ? placement.pools.get(request.version) : placement.pool(manifest)

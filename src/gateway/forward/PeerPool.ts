@@ -7,13 +7,13 @@
  * Invariants: M5 (one connection per member; at most `maxWaiting` calls wait for one to open or answer), F1. */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
-import { Complaints } from "../../membership/Complaints.ts"
+import { LogThrottle } from "../../membership/LogThrottle.ts"
 import type { Tcp } from "../../os/Tcp.ts"
 import type * as Hello from "../../peers/Hello.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as DataSocket from "./DataSocket.ts"
 import * as Hop from "./Hop.ts"
-import * as Pulse from "./Pulse.ts"
+import * as PeerLiveness from "./PeerLiveness.ts"
 
 export const maxWaiting = 1024
 /** Added to the load of a suspect, and of a node whose answer is late, so that it is chosen last. */
@@ -56,13 +56,13 @@ class Peer {
   /** connections of a key that is used no longer, until their calls have ended */
   readonly retired = new Set<DataSocket.DataSocket>()
   waiting: Array<Waiting> = []
-  pulse: Pulse.Pulse
+  pulse: PeerLiveness.PeerLiveness
   /** the run of it that wants no more calls */
   leaving: number | undefined
 
   constructor(member: Link.Member, now: number) {
     this.member = member
-    this.pulse = Pulse.make(now)
+    this.pulse = PeerLiveness.make(now)
   }
 }
 
@@ -77,8 +77,8 @@ const parseAddress = (text: string): { readonly host: string; readonly port: num
 export class PeerPool {
   readonly #options: Options
   readonly #peers = new Map<string, Peer>()
-  readonly #complaints = new Complaints()
-  readonly #attention = new Pulse.Attention(pauseMs)
+  readonly #complaints = new LogThrottle()
+  readonly #attention = new PeerLiveness.Attention(pauseMs)
   /** No call may be lost by sending it to a node that was well a while ago. */
   isCareful = false
   #closed = false
@@ -129,7 +129,7 @@ export class PeerPool {
     const load = peer.waiting.length + (peer.connection?.mux.inflight ?? 0)
     if (peer.connection === undefined) return status === "suspect" ? load + suspectLoad : load
     if (peer.pulse.silent) return -1
-    return status === "suspect" || Pulse.isDoubtful(peer.pulse, this.#attention.now) ? load + suspectLoad : load
+    return status === "suspect" || PeerLiveness.isDoubtful(peer.pulse, this.#attention.now) ? load + suspectLoad : load
   }
 
   /** The run of a member that is there now. */
@@ -166,8 +166,8 @@ export class PeerPool {
     const { connection, pulse } = peer
     const at = this.#attention.now
     const asks = this.isCareful && (peer.waiting.length > 0 || restedMs >= this.#options.sureMs)
-    if (connection?.ready === true && !asks && !Pulse.isDoubtful(pulse, at)) {
-      Pulse.called(pulse, at)
+    if (connection?.ready === true && !asks && !PeerLiveness.isDoubtful(pulse, at)) {
+      PeerLiveness.called(pulse, at)
       return opened(connection.mux.open(head))
     }
     if (peer.waiting.length >= maxWaiting || (connection !== undefined && pulse.silent)) return opened(undefined)
@@ -249,7 +249,7 @@ export class PeerPool {
     let inflight = connection.mux.inflight
     for (const retired of peer.retired) inflight += retired.mux.inflight
     const { pulse } = peer
-    switch (Pulse.check(pulse, at, inflight > 0)) {
+    switch (PeerLiveness.check(pulse, at, inflight > 0)) {
       case "ask":
         return this.#ask(peer, connection, at)
       case "leave":
@@ -265,11 +265,11 @@ export class PeerPool {
 
   #ask({ pulse }: Peer, { mux }: DataSocket.DataSocket, at: number): void {
     pulse.askedAt = at
-    mux.ping(() => Pulse.answered(pulse, this.#attention.now))
+    mux.ping(() => PeerLiveness.answered(pulse, this.#attention.now))
   }
 
   #heard(peer: Peer): void {
-    Pulse.heard(peer.pulse, this.#attention.now)
+    PeerLiveness.heard(peer.pulse, this.#attention.now)
     if (peer.waiting.length > 0 && peer.connection?.ready === true) this.#send(peer, peer.connection)
   }
 
@@ -277,7 +277,7 @@ export class PeerPool {
   #send(peer: Peer, { mux }: DataSocket.DataSocket): void {
     const waiting = peer.waiting
     peer.waiting = []
-    Pulse.called(peer.pulse, this.#attention.now)
+    PeerLiveness.called(peer.pulse, this.#attention.now)
     for (const { head, opened } of waiting) opened(mux.open(head))
   }
 
@@ -285,7 +285,7 @@ export class PeerPool {
     const address = peer.member.data === undefined ? undefined : parseAddress(peer.member.data)
     if (address === undefined) return this.#unreachable(peer, this.#options.skipMs)
     peer.identity = this.#options.tcp.identity()
-    peer.pulse = Pulse.make(this.#attention.now)
+    peer.pulse = PeerLiveness.make(this.#attention.now)
     const socket = this.#options.tcp.connect(address)
     const connection: DataSocket.DataSocket = new DataSocket.DataSocket({
       socket,
@@ -295,7 +295,7 @@ export class PeerPool {
       onReady: (from) => {
         // Another process took over the address: the one we were sent to is gone.
         if (from.id !== peer.member.id || from.bootId !== peer.member.bootId) return connection.close("wrong-peer")
-        Pulse.answered(peer.pulse, this.#attention.now)
+        PeerLiveness.answered(peer.pulse, this.#attention.now)
         this.#send(peer, connection)
       },
       onHeard: () => this.#heard(peer),

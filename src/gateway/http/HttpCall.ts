@@ -6,11 +6,11 @@
 import { Body } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
-import type * as Pool from "../dispatch/Pool.ts"
+import type * as InstancePool from "../dispatch/InstancePool.ts"
 import * as Hop from "../forward/Hop.ts"
 import * as Cors from "./Cors.ts"
 import type * as Exchange from "./Exchange.ts"
-import * as ReplyHeads from "./ReplyHeads.ts"
+import * as ResponseHeadCache from "./ResponseHeadCache.ts"
 
 export interface Driver {
   readonly now: () => number
@@ -23,7 +23,7 @@ export interface Driver {
 export interface Options {
   readonly asked: Call.Asked
   readonly exchange: Exchange.Exchange<Exchange.Answer>
-  readonly pool: Pool.Pool
+  readonly pool: InstancePool.InstancePool
   readonly arrivedAt: number
   readonly self: string
   readonly driver: Driver
@@ -56,7 +56,7 @@ export class HttpCall extends Call.Call {
   readonly #driver: Driver
   readonly #self: string
   readonly #grants: Cors.Grants
-  #head: ReplyHeads.Head | undefined
+  #head: ResponseHeadCache.Head | undefined
   #told: Hop.Told | undefined
   #held: Array<Uint8Array> = []
   #sent = false
@@ -107,10 +107,10 @@ export class HttpCall extends Call.Call {
   remoteHead(raw: Uint8Array): boolean {
     const reply = Hop.decodeReply(raw)
     if (reply !== undefined) this.start = reply.told.start
-    return this.#take(reply && ReplyHeads.of(reply.head), reply?.told)
+    return this.#take(reply && ResponseHeadCache.of(reply.head), reply?.told)
   }
 
-  #take(head: ReplyHeads.Head | undefined, told: Hop.Told | undefined): boolean {
+  #take(head: ResponseHeadCache.Head | undefined, told: Hop.Told | undefined): boolean {
     if (head === undefined || told === undefined || head.status < 200) return false
     this.#head = head
     this.#told = told

@@ -5,7 +5,7 @@
  * Boundary: what comes on any of them is the business of one HTTP server; when an address changes hands is decided by whoever releases. */
 import * as Net from "node:net"
 import * as SystemError from "../../os/SystemError.ts"
-import * as Clients from "./Clients.ts"
+import * as HttpServer from "./HttpServer.ts"
 
 /** A listener could not be opened. Fault: the operator's (port, rights, address). State: nothing listens. Retry: after
  * the cause is gone. */
@@ -80,7 +80,7 @@ export const listen = (
   })
 
 export interface Options {
-  readonly server: Clients.Server
+  readonly server: HttpServer.Server
   /** Bounds and counts what comes on a further socket. */
   readonly admit: (server: Net.Server) => void
 }
@@ -118,7 +118,7 @@ export class Listeners {
 
   async #take(descriptor: number): Promise<Listener> {
     const { admit, server } = this.#options
-    const beside = Clients.beside(server)
+    const beside = HttpServer.beside(server)
     admit(beside)
     try {
       const address = await listen(beside, "http", { host: "", port: 0, descriptor })

@@ -3,7 +3,7 @@
  * Boundary: plain numbers, written on the hot path without an allocation; the control plane's metrics come as text over
  * the link and are appended by whoever serves `/metrics`. Labels come from fixed sets only. */
 
-import * as Tally from "../../functions/protocol/Tally.ts"
+import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
 
 const bounds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30]
 
@@ -24,7 +24,7 @@ export class GatewayMetrics {
   readonly #rejected = new Map<string, number>()
   readonly #buckets = new Float64Array(bounds.length + 1)
   /** Calls of clients by function, since they were reported. */
-  readonly functions = new Tally.Tallies()
+  readonly functions = new CallHistogram.Tallies()
   #seconds = 0
   #count = 0
   #shortest = Infinity

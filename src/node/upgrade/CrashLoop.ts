@@ -7,9 +7,9 @@ import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
-import * as DataFolder from "../../os/DataFolder.ts"
-import * as FolderLock from "../../os/FolderLock.ts"
-import * as Served from "../../upgrade/drivers/Served.ts"
+import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as DirectoryLock from "../../os/DirectoryLock.ts"
+import * as ActiveRelease from "../../upgrade/drivers/ActiveRelease.ts"
 
 /** Fewer than the five starts after which systemd gives up by default. */
 const maxFailedStarts = 3
@@ -21,18 +21,21 @@ export const reset = (home: string): Effect.Effect<void> =>
   Effect.ignore(Effect.tryPromise(() => Fs.rm(fileOf(home), { force: true })))
 
 /** Counts a start and returns the release to run. Nothing is counted if the node is already running or the disk is not writable. */
-export const countStart = (home: string, served: Served.Served): Effect.Effect<Served.Served> =>
+export const countStart = (
+  home: string,
+  served: ActiveRelease.ActiveRelease
+): Effect.Effect<ActiveRelease.ActiveRelease> =>
   Effect.scoped(Effect.gen(function*() {
     const { fallback, ...node } = served
     if (fallback === undefined) return served
-    yield* FolderLock.acquire(served.dataDir)
+    yield* DirectoryLock.acquire(served.dataDir)
     const failedStarts = Number(yield* Effect.promise(() => Fs.readFile(fileOf(home), "utf8").catch(() => ""))) || 0
     if (failedStarts < maxFailedStarts) {
-      yield* Effect.tryPromise(() => DataFolder.put(fileOf(home), String(failedStarts + 1)))
+      yield* Effect.tryPromise(() => DataDirectory.put(fileOf(home), String(failedStarts + 1)))
       return served
     }
     const previous = { ...node, ...fallback, crashed: served.version }
-    yield* Effect.tryPromise(() => Served.write(home, previous))
+    yield* Effect.tryPromise(() => ActiveRelease.write(home, previous))
     yield* reset(home)
     yield* Effect.annotateLogs(Effect.logWarning("the new release keeps crashing, falling back to the previous one"), {
       version: served.version,

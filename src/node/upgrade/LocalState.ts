@@ -1,37 +1,37 @@
 /** Records the progress of an upgrade in the data directory, so that the original command line restarts the right release. */
 import * as Effect from "effect/Effect"
+import * as ActiveRelease from "../../upgrade/drivers/ActiveRelease.ts"
 import * as DataSlots from "../../upgrade/drivers/DataSlots.ts"
-import type * as Launched from "../../upgrade/drivers/Launched.ts"
-import * as Served from "../../upgrade/drivers/Served.ts"
+import type * as LaunchInfo from "../../upgrade/drivers/LaunchInfo.ts"
 import * as CrashLoop from "./CrashLoop.ts"
 
-type Home = Pick<Launched.Home, "dataDir" | "installed">
+type Home = Pick<LaunchInfo.Home, "dataDir" | "installed">
 
 /** Makes `node` the one to restart, with the release it replaces as its fallback. */
-export const takeOver = Effect.fnUntraced(function*(home: Home, node: Served.Served) {
-  const before = yield* Effect.promise(() => Served.read(home.dataDir))
+export const takeOver = Effect.fnUntraced(function*(home: Home, node: ActiveRelease.ActiveRelease) {
+  const before = yield* Effect.promise(() => ActiveRelease.read(home.dataDir))
   const previous = before?.version === node.version ? before.fallback : before ?? home.installed
-  const fallback = previous !== undefined && Served.isNewer(node, previous)
+  const fallback = previous !== undefined && ActiveRelease.isNewer(node, previous)
     ? { fallback: { version: previous.version, entry: previous.entry } }
     : {}
   yield* CrashLoop.reset(home.dataDir)
-  yield* Effect.promise(() => Served.write(home.dataDir, { ...node, ...fallback }))
+  yield* Effect.promise(() => ActiveRelease.write(home.dataDir, { ...node, ...fallback }))
 })
 
 /** Confirms `node` after an upgrade has ended: a rollback may have stopped a replacement that had already taken over. Once the upgrade is
  * final, also drops the fallback and the idle copy of the data. Returns false while the other node on this machine is still running. */
 export const settle = (
   { dataDir: root }: Home,
-  node: Served.Served,
+  node: ActiveRelease.ActiveRelease,
   { final, slotRoot = root }: { readonly final: boolean; readonly slotRoot?: string }
 ): Effect.Effect<boolean> =>
   Effect.scoped(Effect.gen(function*() {
     const idle = yield* DataSlots.lockIdle(slotRoot, node.dataDir)
-    const before = yield* Effect.promise(() => Served.read(root))
+    const before = yield* Effect.promise(() => ActiveRelease.read(root))
     if (before !== undefined) {
       const { crashed: _, fallback, ...rest } = before
       const kept = final || fallback === undefined || before.version !== node.version ? {} : { fallback }
-      yield* Effect.tryPromise(() => Served.write(root, { ...rest, ...node, ...kept }))
+      yield* Effect.tryPromise(() => ActiveRelease.write(root, { ...rest, ...node, ...kept }))
     }
     if (final) yield* Effect.forEach(idle, (slot) => Effect.tryPromise(() => DataSlots.clear(slotRoot, slot)))
     return true

@@ -11,18 +11,18 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import type process from "node:process"
 import type { NodeConfig } from "../../config/NodeConfig.ts"
-import * as PageAccess from "../../gateway/admin/PageAccess.ts"
+import * as DashboardAccess from "../../gateway/admin/DashboardAccess.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
+import * as ActiveRelease from "../../upgrade/drivers/ActiveRelease.ts"
 import * as Arguments from "../../upgrade/drivers/Arguments.ts"
-import * as Become from "../../upgrade/drivers/Become.ts"
-import * as Launched from "../../upgrade/drivers/Launched.ts"
-import * as Served from "../../upgrade/drivers/Served.ts"
+import * as LaunchInfo from "../../upgrade/drivers/LaunchInfo.ts"
+import * as Reexec from "../../upgrade/drivers/Reexec.ts"
 import * as CrashLoop from "./CrashLoop.ts"
 
 /** Tells the program that takes over which one somebody installed here; it does not look for another one. */
 const variable = "SHOAL_RESUMED"
 
-const decode = Schema.decodeUnknownOption(Schema.fromJsonString(Launched.Home.fields.installed))
+const decode = Schema.decodeUnknownOption(Schema.fromJsonString(LaunchInfo.Home.fields.installed))
 
 /** The installed program counts starts, so that a release that cannot even load is caught. 0.2.0 does not, and omits this field. */
 const decodeCounted = Schema.decodeUnknownOption(
@@ -30,7 +30,7 @@ const decodeCounted = Schema.decodeUnknownOption(
 )
 
 export interface Started {
-  readonly program: Launched.Home["installed"]
+  readonly program: LaunchInfo.Home["installed"]
   /** those of the command */
   readonly args: ReadonlyArray<string>
   readonly env: typeof process.env
@@ -39,13 +39,13 @@ export interface Started {
 }
 
 /** The node as its settings name it. */
-const homeOf = ({ bind, data, dataDir, name, rpc }: NodeConfig, { args, env, program }: Started): Launched.Home => ({
+const homeOf = ({ bind, data, dataDir, name, rpc }: NodeConfig, { args, env, program }: Started): LaunchInfo.Home => ({
   name,
   dataDir: Path.resolve(dataDir),
   args: [...Arguments.without(args, new Set(["key"]))],
   installed: Option.getOrElse(decode(env[variable]), () => program),
   ports: { bind: bind.port, rpc: rpc.port, data: data.port },
-  pageToken: PageAccess.make()
+  pageToken: DashboardAccess.make()
 })
 
 /** Gives the reason where that fails. */
@@ -56,15 +56,15 @@ const becoming = async (
 ): Promise<string> => {
   if (!Fs.existsSync(entry)) return `${entry} is not there`
   const key = config.keys?.[0]
-  const isKept = socket !== undefined && await Become.hold(socket)()
+  const isKept = socket !== undefined && await Reexec.hold(socket)()
   try {
-    return Become.become({
+    return Reexec.become({
       entry,
       args,
       env: {
         ...env,
         [variable]: JSON.stringify({ ...program, counted: true }),
-        ...(isKept ? Become.told : {}),
+        ...(isKept ? Reexec.told : {}),
         ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) })
       }
     })
@@ -75,7 +75,7 @@ const becoming = async (
 
 export interface Resumed<C> {
   readonly config: C
-  readonly home: Launched.Home
+  readonly home: LaunchInfo.Home
   readonly launch?: string | undefined
   /** The version that this node fell back from. */
   readonly crashed?: string | undefined
@@ -93,11 +93,11 @@ export const resume = Effect.fnUntraced(function*<C extends NodeConfig>(
   const { dataDir: root, installed } = home
   const resumedBy = started.env[variable]
   Reflect.deleteProperty(started.env, variable)
-  const last = yield* Effect.promise(() => Served.read(root))
+  const last = yield* Effect.promise(() => ActiveRelease.read(root))
   if (last === undefined) return { config, home }
-  const mustCount = Served.isNewer(last, installed) && Option.isNone(decodeCounted(resumedBy))
+  const mustCount = ActiveRelease.isNewer(last, installed) && Option.isNone(decodeCounted(resumedBy))
   const served = mustCount ? yield* CrashLoop.countStart(root, last) : last
-  const { entry, version } = Served.isNewer(served, installed) ? served : installed
+  const { entry, version } = ActiveRelease.isNewer(served, installed) ? served : installed
   if (version !== started.program.version && (resumedBy === undefined || served !== last)) {
     const problem = yield* Effect.promise(() => becoming(config, { ...started, program: installed }, entry))
     yield* Effect.annotateLogs(

@@ -11,7 +11,7 @@ import * as RpcSchema from "effect/rpc/RpcSchema"
 import * as Schema from "effect/Schema"
 import * as Journal from "./Journal.ts"
 import * as Line from "./Line.ts"
-import { Crowded, LogBook } from "./LogBook.ts"
+import { Crowded, LogStore } from "./LogStore.ts"
 
 const Batch = Schema.Struct({
   lines: Schema.Array(Line.Line),
@@ -37,9 +37,9 @@ export class LogRpc extends RpcGroup.make(
 ) {}
 
 /** For the RPC server of the node. */
-export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof LogRpc>>, never, LogBook> = LogRpc.toLayer(
+export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof LogRpc>>, never, LogStore> = LogRpc.toLayer(
   Effect.gen(function*() {
-    const book = yield* LogBook
+    const book = yield* LogStore
     return LogRpc.of({
       LogHistory: ({ filter, size }) => book.history(filter, size),
       LogFollow: ({ filter, from }) => book.follow(filter, from),

@@ -15,9 +15,9 @@ import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import type * as Peers from "../../peers/Peers.ts"
 import * as Event from "./Event.ts"
-import * as Feed from "./Feed.ts"
 import * as Line from "./Line.ts"
-import type { LogBook } from "./LogBook.ts"
+import type { LogStore } from "./LogStore.ts"
+import * as LogTail from "./LogTail.ts"
 import * as Sources from "./Sources.ts"
 
 /** Characters of past lines that wait for their readers, roughly; one reader gets a quarter of what is left of it. */
@@ -54,7 +54,7 @@ const historyOf = (source: Sources.Source, filter: Line.Filter, size: number) =>
 const make = Effect.gen(function*() {
   const cluster = yield* ClusterManager
   const sourcesOf = yield* Sources.make
-  const feeds = yield* RcMap.make({ lookup: (filter: Line.Filter) => Feed.make({ cluster, sourcesOf, filter }) })
+  const feeds = yield* RcMap.make({ lookup: (filter: Line.Filter) => LogTail.make({ cluster, sourcesOf, filter }) })
   let room = maxHistory
 
   const read = Effect.fn("Logs.read")(function*(
@@ -103,4 +103,4 @@ const make = Effect.gen(function*() {
   return Logs.of({ read })
 })
 
-export const layer: Layer.Layer<Logs, never, ClusterManager | LogBook | Peers.Peers> = Layer.effect(Logs, make)
+export const layer: Layer.Layer<Logs, never, ClusterManager | LogStore | Peers.Peers> = Layer.effect(Logs, make)

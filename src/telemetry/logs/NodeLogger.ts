@@ -9,7 +9,7 @@ import type { LogLevel } from "effect/LogLevel"
 import * as References from "effect/References"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Line from "./Line.ts"
-import type { LogBook } from "./LogBook.ts"
+import type { LogStore } from "./LogStore.ts"
 
 const levels: Readonly<Record<LogLevel, Line.Level>> = {
   All: "trace",
@@ -28,7 +28,7 @@ const maxText = 8192
 const textOf = (value: unknown): string =>
   (typeof value === "string" ? value : Formatter.format(value)).slice(0, maxText)
 
-const logger = (book: LogBook["Service"]) =>
+const logger = (book: LogStore["Service"]) =>
   Logger.make<unknown, void>(({ cause, date, fiber, logLevel, message }) => {
     const [text = "", ...more] = (Array.isArray(message) ? message : [message]).map(textOf)
     if (text === Executor.logged.line) return
@@ -49,7 +49,7 @@ const logger = (book: LogBook["Service"]) =>
   })
 
 /** Runs `effect`, and everything that it forks, with that logger among the others. */
-export const provide = <A, E, R>(effect: Effect.Effect<A, E, R>, book: LogBook["Service"]): Effect.Effect<A, E, R> =>
+export const provide = <A, E, R>(effect: Effect.Effect<A, E, R>, book: LogStore["Service"]): Effect.Effect<A, E, R> =>
   Effect.flatMap(
     Logger.CurrentLoggers,
     (loggers) => Effect.provideService(effect, Logger.CurrentLoggers, new Set([...loggers, logger(book)]))

@@ -11,8 +11,8 @@ import * as Discovery from "../../membership/Discovery.ts"
 import * as Peers from "../../peers/Peers.ts"
 import * as Event from "./Event.ts"
 import type * as Line from "./Line.ts"
-import { type Batch, LogBook } from "./LogBook.ts"
 import { LogRpc } from "./LogRpc.ts"
+import { type Batch, LogStore } from "./LogStore.ts"
 
 type Client = Peers.Client<RpcGroup.Rpcs<typeof LogRpc>>
 
@@ -34,7 +34,7 @@ const reasonOf = (cause: Cause.Cause<unknown>): string => {
 
 /** Those of a view. */
 export const make = Effect.gen(function*() {
-  const book = yield* LogBook
+  const book = yield* LogStore
   const clients = yield* Peers.clientsOf(LogRpc)
   const remote = <A, E>(member: ClusterView.MemberView, use: (client: Client) => Stream.Stream<A, E>) =>
     Stream.unwrap(Effect.gen(function*() {

@@ -11,7 +11,7 @@ import * as Layer from "effect/Layer"
 import type * as OtlpExporter from "effect/observability/OtlpExporter"
 import * as OtlpMetrics from "effect/observability/OtlpMetrics"
 import * as OtlpTracer from "effect/observability/OtlpTracer"
-import { Complaints } from "../../membership/Complaints.ts"
+import { LogThrottle } from "../../membership/LogThrottle.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as CollectorClient from "./CollectorClient.ts"
 import { type Protocol, type Settings, type Signal, timeoutMs } from "./OtelSettings.ts"
@@ -26,7 +26,7 @@ export type Log = (message: string, fields: Readonly<Record<string, unknown>>) =
 
 /** Says once a minute that a collector does not take what it is sent. */
 const complainer = (log: Log): Complain => {
-  const complaints = new Complaints()
+  const complaints = new LogThrottle()
   return (trouble) => {
     if (complaints.due(trouble.collector, performance.now())) {
       log("the collector of telemetry does not accept data", trouble)

@@ -10,12 +10,12 @@ import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import process from "node:process"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
-import * as DataFolder from "../../os/DataFolder.ts"
+import * as DataDirectory from "../../os/DataDirectory.ts"
 import { Infrastructure, InfrastructureError, type Launch, type Launched } from "../Infrastructure.ts"
-import { attempt, refuse } from "./Attempt.ts"
-import * as Elsewhere from "./Elsewhere.ts"
+import { attempt, refuse } from "./DriverError.ts"
+import * as LaunchEnv from "./LaunchEnv.ts"
 
-export interface Own extends Elsewhere.Own {
+export interface Own extends LaunchEnv.Own {
   readonly command: string
 }
 
@@ -53,7 +53,7 @@ const run = async (
   },
   signal: AbortSignal
 ): Promise<string> => {
-  await DataFolder.make(folder)
+  await DataDirectory.make(folder)
   const own = await Fs.mkdtemp(Path.join(folder, "command-"))
   const [output, errors] = [Path.join(own, "output"), Path.join(own, "errors")]
   const files: Array<Fs.FileHandle> = []
@@ -115,7 +115,7 @@ const make = (own: Own): Infrastructure["Service"] => {
       if ((yield* list).some(({ id }) => id === launch.id)) return
       const { entry, program } = launch.installed
       yield* ask("launch", {
-        ...Elsewhere.variables(own, launch),
+        ...LaunchEnv.variables(own, launch),
         ...(own.ring === undefined ? {} : { SHOAL_KEY: ClusterKey.format(own.ring.primary().secret) }),
         SHOAL_LAUNCH_ID: launch.id,
         SHOAL_REPLACES: launch.replaces,
@@ -123,7 +123,7 @@ const make = (own: Own): Infrastructure["Service"] => {
         SHOAL_VERSION: program.version
       })
     })
-  return Elsewhere.infrastructure({
+  return LaunchEnv.infrastructure({
     name: `command:${command}`,
     by: "master",
     launch,

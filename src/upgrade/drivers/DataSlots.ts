@@ -9,11 +9,11 @@ import { existsSync, realpathSync } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as NodeKeyring from "../../cluster/keys/NodeKeyring.ts"
-import * as DataFolder from "../../os/DataFolder.ts"
-import * as FolderLock from "../../os/FolderLock.ts"
+import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as DirectoryLock from "../../os/DirectoryLock.ts"
 import type { InfrastructureError } from "../Infrastructure.ts"
-import { attempt, refuse } from "./Attempt.ts"
-import * as Launched from "./Launched.ts"
+import { attempt, refuse } from "./DriverError.ts"
+import * as LaunchInfo from "./LaunchInfo.ts"
 
 /** Returns the slot of the data directory `root` that is not `current`. */
 export const other = (root: string, current: string): string =>
@@ -26,8 +26,8 @@ const copyKeyring = async (from: string, to: string): Promise<void> => {
   const ring = await Fs.readFile(Path.join(from, NodeKeyring.path)).catch(() => undefined)
   if (ring === undefined) return
   const file = Path.join(to, NodeKeyring.path)
-  await DataFolder.make(Path.dirname(file))
-  await DataFolder.put(file, ring)
+  await DataDirectory.make(Path.dirname(file))
+  await DataDirectory.put(file, ring)
 }
 
 /** Waits up to four minutes for the previous user of the slot `to` to exit, then copies the keyring there, because the keys given at
@@ -36,8 +36,8 @@ export const prepare = (
   { from, to }: { readonly from: string; readonly to: string }
 ): Effect.Effect<void, InfrastructureError> =>
   Effect.scoped(Effect.gen(function*() {
-    yield* attempt(() => DataFolder.make(to), to)
-    yield* FolderLock.acquire(to).pipe(
+    yield* attempt(() => DataDirectory.make(to), to)
+    yield* DirectoryLock.acquire(to).pipe(
       Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced("250 millis"), times: 960 }),
       Effect.mapError(({ message }) => refuse(message))
     )
@@ -50,20 +50,20 @@ const legacySlot = (root: string): string => `${root}.b`
 const ownsLegacySlot = async (root: string): Promise<boolean> => {
   const launches = Path.join(legacySlot(root), ".launches")
   const ids = await Fs.readdir(launches).catch((): ReadonlyArray<string> => [])
-  return ids.some((id) => Launched.read(Path.join(launches, id, "launch"))?.home?.dataDir === root)
+  return ids.some((id) => LaunchInfo.read(Path.join(launches, id, "launch"))?.home?.dataDir === root)
 }
 
 /** Locks and returns the existing slots other than `current`. */
 export const lockIdle = Effect.fnUntraced(function*(
   root: string,
   current: string
-): Effect.fn.Return<ReadonlyArray<string>, FolderLock.FolderLocked, Scope.Scope> {
+): Effect.fn.Return<ReadonlyArray<string>, DirectoryLock.FolderLocked, Scope.Scope> {
   const legacy = (yield* Effect.promise(() => ownsLegacySlot(root))) ? [legacySlot(root)] : []
   // Compares real paths: the same directory may have been named through a symbolic link.
   const idle = [root, other(root, root), ...legacy].filter((slot) =>
     existsSync(slot) && realpathSync(slot) !== realpathSync(current)
   )
-  for (const slot of idle) yield* FolderLock.acquire(slot)
+  for (const slot of idle) yield* DirectoryLock.acquire(slot)
   return idle
 })
 

@@ -13,13 +13,13 @@ import process from "node:process"
 import * as LocalToken from "../../config/LocalToken.ts"
 import { Infrastructure, InfrastructureError, type Launch, type Launched } from "../Infrastructure.ts"
 import * as RegistryLogin from "../sources/RegistryLogin.ts"
-import * as Api from "./Api.ts"
-import { attempt } from "./Attempt.ts"
+import * as ContainerApi from "./ContainerApi.ts"
 import * as ContainerCopy from "./ContainerCopy.ts"
 import * as DataSlots from "./DataSlots.ts"
-import * as Elsewhere from "./Elsewhere.ts"
+import { attempt } from "./DriverError.ts"
+import * as LaunchEnv from "./LaunchEnv.ts"
 
-export interface Own extends Elsewhere.Own {
+export interface Own extends LaunchEnv.Own {
   /** the socket of the engine */
   readonly socket: string
   /** the container in which this node runs, by id or name */
@@ -34,7 +34,7 @@ const remembered = 8
 
 const nameOf = (id: string): string => `shoal-launch-${id}`
 
-const server = ({ socket }: Pick<Own, "socket">): Api.Server => ({
+const server = ({ socket }: Pick<Own, "socket">): ContainerApi.Server => ({
   name: `the container engine at ${socket}`,
   remedy: "mount its socket into the container, and let the user of the node write to it",
   options: { socketPath: socket, headers: { host: "localhost" } },
@@ -72,9 +72,9 @@ export const lastWords = (log: Uint8Array): string => {
 
 const make = (own: Own): Infrastructure["Service"] => {
   const engine = server(own)
-  const ask = Api.make(engine)
+  const ask = ContainerApi.make(engine)
   const get = <A>(path: string, schema: Schema.Codec<A, unknown>) =>
-    Effect.flatMap(ask({ method: "GET", path }), (answer) => Api.read(engine, schema, answer))
+    Effect.flatMap(ask({ method: "GET", path }), (answer) => ContainerApi.read(engine, schema, answer))
   const stop = (name: string) =>
     ask({
       method: "POST",
@@ -82,10 +82,10 @@ const make = (own: Own): Infrastructure["Service"] => {
       within: Duration.millis(own.patienceMs + 30_000)
     })
   /** Statuses that mean that it is so. */
-  const must = (answer: Api.Answer, ...others: ReadonlyArray<number>) =>
+  const must = (answer: ContainerApi.Answer, ...others: ReadonlyArray<number>) =>
     (answer.status >= 200 && answer.status < 300) || others.includes(answer.status)
       ? Effect.void
-      : Effect.fail(Api.refusal(engine, answer))
+      : Effect.fail(ContainerApi.refusal(engine, answer))
 
   const filters = encodeURIComponent(JSON.stringify({ label: [label] }))
   const found = Effect.map(
@@ -143,10 +143,10 @@ const make = (own: Own): Infrastructure["Service"] => {
       const container = yield* get(`/containers/${own.container}/json`, ContainerCopy.Container)
       const obstacle = ContainerCopy.obstacle(container)
       if (obstacle !== undefined) return yield* new InfrastructureError({ reason: "unsupported", message: obstacle })
-      const image = yield* Elsewhere.imageOf(launch, container.Image, "--infrastructure docker")
+      const image = yield* LaunchEnv.imageOf(launch, container.Image, "--infrastructure docker")
       yield* pull(image)
       const before = yield* get(`/images/${container.Image}/json`, ContainerCopy.Image)
-      const installed = Elsewhere.isFile(own.installed.entry)
+      const installed = LaunchEnv.isFile(own.installed.entry)
         ? { ...own.installed, entry: container.Image }
         : own.installed
       const { dataDir } = own.config
@@ -154,18 +154,18 @@ const make = (own: Own): Infrastructure["Service"] => {
       // Keys travel through the shared volume: `docker inspect` shows the environment.
       if (own.ring !== undefined) yield* DataSlots.prepare(slots)
       yield* attempt(() => LocalToken.copy(slots), slots.to)
-      const env = { ...Elsewhere.variables({ ...own, installed }, launch), SHOAL_DATA_DIR: slots.to }
+      const env = { ...LaunchEnv.variables({ ...own, installed }, launch), SHOAL_DATA_DIR: slots.to }
       const body = ContainerCopy.copy(container, before, { image, env, labels: { [label]: launch.id } })
       const created = yield* ask({ method: "POST", path: `/containers/create?name=${name}`, body })
       yield* must(created, 409)
       const started = yield* ask({ method: "POST", path: `/containers/${name}/start` })
       if (started.status !== 304 && started.status >= 300) {
         yield* ask({ method: "DELETE", path: `/containers/${name}?force=true` })
-        return yield* Api.refusal(engine, started)
+        return yield* ContainerApi.refusal(engine, started)
       }
     })
 
-  return Elsewhere.infrastructure({
+  return LaunchEnv.infrastructure({
     name: "docker",
     by: "node",
     launch,
@@ -181,7 +181,7 @@ export const end = (
   own: Pick<Own, "container" | "patienceMs" | "socket">
 ): Effect.Effect<void, InfrastructureError> =>
   Effect.asVoid(
-    Api.make(server(own))({
+    ContainerApi.make(server(own))({
       method: "POST",
       path: `/containers/${own.container}/stop?t=${Math.ceil(own.patienceMs / 1000)}`,
       within: Duration.millis(own.patienceMs + 30_000)

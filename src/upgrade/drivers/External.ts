@@ -4,14 +4,14 @@ import * as Layer from "effect/Layer"
 import process from "node:process"
 import type { Releases } from "../../config/NodeConfig.ts"
 import { Infrastructure, type InfrastructureError } from "../Infrastructure.ts"
+import * as ActiveRelease from "./ActiveRelease.ts"
 import * as Command from "./Command.ts"
 import * as Docker from "./Docker.ts"
-import type * as Elsewhere from "./Elsewhere.ts"
 import * as Kubernetes from "./Kubernetes.ts"
 import * as Objects from "./KubernetesObjects.ts"
-import * as Launched from "./Launched.ts"
+import type * as LaunchEnv from "./LaunchEnv.ts"
+import * as LaunchInfo from "./LaunchInfo.ts"
 import * as Processes from "./Processes.ts"
-import * as Served from "./Served.ts"
 
 export interface External {
   readonly layer: Layer.Layer<Infrastructure>
@@ -35,7 +35,7 @@ const unable = (error: InfrastructureError): Layer.Layer<Infrastructure> => {
 /** Undefined for the kinds that start processes on this machine. */
 export const of = (
   kind: Releases["infrastructure"],
-  own: Elsewhere.Own & { readonly patienceMs: number }
+  own: LaunchEnv.Own & { readonly patienceMs: number }
 ): External | undefined => {
   if (kind === "docker") {
     const docker = Effect.map(Docker.ownContainer, (container) => ({ ...own, container, socket: dockerSocket() }))
@@ -54,11 +54,11 @@ export const of = (
 export const launched = (
   env: typeof process.env,
   dataDir: string
-): Effect.Effect<Launched.Launched | undefined, InfrastructureError> =>
+): Effect.Effect<LaunchInfo.LaunchInfo | undefined, InfrastructureError> =>
   Effect.gen(function*() {
-    const isPod = env[Launched.variable] === Objects.variable.value
-    const told = Launched.take(env)
+    const isPod = env[LaunchInfo.variable] === Objects.variable.value
+    const told = LaunchInfo.take(env)
     if (!isPod) return told
-    const served = yield* Effect.promise(() => Served.read(dataDir))
+    const served = yield* Effect.promise(() => ActiveRelease.read(dataDir))
     return served === undefined ? yield* Effect.flatMap(Kubernetes.here(env), Kubernetes.claim) : undefined
   })

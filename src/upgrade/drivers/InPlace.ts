@@ -12,14 +12,14 @@ import process from "node:process"
 import type { NodeConfig } from "../../config/NodeConfig.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import { formatAddress } from "../../membership/Transport.ts"
-import * as DataFolder from "../../os/DataFolder.ts"
+import * as DataDirectory from "../../os/DataDirectory.ts"
 import type { Address } from "../../swim/Member.ts"
 import { Infrastructure, type Launched as Found } from "../Infrastructure.ts"
 import * as Arguments from "./Arguments.ts"
-import { attempt, refuse } from "./Attempt.ts"
-import * as Become from "./Become.ts"
-import * as Complaint from "./Complaint.ts"
-import * as Launched from "./Launched.ts"
+import { attempt, refuse } from "./DriverError.ts"
+import * as LaunchInfo from "./LaunchInfo.ts"
+import * as Preflight from "./Preflight.ts"
+import * as Reexec from "./Reexec.ts"
 
 /** What this process becomes when its node has left. */
 export interface Successor {
@@ -31,7 +31,7 @@ export interface Successor {
 /** The node that restarts. */
 export interface Own {
   readonly config: NodeConfig
-  readonly home: Launched.Home
+  readonly home: LaunchInfo.Home
   /** where others reach it: it stays there, also where its settings take any port */
   readonly gossip: Address
   /** the launch by which it runs its present program */
@@ -55,14 +55,14 @@ const begin = async (own: Own, entry: string, file: string, give: (() => Promise
     bind: formatAddress(config.bind.port === 0 ? { ...config.bind, port: own.gossip.port } : config.bind)
   }
   const isKept = give !== undefined && await give()
-  return Become.become({
+  return Reexec.become({
     entry,
     args: Arguments.replace(home.args, settings),
     env: {
       ...process.env,
       ...manager,
-      [Launched.variable]: file,
-      ...isKept ? Become.told : {},
+      [LaunchInfo.variable]: file,
+      ...isKept ? Reexec.told : {},
       ...key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) }
     }
   })
@@ -75,7 +75,7 @@ const listIn = (root: string, { launch, successor }: Own): ReadonlyArray<Found> 
   return all.slice(0, remembered).map(({ id }) =>
     id === launch || id === successor.next?.id
       ? { id, state: "running" }
-      : { id, state: "ended", detail: Launched.wordsOf(Path.join(root, id)) ?? "its process ended" }
+      : { id, state: "ended", detail: LaunchInfo.wordsOf(Path.join(root, id)) ?? "its process ended" }
   )
 }
 
@@ -92,14 +92,14 @@ export const layer = (own: Own): Layer.Layer<Infrastructure> =>
           const folder = Path.join(root, id)
           if (successor.next !== undefined || Fs.existsSync(folder)) return
           if (process.execve === undefined) throw refuse("this system cannot replace the program of a process")
-          const complaint = await Complaint.of(entry)
+          const complaint = await Preflight.of(entry)
           if (complaint !== undefined) throw refuse(complaint)
-          await DataFolder.make(folder)
+          await DataDirectory.make(folder)
           const file = Path.join(folder, "launch")
-          const told: Launched.Launched = { id, replaces, home, isInPlace: true }
-          await DataFolder.put(file, JSON.stringify(told))
+          const told: LaunchInfo.LaunchInfo = { id, replaces, home, isInPlace: true }
+          await DataDirectory.put(file, JSON.stringify(told))
           const socket = http()
-          const give = socket === undefined ? undefined : Become.hold(socket)
+          const give = socket === undefined ? undefined : Reexec.hold(socket)
           successor.next = { id, begin: () => begin(own, entry, file, give) }
         }),
       list: attempt(async () => listIn(root, own)),

@@ -14,14 +14,14 @@ import { hostname } from "node:os"
 import * as Path from "node:path"
 import type process from "node:process"
 import { Infrastructure, InfrastructureError, type Launch, type Launched as Found } from "../Infrastructure.ts"
-import * as Api from "./Api.ts"
-import { refuse } from "./Attempt.ts"
-import * as Elsewhere from "./Elsewhere.ts"
+import * as ContainerApi from "./ContainerApi.ts"
+import { refuse } from "./DriverError.ts"
 import * as Objects from "./KubernetesObjects.ts"
-import type * as Launched from "./Launched.ts"
+import * as LaunchEnv from "./LaunchEnv.ts"
+import type * as LaunchInfo from "./LaunchInfo.ts"
 
 export interface Place {
-  readonly server: Api.Server
+  readonly server: ContainerApi.Server
   readonly namespace: string
   /** the pod of this node */
   readonly pod: string
@@ -44,7 +44,7 @@ export const here = (env: typeof process.env): Effect.Effect<Place, Infrastructu
         port: env["KUBERNETES_SERVICE_PORT"],
         ca: await text("ca.crt")
       }
-      const server: Api.Server = {
+      const server: ContainerApi.Server = {
         name: "the API of Kubernetes",
         remedy: "see whether the pods may reach it",
         options,
@@ -62,11 +62,15 @@ export const here = (env: typeof process.env): Effect.Effect<Place, Infrastructu
 
 /** What this module asks for, each with its answer as it came: what is not understood is kept. */
 const client = ({ namespace, server }: Place) => {
-  const ask = Api.make(server)
+  const ask = ContainerApi.make(server)
   const pods = `/api/v1/namespaces/${namespace}/pods`
   const deployments = `/apis/apps/v1/namespaces/${namespace}/deployments`
-  const read = <A>(schema: Schema.Schema<A>, answer: Api.Answer) =>
-    Effect.filterOrFail(Api.read(server, Schema.Unknown, answer), Schema.is(schema), () => Api.misunderstood(server))
+  const read = <A>(schema: Schema.Schema<A>, answer: ContainerApi.Answer) =>
+    Effect.filterOrFail(
+      ContainerApi.read(server, Schema.Unknown, answer),
+      Schema.is(schema),
+      () => ContainerApi.misunderstood(server)
+    )
   const patch = (path: string, body: unknown) =>
     ask({ method: "PATCH", path, body, type: "application/merge-patch+json" })
   return {
@@ -101,12 +105,13 @@ const client = ({ namespace, server }: Place) => {
 class Changed extends Schema.TaggedError<Changed>()("Changed", {}) {}
 
 /** Done, or to be made again because the object has changed meanwhile. */
-const written = ({ server }: Place) => (answer: Api.Answer): Effect.Effect<void, Changed | InfrastructureError> =>
-  answer.status === 409 ?
-    Effect.fail(new Changed())
-    : answer.status >= 300 ?
-    Effect.fail(Api.refusal(server, answer))
-    : Effect.void
+const written =
+  ({ server }: Place) => (answer: ContainerApi.Answer): Effect.Effect<void, Changed | InfrastructureError> =>
+    answer.status === 409 ?
+      Effect.fail(new Changed())
+      : answer.status >= 300 ?
+      Effect.fail(ContainerApi.refusal(server, answer))
+      : Effect.void
 
 const repeated = <A>(change: Effect.Effect<A, Changed | InfrastructureError>): Effect.Effect<A, InfrastructureError> =>
   change.pipe(
@@ -119,7 +124,7 @@ const unknownContainer = ({ metadata }: Objects.Deployment): InfrastructureError
     `cannot tell which container of the Deployment ${metadata.name} runs Shoal: name it in the pod annotation ${Objects.containerAnnotation}`
   )
 
-const make = (own: Elsewhere.Own, place: Place): Infrastructure["Service"] => {
+const make = (own: LaunchEnv.Own, place: Place): Infrastructure["Service"] => {
   const api = client(place)
   const done = written(place)
   const { self, shrink } = parts(place)
@@ -128,7 +133,7 @@ const make = (own: Elsewhere.Own, place: Place): Infrastructure["Service"] => {
     repeated(Effect.gen(function*() {
       const { deployment, pod } = yield* self
       const ownImage = Objects.imageOf(pod, deployment) ?? (yield* unknownContainer(deployment))
-      const image = yield* Elsewhere.imageOf({ installed }, ownImage, "--infrastructure kubernetes")
+      const image = yield* LaunchEnv.imageOf({ installed }, ownImage, "--infrastructure kubernetes")
       if (!Objects.takesTurns(deployment)) {
         return yield* refuse(
           `the Deployment ${deployment.metadata.name} needs the label "turn" in its selector and its pods, as in examples/kubernetes/shoal.yaml`
@@ -137,7 +142,7 @@ const make = (own: Elsewhere.Own, place: Place): Infrastructure["Service"] => {
       const next = yield* api.deployment(Objects.other(deployment.metadata.name))
       const both = next === undefined ? [deployment] : [deployment, next]
       if (both.some((one) => Objects.entriesOf(one).some((entry) => entry.id === id))) return
-      const former = Elsewhere.isFile(own.installed.entry) ? { ...own.installed, entry: ownImage } : own.installed
+      const former = LaunchEnv.isFile(own.installed.entry) ? { ...own.installed, entry: ownImage } : own.installed
       const entry: Objects.Entry = { id, replaces, name, installed: former }
       const target = both.find((one) => Objects.nodeOf(one)?.image === image)
       if (target !== undefined && (target === deployment || (target.spec.replicas ?? 1) > 0)) {
@@ -187,7 +192,7 @@ const make = (own: Elsewhere.Own, place: Place): Infrastructure["Service"] => {
 
   // Both change the same two Deployments.
   const turns = Semaphore.makeUnsafe(1)
-  return Elsewhere.infrastructure({
+  return LaunchEnv.infrastructure({
     name: "kubernetes",
     by: "master",
     launch,
@@ -222,7 +227,7 @@ const parts = (place: Place) => {
   return { self, shrink }
 }
 
-export const layer = (own: Elsewhere.Own, place: Place): Layer.Layer<Infrastructure> =>
+export const layer = (own: LaunchEnv.Own, place: Place): Layer.Layer<Infrastructure> =>
   Layer.sync(Infrastructure, () => make(own, place))
 
 /** Ends the pod of this node, which would be started again if the node ended by itself. */
@@ -237,7 +242,7 @@ export const end = (place: Place): Effect.Effect<never, InfrastructureError> => 
 }
 
 /** Which node this pod is to become: it takes the first entry that no other pod has. None for one that only replaces a lost pod. */
-export const claim = (place: Place): Effect.Effect<Launched.Launched | undefined, InfrastructureError> => {
+export const claim = (place: Place): Effect.Effect<LaunchInfo.LaunchInfo | undefined, InfrastructureError> => {
   const api = client(place)
   const { self } = parts(place)
   return repeated(Effect.gen(function*() {

@@ -15,21 +15,21 @@ import { setTimeout as sleep } from "node:timers/promises"
 import type { NodeConfig } from "../../config/NodeConfig.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import { formatAddress } from "../../membership/Transport.ts"
-import * as DataFolder from "../../os/DataFolder.ts"
-import * as ProcessMark from "../../os/ProcessMark.ts"
+import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as ProcessIdentity from "../../os/ProcessIdentity.ts"
 import type { Address } from "../../swim/Member.ts"
 import { Infrastructure, type Launch, type Launched as Found } from "../Infrastructure.ts"
 import * as Arguments from "./Arguments.ts"
-import { attempt, refuse } from "./Attempt.ts"
-import * as Complaint from "./Complaint.ts"
 import * as DataSlots from "./DataSlots.ts"
-import * as Launched from "./Launched.ts"
+import { attempt, refuse } from "./DriverError.ts"
+import * as LaunchInfo from "./LaunchInfo.ts"
 import * as Ports from "./Ports.ts"
+import * as Preflight from "./Preflight.ts"
 
 /** The node that launches. */
 export interface Own {
   readonly config: NodeConfig
-  readonly home: Launched.Home
+  readonly home: LaunchInfo.Home
   readonly gossip: Address
   /** The descriptor of the socket on which clients reach it now. */
   readonly http: () => number | undefined
@@ -99,12 +99,12 @@ const start = async (
     throw refuse(`the program ${entry} is not there`)
   })
   const settings = await settingsOf(own, launch.name)
-  await DataFolder.make(folder)
+  await DataDirectory.make(folder)
   const file = Path.join(folder, "launch")
   const http = own.http()
   const socket = http === undefined ? {} : { socket: 3 }
-  const told: Launched.Launched = { id: launch.id, replaces: launch.replaces, home: own.home, ...socket }
-  await DataFolder.put(file, JSON.stringify(told))
+  const told: LaunchInfo.LaunchInfo = { id: launch.id, replaces: launch.replaces, home: own.home, ...socket }
+  await DataDirectory.put(file, JSON.stringify(told))
   const args = [...Arguments.replace(own.home.args, settings), `--join=${formatAddress(own.gossip)}`]
   const ended = spawned(own, { folder, entry, args, file, http })
   onStarted(ended)
@@ -136,7 +136,7 @@ const settingsOf = async (own: Own, name: string): Promise<Readonly<Record<strin
 const environment = ({ config }: Own, file: string) => {
   const { npm_lifecycle_event: _, ...env } = process.env
   const key = config.keys?.[0]
-  return { ...env, [Launched.variable]: file, ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) }) }
+  return { ...env, [LaunchInfo.variable]: file, ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) }) }
 }
 
 /** Resolves when it has ended and that is written down. */
@@ -171,16 +171,16 @@ const writeEnd = (folder: string, text: string): Promise<void> =>
 
 /** A program that cannot even tell its version has left no words. */
 const explain = async (folder: string, entry: string, how: string): Promise<void> => {
-  const words = how === "exit 0" || Launched.wordsOf(folder) !== undefined ? undefined : await Complaint.of(entry)
+  const words = how === "exit 0" || LaunchInfo.wordsOf(folder) !== undefined ? undefined : await Preflight.of(entry)
   await writeEnd(folder, words === undefined ? how : `${how}: ${words}`)
 }
 
 /** The process of a launch, once there is one. */
-const markIn = async (folder: string): Promise<ProcessMark.ProcessMark | undefined> => {
+const markIn = async (folder: string): Promise<ProcessIdentity.ProcessIdentity | undefined> => {
   const text = await Fs.readFile(Path.join(folder, "process"), "utf8").catch(() => "")
   const [pid = "", boot = "", stat = "", end] = text.split("\n")
   return /^[1-9]\d*$/.test(pid) && end !== undefined
-    ? { pid: Number(pid), boot, started: stat === "" ? "" : ProcessMark.parseStat(stat).started }
+    ? { pid: Number(pid), boot, started: stat === "" ? "" : ProcessIdentity.parseStat(stat).started }
     : undefined
 }
 
@@ -202,24 +202,24 @@ const look = async (
   folder: string,
   { ended, id, mark }: {
     readonly id: string
-    readonly mark: ProcessMark.ProcessMark | undefined
+    readonly mark: ProcessIdentity.ProcessIdentity | undefined
     readonly ended: Promise<unknown> | undefined
   }
 ): Promise<Found | undefined> => {
-  if (mark !== undefined && await ProcessMark.isRunning(mark)) return { id, state: "running" }
+  if (mark !== undefined && await ProcessIdentity.isRunning(mark)) return { id, state: "running" }
   if (mark !== undefined) await ended
   const how = await Fs.readFile(Path.join(folder, "end"), "utf8").catch(() => undefined)
   if (how === undefined && mark === undefined) return undefined
-  const words = Launched.wordsOf(folder)
+  const words = LaunchInfo.wordsOf(folder)
   return { id, state: "ended", detail: [how ?? "its process is gone", words].filter((text) => text).join(": ") }
 }
 
 const end = async (folder: string, patienceMs: number): Promise<void> => {
   const mark = await markIn(folder)
-  if (mark === undefined || !await ProcessMark.isRunning(mark)) return
+  if (mark === undefined || !await ProcessIdentity.isRunning(mark)) return
   const until = performance.now() + patienceMs
   signal(mark.pid, "SIGTERM")
-  while (await ProcessMark.isRunning(mark)) {
+  while (await ProcessIdentity.isRunning(mark)) {
     if (performance.now() > until) signal(mark.pid, "SIGKILL")
     await sleep(pollMs)
   }

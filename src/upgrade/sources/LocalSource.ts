@@ -9,9 +9,9 @@ import { createReadStream } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as SystemError from "../../os/SystemError.ts"
-import type { Program } from "../Program.ts"
+import type { Release } from "../Release.ts"
 import { SourceError } from "../ReleaseSource.ts"
-import type { List, Offer } from "./Offer.ts"
+import type { Candidate, List } from "./Candidate.ts"
 import * as Package from "./Package.ts"
 import * as Signature from "./Signature.ts"
 
@@ -46,7 +46,7 @@ const readSmall = (path: string, maxBytes: number): Promise<Uint8Array | undefin
     .catch(() => undefined)
 
 /** Streams an archive to learn what its signature covers. Nothing is extracted until that signature has been checked. */
-const identify = Effect.fnUntraced(function*(path: string): Effect.fn.Return<Program, SourceError> {
+const identify = Effect.fnUntraced(function*(path: string): Effect.fn.Return<Release, SourceError> {
   yield* checkSize(path)
   yield* attempt(path, () => Fs.access(path, Fs.constants.R_OK))
   const chunks = (): AsyncIterable<Uint8Array> => createReadStream(path, { end: Package.maxArchive })
@@ -76,11 +76,11 @@ export const read = (
 
 interface Archive {
   readonly state: string
-  readonly release: Result.Result<Offer, SourceError>
+  readonly release: Result.Result<Candidate, SourceError>
 }
 
 /** With the signature that lies beside it as `PATH.sig`. */
-const signed = (program: Program): Effect.Effect<Program> =>
+const signed = (program: Release): Effect.Effect<Release> =>
   Effect.promise(async () => {
     const bytes = await readSmall(`${program.location}.sig`, longestSignature)
     return bytes === undefined
@@ -100,7 +100,7 @@ export const make = (source: string): List => {
     }))
   }
 
-  const folder = (path: string): Effect.Effect<Offer | undefined> =>
+  const folder = (path: string): Effect.Effect<Candidate | undefined> =>
     Effect.promise(async () => {
       for (const inside of packageFolders) {
         const own = Path.join(path, inside)
@@ -120,7 +120,7 @@ export const make = (source: string): List => {
   })
 
   return Effect.gen(function*() {
-    const offers: Array<Offer> = []
+    const offers: Array<Candidate> = []
     const problems: Array<SourceError> = []
     const seen = new Map<string, Archive>()
     const own = yield* folder(source)

@@ -11,13 +11,13 @@ import { homedir } from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import * as TextFile from "../../os/TextFile.ts"
-import type { Program } from "../Program.ts"
+import type { Release } from "../Release.ts"
 import { SourceError } from "../ReleaseSource.ts"
+import type { List } from "./Candidate.ts"
 import * as Http from "./Http.ts"
 import * as Network from "./Network.ts"
 import * as NpmConfig from "./NpmConfig.ts"
 import * as NpmPackage from "./NpmPackage.ts"
-import type { List } from "./Offer.ts"
 import * as Package from "./Package.ts"
 
 /** The versions of a package with a long history. */
@@ -83,7 +83,7 @@ export const fetchArchive = (
 const programOf = (
   { integrity, tarball, version }: NpmPackage.Published,
   access: Access
-): Effect.Effect<Program, SourceError> =>
+): Effect.Effect<Release, SourceError> =>
   Effect.gen(function*() {
     const expected = NpmPackage.hashOf(integrity)
     const name = `the tarball of release ${version}`
@@ -107,7 +107,7 @@ const programOf = (
 export const make = (name: string, environment: NpmConfig.Environment): List => {
   const access = { environment, npmPackage: name }
   const ask = Http.remembering()
-  const programs = new Map<string, Program>()
+  const programs = new Map<string, Release>()
   return Effect.gen(function*() {
     const config = yield* configuration(environment)
     const registry = NpmConfig.registryOf(config, name)

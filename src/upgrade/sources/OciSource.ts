@@ -5,10 +5,10 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import type { Program } from "../Program.ts"
+import type { Release } from "../Release.ts"
 import { SourceError } from "../ReleaseSource.ts"
+import type { List } from "./Candidate.ts"
 import * as OciRegistry from "./OciRegistry.ts"
-import type { List } from "./Offer.ts"
 import * as Package from "./Package.ts"
 import * as Policy from "./Policy.ts"
 import * as RegistryHeaders from "./RegistryHeaders.ts"
@@ -85,7 +85,7 @@ export const make = (place: OciRegistry.Place): List => {
       const version = Policy.textOf(tag)
       return Option.isNone(version) ? [] : [{
         version: version.value,
-        program: Effect.map(digestOf(registry, repository, tag), (digest): Program => ({
+        program: Effect.map(digestOf(registry, repository, tag), (digest): Release => ({
           version: version.value,
           digest,
           location: `oci://${host}/${repository}@${digest}`

@@ -4,7 +4,7 @@
  * openssl writes them. */
 import * as Result from "effect/Result"
 import { createPublicKey, type KeyObject, verify } from "node:crypto"
-import type { Program } from "../Program.ts"
+import type { Release } from "../Release.ts"
 import { SourceError } from "../ReleaseSource.ts"
 
 /** What stands in the DER form before the 32 bytes of the key. */
@@ -29,7 +29,7 @@ export const keyOf = (text: string): KeyObject | undefined => {
 }
 
 /** The text that is signed: one line. */
-const message = ({ digest, version }: Program): string => `shoal ${version} ${digest}`
+const message = ({ digest, version }: Release): string => `shoal ${version} ${digest}`
 
 /** A signature as a file holds it: 64 bytes, or base64 in whatever lines. */
 export const textOf = (bytes: Uint8Array): string =>
@@ -37,7 +37,7 @@ export const textOf = (bytes: Uint8Array): string =>
 
 const refuse = (text: string) => Result.fail(new SourceError({ reason: "signature", message: text }))
 
-export const check = (program: Program, key: KeyObject | undefined): Result.Result<Program, SourceError> => {
+export const check = (program: Release, key: KeyObject | undefined): Result.Result<Release, SourceError> => {
   if (key === undefined) return Result.succeed(program)
   const { signature, version } = program
   if (signature === undefined) {

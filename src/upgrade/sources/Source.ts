@@ -9,19 +9,19 @@ import * as Option from "effect/Option"
 import type { KeyObject } from "node:crypto"
 import * as Path from "node:path"
 import process from "node:process"
-import type { Program } from "../Program.ts"
+import type { Release } from "../Release.ts"
 import { type Installed, ReleaseSource, SourceError } from "../ReleaseSource.ts"
-import * as Delivery from "./Delivery.ts"
+import type { Candidate, List } from "./Candidate.ts"
+import * as Download from "./Download.ts"
 import * as Http from "./Http.ts"
 import * as LocalSource from "./LocalSource.ts"
 import * as ManifestSource from "./ManifestSource.ts"
 import * as Network from "./Network.ts"
 import * as NpmSource from "./NpmSource.ts"
 import * as OciSource from "./OciSource.ts"
-import type { List, Offer } from "./Offer.ts"
 import * as Policy from "./Policy.ts"
 import * as Poll from "./Poll.ts"
-import * as Programs from "./Programs.ts"
+import * as ReleaseCache from "./ReleaseCache.ts"
 import * as Signature from "./Signature.ts"
 
 export interface Settings {
@@ -51,9 +51,9 @@ const general = new Set<SourceError["reason"]>(["unreachable", "unauthorized", "
 
 /** The first release that can be used. */
 const firstOf = (
-  releases: ReadonlyArray<Effect.Effect<Program, SourceError>>,
+  releases: ReadonlyArray<Effect.Effect<Release, SourceError>>,
   problems: ReadonlyArray<SourceError>
-): Effect.Effect<Option.Option<Program>, SourceError> =>
+): Effect.Effect<Option.Option<Release>, SourceError> =>
   Effect.gen(function*() {
     const all: Array<SourceError> = []
     for (const release of releases.slice(0, tries)) {
@@ -97,22 +97,22 @@ const make = (settings: Settings): Effect.Effect<ReleaseSource["Service"], Sourc
     const { environment = process.env, folder, key, policy } = settings
     const { isRemote, list, name } = formOf(settings)
     const publicKey = key === undefined ? undefined : yield* keyOf(key)
-    const checked = (program: Program) => Effect.fromResult(Signature.check(program, publicKey))
+    const checked = (program: Release) => Effect.fromResult(Signature.check(program, publicKey))
 
-    const choose = (pick: (offers: ReadonlyArray<Offer>) => ReadonlyArray<Offer>) =>
+    const choose = (pick: (offers: ReadonlyArray<Candidate>) => ReadonlyArray<Candidate>) =>
       Effect.flatMap(
         list,
         ({ offers, problems }) => firstOf(pick(offers).map(({ program }) => Effect.flatMap(program, checked)), problems)
       )
 
-    const install = Effect.fnUntraced(function*(program: Program): Effect.fn.Return<Installed, SourceError> {
+    const install = Effect.fnUntraced(function*(program: Release): Effect.fn.Return<Installed, SourceError> {
       yield* checked(program)
-      const installed = yield* Programs.find(folder, program)
+      const installed = yield* ReleaseCache.find(folder, program)
       if (installed !== undefined) return installed
-      const found = yield* Delivery.fetch(program, { environment, npmPackage: npmPackageOf(settings.source) })
+      const found = yield* Download.fetch(program, { environment, npmPackage: npmPackageOf(settings.source) })
       return "image" in found
         ? { program, entry: found.image }
-        : yield* Programs.install(folder, program, found)
+        : yield* ReleaseCache.install(folder, program, found)
     })
 
     return ReleaseSource.of({
@@ -122,7 +122,7 @@ const make = (settings: Settings): Effect.Effect<ReleaseSource["Service"], Sourc
         choose((offers) => Policy.allowed(offers.filter(({ isManual }) => isManual !== true), { policy, running })),
       find: (version) => choose((offers) => Policy.named(offers, version)),
       install,
-      keep: (programs) => Programs.keep(folder, programs)
+      keep: (programs) => ReleaseCache.keep(folder, programs)
     })
   })
 

@@ -8,15 +8,15 @@ import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import { hash } from "node:crypto"
 import * as Archive from "../../../src/admin/backup/Archive.ts"
-import type { SavedFunction } from "../../../src/admin/backup/BackupShapes.ts"
-import * as Files from "../../../src/functions/Files.ts"
+import type { SavedFunction } from "../../../src/admin/backup/BackupSchemas.ts"
+import * as AssetIndex from "../../../src/functions/AssetIndex.ts"
 import * as Manifest from "../../../src/functions/Manifest.ts"
 
 const sha = (content: string | Uint8Array): string => hash("sha256", content)
 const name = Manifest.FunctionName.make("site")
 const part = new TextEncoder().encode("asset ".repeat(80))
 const code = new TextEncoder().encode("export default () => 1")
-const index = Files.encode({
+const index = AssetIndex.encode({
   entry: "index.js",
   parts: [{ digest: sha(part), size: part.length }],
   files: [{ path: "index.js", slices: [[0, 0, part.length]] }]

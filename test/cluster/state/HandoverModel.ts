@@ -4,9 +4,9 @@
  * acknowledged write and may be elected when a master has crashed), a network that is a set of messages (each may be
  * delivered any number of times, in any order, or never), clocks that run apart, writes that begin and end. `actions`
  * gives what can happen next; states are immutable, so all of them can be walked. */
-import * as Handover from "../../../src/cluster/state/Handover.ts"
 import type * as HandoverEvent from "../../../src/cluster/state/HandoverEvent.ts"
 import type { Message } from "../../../src/cluster/state/HandoverMessage.ts"
+import * as HandoverState from "../../../src/cluster/state/HandoverState.ts"
 import * as Reign from "../../../src/cluster/state/Reign.ts"
 import * as Member from "../../../src/swim/Member.ts"
 
@@ -31,7 +31,7 @@ const reignOf = (name: Name, epoch: number, kind: Reign.Kind): Reign.Reign => ({
 
 interface Node {
   readonly up: boolean
-  readonly hand: Handover.Handover
+  readonly hand: HandoverState.Handover
   readonly reign: Reign.Reign
   readonly now: number
   /** the writes it has, as bits */
@@ -77,10 +77,10 @@ export interface Budget {
 
 /** The rules under test; a mutant replaces one. */
 export interface Rules {
-  readonly step: typeof Handover.step
-  readonly isOpen: (hand: Handover.Handover) => boolean
+  readonly step: typeof HandoverState.step
+  readonly isOpen: (hand: HandoverState.Handover) => boolean
   /** whether a target may write before it reigns */
-  readonly eager: (hand: Handover.Handover) => boolean
+  readonly eager: (hand: HandoverState.Handover) => boolean
   /** the old master may take the target for gone */
   readonly deems: (state: State) => boolean
   readonly drains: (state: State) => boolean
@@ -88,21 +88,21 @@ export interface Rules {
 }
 
 export const rules: Rules = {
-  step: Handover.step,
-  isOpen: Handover.isOpen,
+  step: HandoverState.step,
+  isOpen: HandoverState.isOpen,
   eager: () => false,
   deems: (state) => !state.T.up,
   drains: (state) => state.flying === 0,
   loads: true
 }
 
-const params: Handover.Params = { resend: 1, prepareWithin: 2, closeWithin: 2, silence: 3 }
+const params: HandoverState.Params = { resend: 1, prepareWithin: 2, closeWithin: 2, silence: 3 }
 
 export const initial = (): State => {
   const reign = reignOf("O", 1, "plain")
   const node = (name: Side): Node => ({
     up: true,
-    hand: Handover.make(runs[name], params),
+    hand: HandoverState.make(runs[name], params),
     reign,
     now: 0,
     has: 0
@@ -352,7 +352,7 @@ const elections = (state: State): Array<Action> => {
 const ticks = (state: State, using: Rules): Array<Action> =>
   (["O", "T"] as const).flatMap((side) => {
     const node = state[side]
-    const at = Handover.nextWake(node.hand)
+    const at = HandoverState.nextWake(node.hand)
     if (!node.up || at === Number.POSITIVE_INFINITY) return []
     return [{
       name: `time passes at ${side}`,

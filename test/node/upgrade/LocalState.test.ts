@@ -7,8 +7,8 @@ import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import * as CrashLoop from "../../../src/node/upgrade/CrashLoop.ts"
 import * as LocalState from "../../../src/node/upgrade/LocalState.ts"
-import * as FolderLock from "../../../src/os/FolderLock.ts"
-import * as Served from "../../../src/upgrade/drivers/Served.ts"
+import * as DirectoryLock from "../../../src/os/DirectoryLock.ts"
+import * as ActiveRelease from "../../../src/upgrade/drivers/ActiveRelease.ts"
 
 const put = (file: string, text = ""): string => {
   Fs.mkdirSync(Path.dirname(file), { recursive: true })
@@ -28,7 +28,7 @@ const upgraded = Effect.gen(function*() {
   put(`${node.dataDir}/records/live`)
   yield* LocalState.takeOver(home, node)
   const start = Effect.gen(function*() {
-    const served = yield* Effect.promise(() => Served.read(root))
+    const served = yield* Effect.promise(() => ActiveRelease.read(root))
     assert.isDefined(served)
     return (yield* CrashLoop.countStart(root, served)).version
   })
@@ -62,7 +62,7 @@ describe("a release that keeps crashing", () => {
         yield* event
       }
       assert.notInclude(yield* starts(1), "1.0.0")
-      yield* FolderLock.acquire(node.dataDir)
+      yield* DirectoryLock.acquire(node.dataDir)
       assert.notInclude(yield* starts(4), "1.0.0")
     }))
 })
@@ -74,7 +74,7 @@ describe("the data directory after an upgrade", () => {
       const files = ["records/stale", "next/records/live", "cluster.key"].map((name) => put(`${root}/${name}`))
       const finalize = LocalState.settle(home, node, { final: true })
       yield* LocalState.settle(home, node, { final: false })
-      assert.isFalse(yield* Effect.scoped(Effect.andThen(FolderLock.acquire(root), finalize)))
+      assert.isFalse(yield* Effect.scoped(Effect.andThen(DirectoryLock.acquire(root), finalize)))
       assert.deepStrictEqual(files.map(Fs.existsSync), [true, true, true])
       assert.isTrue(yield* finalize)
       assert.deepStrictEqual(files.map(Fs.existsSync), [false, true, true])
@@ -98,14 +98,14 @@ describe("the data directory after an upgrade", () => {
       const { home, root } = yield* upgraded
       const old = { name: "a", dataDir: root, ...home.installed }
       yield* LocalState.settle(home, old, { final: true })
-      assert.deepStrictEqual(yield* Effect.promise(() => Served.read(root)), old)
+      assert.deepStrictEqual(yield* Effect.promise(() => ActiveRelease.read(root)), old)
     }))
 
   it.effect("can be moved", () =>
     Effect.gen(function*() {
       const { root } = yield* upgraded
       Fs.renameSync(root, `${root}2`)
-      assert.deepInclude(yield* Effect.promise(() => Served.read(`${root}2`)), {
+      assert.deepInclude(yield* Effect.promise(() => ActiveRelease.read(`${root}2`)), {
         dataDir: `${root}2/next`,
         entry: `${root}2/programs/1.1.0/shoal.js`
       })

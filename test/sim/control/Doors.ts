@@ -5,7 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
-import type { CatalogLedger } from "../../../src/catalog/CatalogLedger.ts"
+import type { RecordStore } from "../../../src/catalog/RecordStore.ts"
 import { ClusterActor, itemKey } from "../../../src/cluster/ClusterActor.ts"
 import type { ClusterManager } from "../../../src/cluster/ClusterManager.ts"
 import * as ReignStore from "../../../src/cluster/ReignStore.ts"
@@ -176,7 +176,7 @@ export const manager = (
 })
 
 /** How its catalog orders what it writes. */
-export const stamps = (ledger: CatalogLedger, mutant: Mutant | undefined): void => {
+export const stamps = (ledger: RecordStore, mutant: Mutant | undefined): void => {
   if (mutant !== "no-stamp") return
   let sequence = 1_000_000
   ledger.nextStamp = (epoch, master) => ({ epoch, sequence: --sequence, master })

@@ -1,9 +1,9 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Option from "effect/Option"
 import * as Prng from "../../../src/swim/Prng.ts"
-import { Copies } from "../../../src/telemetry/logs/Copies.ts"
 import * as Event from "../../../src/telemetry/logs/Event.ts"
 import * as Line from "../../../src/telemetry/logs/Line.ts"
+import { LogReplicas } from "../../../src/telemetry/logs/LogReplicas.ts"
 import { Ordering } from "../../../src/telemetry/logs/Ordering.ts"
 import * as Since from "../../../src/telemetry/logs/Since.ts"
 
@@ -60,7 +60,7 @@ describe("Ordering", () => {
 
 describe("Copies", () => {
   it("keeps the last 1,000 lines of a run, each once", () => {
-    const copies = new Copies()
+    const copies = new LogReplicas()
     const all = Array.from({ length: 1500 }, (_, seq) => line("a", seq, seq))
     copies.add(all.slice(0, 800))
     copies.add(all.slice(700))
@@ -71,7 +71,7 @@ describe("Copies", () => {
   })
 
   it("forgets the runs that wrote the longest ago when they are too many or too large", () => {
-    const copies = new Copies()
+    const copies = new LogReplicas()
     for (let run = 0; run < 300; run++) copies.add([line("a", 0, run, { run })])
     assert.deepStrictEqual([copies.lines.length, copies.lines[0]?.run], [256, 44])
     for (let run = 0; run < 40; run++) copies.add([line("b", 0, run, { run, text: "x".repeat(1_000_000) })])

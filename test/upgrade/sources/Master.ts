@@ -5,14 +5,14 @@ import * as Logger from "effect/Logger"
 import * as Result from "effect/Result"
 import { ClusterManager } from "../../../src/cluster/ClusterManager.ts"
 import type { ClusterView } from "../../../src/cluster/state/ClusterView.ts"
-import * as Judgement from "../../../src/rollout/Judgement.ts"
+import * as CanaryAnalysis from "../../../src/rollout/CanaryAnalysis.ts"
 import * as Member from "../../../src/swim/Member.ts"
-import type { Book } from "../../../src/upgrade/Book.ts"
-import * as Lead from "../../../src/upgrade/Lead.ts"
-import { OwnNode } from "../../../src/upgrade/OwnNode.ts"
-import * as Platform from "../../../src/upgrade/Platform.ts"
-import * as Program from "../../../src/upgrade/Program.ts"
+import * as Coordinator from "../../../src/upgrade/Coordinator.ts"
+import { LocalNode } from "../../../src/upgrade/LocalNode.ts"
+import * as Release from "../../../src/upgrade/Release.ts"
 import { ReleaseSource } from "../../../src/upgrade/ReleaseSource.ts"
+import * as UpgradeRecord from "../../../src/upgrade/UpgradeRecord.ts"
+import type { UpgradeStore } from "../../../src/upgrade/UpgradeStore.ts"
 
 const view: ClusterView = {
   self: Member.id("a"),
@@ -24,20 +24,20 @@ const view: ClusterView = {
   members: []
 }
 
-const program = Program.installed("1.0.0")
+const program = Release.installed("1.0.0")
 const plan = { shares: [1000], holdMs: 1000, calls: 10, byHand: false, deadlineMs: 60_000 }
 
 export interface Master {
-  readonly platform: () => Platform.Platform
+  readonly platform: () => UpgradeRecord.UpgradeRecord
   /** those that it would have made, in ms */
   readonly pauses: ReadonlyArray<number>
 }
 
 /** A master of release 1.0.0, until the scope ends. */
 export const of = Effect.fnUntraced(function*(source: ReleaseSource["Service"]) {
-  let platform = Platform.empty
+  let platform = UpgradeRecord.empty
   const pauses: Array<number> = []
-  const book: Book = {
+  const book: UpgradeStore = {
     read: Effect.sync(() => platform),
     refresh: Effect.void,
     update: (change) =>
@@ -47,16 +47,16 @@ export const of = Effect.fnUntraced(function*(source: ReleaseSource["Service"]) 
         return Effect.fromResult(after)
       }),
     nodes: Effect.succeed([]),
-    numbersOf: () => Effect.succeed(Judgement.none),
+    numbersOf: () => Effect.succeed(CanaryAnalysis.none),
     answers: () => Effect.succeed(true)
   }
   const pauseMs: typeof source.pauseMs = (looked) => {
     pauses.push(source.pauseMs(looked))
     return 1
   }
-  yield* Effect.forkScoped(Effect.provide(Lead.looks(book, { announce: false, plan }), [
+  yield* Effect.forkScoped(Effect.provide(Coordinator.looks(book, { announce: false, plan }), [
     Layer.mock(ClusterManager, { view: Effect.succeed(view) }),
-    Layer.mock(OwnNode, { name: "a", version: "1.0.0", installed: { program, entry: "" }, launch: undefined }),
+    Layer.mock(LocalNode, { name: "a", version: "1.0.0", installed: { program, entry: "" }, launch: undefined }),
     Layer.succeed(ReleaseSource, { ...source, pauseMs }),
     Logger.layer([])
   ]))

@@ -1,0 +1,107 @@
+/** Routes for the versions of a function: rollout, rollback and erase.
+ *
+ * Boundary: `src/deploy` does it; here are the words of programs for it, in which shares are percent. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import { Catalog } from "../catalog/Catalog.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import type { Starter } from "../functions/StartupCheck.ts"
+import * as Rollback from "../rollout/Rollback.ts"
+import type { RolloutController, Seen } from "../rollout/RolloutController.ts"
+import * as RolloutState from "../rollout/RolloutState.ts"
+import * as AdminError from "./AdminError.ts"
+import { perPercent, toStepwise } from "./RolloutView.ts"
+import * as Schemas from "./Schemas.ts"
+
+type Service = RolloutController["Service"]
+
+const RollbackBody = Schema.fromJsonString(Schemas.Rollback)
+const CommandBody = Schema.fromJsonString(Schemas.RolloutCommand)
+
+const defaults = { holdMs: 60_000, calls: 100 }
+const deadlineMs = 3_600_000
+/** People need more time than a machine. */
+const byHandDeadlineMs = 86_400_000
+
+/** Without what multiplication leaves behind: 0.07 * 100 is 7.000000000000001. */
+const parts = (percent: number): number => Math.round(percent * perPercent * 1e6) / 1e6
+
+/** What a deploy asks for, with the defaults of the rest. */
+export const planOf = (steps: Schemas.Steps): Effect.Effect<RolloutState.Plan, AdminError.AdminError> => {
+  const { byHand = false, shares, ...given } = steps
+  if (given.calls === 0) return Effect.fail(AdminError.badRequest("rollout: calls: expected 1 or more to judge it by"))
+  const least = byHand ? byHandDeadlineMs : Math.max(deadlineMs, 2 * shares.length * (given.holdMs ?? defaults.holdMs))
+  const plan = { ...defaults, deadlineMs: least, byHand, ...given, shares: shares.map(parts) }
+  return Effect.mapError(
+    Schema.decodeEffect(RolloutState.Plan)(plan),
+    (error) => AdminError.badRequest(`rollout: ${error.message.slice(0, AdminError.maxDetail)}`)
+  )
+}
+
+export const toRollout = (name: string, { numbers, release }: Seen): Schemas.Rollout => ({
+  name,
+  ...toStepwise(release, numbers),
+  byHand: release.plan.byHand
+})
+
+/** Fails for one that does not: that is the better reason then. */
+const exists = (name: string) => Effect.flatMap(Catalog, (catalog) => catalog.resolve(name, undefined))
+
+export const read = Effect.fnUntraced(function*(rollouts: Service, name: string) {
+  const seen = yield* rollouts.read(name)
+  if (Option.isSome(seen)) return yield* AdminError.json(200, toRollout(name, seen.value))
+  yield* exists(name)
+  return yield* AdminError.noRollout(name)
+})
+
+export const tell = Effect.fnUntraced(function*(rollouts: Service, name: string, body: Uint8Array | undefined) {
+  const { action, share } = yield* AdminError.decodeBody(CommandBody, body, `{ "action": "promote" }`)
+  if (share !== undefined && action !== "promote") {
+    return yield* AdminError.badRequest("share: only `promote` takes one")
+  }
+  if (share !== undefined && !(share > 0 && share <= 100)) {
+    return yield* AdminError.badRequest("share: expected more than 0 and at most 100")
+  }
+  const command: RolloutState.Command = action === "promote"
+    ? { _tag: action, share: share === undefined ? undefined : parts(share) }
+    : { _tag: action }
+  const told = Effect.tapError(
+    rollouts.tell(name, command),
+    (error) => error._tag === "RolloutRefused" && error.reason === "no-rollout" ? exists(name) : Effect.void
+  )
+  return yield* AdminError.json(200, toRollout(name, yield* told))
+})
+
+export const erase = Effect.fnUntraced(function*(target: { readonly name: string; readonly version: string }) {
+  const catalog = yield* Catalog
+  const version = yield* Effect.catchTags(catalog.erase(target), {
+    NotErased: AdminError.ofNotErased,
+    FeatureUnavailable: AdminError.unready
+  })
+  const { members } = yield* (yield* ClusterManager).view
+  const failed = members.filter(({ meta, status }) => status === "dead" && meta !== undefined).map(({ id }) => id)
+  const unconfirmed = [...yield* catalog.follow(target.name), ...failed]
+  return yield* AdminError.json(
+    200,
+    { name: target.name, version, removed: true, unconfirmed } satisfies Schemas.Erased
+  )
+})
+
+export const rollback = Effect.fnUntraced(function*(options: {
+  readonly name: string
+  readonly body: Uint8Array | undefined
+  readonly starter: Starter | undefined
+  readonly rollouts: Service | undefined
+}) {
+  const { body, name, ...using } = options
+  const isEmpty = body === undefined || body.length === 0
+  const { version } = isEmpty ? {} : yield* AdminError.decodeBody(RollbackBody, body, `{ "version": "3f2a9c" }`)
+  const { former, manifest, unconfirmed } = yield* Effect.catchTag(
+    Rollback.rollback({ name, version, ...using }),
+    "NoVersion",
+    AdminError.ofNoVersion
+  )
+  const done: Schemas.RolledBack = { name, version: manifest.version, former: former ?? null, unconfirmed }
+  return yield* AdminError.json(200, done)
+})

@@ -1,0 +1,112 @@
+/** Imports of files that are not code: `import page from "./page.html"`.
+ *
+ * Job: a `.wasm` file is a `WebAssembly.Module`; `.html`, `.txt`, `.sql` and `.md` are strings; anything else is a
+ * `Uint8Array`. `with { type: "text" | "bytes" | "json" }` decides for any file.
+ * Boundary: the content goes into the bundle; files that are read by their path are found by `Places`. JSON without an
+ * attribute is left to the bundler. */
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import type { Plugin } from "rolldown"
+import * as TextFile from "../os/TextFile.ts"
+import { failed } from "./Diagnostic.ts"
+import * as Syntax from "./Syntax.ts"
+
+/** Part of every Node, and of no types that are loaded here. */
+declare const WebAssembly: { readonly validate: (bytes: Uint8Array) => boolean }
+
+type Kind = "text" | "bytes" | "json" | "wasm"
+
+const kinds: Readonly<Record<string, Kind>> = { text: "text", bytes: "bytes", json: "json" }
+const texts = new Set([".html", ".htm", ".txt", ".sql", ".md"])
+/** Left to the bundler. */
+const code = /\.(?:[mc]?[jt]s|[jt]sx|node)$/i
+const marked = /\?shoal-type=(text|bytes|json)$/
+
+const kindOf = (file: string): Kind => {
+  const extension = Path.extname(file).toLowerCase()
+  return extension === ".wasm" ? "wasm" : texts.has(extension) ? "text" : "bytes"
+}
+
+const decode = (file: string, bytes: Uint8Array): string => {
+  const text = TextFile.decode(bytes)
+  if (text === undefined) {
+    throw failed(file, `is not UTF-8 text: save it as UTF-8, or import it with { type: "bytes" }`)
+  }
+  return text
+}
+
+const inline = (bytes: Uint8Array): string => JSON.stringify(Buffer.from(bytes).toString("base64"))
+
+const parsed = (file: string, text: string): unknown => {
+  try {
+    return JSON.parse(text)
+  } catch (cause) {
+    throw failed(file, `is not JSON${cause instanceof Error ? `: ${cause.message}` : ""}`)
+  }
+}
+
+const moduleOf = async (file: string, kind: Kind): Promise<string> => {
+  const bytes = await Fs.readFile(file).catch((cause: unknown) => {
+    throw failed(file, `cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`)
+  })
+  if (kind === "text") return `export default ${JSON.stringify(decode(file, bytes))}`
+  if (kind === "json") return `export default ${JSON.stringify(parsed(file, decode(file, bytes)))}`
+  if (kind === "bytes") {
+    return `import { Buffer } from "node:buffer"\nexport default new Uint8Array(Buffer.from(${
+      inline(bytes)
+    }, "base64"))`
+  }
+  if (!WebAssembly.validate(bytes)) throw failed(file, "is not a WebAssembly module")
+  return `import { Buffer } from "node:buffer"
+export default new WebAssembly.Module(Buffer.from(${inline(bytes)}, "base64"))`
+}
+
+/** JSON as the bundler takes it, whatever its editor wrote in front; nothing where it can be read as it is. */
+const unmarked = async (file: string) => {
+  const bytes = await Fs.readFile(file)
+  return [0xef, 0xfe, 0xff].includes(bytes[0] ?? 0) ? { code: decode(file, bytes), moduleType: "json" } : null
+}
+
+/** Marks what an import says of its file's type in the path, where the other hooks see it. */
+const mark = (source: string, id: string): string | undefined => {
+  const edits: Array<Syntax.Edit> = []
+  for (const { attributes, source: path } of Syntax.imports(source, id)) {
+    const type = attributes.get("type")
+    if (type === undefined || (type === "json" && path.value.endsWith(".json"))) continue
+    const kind = Object.hasOwn(kinds, type) ? kinds[type] : undefined
+    if (kind === undefined) throw failed(id, `imports ${path.value} as "${type}", not as text, bytes or json`)
+    edits.push({ start: path.start, end: path.end, text: JSON.stringify(`${path.value}?shoal-type=${kind}`) })
+  }
+  return edits.length === 0 ? undefined : Syntax.edit(source, edits)
+}
+
+export const plugin: Plugin = {
+  name: "shoal-contents",
+  transform: {
+    filter: { code: /\bwith\s*:?\s*\{/ },
+    handler: (source, id) => {
+      const code = mark(source, id)
+      return code === undefined ? null : { code, map: null }
+    }
+  },
+  resolveId: {
+    filter: { id: marked },
+    async handler(specifier, importer, { kind }) {
+      const found = await this.resolve(specifier.replace(marked, ""), importer, { kind, skipSelf: true })
+      return found === null || found.external ? found : { id: found.id + (marked.exec(specifier)?.[0] ?? "") }
+    }
+  },
+  load: {
+    filter: { id: { include: /^[^\0]*\.[^./\\]+$/, exclude: code } },
+    handler: async (id) => {
+      const kind = marked.exec(id)?.[1]
+      const file = id.replace(marked, "")
+      if (!Path.isAbsolute(file)) return null
+      if (kind === undefined && /\.json$/i.test(file)) return unmarked(file)
+      return {
+        code: await moduleOf(file, kind === undefined ? kindOf(file) : kinds[kind] ?? "bytes"),
+        moduleType: "js"
+      }
+    }
+  }
+}

@@ -1,0 +1,94 @@
+/** Makes parts of the files that travel with a function, and the index that stands for it (`Files`).
+ *
+ * Job: the function's own files and those of packages go into parts of their own, in the order of their paths: after a change
+ * of the code, the parts of the packages are the same as before.
+ * Boundary: the same files give the same bytes. */
+import { createHash } from "node:crypto"
+import * as Path from "node:path"
+import * as AssetIndex from "../functions/AssetIndex.ts"
+import type { File } from "./AssetCollector.ts"
+import { failed } from "./Diagnostic.ts"
+
+export interface AssetPack {
+  /** takes the place of the bundle */
+  readonly index: Uint8Array
+  readonly parts: ReadonlyMap<string, Uint8Array>
+  readonly files: number
+  readonly bytes: number
+}
+
+const digestOf = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex")
+
+/** Fills parts one after another. */
+class Parts {
+  readonly all = new Map<string, Uint8Array>()
+  readonly list: Array<{ readonly digest: string; readonly size: number }> = []
+  private open: Array<Uint8Array> = []
+  private size = 0
+
+  add(bytes: Uint8Array): ReadonlyArray<readonly [number, number, number]> {
+    const slices: Array<readonly [number, number, number]> = []
+    for (let at = 0; at < bytes.length;) {
+      if (this.size === AssetIndex.maxPartBytes) this.close()
+      const piece = bytes.subarray(at, at + AssetIndex.maxPartBytes - this.size)
+      slices.push([this.list.length, this.size, piece.length])
+      this.open.push(piece)
+      this.size += piece.length
+      at += piece.length
+    }
+    return slices
+  }
+
+  close(): void {
+    if (this.size === 0) return
+    const bytes = Buffer.concat(this.open)
+    const digest = digestOf(bytes)
+    this.all.set(digest, bytes)
+    this.list.push({ digest, size: bytes.length })
+    this.open = []
+    this.size = 0
+  }
+}
+
+/** The folders of the entry that some file is outside of: `../shared/page.html` needs one. */
+const above = (entryFolder: string, files: ReadonlyArray<File>): string => {
+  const depth = Math.max(...files.map(({ path }) => path.split("/").filter((name) => name === "..").length))
+  return depth === 0 ? "" : entryFolder.split(Path.sep).filter((name) => name !== "").slice(-depth).join("/")
+}
+
+export const pack = (options: {
+  readonly entryFolder: string
+  readonly entry: File
+  readonly files: ReadonlyArray<File>
+  readonly platforms: ReadonlyArray<string> | undefined
+}): AssetPack => {
+  const { entry, entryFolder, platforms } = options
+  const files = [entry, ...options.files]
+  const folder = above(entryFolder, files)
+  const place = ({ path }: File): string => Path.posix.join(folder, path)
+  const parts = new Parts()
+  const listed: Array<AssetIndex.File> = []
+  const isPackage = ({ path }: File): boolean => path.startsWith("node_modules/")
+  for (const group of [files.filter((file) => !isPackage(file)), files.filter(isPackage)]) {
+    for (const file of [...group].sort((a, b) => a.path < b.path ? -1 : 1)) {
+      const slices = parts.add(file.bytes)
+      listed.push({ path: place(file), slices, ...(file.executable ? { executable: true } : {}) })
+    }
+    parts.close()
+  }
+  const index = AssetIndex.encode({
+    entry: place(entry),
+    parts: parts.list,
+    files: listed,
+    ...(platforms === undefined ? {} : { platforms })
+  })
+  if (index.length > AssetIndex.maxIndexBytes) {
+    throw failed(entryFolder, `has too many files with long paths: their list has ${index.length} bytes`)
+  }
+  return {
+    index,
+    parts: parts.all,
+    files: files.length,
+    bytes: files.reduce((sum, { bytes }) => sum + bytes.length, 0)
+  }
+}

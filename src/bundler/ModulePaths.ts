@@ -1,0 +1,179 @@
+/** Where modules believe to be, once they are in one file.
+ *
+ * Job: `__dirname`, `import.meta.url` and their like keep naming a place of the module's own, relative to the bundle; the
+ * files that a module reads from there are reported; `require.resolve("./x")` and the `require` of `createRequire` find
+ * what they found before. Modules of packages are placed by name and version, so that the bundle does not tell where they lay.
+ * Boundary: text is changed within its line; which of the reported files travel is decided by `Carrying`. */
+import * as Fs from "node:fs"
+import { createRequire, isBuiltin } from "node:module"
+import * as Path from "node:path"
+import type { Plugin, TransformPluginContext } from "rolldown"
+import * as PathAnalysis from "./PathAnalysis.ts"
+import * as Syntax from "./Syntax.ts"
+
+const runtime = "shoal:place"
+const required = "shoal:required:"
+const named = "__shoalPlace"
+
+/** In two words, because whoever bundles this file may replace the one that it is. */
+const bundleUrl = ["import", "meta.url"].join(".")
+
+const runtimeCode = `import { fileURLToPath } from "node:url"
+export const url = (path) => new URL(path, ${bundleUrl}).href
+export const file = (path) => fileURLToPath(url(path)).replace(/(?<=.)[\\\\/]$/, "")
+`
+
+const versionOf = (folder: string): string => {
+  try {
+    const { version }: { readonly version?: unknown } = JSON.parse(
+      Fs.readFileSync(Path.join(folder, "package.json"), "utf8")
+    )
+    return typeof version === "string" ? `@${version.replace(/[^\w.+-]/g, "")}` : ""
+  } catch {
+    return ""
+  }
+}
+
+const inPackage = /^(.*[\\/]node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+))(?:[\\/](.*))?$/s
+
+/** Where a file or folder is to be, relative to the bundle, which takes the place of the entry. */
+export const placeOf = (entryFolder: string, path: string): string => {
+  const [, folder, name = "", rest = ""] = inPackage.exec(path) ?? []
+  const place = folder === undefined
+    ? Path.relative(entryFolder, path)
+    : Path.join("node_modules/.bundled", `${name}${versionOf(folder)}`, rest)
+  return place.replaceAll("\\", "/")
+}
+
+export interface Options {
+  readonly entryFolder: string
+  /** The folder of the file that is made, as a place: empty for the function's own code. */
+  readonly at: string
+  /** A module reads this file or folder; it may ask for its own folder as a whole. */
+  readonly reads: (path: string, by: string, isAsked?: boolean) => void
+}
+
+const asText = (place: string): string =>
+  JSON.stringify(encodeURI(place === "" ? "." : place).replace(/[#?]/g, encodeURIComponent))
+
+const folderOf = (place: string): string => place.includes("/") ? Path.posix.dirname(place) : ""
+
+export const isModule = (program: Syntax.Node): boolean => {
+  let found = false
+  Syntax.walk(program, ({ type }) => {
+    if (type === "MetaProperty" || /^(?:Import|Export)\w*Declaration$/.test(type)) found = true
+  })
+  return found
+}
+
+const resolvedFile = (specifier: string, from: string): string | undefined => {
+  try {
+    const path = createRequire(from).resolve(specifier)
+    return Path.isAbsolute(path) ? path : undefined
+  } catch {
+    return undefined
+  }
+}
+
+/** The calls of functions that `createRequire` made for this module, with text as their argument. */
+const madeRequires = (program: Syntax.Node) => {
+  const made = new Set<string>()
+  const isMaker = (node: unknown): boolean =>
+    Syntax.isNode(node) && node.type === "CallExpression" && PathAnalysis.calledName(node) === "createRequire"
+  for (const [name, value] of PathAnalysis.valuesOf(program)) if (isMaker(value)) made.add(name)
+  const calls: Array<{ readonly node: Syntax.Node; readonly specifier: string }> = []
+  Syntax.walk(program, (node) => {
+    if (node.type !== "CallExpression" || !Array.isArray(node["arguments"])) return
+    const specifier = Syntax.text(node["arguments"][0])
+    if (specifier === undefined || isBuiltin(specifier)) return
+    const callee = node["callee"]
+    if (isMaker(callee) || made.has(Syntax.nameOf(callee) ?? "")) calls.push({ node, specifier })
+  })
+  return calls
+}
+
+/** `require.resolve("./x")`, by whatever name. */
+const resolveCall = (node: Syntax.Node): string | undefined => {
+  const callee = node["callee"]
+  if (node.type !== "CallExpression" || !Syntax.isNode(callee) || callee.type !== "MemberExpression") return undefined
+  if (Syntax.nameOf(callee["property"]) !== "resolve" || !/require/i.test(Syntax.nameOf(callee["object"]) ?? "")) {
+    return undefined
+  }
+  return Array.isArray(node["arguments"]) ? Syntax.text(node["arguments"][0]) : undefined
+}
+
+/** The changed text of a module, or nothing if it does not ask where it is. */
+const rewrite = async (
+  context: TransformPluginContext,
+  { at, entryFolder, reads }: Options,
+  { id, source }: { readonly id: string; readonly source: string }
+): Promise<string | undefined> => {
+  const program = Syntax.parse(source, id)
+  if (program === undefined) return undefined
+  for (const { isAsked, path } of PathAnalysis.find(program, id)) reads(path, id, isAsked)
+  const own = placeOf(entryFolder, id)
+  const isBeside = folderOf(own) === at
+  const textOf = (place: string) => asText(Path.posix.relative(at, place))
+  const edits: Array<Syntax.Edit> = []
+  const heads: Array<string> = []
+  const free = new Set<string>()
+  const declared = new Set(PathAnalysis.valuesOf(program).keys())
+  const replace = ({ end, start }: Syntax.Node, text: string) => edits.push({ start, end, text })
+  Syntax.walk(program, (node, around) => {
+    const meta = PathAnalysis.metaProperty(node)
+    if (meta === "url" && !isBeside) replace(node, `${named}.url(${textOf(own)})`)
+    if ((meta === "dirname" || meta === "filename") && !isBeside) {
+      replace(node, `${named}.file(${textOf(meta === "dirname" ? folderOf(own) : own)})`)
+    }
+    const file = resolvedFile(resolveCall(node) ?? "", id)
+    if (file !== undefined) {
+      reads(file, id)
+      replace(node, `${named}.file(${textOf(placeOf(entryFolder, file))})`)
+    }
+    const name = Syntax.nameOf(node)
+    const parent = around.at(-1)
+    const isKey = parent?.["computed"] === false && (parent["property"] === node || parent["key"] === node)
+    if ((name === "__dirname" || name === "__filename") && !isKey && !declared.has(name)) free.add(name)
+  })
+  for (const [i, { node, specifier }] of madeRequires(program).entries()) {
+    const found = await context.resolve(specifier, id, { kind: "require-call" })
+    if (found === null || found.external !== false) continue
+    heads.push(`import ${named}${i} from ${JSON.stringify(required + found.id)};`)
+    replace(node, `${named}${i}()`)
+  }
+  for (const name of free) {
+    heads.push(`var ${name} = ${named}.file(${textOf(name === "__dirname" ? folderOf(own) : own)});`)
+  }
+  if (edits.length === 0 && heads.length === 0) return undefined
+  const importing = isModule(program)
+    ? `import * as ${named} from "${runtime}";`
+    : `var ${named} = require("${runtime}");`
+  const start = source.startsWith("#!") ? source.indexOf("\n") + 1 : source.startsWith("\ufeff") ? 1 : 0
+  return Syntax.edit(source, [{ start, end: start, text: importing + heads.join("") }, ...edits])
+}
+
+export const plugin = (options: Options): Plugin => ({
+  name: "shoal-places",
+  resolveId: {
+    filter: { id: /^shoal:(?!named)/ },
+    handler: (id) => ({ id: `\0${id}`, moduleSideEffects: false })
+  },
+  load: {
+    filter: { id: /^\0shoal:(?!named)/ },
+    handler: (id) => {
+      if (id === `\0${runtime}`) return { code: runtimeCode, moduleType: "js" }
+      const path = JSON.stringify(id.slice(required.length + 1))
+      return { code: `module.exports = function() { return require(${path}) }`, moduleType: "js" }
+    }
+  },
+  transform: {
+    filter: {
+      id: { exclude: /^\0/ },
+      code: /__dirname|__filename|import\.meta\s*\.\s*(?:url|dirname|filename)\b|\bresolve\(\s*["'`]\.|createRequire/
+    },
+    async handler(source, id) {
+      const code = await rewrite(this, options, { id: id.replace(/\?.*$/s, ""), source })
+      return code === undefined ? null : { code, map: null }
+    }
+  }
+})

@@ -1,0 +1,300 @@
+/** What a function brings beside its code: how it gets into the cluster, and where it lies while the function runs.
+ *
+ * Job: takes in parts before a deploy and puts each on min(N, 3) disks; lets a deploy pass only when every part is there and
+ * every node knows such functions; lays the files out for the first instance on this node, and removes them when none has run
+ * for a while.
+ * Boundary: parts are kept by `Bundles`, folders made by `Folders`. Invariants: R4. */
+import * as Digest from "effect/crypto/Digest"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as Semaphore from "effect/Semaphore"
+import type { ClusterManager } from "../cluster/ClusterManager.ts"
+import type { ClusterView } from "../cluster/state/ClusterView.ts"
+import * as AssetIndex from "../functions/AssetIndex.ts"
+import { monotonicTime } from "../membership/Alarm.ts"
+import { copies } from "./AntiEntropy.ts"
+import type { AssetCache } from "./AssetCache.ts"
+import type { Bundles } from "./Bundles.ts"
+import * as CatalogPeers from "./CatalogPeers.ts"
+import { Invalid, maxKept, NoCopy, NotDurable } from "./CatalogRpc.ts"
+import * as CatalogState from "./CatalogState.ts"
+import type { RecordStore } from "./RecordStore.ts"
+
+/** For as many parts as are asked for at once, and for one. */
+const keepTimeout = "15 seconds"
+const keepOneTimeout = "5 seconds"
+/** Files asked for at once. */
+const breadth = 4
+/** Parts that no version needs, on one node: deploys that are under way or were given up. */
+const maxWaiting = 512
+/** A folder that no instance uses is kept this long. */
+const idleMs = 10 * 60_000
+/** Between two looks at the folders. */
+const sweepMs = 60_000
+/** All folders of a node, bytes; above it those that no instance uses go at once. */
+const maxLaidOut = 8 * 1024 * 1024 * 1024
+
+/** A node of release 0.1.0 would run the function without its files. Fault: the cluster, which is being changed to a new
+ * release. State: unchanged. Retry: when that is done. */
+export class OldNodes extends Schema.TaggedError<OldNodes>()("OldNodes", { nodes: Schema.Array(Schema.String) }) {
+  override get message(): string {
+    return `${this.nodes.join(", ")} cannot run functions with files beside their code: ` +
+      "install the release of the other nodes there, then deploy again"
+  }
+}
+
+export interface Assets {
+  /** Which of these parts have to be sent. */
+  readonly missing: (digests: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>, OldNodes>
+  /** Takes in a part; done when it is on min(N, 3) disks. */
+  readonly receive: (digest: string, bytes: Uint8Array) => Effect.Effect<void, Invalid | NotDurable | OldNodes>
+  /** Fails unless the files of a bundle that is here can be deployed, with what they need on enough disks. */
+  readonly admit: (name: string, bundle: Uint8Array) => Effect.Effect<void, Invalid | NotDurable>
+  /** Keeps parts for another node that counts on it. */
+  readonly keep: (digests: ReadonlyArray<string>, holder: string) => Effect.Effect<void, NoCopy>
+  /** The file that a function starts from, when it is not the bundle itself. */
+  readonly open: (bundle: string) => Effect.Effect<string | undefined, NoCopy>
+  /** After a function did not start: true if its files were changed, and will be laid out anew. */
+  readonly repair: (bundle: string) => Effect.Effect<boolean, NoCopy>
+  /** Removes folders that nothing has used for a while, for as long as it runs. */
+  readonly run: Effect.Effect<never>
+}
+
+interface Parts {
+  readonly cluster: ClusterManager["Service"]
+  readonly peers: CatalogPeers.CatalogPeers["Service"]
+  readonly ledger: RecordStore
+  readonly bundles: Bundles
+  readonly digests: Digest.Digest["Service"]
+  /** Without it no function with files runs here. */
+  readonly folders: AssetCache["Service"] | undefined
+}
+
+const oldNodes = (view: ClusterView): ReadonlyArray<string> =>
+  view.members
+    .filter(({ meta, status }) => (status === "alive" || status === "suspect") && meta !== undefined && !meta.files)
+    .map(({ id }): string => id).sort()
+
+const ready = ({ peers }: Parts): Effect.Effect<void, OldNodes> =>
+  Effect.flatMap(peers.view, (view) => {
+    const nodes = oldNodes(view)
+    return nodes.length === 0 ? Effect.void : Effect.fail(new OldNodes({ nodes }))
+  })
+
+/** Asks others, in the order in which a master asks them for copies, until enough have these parts. */
+const replicate = Effect.fnUntraced(function*({ peers }: Parts, name: string, digests: ReadonlyArray<string>) {
+  const view = yield* peers.view
+  const others = CatalogPeers.others(view)
+  const needed = Math.min(others.length + 1, copies)
+  const reasons: Array<string> = []
+  const batches = Array.from(
+    { length: Math.ceil(digests.length / maxKept) },
+    (_, i) => digests.slice(i * maxKept, (i + 1) * maxKept)
+  )
+  const within = digests.length === 1 ? keepOneTimeout : keepTimeout
+  const ask = (id: string) =>
+    Effect.forEach(
+      batches,
+      (batch) => peers.call({ id, within }, (client) => client.CatalogKeep({ digests: batch, holder: view.self })),
+      { discard: true }
+    ).pipe(Effect.result)
+  let made = 1
+  for (let next = 0; made < needed && next < others.length;) {
+    const asked = others.slice(next, next + needed - made)
+    next += asked.length
+    for (const [i, answer] of (yield* Effect.forEach(asked, ask, { concurrency: "unbounded" })).entries()) {
+      if (Result.isSuccess(answer)) made++
+      else reasons.push(`${asked[i]}: ${answer.failure.detail}`)
+    }
+  }
+  if (made < needed) return yield* new NotDurable({ name, copies: made, needed, detail: reasons.join("; ") })
+})
+
+/** Parts on this disk that no bundle on it needs. */
+const waiting = ({ bundles }: Parts): number => {
+  const needed = bundles.neededParts()
+  let count = 0
+  for (const digest of bundles.parts.shelf.seen.keys()) if (!needed.has(digest)) count++
+  return count
+}
+
+const platformProblem = ({ folders }: Parts, { platforms }: AssetIndex.Index, node: string): string | undefined =>
+  platforms === undefined || folders === undefined || platforms.includes(folders.platform)
+    ? undefined
+    : `the function has native add-ons for ${
+      platforms.join(", ") || "no machine"
+    }, and ${node} is ${folders.platform}: ` +
+      "install its packages for that machine (npm install --os --cpu --libc), then deploy again"
+
+const admit = Effect.fnUntraced(function*(parts: Parts, name: string, bundle: Uint8Array) {
+  const index = AssetIndex.decode(bundle)
+  if (Result.isFailure(index)) return yield* new Invalid({ detail: `the files of ${name}: ${index.failure}` })
+  if (index.success === undefined) return
+  yield* Effect.mapError(ready(parts), ({ message }) => new Invalid({ detail: message }))
+  const { self } = yield* parts.peers.view
+  const problem = platformProblem(parts, index.success, self)
+  if (problem !== undefined) return yield* new Invalid({ detail: problem })
+  const digests = index.success.parts.map(({ digest }) => digest)
+  yield* Effect.forEach(digests, (digest) => parts.bundles.parts.ensure(digest), {
+    concurrency: breadth,
+    discard: true
+  })
+    .pipe(Effect.mapError(() => new Invalid({ detail: `send the files of ${name} first: PUT /system/files/SHA256` })))
+  yield* replicate(parts, name, digests)
+})
+
+/** The folders of this node and when each was last asked for. */
+class LaidOut {
+  private readonly used = new Map<string, { readonly bytes: number; at: number }>()
+  private readonly one = Semaphore.makeUnsafe(1)
+  private readonly parts: Parts
+
+  constructor(parts: Parts) {
+    this.parts = parts
+  }
+
+  private readonly read = Effect.fnUntraced({ self: this }, function*(this: LaidOut, digest: string) {
+    const { bundles } = this.parts
+    yield* bundles.parts.ensure(digest)
+    const bytes = yield* bundles.parts.shelf.read(digest)
+    if (Option.isSome(bytes)) return bytes.value
+    // it was damaged, and is set aside now
+    yield* bundles.parts.ensure(digest)
+    const again = yield* bundles.parts.shelf.read(digest)
+    return Option.isSome(again) ? again.value : yield* new NoCopy({ detail: "a part of the files cannot be read" })
+  })
+
+  readonly open = Effect.fnUntraced({ self: this }, function*(this: LaidOut, bundle: string) {
+    const { bundles, folders, peers } = this.parts
+    const index = yield* bundles.index(bundle)
+    if (index === undefined) return undefined
+    if (folders === undefined) return yield* new NoCopy({ detail: "this node has no folder for files of functions" })
+    const problem = platformProblem(this.parts, index, (yield* peers.view).self)
+    if (problem !== undefined) return yield* new NoCopy({ detail: problem })
+    yield* this.one.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
+      const known = this.used.get(bundle)
+      const now = yield* monotonicTime
+      if (known !== undefined) return void (known.at = now)
+      const bytes = index.files.reduce((sum, { slices }) => sum + slices.reduce((all, [, , size]) => all + size, 0), 0)
+      if (this.bytes + bytes > maxLaidOut) yield* this.clear(now)
+      if (this.bytes + bytes > maxLaidOut) {
+        return yield* new NoCopy({
+          detail: `the files of running functions have ${maxLaidOut} bytes, the most there can be`
+        })
+      }
+      yield* Effect.catchTag(
+        folders.make(bundle, index, this.read),
+        "StoreError",
+        (error) => new NoCopy({ detail: error.message })
+      )
+      this.used.set(bundle, { bytes, at: now })
+    })))
+    return folders.location(bundle, index.entry)
+  })
+
+  readonly repair = Effect.fnUntraced({ self: this }, function*(this: LaidOut, bundle: string) {
+    const { bundles, folders } = this.parts
+    const index = yield* bundles.index(bundle)
+    if (folders === undefined || index === undefined || !this.used.has(bundle)) return false
+    return yield* this.one.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
+      if (yield* folders.isWhole(bundle, index, this.read)) return false
+      yield* Effect.logWarning("the files of a function were changed; laying them out anew").pipe(
+        Effect.annotateLogs({ folder: folders.location(bundle, "") })
+      )
+      yield* this.remove(bundle)
+      return true
+    })))
+  })
+
+  private get bytes(): number {
+    return [...this.used.values()].reduce((sum, { bytes }) => sum + bytes, 0)
+  }
+
+  private remove(bundle: string): Effect.Effect<void> {
+    this.used.delete(bundle)
+    return this.parts.folders?.remove(bundle) ?? Effect.void
+  }
+
+  /** The bundles of which an instance runs here. */
+  private readonly running = Effect.gen({ self: this }, function*() {
+    const { cluster, ledger, peers } = this.parts
+    const { bootId } = yield* peers.view
+    const here = new Set(
+      (yield* cluster.routesOf)
+        .filter(({ nodes }) => nodes.some((node) => node.bootId === bootId)).map(({ version }) => version)
+    )
+    const bundles = new Set<string>()
+    for (const records of here.size === 0 ? [] : CatalogState.visibleIn(ledger.state)) {
+      for (const { manifest } of records.flatMap(({ versions }) => versions)) {
+        if (here.has(manifest.version)) bundles.add(manifest.bundle)
+      }
+    }
+    return bundles
+  })
+
+  /** Removes the folders that were last asked for before `since`, unless an instance runs. */
+  private clear(since: number): Effect.Effect<void> {
+    return Effect.gen({ self: this }, function*() {
+      const idle = [...this.used].filter(([, { at }]) => at < since)
+      if (idle.length === 0) return
+      const running = yield* this.running
+      for (const [bundle] of idle) if (!running.has(bundle)) yield* this.remove(bundle)
+    })
+  }
+
+  readonly sweep: Effect.Effect<void> = Effect.flatMap(
+    monotonicTime,
+    (now) => this.one.withPermit(this.clear(now - idleMs))
+  )
+}
+
+export const make = (parts: Parts): Assets => {
+  const { bundles, digests } = parts
+  const laidOut = new LaidOut(parts)
+  const { shelf } = bundles.parts
+  const roomFor = (digests: ReadonlyArray<string>) =>
+    Effect.suspend(() =>
+      digests.every((digest) => shelf.seen.has(digest)) || waiting(parts) < maxWaiting
+        ? Effect.void
+        : new NoCopy({
+          detail: `${maxWaiting} files wait for a deploy, the most there can be; they go after 10 minutes`
+        })
+    )
+  return {
+    missing: Effect.fnUntraced(function*(wanted) {
+      yield* ready(parts)
+      const found = yield* Effect.forEach(
+        wanted,
+        (digest) => Effect.map(Effect.option(bundles.parts.ensure(digest)), Option.isSome),
+        { concurrency: breadth }
+      )
+      return wanted.filter((_, i) => found[i] !== true)
+    }),
+    receive: Effect.fnUntraced(function*(digest, bytes) {
+      yield* ready(parts)
+      if (bytes.length > AssetIndex.maxPartBytes || digest !== (yield* digests.digestHex(Digest.sha256, bytes))) {
+        return yield* new Invalid({
+          detail: `expected at most ${AssetIndex.maxPartBytes} bytes with the SHA-256 in the path`
+        })
+      }
+      const failed = (detail: string) => new NotDurable({ name: digest, copies: 0, needed: 1, detail })
+      yield* Effect.mapError(roomFor([digest]), ({ detail }) => failed(detail))
+      yield* Effect.mapError(shelf.put(digest, bytes), ({ message }) => failed(message))
+      yield* replicate(parts, digest, [digest])
+    }),
+    admit: (name, bundle) => admit(parts, name, bundle),
+    keep: (digests, holder) =>
+      Effect.andThen(
+        roomFor(digests),
+        Effect.forEach(digests, (digest) => bundles.parts.ensure(digest, holder), {
+          concurrency: breadth,
+          discard: true
+        })
+      ),
+    open: laidOut.open,
+    repair: laidOut.repair,
+    run: Effect.forever(Effect.andThen(Effect.sleep(sweepMs), laidOut.sweep))
+  }
+}

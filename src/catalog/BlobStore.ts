@@ -1,0 +1,379 @@
+/** Files named after their SHA-256, in one folder of the disk, with what is missing fetched from other nodes.
+ *
+ * Job: takes files in, reads them verified, fetches those that are not here from the nodes that may have them (one fetch per
+ * file at a time, verified before it counts), and removes what nothing needs any more after a while. A file that is not
+ * what its name says is set aside, named in the log and fetched anew.
+ * When the disk is full, files that this node wants to run or to pass on are kept elsewhere for as long as the process lives;
+ * such a file is no copy that others may count on.
+ * Boundary: which files are needed, and what they mean, is the knowledge of whoever owns the folder. */
+import * as Cache from "effect/Cache"
+import * as Digest from "effect/crypto/Digest"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Metric from "effect/Metric"
+import * as Option from "effect/Option"
+import * as Random from "effect/Random"
+import * as Result from "effect/Result"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import { type Read, readEach, type Store, type StoreError } from "../cluster/Store.ts"
+import { maxBundleBytes } from "../functions/Manifest.ts"
+import { monotonicTime } from "../membership/Alarm.ts"
+import * as CatalogMetrics from "./CatalogMetrics.ts"
+import * as CatalogPeers from "./CatalogPeers.ts"
+import { NoCopy, pieceBytes } from "./CatalogRpc.ts"
+import { setAside } from "./RecordStore.ts"
+
+/** What nothing needs is kept this long: a deploy may be under way, an instance may be starting. */
+const graceMs = 10 * 60_000
+/** A file that was found whole is not looked at again for this long. */
+const freshMs = 60_000
+const fetchTimeout = "10 seconds"
+/** Nodes asked for one file. */
+const maxAsked = 8
+
+/** Files that are examined without a pause. */
+const looksAtOnce = 64
+const betweenLooks = "100 millis"
+
+/** What is kept elsewhere at most, bytes. */
+const maxSpare = 256 * 1024 * 1024
+/** How often the disk is tried again. */
+const retryMs = 10_000
+
+const isDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text)
+
+/** Joins pieces, unless they are more than a bundle may be. */
+const join = (pieces: ReadonlyArray<Uint8Array>): Uint8Array => {
+  const whole = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.length, 0))
+  let at = 0
+  for (const piece of pieces) {
+    whole.set(piece, at)
+    at += piece.length
+  }
+  return whole
+}
+
+export const split = (bytes: Uint8Array): ReadonlyArray<Uint8Array> =>
+  Array.from(
+    { length: Math.ceil(bytes.length / pieceBytes) },
+    (_, i) => bytes.subarray(i * pieceBytes, (i + 1) * pieceBytes)
+  )
+
+/** One peer's copy, verified. */
+const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {
+  const peers = yield* CatalogPeers.CatalogPeers
+  const digests = yield* Digest.Digest
+  let size = 0
+  const pieces = yield* peers.call({ id, within: fetchTimeout }, (client) =>
+    client.CatalogBundle({ digest }).pipe(
+      Stream.takeWhile((piece) => (size += piece.length) <= maxBundleBytes),
+      Stream.runCollect
+    ))
+  const bytes = join(pieces)
+  if ((yield* digests.digestHex(Digest.sha256, bytes)) === digest) return bytes
+  yield* Effect.logWarning("a peer sent other bytes than the bundle asked for").pipe(
+    Effect.annotateLogs({ peer: id, digest })
+  )
+  return yield* new NoCopy({ detail: `${id} sent other bytes` })
+})
+
+/** Asks one node after another. */
+const fetch = Effect.fnUntraced(function*(digest: string, holder: string | undefined) {
+  const peers = yield* CatalogPeers.CatalogPeers
+  const view = yield* peers.view
+  const [first, ...rest] = CatalogPeers.others(view)
+  const others = [...(first === undefined ? [] : [first]), ...(yield* Random.shuffle(rest))]
+  const asked = [...new Set(holder === undefined || holder === view.self ? others : [holder, ...others])]
+    .slice(0, maxAsked)
+  const silent: Array<string> = []
+  for (const id of asked) {
+    const bytes = yield* Effect.result(fetchFrom(id, digest))
+    const outcome = Result.isSuccess(bytes) ? "ok" : "failed"
+    yield* Metric.update(Metric.withAttributes(CatalogMetrics.fetches, { outcome }), 1)
+    if (Result.isSuccess(bytes)) return bytes.success
+    if (bytes.failure._tag === "Unreachable") silent.push(`${id} (${bytes.failure.detail})`)
+  }
+  if (silent.length > 0) {
+    return yield* new NoCopy({ detail: `cannot fetch the bundle from ${silent.join(", ")}`, transient: true })
+  }
+  return yield* new NoCopy({
+    detail: asked.length === 0 ? "no other node to ask for the bundle" : `none of ${asked.join(", ")} has the bundle`
+  })
+})
+
+/** The files of this node: which are here, and that they are what their names say. One change of a file at a time. */
+export class BlobStore {
+  /** when the file was last found to be what its name says */
+  readonly seen = new Map<string, number>()
+  /** files that were here, damaged or gone, and have not come back */
+  readonly lost = new Set<string>()
+  /** files that are here and were not looked at since the start */
+  readonly unread = new Set<string>()
+  /** since when nothing needs it */
+  private readonly unneeded = new Map<string, number>()
+  private readonly locks = Array.from({ length: 64 }, () => Semaphore.makeUnsafe(1))
+  private readonly store: Store["Service"]
+  private readonly digests: Digest.Digest["Service"]
+  private readonly folder: string
+  private readonly learn: (digest: string, bytes: Uint8Array) => void
+  private readonly spare: Store["Service"] | undefined
+  /** The sizes of the files in it. */
+  private readonly spared = new Map<string, number>()
+  private retryAt = 0
+
+  /** `learn` is told of every file that was found whole. */
+  constructor(parts: {
+    readonly store: Store["Service"]
+    readonly digests: Digest.Digest["Service"]
+    readonly folder: string
+    readonly learn?: (digest: string, bytes: Uint8Array) => void
+    readonly spare?: Store["Service"] | undefined
+  }) {
+    this.store = parts.store
+    this.digests = parts.digests
+    this.folder = parts.folder
+    this.learn = parts.learn ?? (() => {})
+    this.spare = parts.spare
+  }
+
+  at(digest: string): string {
+    return `${this.folder}${digest}`
+  }
+
+  private home(digest: string): Store["Service"] {
+    return this.spare !== undefined && this.spared.has(digest) ? this.spare : this.store
+  }
+
+  location(digest: string): string {
+    return this.home(digest).location(this.at(digest))
+  }
+
+  private lock<A, E>(digest: string, effect: Effect.Effect<A, E>): Effect.Effect<A, E> {
+    const lock = this.locks[Number.parseInt(digest.slice(0, 2), 16) % this.locks.length]
+    return lock === undefined ? effect : Effect.uninterruptible(lock.withPermit(effect))
+  }
+
+  /** Whether the file is on the disk, where it counts as a copy. */
+  holds(digest: string): boolean {
+    return this.seen.has(digest) && !this.spared.has(digest)
+  }
+
+  /** Detects files that another program has deleted. */
+  readonly audit: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
+    if (this.seen.size === 0) return
+    const paths = new Set(yield* this.store.list(this.folder))
+    const gone = [...this.seen.keys()].filter((digest) => this.holds(digest) && !paths.has(this.at(digest)))
+    yield* Effect.forEach(gone, (digest) => this.check(digest), { discard: true })
+  }).pipe(Effect.ignore)
+
+  /** It was looked at a moment ago. */
+  isFresh(digest: string, now: number): boolean {
+    return now - (this.seen.get(digest) ?? -Infinity) < freshMs
+  }
+
+  /** The bundle, if its file is here and whole; a damaged one is set aside. */
+  private look(digest: string): Effect.Effect<Option.Option<Uint8Array>> {
+    return Effect.flatMap(Effect.result(this.home(digest).read(this.at(digest))), (read) => this.judge(digest, read))
+  }
+
+  private judge(digest: string, read: Read): Effect.Effect<Option.Option<Uint8Array>> {
+    return Effect.gen({ self: this }, function*() {
+      const path = this.at(digest)
+      const home = this.home(digest)
+      this.unread.delete(digest)
+      const bytes = Result.getOrElse(read, () => Option.none<Uint8Array>())
+      if (Option.isSome(bytes) && digest === (yield* this.digests.digestHex(Digest.sha256, bytes.value))) {
+        this.seen.set(digest, yield* monotonicTime)
+        this.lost.delete(digest)
+        this.learn(digest, bytes.value)
+        return bytes
+      }
+      const isNews = this.seen.delete(digest) || (Result.isFailure(read) && !this.lost.has(digest))
+      if (isNews || Option.isSome(bytes)) this.lost.add(digest)
+      this.spared.delete(digest)
+      if (Option.isSome(bytes)) yield* setAside(home, path, "not what its name says")
+      else if (isNews) {
+        yield* Effect.logWarning("a file of a function cannot be read").pipe(Effect.annotateLogs({
+          file: home.location(path),
+          cause: Result.isFailure(read) ? read.failure.message : "the file is gone"
+        }))
+      }
+      return Option.none()
+    })
+  }
+
+  /** The bundle, if it is here; its file is looked at again unless that was a moment ago. */
+  read(digest: string): Effect.Effect<Option.Option<Uint8Array>> {
+    return this.lock(
+      digest,
+      Effect.gen({ self: this }, function*() {
+        if (!this.seen.has(digest)) return Option.none()
+        const isFresh = this.isFresh(digest, yield* monotonicTime)
+        const bytes = isFresh ? yield* Effect.option(this.home(digest).read(this.at(digest))) : Option.none()
+        return Option.isSome(bytes) && Option.isSome(bytes.value) ? bytes.value : yield* this.look(digest)
+      })
+    )
+  }
+
+  /** Looks at the file again, if there was one; true if it is here and whole. */
+  check(digest: string): Effect.Effect<boolean> {
+    return Effect.suspend(() =>
+      this.seen.has(digest) || this.lost.has(digest)
+        ? Effect.map(this.lock(digest, this.look(digest)), Option.isSome)
+        : Effect.succeed(false)
+    )
+  }
+
+  /** Looks at every file there is. */
+  readonly open: Effect.Effect<void, StoreError> = Effect.suspend(() =>
+    Effect.flatMap(
+      this.store.list(this.folder),
+      (paths) =>
+        readEach(
+          this.store,
+          paths,
+          (path, read) => Effect.asVoid(this.judge(path.slice(this.folder.length), read))
+        )
+    )
+  )
+
+  /** Notes every file there is; each is looked at before it is relied on. */
+  readonly note: Effect.Effect<void, StoreError> = Effect.suspend(() =>
+    Effect.map(this.store.list(this.folder), (paths) => {
+      for (const path of paths) this.seen.set(path.slice(this.folder.length), -Infinity)
+    })
+  )
+
+  /** The same, where what is in the files matters: they are unread until `examine`, or until somebody needs them. */
+  readonly postpone: Effect.Effect<void, StoreError> = Effect.suspend(() =>
+    Effect.map(this.note, () => {
+      for (const digest of this.seen.keys()) this.unread.add(digest)
+    })
+  )
+
+  /** Looks at the files that are unread, without haste. */
+  readonly examine: Effect.Effect<void> = Effect.suspend(() => {
+    let looks = 0
+    return readEach(this.store, [...this.unread].map((digest) => this.at(digest)), (path, read) => {
+      const digest = path.slice(this.folder.length)
+      const look = this.unread.has(digest) ? this.lock(digest, this.judge(digest, read)) : Effect.void
+      return ++looks % looksAtOnce === 0 ? Effect.andThen(look, Effect.sleep(betweenLooks)) : Effect.asVoid(look)
+    })
+  })
+
+  put(digest: string, bytes: Uint8Array): Effect.Effect<void, StoreError> {
+    return this.lock(
+      digest,
+      Effect.gen({ self: this }, function*() {
+        const now = yield* monotonicTime
+        this.unneeded.delete(digest)
+        if (this.isFresh(digest, now) || (this.seen.has(digest) && Option.isSome(yield* this.look(digest)))) return
+        yield* Effect.catch(this.store.replace(this.at(digest), bytes), (error) => this.save(digest, bytes, error))
+        this.seen.set(digest, now)
+        this.lost.delete(digest)
+        this.learn(digest, bytes)
+      })
+    )
+  }
+
+  /** Keeps it elsewhere, as the disk refused it. */
+  private save(digest: string, bytes: Uint8Array, refusal: StoreError): Effect.Effect<void, StoreError> {
+    const total = [...this.spared.values()].reduce((sum, size) => sum + size, bytes.length)
+    if (this.spare === undefined || total > maxSpare) return refusal
+    return this.spare.replace(this.at(digest), bytes).pipe(
+      Effect.mapError(() => refusal),
+      Effect.andThen(Effect.sync(() => void this.spared.set(digest, bytes.length)))
+    )
+  }
+
+  /** Brings a file to the disk that was kept elsewhere. */
+  keep(digest: string): Effect.Effect<void, StoreError> {
+    const { spare, spared } = this
+    if (spare === undefined || !spared.has(digest)) return Effect.void
+    const path = this.at(digest)
+    return this.lock(
+      digest,
+      Effect.gen({ self: this }, function*() {
+        const bytes = yield* spare.read(path)
+        if (Option.isNone(bytes)) return
+        yield* this.store.replace(path, bytes.value)
+        spared.delete(digest)
+        yield* Effect.ignore(spare.remove(path))
+      })
+    )
+  }
+
+  /** Somebody counts on it. */
+  use(digest: string): void {
+    this.unneeded.delete(digest)
+  }
+
+  /** Removes what has not been needed for a while. */
+  readonly sweep = Effect.fnUntraced({ self: this }, function*(this: BlobStore, isNeeded: (digest: string) => boolean) {
+    const now = yield* monotonicTime
+    for (const digest of this.lost) if (!isNeeded(digest)) this.lost.delete(digest)
+    for (const digest of this.seen.keys()) {
+      if (isNeeded(digest)) this.use(digest)
+      else yield* this.expire(digest, now)
+    }
+    if (now < this.retryAt) return
+    this.retryAt = now + retryMs
+    yield* Effect.ignore(Effect.forEach([...this.spared.keys()], (digest) => this.keep(digest), { discard: true }))
+  })
+
+  /** Removes it if it has not been needed for a while, and nobody takes it up meanwhile. */
+  private expire(digest: string, now: number): Effect.Effect<void> {
+    const since = this.unneeded.get(digest) ?? now
+    this.unneeded.set(digest, since)
+    if (now - since <= graceMs) return Effect.void
+    return this.lock(
+      digest,
+      Effect.suspend(() => {
+        if (!this.unneeded.delete(digest)) return Effect.void
+        this.seen.delete(digest)
+        this.unread.delete(digest)
+        const home = this.home(digest)
+        this.spared.delete(digest)
+        return Effect.ignore(home.remove(this.at(digest)))
+      })
+    )
+  }
+}
+
+/** A shelf whose missing files come from other nodes. */
+export interface Stock {
+  readonly shelf: BlobStore
+  /** The file is here, fetched if need be. With a `holder`, who is asked first, a copy is about to be counted on: then the
+   * file is looked at too. */
+  readonly ensure: (digest: string, holder?: string) => Effect.Effect<void, NoCopy>
+}
+
+export const stock = Effect.fnUntraced(function*(shelf: BlobStore) {
+  const holders = new Map<string, string>()
+  const refused = (error: StoreError) => new NoCopy({ detail: error.message, disk: true })
+  const have = Effect.fnUntraced(function*(digest: string) {
+    if (yield* shelf.check(digest)) return
+    const bytes = yield* fetch(digest, holders.get(digest))
+    yield* Effect.mapError(shelf.put(digest, bytes), refused)
+  })
+  const fetches = yield* Cache.makeWith(have, {
+    capacity: 1024,
+    timeToLive: (exit) => Exit.isSuccess(exit) ? 0 : "200 millis"
+  })
+  const ensure: Stock["ensure"] = Effect.fnUntraced(function*(digest, holder) {
+    if (!isDigest(digest)) return yield* new NoCopy({ detail: "not a digest" })
+    const now = yield* monotonicTime
+    shelf.use(digest)
+    const isKnown = holder === undefined
+      ? shelf.seen.has(digest) && !shelf.unread.has(digest)
+      : shelf.isFresh(digest, now)
+    if (!isKnown) {
+      if (holder !== undefined) holders.set(digest, holder)
+      yield* Effect.ensuring(Cache.get(fetches, digest), Effect.sync(() => holders.delete(digest)))
+    }
+    if (holder !== undefined) yield* Effect.mapError(shelf.keep(digest), refused)
+  })
+  const made: Stock = { shelf, ensure }
+  return made
+})

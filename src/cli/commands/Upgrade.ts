@@ -1,0 +1,211 @@
+/** `shoal release`: how the cluster replaces its own program, and what a person says of it.
+ *
+ * Boundary: asks one node and prints; `ReleaseWords` has the sentences, the cluster does the rest. A node that is replaced while it is
+ * followed is no end: the next one is asked. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schemas from "../../admin/Schemas.ts"
+import * as UpgradeText from "../../admin/UpgradeText.ts"
+import * as Client from "../Client.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as FallbackNodes from "../FallbackNodes.ts"
+import * as Progress from "../Progress.ts"
+import * as Report from "../Report.ts"
+import { Session } from "../Session.ts"
+import * as Table from "../Table.ts"
+import * as Inspect from "./Inspect.ts"
+import * as Versions from "./Versions.ts"
+
+export interface Flags extends Inspect.Flags {
+  readonly action: string | undefined
+  readonly version: string | undefined
+  readonly follow: boolean
+}
+
+type Status = Schemas.ReleaseStatus
+type Upgrade = Schemas.Upgrade
+
+const path = "/system/release"
+const actions = ["status", ...Schemas.ReleaseCommand.fields.action.literals]
+/** For the copies of what is written down. */
+const patience = "30 seconds"
+
+const countsText = ({ calls, errors }: Upgrade["numbers"]["next"]): string =>
+  calls === 0 ? "no calls" : `${errors} of ${calls} calls failed (${(100 * errors / calls).toFixed(1)}%)`
+
+const nodeColor = (state: string): Table.Color | undefined =>
+  state === "failed" ? "red" : state === "serving" ? "green" : undefined
+
+const nodesTable = ({ nodes }: Upgrade, style: Table.Style): string =>
+  Table.render(
+    ["NODE", "REPLACES", "RELEASE", "STATE", "SINCE", "WHY"],
+    nodes.map(({ at, detail, name, replaces, state, version }) => [
+      name,
+      replaces,
+      version,
+      { text: state, color: nodeColor(state) },
+      Report.time(at),
+      detail ?? ""
+    ]),
+    style
+  )
+
+/** How many of the last steps are shown where nobody follows them. */
+const shownSteps = 12
+
+const stepLine = ({ at, text }: Upgrade["steps"][number], style: Table.Style): string =>
+  `${Table.paint(Report.time(at), "dim", style)}  ${Table.clean(text)}`
+
+const choicesOf = (upgrade: Upgrade): ReadonlyArray<string> =>
+  UpgradeText.choices(upgrade).map(({ action, does }) => `\`shoal release ${action}\` ${does}`)
+
+/** What a person who only watches has to know: it waits for them. */
+const remedies = (upgrade: Upgrade): ReadonlyArray<string> =>
+  upgrade.phase === "paused" ? choicesOf(upgrade).map((text) => `  ${text}`) : []
+
+const upgradeLines = (upgrade: Upgrade): ReadonlyArray<readonly [string, string]> => {
+  const { from, numbers, to, verdict } = upgrade
+  const isRunning = UpgradeText.isRunning(upgrade)
+  const { former, next } = verdict === null ? numbers : verdict.numbers
+  const isCounted = former.calls + next.calls > 0
+  return [
+    [isRunning ? "release" : "last", UpgradeText.standing(upgrade)],
+    ...(isCounted
+      ? [["new", `${to}: ${countsText(next)}`], ["former", `${from}: ${countsText(former)}`]] as const
+      : []),
+    ["next", UpgradeText.next(upgrade, Report.time)],
+    ...choicesOf(upgrade).map((text) => ["", text] as const)
+  ]
+}
+
+const beginning = ({ failed, found }: Status): string =>
+  failed.some(({ version }) => version === found)
+    ? "it was given up, and `shoal release retry` tries it again"
+    : "`shoal release apply` begins with it"
+
+/** All that a node knows of it, for people. */
+export const describe = (status: Status, style: Table.Style): string => {
+  const { failed, found, policy, problem, release, running, source } = status
+  const isBusy = release !== null && UpgradeText.isRunning(release)
+  const lines: ReadonlyArray<readonly [string, string]> = [
+    ["running", running],
+    ["source", `${source ?? "none"} (${policy})`],
+    ...(problem === null ? [] : [["problem", problem] as const]),
+    ...(found === null || isBusy ? [] : [["found", `${found}; ${beginning(status)}`] as const]),
+    ...(release === null ? [["release", "none yet"] as const] : upgradeLines(release)),
+    ...failed.filter(({ version }) => version !== release?.to).map(({ at, reason, version }) =>
+      ["given up", `${version} at ${Report.time(at)}: ${reason}`] as const
+    )
+  ]
+  const width = Math.max(...lines.map(([title]) => title.length)) + 2
+  const parts = [
+    lines.map(([title, text]) => `${Table.paint(title.padEnd(width), "dim", style)}${Table.clean(text)}`).join("\n")
+  ]
+  if (release !== null && isBusy && release.nodes.length > 0) parts.push(nodesTable(release, style))
+  if (release !== null && release.steps.length > 0) {
+    parts.push(release.steps.slice(-shownSteps).map((step) => stepLine(step, style)).join("\n"))
+  }
+  return parts.join("\n\n")
+}
+
+const pause = "1 second"
+/** A cluster whose nodes are replaced may answer nobody for a moment. */
+const mostSilent = 30
+
+/** Asks again and again, through whichever node answers. */
+const asker = (first: URL) => {
+  let server = first
+  let known: ReadonlyArray<URL> = []
+  const ask = Effect.gen(function*() {
+    let failure: CommandError | undefined
+    for (let tries = 0; tries < mostSilent; tries++) {
+      const answer = yield* Effect.result(Client.json(server, { method: "GET", path }, "5 seconds"))
+      if (Result.isSuccess(answer)) {
+        if (known.length === 0 || tries > 0) known = yield* FallbackNodes.of(server)
+        return answer.success
+      }
+      failure = answer.failure
+      if (failure.answer !== undefined && failure.retryable !== true) return yield* failure
+      yield* Effect.sleep(pause)
+      const next = yield* FallbackNodes.ready([server, ...known])
+      server = Option.getOrElse(next, () => server)
+    }
+    return yield* failure ?? new CommandError({ message: `${server.origin} does not answer` })
+  })
+  return ask
+}
+
+/** What a release that is over means to the caller. */
+const conclude = ({ release }: Status): Effect.Effect<void, CommandError> =>
+  release === null || release.verdict === null || release.verdict.outcome === "promoted"
+    ? Effect.void
+    : Effect.fail(
+      new CommandError({
+        reason: release.verdict.outcome,
+        message: UpgradeText.standing(release),
+        remedy: "`shoal release status` has every step; `shoal release retry` tries it again."
+      })
+    )
+
+/** What the steps of an upgrade are told apart by. */
+const keyOf = ({ at, text }: Upgrade["steps"][number]): string => `${at} ${text}`
+
+/** Prints each step as it comes, until the release is over; not those that `before` has, but for its last one. */
+const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before: Status | undefined) {
+  const session = yield* Session
+  const style = Inspect.style(session)
+  const ask = asker(server)
+  const seen = new Set(before?.release?.steps.slice(0, -1).map(keyOf))
+  let last = ""
+  while (true) {
+    const value = yield* ask
+    const status = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the question for the release")
+    const { release } = status
+    if (isJson) {
+      const line = Formatter.formatJson(value)
+      if (line !== last) yield* session.print(`${line}\n`)
+      last = line
+    } else if (release !== null) {
+      for (const step of release.steps) {
+        if (!seen.has(keyOf(step))) yield* session.print(`${stepLine(step, style)}\n`)
+        seen.add(keyOf(step))
+      }
+      const standing = `${UpgradeText.standing(release)}; next: ${UpgradeText.next(release, Report.time)}`
+      if (standing !== last) yield* session.print([standing, ...remedies(release)].map((line) => `${line}\n`).join(""))
+      last = standing
+    } else yield* session.print("no release of Shoal is under way\n")
+    if (release === null || !UpgradeText.isRunning(release)) return yield* conclude(status)
+    yield* Effect.sleep(pause)
+  }
+})
+
+export const release = Effect.fn("Upgrade.release")(function*(flags: Flags) {
+  const session = yield* Session
+  const { action = "status", json, version } = flags
+  if (!actions.includes(action)) {
+    const meant = /^v?\d+\./.test(action) ? `; \`shoal release apply ${action}\` begins with a version` : ""
+    return yield* new UsageError({ message: `"${action}" is not one of ${actions.join(", ")}${meant}` })
+  }
+  if (version !== undefined && action !== "apply") {
+    return yield* new UsageError({ message: `"${version}": only \`apply\` takes a version` })
+  }
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  let before: Status | undefined
+  if (action !== "status" || !flags.follow) {
+    const body = Formatter.formatJson({ action, ...(version === undefined ? {} : { version }) })
+    const request: Client.Request = action === "status"
+      ? { method: "GET", path }
+      : { method: "POST", path, body, contentType: "application/json" }
+    const asking = Effect.mapError(Client.json(server, request, patience), Versions.needsNewer)
+    const value = yield* json ? asking : Progress.during("writing it down on enough nodes", asking)
+    if (!flags.follow && json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
+    before = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the question for the release")
+    if (!flags.follow) return yield* session.print(`${describe(before, Inspect.style(session))}\n`)
+  }
+  yield* Effect.mapError(
+    follow(server, json, before),
+    (error) => error._tag === "CommandError" ? Versions.needsNewer(error) : error
+  )
+})

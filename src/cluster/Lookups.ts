@@ -1,0 +1,146 @@
+/** Look-ups between nodes: the one call that a call of a function waits for, without a fiber of its own at either end.
+ *
+ * Job: the messages are those of every other call, so that either end may do without this file. Who asks keeps a list of who
+ * waits; who is asked answers where the message was read, if a look is enough, and leaves it to the RPC server if not.
+ * Boundary: what is known is decided in `ClusterState`. Who gives up tells nobody. */
+import type * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Rpc from "effect/rpc/Rpc"
+import type * as RpcClientError from "effect/rpc/RpcClientError"
+import type * as RpcMessage from "effect/rpc/RpcMessage"
+import type * as RpcSerialization from "effect/rpc/RpcSerialization"
+import type * as RpcServer from "effect/rpc/RpcServer"
+import * as Schema from "effect/Schema"
+import * as FrameParser from "../peers/FrameParser.ts"
+import * as LookupFrames from "../peers/LookupFrames.ts"
+import type * as Peers from "../peers/Peers.ts"
+import type { Busy } from "./ClusterError.ts"
+import { type Found, Query } from "./ClusterRpc.ts"
+
+export type Payload = typeof Query.payloadSchema.Type
+
+export type Answer = Exit.Exit<Found, Busy | RpcClientError.RpcClientError>
+
+/** Asks the node at the other end of a connection. It calls back once, maybe at once; what it returns gives the look-up up. */
+export type Ask = (payload: Payload, done: (answer: Answer) => void) => () => void
+
+/** The same as an effect. */
+export const awaiting = (ask: Ask) => (payload: Payload): Effect.Effect<Found, Busy | RpcClientError.RpcClientError> =>
+  Effect.callback((resume) => Effect.sync(ask(payload, resume)))
+
+const exitSchema = Rpc.exitSchema(Query)
+
+// without an effect for each message, and of values that fit by their types
+/* oxlint-disable effecttsgo/schema-sync */
+const makeCodecs = (codecFor: RpcSerialization.CodecFor) => {
+  const payload = codecFor(Query.payloadSchema)
+  const exit = codecFor(exitSchema)
+  return {
+    encodePayload: Schema.encodeSync(payload),
+    decodePayload: Schema.decodeUnknownExit(payload),
+    encodeExit: Schema.encodeSync(exit),
+    decodeExit: Schema.decodeUnknownExit(exit)
+  }
+}
+
+/** Compiled once for all connections of a serialization. */
+const codecs = new WeakMap<RpcSerialization.CodecFor, ReturnType<typeof makeCodecs>>()
+const codecsOf = (codecFor: RpcSerialization.CodecFor): ReturnType<typeof makeCodecs> => {
+  const known = codecs.get(codecFor)
+  if (known !== undefined) return known
+  const made = makeCodecs(codecFor)
+  codecs.set(codecFor, made)
+  return made
+}
+
+/** Clients of the RPC library count from 0 upwards. */
+let lastClient = 0
+
+/** Lasts as long as the connection. */
+export const asking = Effect.fnUntraced(function*(connection: Peers.Connection): Effect.fn.Return<Ask> {
+  const { codecFor, run, send } = connection.protocol
+  const fork = Effect.runForkWith(yield* Effect.context<never>())
+  const clientId = --lastClient
+  const { decodeExit, encodePayload } = codecsOf(codecFor)
+  const toPayload = (id: string | number, payload: Payload): unknown => {
+    const frame = connection.hasShortFrames ? LookupFrames.encodeLookUp(id, payload) : undefined
+    return frame === undefined ? encodePayload(payload) : new FrameParser.Framed(frame)
+  }
+  const toAnswer = (exit: unknown): Answer => {
+    if (exit instanceof LookupFrames.Answered) return Exit.succeed(exit.known)
+    const decoded = decodeExit(exit)
+    return Exit.isSuccess(decoded) ? decoded.value : Exit.die(decoded.cause)
+  }
+  const waiting = new Map<string | number, (answer: Answer) => void>()
+  const endAll = (exit: Exit.Exit<never, RpcClientError.RpcClientError>): void => {
+    const all = [...waiting.values()]
+    waiting.clear() // who goes on may ask again at once
+    for (const done of all) done(exit)
+  }
+  const end = (id: string | number, answer: () => Answer): void => {
+    const done = waiting.get(id)
+    if (done === undefined) return
+    waiting.delete(id)
+    done(answer())
+  }
+  const hear = (message: RpcMessage.FromServerEncoded): void => {
+    if (message._tag === "Exit") return end(message.requestId, () => toAnswer(message.exit))
+    if (message._tag === "ClientProtocolError") return endAll(Exit.fail(message.error))
+    if (message._tag === "Defect") return endAll(Exit.die(message.defect))
+  }
+  yield* run(clientId, (message) => Effect.sync(() => hear(message))).pipe(
+    Effect.ensuring(Effect.sync(() => endAll(Exit.interrupt()))),
+    Effect.forkIn(connection.scope, { startImmediately: true })
+  )
+  return (payload, done) => {
+    const id = connection.nextRequestId()
+    waiting.set(id, done)
+    const sending = fork(
+      send(clientId, { _tag: "Request", id, tag: Query._tag, payload: toPayload(id, payload), headers: [] })
+    )
+    sending.addObserver((sent) => {
+      if (Exit.isFailure(sent)) end(id, () => Exit.failCause(sent.cause))
+    })
+    return () => {
+      waiting.delete(id)
+      sending.interruptUnsafe()
+    }
+  }
+})
+
+/** What is known of a look-up where it is read, in the context of its connection; undefined when that takes more. */
+export type Glance = (payload: Payload, context: Context.Context<never>) => Found | undefined
+
+/** The protocol of an RPC server, without the look-ups that end with a glance. */
+export const answering = (
+  protocol: RpcServer.Protocol["Service"],
+  glance: Glance
+): RpcServer.Protocol["Service"] => {
+  const { decodePayload, encodeExit, encodePayload } = codecsOf(protocol.codecFor)
+  const toExit = (request: string | number, found: Found, isShort: boolean): unknown => {
+    const frame = isShort && found._tag === "Known" ? LookupFrames.encodeKnown(request, found) : undefined
+    return frame === undefined ? encodeExit(Exit.succeed(found)) : new FrameParser.Framed(frame)
+  }
+  const toPayload = (encoded: unknown): Payload | undefined => {
+    const decoded = decodePayload(encoded)
+    return Exit.isSuccess(decoded) ? decoded.value : undefined
+  }
+  return {
+    ...protocol,
+    run: (serve) =>
+      protocol.run((client, request) => {
+        if (request._tag !== "Request" || request.tag !== Query._tag) return serve(client, request)
+        return Effect.contextWith((context: Context.Context<never>) => {
+          const isShort = request.payload instanceof LookupFrames.Asked
+          const payload = isShort ? request.payload.lookUp : toPayload(request.payload)
+          const found = payload === undefined ? undefined : glance(payload, context)
+          if (found !== undefined) {
+            const exit = toExit(request.id, found, isShort) as RpcMessage.ResponseExitEncoded["exit"]
+            return protocol.send(client, { _tag: "Exit", requestId: request.id, exit })
+          }
+          return serve(client, isShort ? { ...request, payload: encodePayload(request.payload.lookUp) } : request)
+        })
+      })
+  }
+}

@@ -1,0 +1,243 @@
+/** The settings by which a cluster releases Shoal itself: where releases come from, which ones it takes, and how. PURE.
+ *
+ * Boundary: `NodeSettings` finds the values and their places; whether a source answers shows when it is asked. */
+import * as Duration from "effect/Duration"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as DurationText from "../os/DurationText.ts"
+import * as RolloutState from "../rollout/RolloutState.ts"
+import type { Releases } from "./NodeConfig.ts"
+import * as ShareText from "./ShareText.ts"
+
+export const settings = {
+  releases: {
+    flag: "releases",
+    env: "SHOAL_RELEASES",
+    metavar: "SOURCE",
+    description:
+      "Where the cluster finds newer releases of Shoal: a folder, a .tgz, a URL of a release.json, npm:NAME or oci://HOST/REPOSITORY",
+    default: "none"
+  },
+  releasePolicy: {
+    flag: "release-policy",
+    env: "SHOAL_RELEASE_POLICY",
+    metavar: "POLICY",
+    description:
+      "Which releases it takes: patch, minor or any; with prerelease also those, with announce only after `shoal release apply`",
+    default: "minor"
+  },
+  releaseKey: {
+    flag: "release-key",
+    env: "SHOAL_RELEASE_KEY",
+    metavar: "KEY",
+    description: "Ed25519 public key, or its file: only releases signed with it are taken",
+    default: "none"
+  },
+  releaseShares: {
+    flag: "release-shares",
+    env: "SHOAL_RELEASE_SHARES",
+    metavar: "SHARES",
+    description: "Shares of the calls that a release has one after another before it has all, such as 10%,50%",
+    default: "10%"
+  },
+  releaseHold: {
+    flag: "release-hold",
+    env: "SHOAL_RELEASE_HOLD",
+    metavar: "DURATION",
+    description: "Least time on each share",
+    default: "1m"
+  },
+  releaseCalls: {
+    flag: "release-calls",
+    env: "SHOAL_RELEASE_CALLS",
+    metavar: "N",
+    description: "Least number of calls to judge a share by; 0 needs none",
+    default: "100"
+  },
+  releaseDeadline: {
+    flag: "release-deadline",
+    env: "SHOAL_RELEASE_DEADLINE",
+    metavar: "DURATION",
+    description: "Return to the former release when not promoted by then",
+    default: "1h"
+  },
+  infrastructure: {
+    flag: "infrastructure",
+    env: "SHOAL_INFRASTRUCTURE",
+    metavar: "KIND",
+    description: "What starts the nodes of a release: processes, in-place, docker, kubernetes or command:COMMAND",
+    default: "what the node runs under"
+  }
+} as const
+
+interface Given {
+  readonly text: string
+  readonly from: string
+}
+
+type Find = (key: keyof typeof settings) => Given | undefined
+
+const keys = [
+  "releasePolicy",
+  "releaseKey",
+  "releaseShares",
+  "releaseHold",
+  "releaseCalls",
+  "releaseDeadline",
+  "infrastructure"
+] as const
+
+/** A public key in the encoding of OpenSSL: this, then 32 bytes. */
+const keyPattern = /^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$/
+
+/** Undefined when no source is given. `readText`: the text of a small file. */
+export const resolve = (
+  find: Find,
+  readText: (path: string) => string | undefined
+): Result.Result<Releases | undefined, string> =>
+  Result.gen(function*() {
+    const given = find("releases")
+    if (given?.text === "none") return undefined // whatever else a file or variables say
+    if (given === undefined) {
+      const lone = keys.map(find).find((one) => one !== undefined)
+      return lone === undefined ? undefined : yield* Result.fail(
+        `${lone.from}: needs a source of releases beside it, such as --releases npm:shoal`
+      )
+    }
+    const source = yield* sourceOf(given)
+    const policy = yield* policyOf(find("releasePolicy"))
+    const key = yield* keyOf(find("releaseKey"), readText)
+    const plan = yield* planOf(find)
+    const infrastructure = yield* infrastructureOf(find("infrastructure"))
+    return {
+      source,
+      policy,
+      ...(key === undefined ? {} : { key }),
+      plan,
+      ...(infrastructure === undefined ? {} : { infrastructure })
+    }
+  })
+
+const sourceOf = ({ from, text }: Given): Result.Result<string, string> => {
+  const fail = (why: string) => Result.fail(`${from}: ${why}`)
+  if (text === "") return fail("name a folder, a URL, npm:NAME or oci://HOST/REPOSITORY")
+  if (text.length > 1000) return fail("is longer than 1000 characters")
+  const scheme = /^([a-z][a-z0-9+.-]+):/i.exec(text)?.[1]?.toLowerCase()
+  if (scheme === undefined) return Result.succeed(text)
+  const rest = text.slice(scheme.length + 1)
+  switch (scheme) {
+    case "http":
+    case "https": {
+      const url = URL.parse(text)
+      if (url === null || url.hostname === "") return fail(`"${text}" is not a URL`)
+      if (url.username !== "" || url.password !== "") {
+        return fail("leave user name and password out of the URL, which every node and log line shows")
+      }
+      return Result.succeed(text)
+    }
+    case "npm":
+      return /^(?:@[a-z0-9][\w.-]*\/)?[a-z0-9][\w.-]*$/i.test(rest)
+        ? Result.succeed(text)
+        : fail(`"${text}" is not npm:NAME, such as npm:shoal`)
+    case "oci":
+      return /^\/\/[\w.-]+(?::\d{1,5})?(?:\/[a-z0-9][a-z0-9._-]*)+$/.test(rest) ||
+          /^\/\/\[[0-9a-fA-F:.]+\](?::\d{1,5})?(?:\/[a-z0-9][a-z0-9._-]*)+$/.test(rest)
+        ? Result.succeed(text)
+        : fail(`"${text}" is not oci://HOST/REPOSITORY without a tag, such as oci://registry.example/shoal`)
+    default:
+      return fail(`"${text}": there are no sources of the kind ${scheme}:, only folders, http, https, npm: and oci:`)
+  }
+}
+
+const levels = ["patch", "minor", "any"] as const
+
+const policyOf = (given: Given | undefined): Result.Result<Releases["policy"], string> => {
+  const words = new Set(given?.text.split(/[\s,;]+/).filter((word) => word !== ""))
+  const unknown = [...words].find((word) => ![...levels, "announce", "prerelease"].includes(word))
+  if (unknown !== undefined) {
+    return Result.fail(`${given?.from}: "${unknown}" is none of ${levels.join(", ")}, announce, prerelease`)
+  }
+  const chosen = levels.filter((level) => words.has(level))
+  if (chosen.length > 1) return Result.fail(`${given?.from}: choose one of ${chosen.join(" and ")}`)
+  return Result.succeed({
+    upTo: chosen[0] ?? "minor",
+    prerelease: words.has("prerelease"),
+    announce: words.has("announce")
+  })
+}
+
+/** The key itself, or the text of its file; never repeated, since it may be the wrong one of the two. */
+const keyOf = (
+  given: Given | undefined,
+  readText: (path: string) => string | undefined
+): Result.Result<string | undefined, string> => {
+  if (given === undefined || given.text === "none") return Result.succeed(undefined)
+  const isText = given.text.startsWith("-----") || /^MC[A-Za-z0-9+/=]{40,}$/.test(given.text)
+  const text = isText ? given.text : readText(given.text)
+  if (text === undefined) {
+    return Result.fail(`${given.from}: there is neither a public key nor a readable file with one`)
+  }
+  const key = text.replace(/-----[A-Z ]+-----/g, "").replace(/\s+/g, "")
+  if (keyPattern.test(key)) return Result.succeed(key)
+  return Result.fail(
+    text.includes("PRIVATE KEY") || key.startsWith("MC4CAQ")
+      ? `${given.from}: that is the private key, which stays where releases are signed; ` +
+        "give the public one, from `openssl pkey -pubout -in FILE`"
+      : `${given.from}: that is not an Ed25519 public key as \`openssl pkey -pubout\` writes it`
+  )
+}
+
+const planOf = (find: Find): Result.Result<RolloutState.Plan, string> =>
+  Result.gen(function*() {
+    const given = find("releaseShares")
+    const percents = given === undefined
+      ? [10]
+      : yield* Result.mapError(ShareText.parseAll(given.text), (why) => `${given.from}: ${why}`)
+    if (percents.length === 0 || percents.length > RolloutState.maxShares) {
+      return yield* Result.fail(
+        `${given?.from}: 1 to ${RolloutState.maxShares} shares below 100% are needed, such as 10%`
+      )
+    }
+    const holdMs = yield* durationOf(find("releaseHold"), 60_000)
+    const calls = find("releaseCalls")
+    if (calls !== undefined && !/^(0|[1-9]\d{0,8})$/.test(calls.text)) {
+      return yield* Result.fail(`${calls.from}: "${calls.text}" is not a whole number`)
+    }
+    const least = percents.length * holdMs
+    const deadline = find("releaseDeadline")
+    const deadlineMs = yield* durationOf(deadline, Math.min(longestMs, Math.max(3_600_000, 2 * least)))
+    if (deadlineMs <= least) {
+      return yield* Result.fail(
+        `${deadline?.from ?? find("releaseHold")?.from}: the deadline comes before each share has had its time`
+      )
+    }
+    return {
+      shares: percents.map((percent) => Math.round(percent * RolloutState.whole / 100)),
+      holdMs,
+      calls: calls === undefined ? 100 : Number(calls.text),
+      byHand: false,
+      deadlineMs
+    }
+  })
+
+const longestMs = Duration.toMillis("31 days")
+
+const durationOf = (given: Given | undefined, fallback: number): Result.Result<number, string> => {
+  if (given === undefined) return Result.succeed(fallback)
+  const duration = DurationText.parse(given.text)
+  return Option.isSome(duration) && Duration.toMillis(duration.value) <= longestMs
+    ? Result.succeed(Duration.toMillis(duration.value))
+    : Result.fail(`${given.from}: "${given.text}" is not a duration of up to 31 days, such as 30s, 5m or 2h`)
+}
+
+const kinds = ["processes", "in-place", "docker", "kubernetes"] as const
+
+const infrastructureOf = (given: Given | undefined): Result.Result<Releases["infrastructure"], string> => {
+  if (given === undefined) return Result.succeed(undefined)
+  const kind = kinds.find((one) => one === given.text)
+  if (kind !== undefined) return Result.succeed(kind)
+  const command = /^command:\s*(\S.*)$/s.exec(given.text)?.[1]
+  return command === undefined
+    ? Result.fail(`${given.from}: "${given.text}" is none of ${kinds.join(", ")}, command:COMMAND`)
+    : Result.succeed(`command:${command}` as const)
+}

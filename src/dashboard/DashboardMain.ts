@@ -1,0 +1,163 @@
+/** The page of a node: asks for its token, then shows the cluster and lets functions be deployed and called.
+ *
+ * Boundary: data comes by `Feed`, every part draws itself from `State`. The page is served to everybody and shares its origin with
+ * nobody, see `gateway/admin/Dashboard`. */
+import * as Client from "./Client.ts"
+import * as ClusterDiagram from "./ClusterDiagram.ts"
+import * as Deployment from "./Deployment.ts"
+import { type Child, type Element, h, render } from "./Dom.ts"
+import * as Functions from "./Functions.ts"
+import * as Log from "./Log.ts"
+import * as Nodes from "./Nodes.ts"
+import * as Polling from "./Polling.ts"
+import { changed, type Cluster, onChanged, rates, state } from "./State.ts"
+import * as Text from "./Text.ts"
+import * as Toasts from "./Toasts.ts"
+import * as Upgrade from "./Upgrade.ts"
+
+/** Calls a second from which on the fish hurry. */
+const busy = 5
+
+const unlock = (text: string): void => {
+  const token = text.trim().replace(/^token:?\s*/i, "")
+  if (token === "") return
+  Client.use(/^[\w-]{1,100}$/.test(token) ? token : "-")
+  state.phase = "opening"
+  changed()
+  void Polling.refresh()
+}
+
+/** Browsers offer to keep passwords, and would fill them into any page of this origin: so it is none. */
+const lock = (): Element =>
+  h(
+    "form",
+    {
+      class: "lock",
+      autocomplete: "off",
+      on: {
+        submit: (event: SubmitEvent) => {
+          event.preventDefault()
+          const input = (event.currentTarget as HTMLFormElement).querySelector("input")
+          if (input === null) return
+          unlock(input.value)
+          input.value = ""
+        }
+      }
+    },
+    h("h1", {}, "Welcome to the shoal."),
+    h("p", {}, "Run ", h("code", {}, "shoal ui"), " in a terminal, and paste the token it prints."),
+    h(
+      "div",
+      {},
+      h("input", {
+        class: "token",
+        type: "text",
+        name: "shoal-token",
+        "aria-label": "Token",
+        placeholder: "Token",
+        autocomplete: "off",
+        autocapitalize: "off",
+        spellcheck: "false",
+        autofocus: true
+      }),
+      h("button", { class: "primary" }, state.phase === "opening" ? "Opening …" : "Open")
+    ),
+    h("p", { class: "bad", role: "alert" }, state.refusal)
+  )
+
+/** Some fish that mean nothing. */
+const welcome = ["master", "replica", "replica", "worker", "worker", "worker", "worker"].map((
+  role,
+  at
+): ClusterDiagram.Swimmer => ({
+  id: String(at),
+  role: role as "worker",
+  release: null,
+  status: "alive"
+}))
+
+const sums = (cluster: Cluster, rate: number): Element => {
+  const errors = cluster.functions.reduce((sum, { calls }) => sum + (calls?.errors ?? 0), 0)
+  const figures = [
+    [rate < 10 ? rate.toFixed(1) : Text.amount(Math.round(rate)), "calls a second"],
+    [Text.amount(errors), errors === 1 ? "error" : "errors"]
+  ] as const
+  return h(
+    "dl",
+    { class: "sums" },
+    ...figures.map(([value, name]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)))
+  )
+}
+
+const banner = (): ReadonlyArray<Child> => {
+  const { cluster, trouble } = state
+  if (cluster === undefined) return [lock(), ClusterDiagram.view(welcome, false)]
+  const { members, status } = cluster
+  const health = Text.health(members)
+  const missingCopies = Text.missingCopies(status.replication)
+  const [current] = status.reigns ?? []
+  const calls = [...rates.values()].reduce((sum, values) => sum + (values.at(-1) ?? 0), 0)
+  return [
+    h(
+      "div",
+      { class: "words" },
+      h("div", { role: "status" }, h("h1", { class: health.isWell ? undefined : "ill" }, health.text)),
+      h(
+        "p",
+        {},
+        status.reign === null || status.reign.master === null
+          ? "There is no master at the moment: calls continue, deploys wait."
+          : current === undefined
+          ? `${status.reign.master} is master.`
+          : `${Text.reign(current, Date.now())}.`
+      ),
+      missingCopies !== undefined && h("p", { class: "trouble", role: "alert" }, missingCopies),
+      trouble !== undefined &&
+        h("p", { class: "trouble", role: "alert" }, `${trouble} Showing its last known state; retrying.`)
+    ),
+    ClusterDiagram.view(members, calls >= busy, Upgrade.arriving(cluster)),
+    status.functions > 0 && sums(cluster, calls)
+  ]
+}
+
+const view = (): ReadonlyArray<Child> => {
+  const { cluster, isDropping, phase, trouble } = state
+  const isOpen = phase === "open" && cluster !== undefined
+  return [
+    h(
+      "header",
+      { class: "top" },
+      h("span", { class: "mark" }, ClusterDiagram.fish("master"), "shoal"),
+      isOpen &&
+        h(
+          "span",
+          { class: trouble === undefined ? "live" : "live lost" },
+          trouble === undefined ? `live from ${cluster.status.self}` : "disconnected"
+        )
+    ),
+    h(
+      "div",
+      { class: isOpen ? "water" : "water deep" },
+      ...isOpen ? banner() : [lock(), ClusterDiagram.view(welcome, false)]
+    ),
+    isOpen && Upgrade.view(cluster),
+    isOpen &&
+    h(
+      "main",
+      { key: "main", class: trouble === undefined ? undefined : "stale" },
+      Functions.view(cluster),
+      Nodes.view(cluster)
+    ),
+    Toasts.view(),
+    isDropping && h("div", { class: "drop" }, h("strong", {}, "Drop to deploy"))
+  ]
+}
+
+const root = document.querySelector("#page")
+if (root !== null) {
+  onChanged(() => render(root, view()))
+  Deployment.start()
+  Polling.start()
+  Log.start()
+  changed()
+}

@@ -1,0 +1,57 @@
+/** Where the fish swim: the master ahead, replicas behind it, workers behind those. Who has failed lies on the ground. PURE. */
+import type * as Schemas from "../admin/Schemas.ts"
+
+type Member = Pick<Schemas.Member, "id" | "role" | "status">
+
+export interface Fish {
+  readonly id: string
+  /** Shares of width and height, from the left and the top. */
+  readonly x: number
+  readonly y: number
+  /** 1 is the size of a fish in a small cluster. */
+  readonly scale: number
+  /** Share of the width that it may take. */
+  readonly room: number
+}
+
+/** Fish beside each other, at most. */
+const abreast = 5
+const ranks = { master: 0, replica: 1, worker: 2 }
+const rankOf = ({ role }: Member): number => role === null ? 3 : ranks[role]
+
+/** The same name is always a little off in the same direction. */
+const swerve = (id: string, salt: number): number => {
+  let hash = salt
+  for (let at = 0; at < id.length; at++) hash = (hash * 31 + id.charCodeAt(at)) % 9973
+  return hash / 9973 - 0.5
+}
+
+const ground = (failed: ReadonlyArray<Member>): ReadonlyArray<Fish> => {
+  const room = Math.min(0.16, 0.9 / Math.max(1, failed.length))
+  return failed.map(({ id }, at) => ({ id, room, scale: 0.7, x: room * (at + 0.6), y: 0.9 }))
+}
+
+/** Of all members that are there, or ought to be. */
+export const of = (members: ReadonlyArray<Member>): ReadonlyArray<Fish> => {
+  const failed = members.filter(({ status }) => status === "dead")
+  const swimming = members.filter(({ status }) => status === "alive" || status === "suspect")
+    .toSorted((a, b) => rankOf(a) - rankOf(b) || (a.id < b.id ? -1 : 1))
+  const columns: Array<Array<Member>> = []
+  for (const member of swimming) {
+    const last = columns.at(-1)
+    if (last === undefined || last.length >= Math.min(columns.length, abreast)) columns.push([member])
+    else last.push(member)
+  }
+  const width = Math.min(0.24, 0.86 / Math.max(1, columns.length))
+  const scale = Math.min(1, 0.35 + width * 3.2)
+  const fish = columns.flatMap((column, behind) =>
+    column.map(({ id }, at) => ({
+      id,
+      room: width,
+      scale,
+      x: 0.5 + width * ((columns.length - 1) / 2 - behind) + swerve(id, 7) * width * 0.22,
+      y: 0.5 + (at - (column.length - 1) / 2) * (column.length < 3 ? 0.36 : 0.92 / column.length) + swerve(id, 3) * 0.05
+    }))
+  )
+  return [...fish, ...ground(failed)]
+}

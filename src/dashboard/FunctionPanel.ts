@@ -1,0 +1,141 @@
+/** What an open function shows: a form that calls it, its log, its versions. */
+import type * as Schemas from "../admin/Schemas.ts"
+import * as CallForm from "./CallForm.ts"
+import * as Client from "./Client.ts"
+import { type Element, h } from "./Dom.ts"
+import * as Log from "./Log.ts"
+import * as Polling from "./Polling.ts"
+import { changed, state, type Tab } from "./State.ts"
+import * as Text from "./Text.ts"
+import * as Toasts from "./Toasts.ts"
+
+const tabs: ReadonlyArray<readonly [Tab, string]> = [["call", "Call"], ["log", "Log"], ["versions", "Versions"]]
+
+const describe = async (name: string): Promise<void> => {
+  const { value } = await Client.ask<Schemas.Described>(`system/functions/${name}`)
+  if (state.chosen !== name) return
+  state.described = value
+  changed()
+}
+
+const show = (tab: Tab): void => {
+  state.tab = tab
+  const { chosen } = state
+  if (tab === "log" && chosen !== undefined) Log.follow(chosen)
+  else Log.stop()
+  if (tab === "versions" && chosen !== undefined) describe(chosen).catch(() => {}) // the page says that the node is gone
+  changed()
+}
+
+/** Opens a function, or closes it. */
+export const toggle = (name: string): void => {
+  CallForm.reset()
+  state.described = undefined
+  state.chosen = state.chosen === name ? undefined : name
+  show(state.chosen === undefined ? "call" : state.tab)
+}
+
+const rollBack = async (name: string, version: string): Promise<void> => {
+  const path = `system/functions/${name}/rollback`
+  const short = version.slice(0, 12)
+  const id = Toasts.say({ kind: "busy", title: `Starting ${short} …`, lines: [] })
+  try {
+    await Client.ask(path, { method: "POST", body: { version }, signal: AbortSignal.timeout(patience) })
+    Toasts.say({ kind: "good", title: `${name} serves ${short} again`, lines: [] }, id)
+    setTimeout(() => Toasts.dismiss(id), 6000)
+  } catch (error) {
+    Toasts.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] }, id)
+  }
+  await Promise.all([Polling.refresh(), describe(name).catch(() => {})])
+}
+
+/** The node tries whether the version starts. */
+const patience = 60_000
+
+/** What a person says of a version that takes over step by step. */
+const tell = async (name: string, action: "promote" | "abort"): Promise<void> => {
+  try {
+    await Client.ask(`system/functions/${name}/rollout`, {
+      method: "POST",
+      body: { action },
+      signal: AbortSignal.timeout(patience)
+    })
+  } catch (error) {
+    Toasts.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
+  }
+  await Promise.all([Polling.refresh(), describe(name).catch(() => {})])
+}
+
+/** How a version stands to the calls, and what can be done with it. */
+const standing = ({ name, rollout, version: live }: Schemas.Listed, version: string): ReadonlyArray<Element> => {
+  const short = version.slice(0, 12)
+  const link = (label: string, title: string, click: () => void) =>
+    h("button", { type: "button", class: "link", "aria-label": title, on: { click } }, label)
+  if (version === rollout?.version) {
+    return [
+      h("em", {}, Text.share(rollout)),
+      link("Promote", `Promote version ${short}`, () => void tell(name, "promote")),
+      link("Abort", `Take the calls from version ${short}`, () => void tell(name, "abort"))
+    ]
+  }
+  return version === live
+    ? [h("em", {}, "live")]
+    : [link("Return to it", `Return to version ${short}`, () => void rollBack(name, version))]
+}
+
+const versions = (one: Schemas.Listed): Element => {
+  const { described } = state
+  if (described === undefined) return h("p", { class: "quiet" }, "Loading …")
+  return h(
+    "ol",
+    { class: "versions" },
+    ...described.versions.map(({ createdAt, env, size, version, warm }) =>
+      h(
+        "li",
+        { key: version },
+        h("code", {}, version.slice(0, 12)),
+        ...standing(one, version),
+        h("span", {}, new Date(createdAt).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "short" })),
+        h("span", {}, Text.size(size)),
+        env.length > 0 && h("span", {}, env.join(", ")),
+        warm.length > 0 && h("span", {}, `warm on ${warm.toSorted().join(", ")}`)
+      )
+    )
+  )
+}
+
+/** The keys that move between tabs, as screen readers expect it. */
+const move = (event: KeyboardEvent): void => {
+  const step = event.key === "ArrowRight" ? 1 : event.key === "ArrowLeft" ? tabs.length - 1 : 0
+  if (step === 0) return
+  const at = (tabs.findIndex(([tab]) => tab === state.tab) + step) % tabs.length
+  show(tabs[at]?.[0] ?? "call")
+  const list = event.currentTarget as HTMLElement
+  requestAnimationFrame(() => list.querySelector<HTMLElement>("[aria-selected=true]")?.focus())
+}
+
+export const view = (one: Schemas.Listed): Element =>
+  h(
+    "div",
+    { class: "panel" },
+    h(
+      "div",
+      { class: "tabs", role: "tablist", "aria-label": one.name, on: { keydown: move } },
+      ...tabs.map(([tab, name]) =>
+        h("button", {
+          type: "button",
+          role: "tab",
+          id: `tab-${tab}`,
+          "aria-selected": String(state.tab === tab),
+          "aria-controls": "shown",
+          tabindex: state.tab === tab ? "0" : "-1",
+          on: { click: () => show(tab) }
+        }, name)
+      )
+    ),
+    h(
+      "div",
+      { key: state.tab, id: "shown", role: "tabpanel", "aria-labelledby": `tab-${state.tab}` },
+      state.tab === "call" ? CallForm.view(one) : state.tab === "log" ? Log.view() : versions(one)
+    )
+  )

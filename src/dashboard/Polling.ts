@@ -1,0 +1,87 @@
+/** Keeps what the page shows current: asks every two seconds while somebody can see it, less often while the node does not answer.
+ *
+ * Boundary: a few short questions to this node; nothing is held open for it. */
+import type * as Schemas from "../admin/Schemas.ts"
+import * as Client from "./Client.ts"
+import { changed, type Cluster, maxRates, rates, state } from "./State.ts"
+
+const interval = 2000
+const longest = 15_000
+/** functions on the page at once */
+export const maxListed = 100
+
+let timer: ReturnType<typeof setTimeout> | undefined
+let isAsking = false
+let failures = 0
+
+/** The list begins with the first name that begins like this; `~` is behind every character of a name. */
+const after = (from: string): string =>
+  from === ""
+    ? ""
+    : `&after=${
+      encodeURIComponent(`${from.slice(0, -1)}${String.fromCharCode(from.charCodeAt(from.length - 1) - 1)}~`)
+    }`
+
+const load = async (): Promise<Cluster> => {
+  const [status, members, functions] = await Promise.all([
+    Client.ask<Schemas.Status>("system/status"),
+    Client.ask<ReadonlyArray<Schemas.Member>>("system/members"),
+    Client.ask<ReadonlyArray<Schemas.Listed>>(`system/functions?limit=${maxListed}${after(state.from)}`)
+  ])
+  const { next, value } = functions
+  const release = status.value.releases === true
+    ? (await Client.ask<Schemas.ReleaseStatus>("system/release")).value
+    : undefined
+  return { status: status.value, members: members.value, functions: value, release, next, at: performance.now() }
+}
+
+/** From two looks at the same counters. */
+const learnRates = (before: Cluster | undefined, now: Cluster): void => {
+  const totals = new Map(before?.functions.map(({ calls, name }) => [name, calls?.total]))
+  const names = new Set(now.functions.map(({ name }) => name))
+  for (const name of rates.keys()) if (!names.has(name)) rates.delete(name)
+  for (const { calls, name } of now.functions) {
+    const former = totals.get(name)
+    if (before === undefined || calls === undefined || former === undefined) continue
+    const known = rates.get(name) ?? []
+    // a node that left has taken its counts along: the rate is as it was
+    const rate = calls.total < former ? known.at(-1) ?? 0 : (calls.total - former) * 1000 / (now.at - before.at)
+    rates.set(name, [...known, rate].slice(-maxRates))
+  }
+}
+
+const onTrouble = (error: unknown): void => {
+  const status = error instanceof Client.Trouble ? error.status : 0
+  const message = error instanceof Error ? error.message : String(error)
+  if (status === 403) {
+    Client.use("")
+    Object.assign(state, {
+      phase: "locked",
+      refusal: state.phase === "open"
+        ? "The node has restarted and has a new token."
+        : "This is not the token of this node. It changes whenever the node restarts."
+    })
+  } else if (state.phase === "opening") Object.assign(state, { phase: "locked", refusal: message })
+  else state.trouble = message
+}
+
+/** Asks now, and from then on. */
+export const refresh = async (): Promise<void> => {
+  if (isAsking || state.phase === "locked" || document.hidden) return
+  clearTimeout(timer)
+  isAsking = true
+  try {
+    const cluster = await load()
+    learnRates(state.cluster, cluster)
+    Object.assign(state, { cluster, phase: "open", trouble: undefined, refusal: undefined })
+    failures = 0
+  } catch (error) {
+    failures++
+    onTrouble(error)
+  }
+  isAsking = false
+  changed()
+  timer = setTimeout(() => void refresh(), Math.min(longest, interval * 2 ** Math.min(failures, 3)))
+}
+
+export const start = (): void => document.addEventListener("visibilitychange", () => void refresh())

@@ -1,0 +1,126 @@
+/** What the page says of a cluster, as sentences. PURE. */
+import type * as Schemas from "../admin/Schemas.ts"
+
+const listed = (names: ReadonlyArray<string>): string =>
+  names.length < 3 ? names.join(" and ") : `${names.slice(0, 2).join(", ")} and ${names.length - 2} more`
+
+const small = ["No", "One", "Two", "Three", "Four", "Five", "Six", "Seven", "Eight", "Nine", "Ten"]
+
+/** `5` as the first word of a sentence. */
+const counted = (count: number): string => small[count] ?? String(count)
+
+export interface Health {
+  readonly isWell: boolean
+  readonly text: string
+}
+
+/** A text as a sentence. */
+export const sentence = (text: string): string => `${text.slice(0, 1).toUpperCase()}${text.slice(1)}.`
+
+/** How the nodes are, in one sentence. */
+export const health = (members: ReadonlyArray<Pick<Schemas.Member, "id" | "status">>): Health => {
+  const of = (status: Schemas.Member["status"]) =>
+    members.filter((member) => member.status === status).map(({ id }) => id)
+  const [dead, suspect, alive] = [of("dead"), of("suspect"), of("alive")]
+  if (dead.length > 0) return { isWell: false, text: `${listed(dead)} ${dead.length === 1 ? "has" : "have"} failed.` }
+  if (suspect.length > 0) {
+    return { isWell: false, text: `${listed(suspect)} ${suspect.length === 1 ? "is" : "are"} not answering.` }
+  }
+  const count = alive.length
+  return { isWell: true, text: count === 1 ? "One node, all well." : `${counted(count)} nodes, all well.` }
+}
+
+const because = ({ cause, former }: Schemas.Reign): string => {
+  const other = former ?? "the former master"
+  switch (cause) {
+    case "first":
+      return ", as the first node"
+    case "joined":
+      return ""
+    case "handover":
+      return `: ${other} handed over to it`
+    case "failed":
+      return `, because ${other} failed`
+    case "left":
+      return `, because ${other} left`
+    case "restarted":
+      return `, because ${other} restarted`
+    case "met":
+      return ", after two parts of the cluster were reconnected"
+  }
+}
+
+const time = { hour: "2-digit", minute: "2-digit", hourCycle: "h23" } as const
+const ofDay = new Intl.DateTimeFormat("en", time)
+const ofYear = new Intl.DateTimeFormat("en", { ...time, day: "numeric", month: "short" })
+
+const ofMinute = new Intl.DateTimeFormat("en", { ...time, second: "2-digit" })
+
+/** With the seconds, or the day when that is another one. */
+export const moment = (at: number, now: number): string => (now - at < 20 * 3_600_000 ? ofMinute : ofYear).format(at)
+
+/** With the day when that is another one. */
+export const clock = (at: number, now: number): string => (now - at < 20 * 3_600_000 ? ofDay : ofYear).format(at)
+
+/** Since when somebody is master, and why. */
+export const reign = (one: Schemas.Reign, now: number): string =>
+  one.cause === "joined"
+    ? `${one.master} is master`
+    : `${one.master} has been master since ${clock(one.at, now)}${because(one)}`
+
+/** The same of a reign in a list. */
+export const began = (one: Schemas.Reign, now: number): string =>
+  one.cause === "joined"
+    ? `${one.master} was master when this node joined`
+    : `${clock(one.at, now)} ${one.master} became master${because(one)}`
+
+/** What a version has that takes over step by step. */
+export const share = ({ isPaused, share }: NonNullable<Schemas.Listed["rollout"]>): string =>
+  `${share}% of the calls${isPaused ? ", paused" : ""}`
+
+/** What a function wrote, without colours of a terminal and with other control characters as `?`. */
+export const written = (text: string): string =>
+  text.replace(/\u001b\[[0-9;]*m/g, "").replace(/[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f]/g, "?")
+
+/** `950`, `12.3k`, `4.1M`. */
+export const amount = (value: number): string => {
+  if (value < 10_000) return String(value)
+  const [scaled, unit] = value < 1e6 ? [value / 1e3, "k"] : value < 1e9 ? [value / 1e6, "M"] : [value / 1e9, "G"]
+  return `${scaled < 100 ? scaled.toFixed(1) : Math.round(scaled)}${unit}`
+}
+
+/** `0.8 ms`, `12 ms`, `3.4 s`. */
+export const duration = (milliseconds: number): string => {
+  if (milliseconds < 10) return `${milliseconds.toFixed(1)} ms`
+  if (milliseconds < 1000) return `${Math.round(milliseconds)} ms`
+  return `${(milliseconds / 1000).toFixed(1)} s`
+}
+
+/** How long something has lasted, in its largest unit. */
+export const age = (milliseconds: number): string => {
+  const seconds = Math.max(0, Math.floor(milliseconds / 1000))
+  if (seconds < 60) return `${seconds} s`
+  if (seconds < 3600) return `${Math.floor(seconds / 60)} min`
+  return seconds < 172_800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86_400)} days`
+}
+
+export const size = (bytes: number): string =>
+  bytes < 1024
+    ? `${bytes} B`
+    : bytes < 1024 * 1024
+    ? `${Math.round(bytes / 1024)} KiB`
+    : `${(bytes / 1024 / 1024).toFixed(1)} MiB`
+
+/** The name that a file's function gets, as `shoal deploy` names it; empty when it has no letter or digit. */
+export const functionName = (file: string): string =>
+  file.replace(/\.[^.]*$/, "").toLowerCase().replace(/[^a-z0-9]+/g, "-").slice(0, 63).replace(/^-+|-+$/g, "")
+
+/** A warning about versions that lack copies, if there are any. */
+export const missingCopies = (replication: Schemas.Replication | undefined): string | undefined => {
+  if (replication === undefined) return undefined
+  const { target, unavailable, underReplicated } = replication
+  const count = unavailable || underReplicated
+  if (count === 0) return undefined
+  const copies = unavailable > 0 ? "no reachable copy" : `fewer than ${target} copies`
+  return `${amount(count)} ${count === 1 ? "version has" : "versions have"} ${copies}. Run shoal doctor for details.`
+}

@@ -1,0 +1,158 @@
+/** A release of Shoal itself: which nodes run which version, what share of the calls the new ones have, every step, and what a person
+ * can do.
+ *
+ * Boundary: `ReleaseWords` has the sentences, which the terminal shows too. */
+import type * as Schemas from "../admin/Schemas.ts"
+import * as UpgradeText from "../admin/UpgradeText.ts"
+import * as Client from "./Client.ts"
+import * as ClusterDiagram from "./ClusterDiagram.ts"
+import { type Child, type Element, h } from "./Dom.ts"
+import * as Polling from "./Polling.ts"
+import type { Cluster } from "./State.ts"
+import * as Text from "./Text.ts"
+import * as Toasts from "./Toasts.ts"
+
+type Action = UpgradeText.Choice["action"]
+
+/** The version that takes the place of another one now. */
+export const arriving = ({ release }: Cluster): string | undefined =>
+  release?.release !== undefined && release.release !== null && UpgradeText.isRunning(release.release)
+    ? release.release.to
+    : undefined
+
+const tell = async (action: Action): Promise<void> => {
+  try {
+    await Client.ask("system/release", { method: "POST", body: { action } })
+  } catch (error) {
+    Toasts.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
+  }
+  await Polling.refresh()
+}
+
+const names: Readonly<Record<Action, string>> = {
+  apply: "Apply",
+  retry: "Try again",
+  finalize: "Make final",
+  promote: "Promote",
+  pause: "Pause",
+  resume: "Resume",
+  abort: "Go back"
+}
+
+const button = ({ action, does }: UpgradeText.Choice): Element =>
+  h(
+    "button",
+    { key: action, type: "button", class: "choose", title: does, on: { click: () => void tell(action) } },
+    names[action]
+  )
+
+const time = (iso: string): string => Text.clock(Date.parse(iso), Date.now())
+
+/** The nodes of one version, each a fish; those that are being started are pale. */
+const school = (
+  version: string,
+  kind: string,
+  members: ReadonlyArray<Schemas.Member>,
+  starting: ReadonlyArray<string>
+) =>
+  h(
+    "div",
+    { key: kind, class: `school ${kind}` },
+    h("h3", {}, version, h("small", {}, ` ${members.length === 1 ? "one node" : `${members.length} nodes`}`)),
+    h(
+      "ul",
+      {},
+      ...members.map(({ id, role }) =>
+        h("li", { key: id, title: role ?? "" }, ClusterDiagram.fish(role ?? "member"), id)
+      ),
+      ...starting.map((id) =>
+        h("li", { key: id, class: "starting", title: "is being started" }, ClusterDiagram.fish("member"), id)
+      )
+    )
+  )
+
+const share = ({ from, numbers, share, to }: Schemas.Upgrade): Element => {
+  const counts = (version: string, { calls, errors }: typeof numbers.next) =>
+    `${version}: ${calls === 0 ? "no calls yet" : `${Text.amount(errors)} of ${Text.amount(calls)} calls failed`}`
+  return h(
+    "div",
+    { class: "share" },
+    h("div", { class: "bar", style: { "--share": `${share}%` }, "aria-hidden": "true" }),
+    h("p", { class: "quiet" }, `${counts(to, numbers.next)}, ${counts(from, numbers.former)}`)
+  )
+}
+
+const steps = ({ steps }: Schemas.Upgrade): Element => {
+  const lines = steps.toReversed().map(({ at, text }) =>
+    h("li", { key: `${at} ${text}` }, h("time", { datetime: at }, Text.moment(Date.parse(at), Date.now())), text)
+  )
+  return h(
+    "div",
+    { class: "steps" },
+    h("ol", {}, ...lines.slice(0, shownSteps)),
+    lines.length > shownSteps &&
+      h("details", {}, h("summary", {}, "Earlier steps"), h("ol", {}, ...lines.slice(shownSteps)))
+  )
+}
+const shownSteps = 5
+
+const upgrade = (release: Schemas.Upgrade, { members }: Cluster): ReadonlyArray<Child> => {
+  const { from, nodes, phase, to } = release
+  const here = members.filter(({ status }) => status === "alive" || status === "suspect")
+  const of = (version: string) => here.filter((one) => one.release === version)
+  const starting = nodes.filter(({ name, state }) => state === "asked" && !here.some(({ id }) => id === name))
+  const failed = nodes.filter(({ state }) => state === "failed")
+  return [
+    h(
+      "header",
+      {},
+      h("h2", { id: "release" }, `Shoal ${from} → ${to}`),
+      ...UpgradeText.choices(release).map(button)
+    ),
+    h(
+      "p",
+      { role: "status" },
+      `${Text.sentence(UpgradeText.standing(release))} `,
+      h("span", { class: "quiet" }, `Next: ${UpgradeText.next(release, time)}.`)
+    ),
+    UpgradeText.isRunning(release) && h(
+      "div",
+      { class: "schools" },
+      school(from, "old", of(from), []),
+      school(to, "new", of(to), starting.map(({ name }) => name))
+    ),
+    (phase === "growing" || phase === "paused") && share(release),
+    ...failed.map(({ detail, name, replaces }) =>
+      h(
+        "p",
+        { key: name, class: "bad" },
+        `${name} could not take the place of ${replaces}: ${detail ?? "it did not start"}`
+      )
+    ),
+    steps(release)
+  ]
+}
+
+/** Nothing where there is nothing to tell: no release is under way, was found or has just ended. */
+export const view = (cluster: Cluster): Child => {
+  const { release: status } = cluster
+  if (status === undefined) return false
+  const { failed, found, problem, release } = status
+  const isGivenUp = failed.some(({ version }) => version === found)
+  const isTold = release !== null && !(release.phase === "over" && release.final)
+  if (!isTold && found === null && problem === null) return false
+  return h(
+    "section",
+    { key: "release", class: "release", "aria-labelledby": "release" },
+    ...isTold && release !== null ? upgrade(release, cluster) : [],
+    found !== null && arriving(cluster) === undefined &&
+      h(
+        "header",
+        { key: "found" },
+        h("h2", { id: isTold ? undefined : "release" }, `Shoal ${found} is there.`),
+        isGivenUp && h("span", { class: "quiet" }, "It was given up."),
+        button({ action: isGivenUp ? "retry" : "apply", does: `replaces all nodes by ${found}, step by step` })
+      ),
+    problem !== null && h("p", { key: "problem", class: "bad" }, `No news of releases: ${problem}`)
+  )
+}

@@ -1,0 +1,136 @@
+/** A `Response` of text that a function makes, and that becomes one of Node only when it is looked at closely.
+ *
+ * To make a `Response` of Node, and to read its body as a stream, takes longer than all else of a short call. A response
+ * made of text, a status and plain headers is kept as that, in the form that the Fetch standard gives it, and is sent so.
+ * Whatever else it is made of, and whoever asks for more than its status, gets a real one. `instanceof` and subclasses see
+ * no difference.
+ * Boundary: `Reply` sends what `take` returns. */
+import * as LazyPrototype from "./LazyPrototype.ts"
+
+const RealResponse = globalThis.Response
+
+/** What is sent of a response that no code looked at: names in lower case and sorted, as `Headers` lists them. */
+export interface Plain {
+  readonly status: number
+  readonly headers: ReadonlyArray<readonly [name: string, value: string]>
+  readonly text: string | undefined
+}
+
+const token = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/
+/** No line ends, no spaces around it, and every character a byte. */
+const fieldValue = /^(?:[!-~\x80-\xff](?:[\t -~\x80-\xff]*[!-~\x80-\xff])?)?$/
+const textType = "text/plain;charset=UTF-8"
+/** With this one comes a rule about answers that were fetched (`FetchedResponse`). */
+const lengthName = "content-length"
+
+const isPlainObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
+  typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype
+  && Object.getOwnPropertySymbols(value).length === 0
+
+/** Undefined when these are headers for the real class to judge. */
+const headersOf = (given: unknown, type: string | undefined): Array<[string, string]> | undefined => {
+  const pairs: Array<[string, string]> = []
+  let typed = type === undefined
+  if (given !== undefined) {
+    if (!isPlainObject(given)) return undefined
+    for (const name of Object.keys(given)) {
+      const value = given[name]
+      const lower = name.toLowerCase()
+      if (typeof value !== "string" || lower === lengthName || !token.test(name) || !fieldValue.test(value)) {
+        return undefined
+      }
+      for (const [other] of pairs) if (other === lower) return undefined
+      typed ||= lower === "content-type"
+      pairs.push([lower, value])
+    }
+  }
+  if (!typed && type !== undefined) pairs.push(["content-type", type])
+  return pairs.length < 2 ? pairs : pairs.sort(([a], [b]) => a < b ? -1 : 1)
+}
+
+/** Those that may have a body. */
+const hasBody = (status: number): boolean => status !== 204 && status !== 205 && status !== 304
+
+class Light {
+  readonly #plain: Plain
+  #real: Response | undefined
+  #isSent = false
+
+  constructor(plain: Plain) {
+    this.#plain = plain
+    LazyPrototype.bind(this)
+  }
+
+  static of(this: void, value: unknown): Light | undefined {
+    return typeof value === "object" && value !== null && #plain in value ? value : undefined
+  }
+
+  static real(this: void, self: Light): Response {
+    if (self.#real !== undefined) return self.#real
+    const { headers, status, text } = self.#plain
+    self.#real = new RealResponse(text ?? null, { status, headers: headers.map(([name, value]) => [name, value]) })
+    if (self.#isSent) void self.#real.text() // its body has been used
+    return self.#real
+  }
+
+  static status(this: void, self: Light): number {
+    return self.#plain.status
+  }
+
+  /** Once, and only while there is no real one. */
+  static take(this: void, self: Light): Plain | undefined {
+    if (self.#real !== undefined || self.#isSent) return undefined
+    self.#isSent = self.#plain.text !== undefined
+    return self.#plain
+  }
+}
+
+/** Status and headers; undefined when they are for the real class to judge. */
+const settingsOf = (init: unknown, type: string | undefined): Omit<Plain, "text"> | undefined => {
+  if (init !== undefined && !isPlainObject(init)) return undefined
+  const { headers, status = 200, statusText } = init ?? {}
+  if (statusText !== undefined || typeof status !== "number" || !Number.isInteger(status)) return undefined
+  if (status < 200 || status > 599 || (type !== undefined && !hasBody(status))) return undefined
+  const pairs = headersOf(headers, type)
+  return pairs === undefined ? undefined : { status, headers: pairs }
+}
+
+/** Undefined when it is not made of text and plain settings. */
+const lightOf = ([body, init]: ReadonlyArray<unknown>): Light | undefined => {
+  if (typeof body !== "string" && body !== null && body !== undefined) return undefined
+  const text = body ?? undefined
+  const settings = settingsOf(init, text === undefined ? undefined : textType)
+  return settings === undefined ? undefined : new Light({ ...settings, text })
+}
+
+/** `Response.json`, with the light one where that will do. */
+const jsonOf = (original: (data: unknown, init?: ResponseInit) => Response) =>
+  function json(data: unknown, init?: ResponseInit): unknown {
+    const settings = settingsOf(init, "application/json")
+    // Its type leaves out that there are values without a text.
+    const text: string | undefined = settings === undefined ? undefined : JSON.stringify(data)
+    return settings === undefined || text === undefined ? original(data, init) : new Light({ ...settings, text })
+  }
+
+export const install = (): void => {
+  LazyPrototype.disguise(Light, RealResponse.prototype)
+  LazyPrototype.overlay<Light>(RealResponse.prototype, {
+    of: Light.of,
+    real: Light.real,
+    own: { status: Light.status, ok: (light) => Light.status(light) < 300 }
+  })
+  const construct = (Real: typeof Response, values: ReadonlyArray<unknown>, Target: Function): object =>
+    Target !== Standing ? Reflect.construct(Real, values, Target) : lightOf(values) ?? Reflect.construct(Real, values)
+  const Standing = new Proxy(RealResponse, { construct })
+  const json = jsonOf(Reflect.get(RealResponse, "json"))
+  Object.defineProperty(json, "length", { value: 1, configurable: true })
+  Object.defineProperty(RealResponse, "json", { value: json, configurable: true, enumerable: true, writable: true })
+  Object.defineProperty(RealResponse.prototype, "constructor", { value: Standing, configurable: true, writable: true })
+  globalThis.Response = Standing
+}
+
+/** What to send of a response that was not looked at; undefined for every other value. */
+export const take = (returned: unknown): Plain | undefined => {
+  const light = Light.of(returned)
+  return light === undefined ? undefined : Light.take(light)
+}

@@ -1,0 +1,100 @@
+/** The private folder for the sockets of workers, among the temporary files of the system.
+ *
+ * Job: has a path that is short enough for sockets, and is made again when it was cleaned away, which many systems do with what is
+ * old there. Folders left behind by killed nodes are removed when the next one starts.
+ * Boundary: a socket is needed only until its worker is connected; then its file is gone. */
+import * as Fs from "node:fs"
+import * as Os from "node:os"
+import * as Path from "node:path"
+import process from "node:process"
+import * as SystemError from "../os/SystemError.ts"
+
+/** There is none. Fault: the machine's configuration. State: nothing was started. Retry: after the cause is gone. */
+export class NoSocketFolder extends Error {}
+
+/** The longest path of a socket has about 104 bytes, 40 of them below this. */
+const maxBytes = 60
+
+const ownerFile = "owner"
+const abandonedAfterMs = 24 * 60 * 60 * 1000
+
+/** Process IDs are only comparable within one PID namespace, and containers may share a temporary folder. */
+const pidNamespace = (): string => {
+  try {
+    return Fs.readlinkSync("/proc/self/ns/pid")
+  } catch {
+    return process.platform
+  }
+}
+
+const claim = (folder: string): string => {
+  try {
+    Fs.writeFileSync(Path.join(folder, ownerFile), `${process.pid} ${pidNamespace()}`)
+  } catch {
+    // Sockets still work on a full disk.
+  }
+  return folder
+}
+
+/** Falls back to the folder's age if its owner cannot be checked. An owner that is still running then creates a new one. */
+const isAbandoned = async (folder: string, now: number): Promise<boolean> => {
+  const stats = await Fs.promises.lstat(folder)
+  if (!stats.isDirectory() || stats.uid !== process.geteuid?.()) return false
+  const [pid, namespace] = (await Fs.promises.readFile(Path.join(folder, ownerFile), "utf8").catch(() => "")).split(" ")
+  if (namespace !== pidNamespace()) return now - stats.mtimeMs > abandonedAfterMs
+  try {
+    return !process.kill(Number(pid), 0)
+  } catch (cause) {
+    return SystemError.codeOf(cause) === "ESRCH"
+  }
+}
+
+const removeAbandoned = async (own: string): Promise<void> => {
+  const { mtimeMs: now } = await Fs.promises.stat(own)
+  for await (const { name, parentPath } of await Fs.promises.opendir(Path.dirname(own))) {
+    const folder = Path.join(parentPath, name)
+    if (/^shoal-executor-\w{6}$/.test(name) && await isAbandoned(folder, now).catch(() => false)) {
+      await Fs.promises.rm(folder, { recursive: true, force: true })
+    }
+  }
+}
+
+const make = (wanted: string): string => {
+  const isShort = Buffer.byteLength(wanted) <= maxBytes
+  let refused: unknown
+  for (const place of isShort ? [wanted, "/tmp"] : ["/tmp"]) {
+    try {
+      return claim(Fs.mkdtempSync(Path.join(place, "shoal-executor-")))
+    } catch (cause) {
+      refused ??= cause
+    }
+  }
+  throw new NoSocketFolder(
+    `cannot make a folder for temporary files in ${isShort ? wanted : "/tmp"}: ${
+      SystemError.ofFile(refused, wanted)
+    }; functions need one: set TMPDIR to a folder with a path of at most ${maxBytes} bytes`
+  )
+}
+
+export class SocketDirectory {
+  /** Resolves when the best-effort removal of abandoned folders has finished. */
+  readonly cleanup: Promise<void>
+  readonly #wanted: string
+  #path: string
+
+  constructor(wanted = Os.tmpdir()) {
+    this.#wanted = wanted
+    this.#path = make(wanted)
+    this.cleanup = removeAbandoned(this.#path).catch(() => {})
+  }
+
+  /** Where it is at present. */
+  get path(): string {
+    if (!Fs.existsSync(this.#path)) this.#path = make(this.#wanted)
+    return this.#path
+  }
+
+  remove(): void {
+    Fs.rmSync(this.#path, { recursive: true, force: true })
+  }
+}

@@ -1,0 +1,106 @@
+/** How often functions were called and how long that took, as counters that can be added up. PURE.
+ *
+ * Times are counted in classes, each a quarter wider than the one before, from 0.1 ms to more than an hour.
+ * Invariants: M5 (`maxFunctions` in a `Tallies`; beyond it the one goes that was called the longest ago). */
+const shortest = 0.1
+const widening = Math.log2(1.25)
+const classes = 80
+
+export const maxFunctions = 10_000
+
+/** The calls of one function. */
+export interface CallHistogram {
+  readonly name: string
+  readonly errors: number
+  /** the class of the first of `counts` */
+  readonly first: number
+  /** calls by the class of their time */
+  readonly counts: ReadonlyArray<number>
+}
+
+export interface Sum {
+  readonly total: number
+  readonly errors: number
+  readonly p50Ms: number | null
+  readonly p99Ms: number | null
+}
+
+interface Counted {
+  errors: number
+  readonly counts: Array<number>
+}
+
+const classOf = (ms: number): number =>
+  ms <= shortest ? 0 : Math.min(classes - 1, Math.ceil(Math.log2(ms / shortest) / widening))
+
+/** Rounded to three digits, as no class is more exact. */
+const boundOf = (at: number): number => Number((shortest * 2 ** (at * widening)).toPrecision(3))
+
+export class Tallies {
+  readonly #all = new Map<string, Counted>()
+
+  get size(): number {
+    return this.#all.size
+  }
+
+  /** One call that is over. */
+  count(name: string, ms: number, isError: boolean): void {
+    const counted = this.#all.get(name) ?? this.#begin(name)
+    const at = classOf(ms)
+    counted.counts[at] = (counted.counts[at] ?? 0) + 1
+    if (isError) counted.errors++
+  }
+
+  add({ counts, errors, first, name }: CallHistogram): void {
+    const counted = this.#all.get(name) ?? this.#begin(name)
+    // behind all others: it was called now
+    this.#all.delete(name)
+    this.#all.set(name, counted)
+    counted.errors += errors
+    counts.slice(0, classes).forEach((count, at) => {
+      const own = Math.min(classes - 1, Math.max(0, first + at))
+      counted.counts[own] = (counted.counts[own] ?? 0) + count
+    })
+  }
+
+  /** Of these functions, or of all. */
+  read(names: Iterable<string> = this.#all.keys()): ReadonlyArray<CallHistogram> {
+    const tallies: Array<CallHistogram> = []
+    for (const name of names) {
+      const counted = this.#all.get(name)
+      if (counted === undefined) continue
+      const { counts, errors } = counted
+      const first = Math.max(0, counts.findIndex((count) => count > 0))
+      const last = counts.findLastIndex((count) => count > 0)
+      tallies.push({ name, errors, first, counts: counts.slice(first, last + 1) })
+    }
+    return tallies
+  }
+
+  clear(): void {
+    this.#all.clear()
+  }
+
+  #begin(name: string): Counted {
+    const [oldest] = this.#all.keys()
+    if (oldest !== undefined && this.#all.size >= maxFunctions) this.#all.delete(oldest)
+    const counted: Counted = { errors: 0, counts: Array.from({ length: classes }, () => 0) }
+    this.#all.set(name, counted)
+    return counted
+  }
+}
+
+/** Within which time this share of the calls ended; null without any. */
+const within = ({ counts, first }: CallHistogram, total: number, share: number): number | null => {
+  let left = total * share
+  for (const [at, count] of counts.entries()) {
+    left -= count
+    if (left <= 0 && count > 0) return boundOf(first + at)
+  }
+  return null
+}
+
+export const sum = (tally: CallHistogram): Sum => {
+  const total = tally.counts.reduce((all, count) => all + count, 0)
+  return { total, errors: tally.errors, p50Ms: within(tally, total, 0.5), p99Ms: within(tally, total, 0.99) }
+}

@@ -1,0 +1,70 @@
+/** The ring of a node as its gateway's thread has it: copies of what connections and the administration need, renewed
+ * with every change.
+ *
+ * Boundary: rules and files of the ring are `Keyring`'s, which stays in the agent. Keys come only by message. */
+import * as Redacted from "effect/Redacted"
+import type { Ring } from "../membership/Keyring.ts"
+import type * as Tcp from "../os/Tcp.ts"
+
+/** What is derived from one key of the ring, in clear. Secret. */
+export interface KeyCopy {
+  readonly id: string
+  readonly psk: Uint8Array
+  readonly token: string
+}
+
+/** The keys of a ring, the one that is used first. */
+export const of = (ring: Ring): ReadonlyArray<KeyCopy> => {
+  const primary = ring.primary()
+  return [primary, ...ring.keys().filter((key) => key !== primary)].map(({ id, psk, token }) => ({
+    id,
+    psk: Redacted.value(psk),
+    token: Redacted.value(token)
+  }))
+}
+
+interface Held extends Tcp.Key {
+  readonly token: Redacted.Redacted<string>
+}
+
+export class KeyringMirror implements Tcp.Keys {
+  #keys: ReadonlyArray<Held>
+  readonly #listeners = new Set<(id: string) => void>()
+
+  constructor(keys: ReadonlyArray<KeyCopy>) {
+    this.#keys = keys.map(held)
+  }
+
+  become(keys: ReadonlyArray<KeyCopy>): void {
+    const before = this.#keys
+    this.#keys = keys.map(held)
+    for (const { id } of before) {
+      if (this.get(id) === undefined) { for (const listener of this.#listeners) listener(id) }
+    }
+  }
+
+  primary(): Held {
+    const [first] = this.#keys
+    if (first === undefined) throw new Error("a ring is never empty")
+    return first
+  }
+
+  get(id: string): Held | undefined {
+    return this.#keys.find((key) => key.id === id)
+  }
+
+  onRemoved(listener: (id: string) => void): void {
+    this.#listeners.add(listener)
+  }
+
+  /** The admin tokens of all keys, primary first. */
+  tokens(): ReadonlyArray<string> {
+    return this.#keys.map(({ token }) => Redacted.value(token))
+  }
+}
+
+const held = ({ id, psk, token }: KeyCopy): Held => ({
+  id,
+  psk: Redacted.make(psk, { label: "stream key" }),
+  token: Redacted.make(token, { label: "token" })
+})

@@ -1,0 +1,295 @@
+/** What requests of clients want: functions, administration, and the probes of load balancers and monitors.
+ *
+ * Boundary: `Clients` listens and refuses what has not the form of a request; calls go to `Placement`, the rest to
+ * `Administration`. Nothing is read of a body before it is known who takes it.
+ * Invariants: F1. */
+import * as Target from "../functions/protocol/Target.ts"
+import type * as AdminAccess from "./admin/AdminAccess.ts"
+import { AdminRelay, type Options as Administered } from "./admin/AdminRelay.ts"
+import * as Dashboard from "./admin/Dashboard.ts"
+import * as Canaries from "./dispatch/Canaries.ts"
+import type { Dispatcher } from "./dispatch/Dispatcher.ts"
+import * as DispatchState from "./dispatch/DispatchState.ts"
+import * as FunctionIndex from "./dispatch/FunctionIndex.ts"
+import * as Hop from "./forward/Hop.ts"
+import * as Caller from "./http/Caller.ts"
+import * as Cors from "./http/Cors.ts"
+import type * as Exchange from "./http/Exchange.ts"
+import * as Headers from "./http/Headers.ts"
+import { HttpCall } from "./http/HttpCall.ts"
+import * as HttpServer from "./http/HttpServer.ts"
+import * as TrustedProxies from "./http/TrustedProxies.ts"
+import type { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
+import type { Tracing } from "./metrics/Telemetry.ts"
+
+/** What an operator may set about clients. */
+export interface Settings extends AdminAccess.Settings {
+  /** How long an idle connection is kept, milliseconds; default 620,000. */
+  readonly keepAliveMs?: number | undefined
+  /** Whether plain calls are answered without `node:http`; default: true. */
+  readonly fastHttp?: boolean | undefined
+  /** Whose word about a caller counts; default: proxies on this machine, without the host they name. */
+  readonly trustProxy?: TrustedProxies.Trusted | undefined
+}
+
+export interface Options extends Settings, Omit<Administered, "server"> {
+  readonly self: string
+  readonly bootId: number
+  readonly placement: Dispatcher
+  readonly tracing?: Tracing | undefined
+  readonly gauges: () => Parameters<GatewayMetrics["text"]>[0]
+  /** Why the node cannot take calls yet, or no longer; undefined when it can. */
+  readonly missing: () => string | undefined
+  /** Another process serves new clients at this address. */
+  readonly isYielded: () => boolean
+  /** Until then calls wait for the node to be ready; default: they do not wait. */
+  readonly holdUntil?: number | undefined
+  readonly resolveMs: number
+  /** Reads plain calls; for tests. */
+  readonly read?: HttpServer.Options["read"]
+}
+
+/** Between two looks whether the node is ready, milliseconds. */
+const lookMs = 20
+
+export class Router {
+  readonly server: HttpServer.Server
+  readonly directory = FunctionIndex.make()
+  readonly #options: Options
+  readonly #trust: Caller.Trust
+  readonly #grants = Cors.make()
+  readonly #administration: AdminRelay
+  /** Calls that came before the node was ready; undefined when they need not wait. */
+  #held: Array<Exchange.Exchange<Exchange.Answer>> | undefined
+
+  constructor(options: Options) {
+    this.#options = options
+    this.#administration = new AdminRelay({
+      ...options,
+      server: () => options.placement.env["SHOAL_SERVER"] ?? ""
+    })
+    this.#trust = TrustedProxies.trust(options.trustProxy)
+    const { bootId, fastHttp = true, keepAliveMs, metrics, placement, read } = options
+    const accept = (exchange: Exchange.Exchange) => this.#accept(exchange)
+    const acceptCall = (exchange: Exchange.Exchange<Exchange.Answer>) => this.#acceptCall(exchange)
+    this.server = HttpServer.createServer({
+      bootId,
+      metrics,
+      state: placement,
+      keepAliveMs,
+      accept,
+      read,
+      acceptCall: fastHttp ? acceptCall : undefined
+    })
+    if (options.holdUntil !== undefined) this.#hold(options.holdUntil)
+  }
+
+  /** Keeps calls until the node is ready, leaves, or has had its time. */
+  #hold(until: number): void {
+    const { missing, placement } = this.#options
+    const held = this.#held = new Array<Exchange.Exchange<Exchange.Answer>>()
+    const looking = setInterval(() => {
+      if (missing() !== undefined && !placement.draining && placement.now() < until) return
+      clearInterval(looking)
+      this.#held = undefined
+      for (const exchange of held) if (!exchange.response.destroyed) this.#invoke(exchange, exchange.url)
+    }, lookMs)
+    this.server.once("close", () => clearInterval(looking))
+  }
+
+  #acceptCall(exchange: Exchange.Exchange<Exchange.Answer>): void {
+    if (this.#held === undefined) this.#invoke(exchange, exchange.url)
+    else this.#held.push(exchange)
+  }
+
+  #accept(exchange: Exchange.Exchange): void {
+    const { url } = exchange
+    if (url.startsWith(Target.prefix)) return this.#acceptCall(exchange)
+    const query = url.indexOf("?")
+    const path = query === -1 ? url : url.slice(0, query)
+    if (path.startsWith("/system/")) {
+      return this.#administration.accept(exchange, path, query === -1 ? "" : url.slice(query + 1))
+    }
+    switch (path) {
+      case "/healthz":
+        return exchange.answer(200, "application/json", "{\"status\":\"ok\"}")
+      case "/readyz":
+        return this.#ready(exchange)
+      case "/metrics":
+        return this.#metrics(exchange)
+      case "/ui":
+        return Dashboard.answer(exchange)
+      case "/ui/":
+        return exchange.answer(308, "text/plain", "", ["Location", "../ui"])
+      case "*":
+        return exchange.answer(200, "text/plain", "", ["Allow", HttpServer.methods])
+      default:
+        return exchange.error("not-found", {
+          message: "functions are at /function/NAME, the page of the node is at /ui"
+        })
+    }
+  }
+
+  #ready(exchange: Exchange.Exchange): void {
+    const { isYielded, missing, placement } = this.#options
+    if (placement.draining && !isYielded()) return exchange.error("draining")
+    const message = placement.draining ? undefined : missing()
+    if (message !== undefined) return exchange.error("unavailable", { message })
+    exchange.answer(200, "application/json", "{\"status\":\"ready\"}")
+  }
+
+  // --- functions
+
+  #invoke(exchange: Exchange.Exchange<Exchange.Answer>, url: string): void {
+    const arrivedAt = this.#options.placement.now()
+    const { headers, method } = exchange.request
+    const target = Target.parse(url)
+    if (headers.origin !== undefined) {
+      exchange.readable = Cors.headers(this.#grants, { name: target?.name ?? "", origin: headers.origin })
+    }
+    if (method === "TRACE") {
+      return this.#reject(exchange, arrivedAt, "method-not-allowed", {}, ["Allow", HttpServer.methods])
+    }
+    if (target === undefined) return this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
+    const chosen = this.#choose(exchange, target)
+    if (chosen !== undefined) return this.#call(exchange, { target, arrivedAt, ...chosen })
+    const { link, resolveMs } = this.#options
+    link.ask({ _tag: "Resolve", name: target.name, ref: target.ref }, resolveMs, (answer) => {
+      if (exchange.response.destroyed) return
+      if (answer?._tag !== "Resolved") {
+        return this.#reject(exchange, arrivedAt, "unavailable", {
+          message: "could not confirm whether the function exists"
+        })
+      }
+      if (answer.manifest !== undefined) {
+        return this.#call(exchange, { target, manifest: answer.manifest, counted: undefined, arrivedAt })
+      }
+      if (answer.unavailable) {
+        return this.#reject(exchange, arrivedAt, "unavailable", {
+          message: "could not confirm whether the function exists"
+        })
+      }
+      this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
+    })
+  }
+
+  #choose(
+    { request: { headers } }: Exchange.Exchange<Exchange.Answer>,
+    { name, ref }: Target.Target
+  ): FunctionIndex.Chosen | undefined {
+    if (ref === undefined) {
+      return FunctionIndex.choose(this.directory, name, keyOf(headers))
+    }
+    const manifest = FunctionIndex.resolve(this.directory, name, ref)
+    return manifest && { manifest, counted: undefined }
+  }
+
+  #call(
+    exchange: Exchange.Exchange<Exchange.Answer>,
+    wanted: FunctionIndex.Chosen & { readonly target: Target.Target; readonly arrivedAt: number }
+  ): void {
+    const { placement, self } = this.#options
+    const { arrivedAt, counted, manifest, target } = wanted
+    const { request, response } = exchange
+    const deep = request.headers["x-shoal-depth"]
+    const depth = Headers.depth(typeof deep === "string" ? deep : undefined)
+    if (DispatchState.breach({ self, hops: 0, depth, path: [] }) !== undefined) {
+      return this.#reject(exchange, arrivedAt, "loop", {
+        path: [self],
+        message: `more than ${DispatchState.maxDepth} calls inside each other`
+      })
+    }
+    const length = exchange.bodyLength
+    if (length !== undefined && length > manifest.limits.bodyBytes) {
+      return this.#reject(exchange, arrivedAt, "body-too-large", {
+        message: `the body may have ${manifest.limits.bodyBytes} bytes`
+      })
+    }
+    const { headers, caller } = this.#from(exchange)
+    if (caller === undefined) {
+      return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is not a host" })
+    }
+    if (headers.length > Hop.maxHeaders) {
+      return this.#reject(exchange, arrivedAt, "headers-too-large", {
+        message: `the request has more than ${Hop.maxHeaders - 1} headers`
+      })
+    }
+    if (placement.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
+    const { callId } = exchange
+    const pool = placement.pool(manifest)
+    const { canaries } = placement
+    const call = new HttpCall({
+      asked: {
+        callId,
+        method: request.method ?? "GET",
+        url: target.url,
+        headers,
+        depth,
+        hops: 0,
+        path: none,
+        entry: true,
+        requestUrl: exchange.url,
+        origin: caller.origin,
+        base: target.base,
+        client: caller.client,
+        counted,
+        canaries,
+        isAhead: canaries !== undefined && Canaries.takes(canaries, keyOf(request.headers), pool.around.local)
+      },
+      exchange,
+      pool,
+      arrivedAt,
+      self,
+      driver: placement,
+      grants: this.#grants
+    })
+    response.driver = placement
+    placement.begin(call)
+  }
+
+  /** Fails a request that never becomes a call, and records its span. */
+  #reject(
+    exchange: Exchange.Exchange<Exchange.Answer>,
+    arrivedAt: number,
+    ...error: Parameters<Exchange.Exchange["error"]>
+  ): void {
+    const { callId, request: { headers: { traceparent }, method = "GET" }, url } = exchange
+    this.#options.tracing?.rejected({
+      reason: error[0],
+      callId,
+      arrivedAt,
+      method,
+      origin: this.#from(exchange).caller?.origin,
+      url,
+      traceparent: typeof traceparent === "string" ? traceparent : undefined
+    })
+    exchange.error(...error)
+  }
+
+  /** The headers for the function, and who calls it under which address. */
+  #from({ authority, connection, request }: Exchange.Exchange<Exchange.Answer>) {
+    const { headers, socket } = request
+    const peer = connection?.peer ?? ""
+    const trusted = headers["x-forwarded-for"] !== undefined && this.#trust.proxy(peer)
+    const pairs = Headers.request(headers, { address: peer, trusted })
+    if (authority !== undefined) { for (const pair of pairs) if (pair[0] === "host") pair[1] = authority }
+    const host = authority ?? headers.host ?? Caller.hostOf(socket.localAddress, socket.localPort)
+    return { headers: pairs, caller: Caller.of({ headers, host, peer }, this.#trust) }
+  }
+
+  #metrics(exchange: Exchange.Exchange): void {
+    const { gauges, metrics } = this.#options
+    this.#administration.measure(
+      exchange,
+      (control) => exchange.answer(200, "text/plain; version=0.0.4; charset=utf-8", metrics.text(gauges()) + control)
+    )
+  }
+}
+
+const none: ReadonlyArray<string> = []
+
+/** Calls with the same key get the same version, of a function and of Shoal. */
+const keyOf = (headers: Exchange.Exchange["request"]["headers"]): string | undefined => {
+  const key = headers["x-shoal-version-key"] ?? headers["x-call-id"]
+  return typeof key === "string" && key !== "" ? key : undefined
+}

@@ -1,0 +1,123 @@
+/** Starts versions that are being deployed, so that their deploy can report whether they start.
+ *
+ * Job: one start for all deploys of a version at a time, by the version's own pool: what starts is the first warm instance
+ * of the version when it becomes live. An instance that ends as soon as its loop turns has not started.
+ * Boundary: whether a version becomes live is decided by the control plane, which sends `TryEnd`.
+ * Invariants: F2 and M5 (at most `atOnce` starts, so that functions that hang while they load leave room for the starts
+ * that calls wait for; the control plane bounds how many wait, and how long; each keeps `maxLines` lines). */
+import * as Executor from "../../functions/protocol/Executor.ts"
+import type * as Link from "../../functions/protocol/Link.ts"
+import type { ControlLink } from "../ControlLink.ts"
+import type { Dispatcher } from "./Dispatcher.ts"
+
+const atOnce = 2
+const maxLines = 20
+const maxLine = 500
+/** For the sign of life of an instance that has loaded. */
+const aliveMs = 500
+/** The catalog may know a version a little later than its deploy ends. */
+const graceMs = 5000
+
+type Of<Tag extends Link.ToGateway["_tag"]> = Extract<Link.ToGateway, { readonly _tag: Tag }>
+
+export interface Options {
+  readonly placement: Dispatcher
+  readonly link: ControlLink
+  /** Whether the catalog has a version. */
+  readonly isKnown: (version: string) => boolean
+}
+
+export class Trials {
+  readonly #options: Options
+  /** The deploys under way, by number. */
+  readonly #open = new Map<number, string>()
+  /** Versions that are being started for a deploy, with what ends that. */
+  readonly #starts = new Map<string, AbortController>()
+  /** Deploys that wait for their turn, the first first. */
+  readonly #waiting = new Map<number, (hasTurn: boolean) => void>()
+  #running = 0
+
+  constructor(options: Options) {
+    this.#options = options
+  }
+
+  async begin({ manifest, trial }: Of<"Try">): Promise<void> {
+    this.#open.set(trial, manifest.version)
+    if (!await this.#take(trial)) return
+    const outcome = await this.#try(manifest).finally(() => this.#give())
+    this.#options.link.post({ _tag: "Tried", trial, outcome })
+  }
+
+  end({ live, trial }: Of<"TryEnd">): void {
+    const { isKnown, placement } = this.#options
+    const version = this.#open.get(trial)
+    this.#open.delete(trial)
+    this.#waiting.get(trial)?.(false)
+    this.#waiting.delete(trial)
+    const pool = version === undefined ? undefined : placement.pools.get(version)
+    if (version === undefined || pool === undefined || this.#isOpen(version)) return
+    pool.heldUntil = live ? placement.now() + graceMs : 0
+    if (live) return
+    pool.retired = !isKnown(version)
+    if (pool.queue.size === 0) this.#starts.get(version)?.abort()
+  }
+
+  #isOpen(version: string): boolean {
+    return [...this.#open.values()].includes(version)
+  }
+
+  /** Waits for a turn. False: the deploy was given up before it came. */
+  #take(trial: number): Promise<boolean> {
+    if (this.#running >= atOnce) return new Promise((done) => this.#waiting.set(trial, done))
+    this.#running++
+    return Promise.resolve(true)
+  }
+
+  #give(): void {
+    for (const [trial, done] of this.#waiting) {
+      this.#waiting.delete(trial)
+      return done(true)
+    }
+    this.#running--
+  }
+
+  async #try(manifest: Link.Version): Promise<Link.Tried> {
+    const { placement } = this.#options
+    if (placement.draining) return refused("closed", "the node leaves")
+    const pool = placement.pool(manifest)
+    pool.heldUntil = Infinity
+    const lines: Array<string> = []
+    const onLog = ({ dropped, text }: Executor.Log): void => {
+      if (dropped > 0 && text === Executor.loss.text) return
+      lines.push(text.slice(0, maxLine))
+      if (lines.length > maxLines) lines.shift()
+    }
+    const ending = new AbortController()
+    this.#starts.set(manifest.version, ending)
+    const following = { onLog, signal: ending.signal }
+    const began = placement.now()
+    const failed = (reason: Executor.StartReason, message: string): Link.Tried => {
+      return { ...refused(reason, message), lines, tookMs: Math.round(placement.now() - began) }
+    }
+    let started = await pool.warm(following)
+    // Another function may have ended the process of both, or another deploy of the version was just given up.
+    if (Executor.isStartError(started) && othersFault.has(started.reason)) started = await pool.warm(following)
+    if (this.#starts.get(manifest.version) === ending) this.#starts.delete(manifest.version)
+    if (Executor.isStartError(started)) return failed(started.reason, started.message)
+    await Promise.race([started.ping(aliveMs), started.exited])
+    const ended = await Promise.race([started.exited, Promise.resolve(undefined)])
+    return ended === undefined
+      ? { _tag: "Started", tookMs: Math.round(started.initMs) }
+      : failed(ended.kind, ended.message)
+  }
+}
+
+const othersFault: ReadonlySet<Executor.StartReason> = new Set(["host-crash", "stopped"])
+
+const refused = (reason: Executor.StartReason, message: string): Link.Tried & { readonly _tag: "NotStarted" } => ({
+  _tag: "NotStarted",
+  reason,
+  message,
+  lines: [],
+  tookMs: 0
+})

@@ -1,0 +1,115 @@
+/** The data plane of a node, opened and closed with its scope: a thread with gateway and executor, and where their log
+ * lines go. */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import type { NodeConfig } from "../config/NodeConfig.ts"
+import * as Executor from "../functions/protocol/Executor.ts"
+import type * as Link from "../functions/protocol/Link.ts"
+import type * as Gateway from "../gateway/Gateway.ts"
+import { GatewayThread } from "../gateway/GatewayThread.ts"
+import type { LogStore } from "../telemetry/logs/LogStore.ts"
+import * as NodeLogger from "../telemetry/logs/NodeLogger.ts"
+import * as NodeSecurity from "./NodeSecurity.ts"
+import * as NodeTelemetry from "./NodeTelemetry.ts"
+
+/** The gateway could not open its listeners. Fault: the operator's (port, rights, address). State: nothing listens.
+ * Retry: after the cause is gone. */
+export class GatewayNotOpened extends Schema.TaggedError<GatewayNotOpened>()("GatewayNotOpened", {
+  message: Schema.String
+}) {}
+
+/** The thread of the gateway ended by itself. Fault: a defect, or the machine (memory). State: calls in flight are lost.
+ * Retry: with a new node. */
+export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnded", { cause: Schema.String }) {
+  override get message(): string {
+    return `the gateway ended by itself: ${this.cause.split("\n", 1)[0]}`
+  }
+}
+
+export interface Functions extends Gateway.Gateway {
+  /** Fails when there is no gateway any more. */
+  readonly failed: Effect.Effect<never, GatewayEnded>
+}
+
+/** The thread, which begins to load at once; `started` is one that does already. It ends with the scope at the latest. */
+export const thread = (started: GatewayThread | undefined): Effect.Effect<GatewayThread, never, Scope.Scope> =>
+  Effect.acquireRelease(
+    Effect.sync(() => started ?? new GatewayThread()),
+    (thread) => Effect.promise(() => thread.close())
+  )
+
+export const make = Effect.fnUntraced(function*(options: {
+  readonly config: NodeConfig
+  readonly bootId: number
+  readonly port: Link.GatewayPort
+  readonly security: Pick<NodeSecurity.Security, "keyring" | "onRefused">
+  readonly thread: GatewayThread
+  readonly book: LogStore["Service"]
+  /** A socket for HTTP that listens already. */
+  readonly socket: number | undefined
+  readonly pageToken: string | undefined
+  /** Holds the admin token. Default: the data directory. */
+  readonly homeDir?: string | undefined
+}): Effect.fn.Return<Functions, GatewayNotOpened | NodeSecurity.KeyNeeded | NodeSecurity.TokenFileError, Scope.Scope> {
+  const { book, bootId, config, pageToken, port, security, thread } = options
+  const context = yield* Effect.context<never>()
+  const say = Effect.runForkWith(context)
+  const localToken = yield* NodeSecurity.localToken(config, {
+    directory: options.homeDir ?? config.dataDir,
+    hasKey: security.keyring !== undefined
+  })
+  const telemetry = yield* NodeTelemetry.begin(config)
+  const gateway = yield* Effect.acquireRelease(
+    Effect.tryPromise({
+      try: () =>
+        thread.open({
+          http: { ...config.http, descriptor: options.socket },
+          data: config.data,
+          self: { id: config.name, bootId, label: config.label },
+          spares: config.spares,
+          clients: {
+            keepAliveMs: config.keepAliveMs,
+            fastHttp: config.fastHttp,
+            trustProxy: config.trustProxy,
+            pageToken,
+            localToken
+          },
+          ring: security.keyring?.ring,
+          link: port,
+          telemetry,
+          onSaid: ({ fields, level, message }) => void say(Effect.annotateLogs(levels[level](message), fields)),
+          onWritten: (line) => {
+            book.write(NodeLogger.written(line))
+            say(written(line))
+          },
+          onRefused: security.onRefused
+        }),
+      catch: (error) => new GatewayNotOpened({ message: error instanceof Error ? error.message : String(error) })
+    }),
+    (gateway) => Effect.promise(() => gateway.close())
+  )
+  if (security.keyring === undefined) yield* NodeSecurity.refuseExposed([gateway.addresses.http])
+  const failed = Effect.promise(() => thread.ended).pipe(
+    Effect.flatMap((cause) => Effect.fail(new GatewayEnded({ cause })))
+  )
+  return { ...gateway, failed }
+})
+
+const levels = {
+  debug: Effect.logDebug,
+  info: Effect.logInfo,
+  warn: Effect.logWarning,
+  error: Effect.logError
+} as const
+
+/** A line that a function wrote. */
+const written = ({ callId, dropped, instance, level, name, text, version }: Executor.Log): Effect.Effect<void> =>
+  Effect.annotateLogs(levels[level](Executor.logged.line), {
+    function: name,
+    version,
+    instance,
+    ...(callId === undefined ? {} : { callId }),
+    ...(dropped === 0 ? {} : { dropped }),
+    text
+  })

@@ -1,0 +1,197 @@
+/** What lets a node with a process to itself take part in releases of Shoal: where they come from, what starts their nodes, and the node
+ * itself as they see it.
+ *
+ * Boundary: puts together; what happens when is decided in `upgrade`. An embedded node has none of this: its process is not its
+ * own. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import * as Path from "node:path"
+import type { Catalog } from "../../catalog/Catalog.ts"
+import { maxHandoverMs } from "../../catalog/Departure.ts"
+import type { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as NodeMetadata from "../../cluster/NodeMetadata.ts"
+import { defaultLingerMs, type NodeConfig, type Releases } from "../../config/NodeConfig.ts"
+import * as Manifest from "../../functions/Manifest.ts"
+import type * as Gateway from "../../gateway/Gateway.ts"
+import * as Broadcast from "../../membership/Broadcast.ts"
+import type { Membership } from "../../membership/Membership.ts"
+import * as ServiceManager from "../../os/ServiceManager.ts"
+import type { Address } from "../../swim/Member.ts"
+import type { LogStore } from "../../telemetry/logs/LogStore.ts"
+import type { Figures } from "../../telemetry/stats/CallStats.ts"
+import * as DataSlots from "../../upgrade/drivers/DataSlots.ts"
+import * as External from "../../upgrade/drivers/External.ts"
+import * as InPlace from "../../upgrade/drivers/InPlace.ts"
+import type * as LaunchInfo from "../../upgrade/drivers/LaunchInfo.ts"
+import * as Processes from "../../upgrade/drivers/Processes.ts"
+import type { Infrastructure } from "../../upgrade/Infrastructure.ts"
+import { LocalNode } from "../../upgrade/LocalNode.ts"
+import * as Release from "../../upgrade/Release.ts"
+import type { SourceError } from "../../upgrade/ReleaseSource.ts"
+import * as Source from "../../upgrade/sources/Source.ts"
+import * as UpgradeNode from "../../upgrade/UpgradeNode.ts"
+import type { Upgrades } from "../../upgrade/Upgrades.ts"
+import type { Security } from "../NodeSecurity.ts"
+import * as ClientAddress from "./ClientAddress.ts"
+import * as LocalState from "./LocalState.ts"
+
+/** The program that this process runs. */
+export interface Running {
+  readonly version: string
+  readonly entry: string
+}
+
+/** The process of a node. */
+export interface Process {
+  readonly program: Running
+  readonly home: LaunchInfo.Home
+  readonly launched: LaunchInfo.LaunchInfo | undefined
+  /** The version that this node fell back from. */
+  readonly crashed: string | undefined
+  /** It would be noticed that this process ends: a node that takes its place has to run in it. */
+  readonly isWatched: boolean
+  /** What the environment had of a service manager when this process began. */
+  readonly manager: NodeJS.ProcessEnv
+  readonly successor: InPlace.Successor
+}
+
+/** A node that is open and a member. */
+export interface Opened {
+  readonly gossip: Address
+  /** the host under which others know it */
+  readonly reachable: string
+  readonly gateway: Pick<Gateway.Gateway, "served" | "takeAddress" | "yieldAddress">
+  readonly member: Membership["Service"]
+  readonly security: Pick<Security, "keyring">
+  readonly book: Pick<LogStore["Service"], "since">
+  /** Saves the member list now. Upgrades change addresses, so a reboot cannot rely on the seeds or on an older list. */
+  readonly saveMembers: Effect.Effect<void>
+  readonly askToLeave: Effect.Effect<void>
+}
+
+/** What programs and the commands of `--on user:shoal-release` are told of a release. */
+const step = Broadcast.define({
+  name: "shoal-release",
+  schema: Schema.Struct({ at: Schema.Finite, version: Schema.String, text: Schema.String })
+})
+const announceWithin = "1 second"
+
+const isReady = (address: Address): Effect.Effect<boolean> =>
+  ServiceManager.probe(`http://${ClientAddress.told(address, "127.0.0.1")}/readyz`).pipe(
+    Effect.timeoutOrElse({ duration: "2 seconds", orElse: () => Effect.succeed(0) }),
+    Effect.map((status) => status === 200)
+  )
+
+/** Ends a node whose place another one has taken. Only the next process on this machine has its socket too: elsewhere clients come to it
+ * until they have heard of the other. */
+export const leave = (
+  { askToLeave, gateway }: Pick<Opened, "askToLeave"> & { readonly gateway: Pick<Gateway.Gateway, "yieldAddress"> },
+  successor: InPlace.Successor,
+  external: Pick<External.External, "end"> | undefined
+): Effect.Effect<void> =>
+  Effect.suspend(() => {
+    if (external === undefined && successor.next === undefined) gateway.yieldAddress()
+    return external?.end === undefined ? askToLeave : Effect.catch(external.end, () => askToLeave)
+  })
+
+/** Explains why a replacement node has met no other member, using the last error logged for a seed. */
+const joinFailure = ({ book, member }: Opened): Effect.Effect<string | undefined> =>
+  Effect.map(member.members, (members) => {
+    if (members.filter(({ status }) => status === "alive").length > 1) return undefined
+    const { lines } = book.since(0, { most: 500, size: 64 * 1024 })
+    const error = lines.findLast(({ fields }) => fields?.["seed"] !== undefined)?.fields?.["error"]
+    return `could not join the cluster: ${error ?? "no seed answered"}; check the key, the label and the firewall`
+  })
+
+const ownNode = (
+  config: NodeConfig,
+  process: Process,
+  node: Opened,
+  external: External.External | undefined
+): LocalNode["Service"] => {
+  const { home, launched, program, successor } = process
+  const socket = launched?.socket
+  const served = {
+    ...program,
+    name: config.name,
+    dataDir: Path.resolve(config.dataDir),
+    ...(launched === undefined ? {} : { launch: launched.id })
+  }
+  const slotRoot = config.releases?.infrastructure === "docker" ? DataSlots.rootOf(home.dataDir) : home.dataDir
+  let isCandidate = launched !== undefined && launched.isInPlace !== true
+  return LocalNode.of({
+    name: config.name,
+    version: program.version,
+    installed: { program: Release.installed(home.installed.version), entry: home.installed.entry },
+    launch: launched?.id,
+    crashed: process.crashed,
+    settle: ({ final }) => Effect.andThen(node.saveMembers, LocalState.settle(home, served, { final, slotRoot })),
+    isReady: Effect.suspend(() => isReady(node.gateway.served())),
+    setEligible: (eligible) =>
+      Effect.orDie(
+        node.member.updateMetadata((meta) => NodeMetadata.changed(meta, { eligible }))
+      ),
+    announce: (announced) =>
+      Effect.ignore(Effect.timeoutOption(node.member.broadcast(step, announced), announceWithin)),
+    takeAddress: Effect.gen(function*() {
+      if (socket !== undefined) yield* Effect.orDie(ClientAddress.take(socket, node))
+      isCandidate = false
+      yield* node.saveMembers
+      yield* LocalState.takeOver(home, served)
+    }),
+    leave: Effect.gen(function*() {
+      if (isCandidate) successor.failure = yield* joinFailure(node)
+      yield* leave(node, successor, external)
+    })
+  })
+}
+
+/** Long enough for a node to hand over its code, linger and finish its calls. */
+const patienceMs = ({ lingerMs = defaultLingerMs }: NodeConfig): number =>
+  maxHandoverMs + lingerMs + Manifest.longestCallMs + 60_000
+
+export type Make = (
+  node: Opened
+) => Layer.Layer<Upgrades, SourceError, Catalog | ClusterManager | Figures>
+
+/** Undefined for a node whose settings name no source. */
+export const of = (config: NodeConfig, process: Process): Make | undefined => {
+  const { releases } = config
+  return releases === undefined ? undefined : (node) => layer({ ...config, releases }, process, node)
+}
+
+/** Those that start processes on this machine. */
+const infrastructure = (
+  config: NodeConfig & { readonly releases: Releases },
+  { home, isWatched, launched, manager, successor }: Process,
+  { gateway, gossip }: Opened
+): Layer.Layer<Infrastructure> => {
+  const { infrastructure: kind = isWatched ? "in-place" : "processes" } = config.releases
+  const own = { config, home, gossip, http: () => gateway.served().descriptor }
+  return kind === "in-place"
+    ? InPlace.layer({ ...own, launch: launched?.id, manager, successor })
+    : Processes.layer({ ...own, patienceMs: patienceMs(config) })
+}
+
+const layer = (
+  config: NodeConfig & { readonly releases: Releases },
+  process: Process,
+  node: Opened
+): ReturnType<Make> => {
+  const { home } = process
+  const { key, plan, policy, source } = config.releases
+  const external = External.of(config.releases.infrastructure, {
+    config,
+    gossip: node.gossip,
+    installed: home.installed,
+    ring: node.security.keyring?.ring,
+    patienceMs: patienceMs(config)
+  })
+  const words = [policy.upTo, ...policy.prerelease ? ["prerelease"] : [], ...policy.announce ? ["announce"] : []]
+  return UpgradeNode.layer({ policy: words.join(","), announce: policy.announce, plan }).pipe(Layer.provide([
+    external?.layer ?? infrastructure(config, process, node),
+    Source.layer({ source, policy, key, folder: Path.join(home.dataDir, "programs") }),
+    Layer.succeed(LocalNode, ownNode(config, process, node, external))
+  ]))
+}

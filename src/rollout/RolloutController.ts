@@ -1,0 +1,267 @@
+/** Functions that are released in steps.
+ *
+ * Job: begins a rollout, passes on what people say of it, and carries out what `Release` decides: writes it down, makes a version
+ * live, and finds out whether every gateway divides the calls as it says. The master looks at all of them every second; the node that
+ * was asked for something does not wait for that.
+ * Boundary: nothing is decided here. The master may end between any two steps: the next one goes on from what is written.
+ * Invariants: F3, D1 to D5 (`Release`). */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
+import * as Stamp from "../catalog/Stamp.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import { Figures } from "../telemetry/stats/CallStats.ts"
+import type * as CanaryAnalysis from "./CanaryAnalysis.ts"
+import * as RolloutRecord from "./RolloutRecord.ts"
+import * as RolloutState from "./RolloutState.ts"
+
+/** A rollout is not begun or not changed. Fault: the caller's. State: unchanged. Retry: when what `detail` names has changed. */
+export class RolloutRefused extends Schema.TaggedError<RolloutRefused>()("RolloutRefused", {
+  reason: Schema.Literals(["no-rollout", "running", "decided", "not-ready"]),
+  detail: Schema.String
+}) {
+  override get message(): string {
+    return this.detail
+  }
+}
+
+/** A rollout with what was counted on its present share. */
+export interface Seen {
+  readonly release: RolloutState.RolloutState
+  readonly numbers: CanaryAnalysis.Numbers
+}
+
+export class RolloutController extends Context.Service<RolloutController, {
+  /** Fails where no rollout can begin now; undefined where there is no version yet that another could take the place of. */
+  readonly check: (name: string) => Effect.Effect<string | undefined, RolloutRefused>
+  /** Begins to give calls to a version that the catalog has; done when every gateway does. */
+  readonly begin: (
+    options: { readonly name: Manifest.FunctionName; readonly to: string; readonly plan: RolloutState.Plan }
+  ) => Effect.Effect<Seen, RolloutRefused | Unwritten>
+  /** What a person says; done when every gateway does it. */
+  readonly tell: (name: string, command: RolloutState.Command) => Effect.Effect<Seen, RolloutRefused | Unwritten>
+  /** Ends a rollout at once, whatever was decided; the one that was running, if any. */
+  readonly end: (name: string) => Effect.Effect<Option.Option<RolloutState.RolloutState>, Unwritten>
+  /** The last rollout of a function. */
+  readonly read: (name: string) => Effect.Effect<Option.Option<Seen>>
+}>()("shoal/rollout/RolloutController") {}
+
+type Unwritten = Effect.Error<ReturnType<Catalog["Service"]["point"]>>
+
+const tickEvery = "1 second"
+/** Rollouts that are looked at at once. */
+const breadth = 8
+/** Steps in a row; what goes on after them waits for the next look. */
+const maxSteps = 8
+
+const isName = Schema.is(Manifest.FunctionName)
+
+const noRollout = (name: string): RolloutRefused =>
+  new RolloutRefused({
+    reason: "no-rollout",
+    detail: `${name.slice(0, 100)} is not being released in steps: begin with \`shoal deploy --share 10%\``
+  })
+
+/** Records an abort in the rollout alias, where it cancels an automatic promotion on the other side of a partition. */
+const recordAbort = Effect.fnUntraced(
+  function*(catalog: Catalog["Service"], name: string, release: RolloutState.RolloutState) {
+    const record = Option.getOrUndefined(yield* catalog.describe(name))
+    if (record === undefined || CatalogState.current(record, Manifest.live)?.version !== release.from) return
+    const deploy = CatalogState.current(record, RolloutRecord.alias)
+    const manifest = CatalogState.manifestOf(record, release.to)
+    if (manifest === undefined || deploy?.version !== release.to || !Stamp.isTimed(deploy.stamp)) return
+    const asOf = Stamp.following(deploy.stamp, "abort")
+    // the abort itself is already durable
+    yield* Effect.ignore(catalog.point({ manifest, alias: RolloutRecord.alias, over: deploy.stamp, asOf }))
+  }
+)
+
+const make = Effect.gen(function*() {
+  const catalog = yield* Catalog
+  const cluster = yield* ClusterManager
+  const figures = yield* Figures
+  /** What every gateway has confirmed last, by function. */
+  const applied = new Map<string, string>()
+
+  const numbersOf = Effect.fnUntraced(function*(release: RolloutState.RolloutState) {
+    const [former, next] = RolloutRecord.countsOf(RolloutRecord.stageOf(release))
+    const sums = yield* figures.of([former, next])
+    const countsOf = (name: string): CanaryAnalysis.Counts => {
+      const { errors = 0, total: calls = 0 } = sums.get(name) ?? {}
+      return { calls, errors }
+    }
+    return { former: countsOf(former), next: countsOf(next) }
+  })
+
+  const observe = Effect.fnUntraced(function*(name: string, release: RolloutState.RolloutState) {
+    const record = Option.getOrUndefined(yield* catalog.describe(name))
+    const { stamp, version: live } = (record && CatalogState.current(record, Manifest.live)) ?? {}
+    const state = `${release.serial}.${release.revision} ${live}`
+    if (applied.get(name) !== state && (yield* catalog.follow(name)).length === 0) applied.set(name, state)
+    const observed: RolloutState.Observed = {
+      live,
+      isOverruled: record !== undefined && RolloutRecord.isOverruled(record, release),
+      isApplied: applied.get(name) === state,
+      canReturn: record !== undefined && CatalogState.manifestOf(record, release.from) !== undefined,
+      numbers: yield* numbersOf(release)
+    }
+    return { observed, move: stamp }
+  })
+
+  const write = (name: Manifest.FunctionName, before: RolloutState.RolloutState, after: RolloutState.RolloutState) =>
+    catalog.update(RolloutRecord.kind, name, (now) =>
+      now?.serial === before.serial && now.revision === before.revision
+        ? Result.succeed(after)
+        : Result.fail(new RolloutRefused({ reason: "decided", detail: "somebody else has changed the rollout" })))
+
+  /** Unless the live version was moved by somebody else than `over` meanwhile: who returns to the former version has the last word. */
+  const serve = Effect.fnUntraced(
+    function*(name: string, release: RolloutState.RolloutState, version: string, over: Stamp.Stamp | undefined) {
+      const record = Option.getOrUndefined(yield* catalog.describe(name))
+      const manifest = record === undefined ? undefined : CatalogState.manifestOf(record, version)
+      if (record === undefined || manifest === undefined || over === undefined) return
+      yield* catalog.point({ manifest, over, asOf: RolloutRecord.rankOf(record, release) })
+    }
+  )
+
+  /** Takes the steps that can be taken now. */
+  const drive = Effect.fnUntraced(function*(name: Manifest.FunctionName) {
+    for (let steps = 0; steps < maxSteps; steps++) {
+      const release = Option.getOrUndefined(yield* catalog.value(RolloutRecord.kind, name))
+      if (release === undefined || RolloutState.isOver(release)) return
+      const { move, observed } = yield* observe(name, release)
+      const action = RolloutState.step(release, observed, yield* Clock.currentTimeMillis)
+      if (action._tag === "Wait") return
+      if (action._tag === "Serve") yield* serve(name, release, action.version, move)
+      else yield* Effect.andThen(write(name, release, action.release), report(name, action.release))
+    }
+  })
+
+  const seen = (release: RolloutState.RolloutState): Effect.Effect<Seen> =>
+    Effect.map(numbersOf(release), (numbers) => ({ release, numbers }))
+
+  /** Carries out what was written just now; what does not succeed at once is the master's to repeat. */
+  const settled = Effect.fnUntraced(function*(name: Manifest.FunctionName, written: RolloutState.RolloutState) {
+    yield* report(name, written)
+    yield* Effect.ignore(drive(name))
+    return yield* seen(Option.getOrElse(yield* catalog.value(RolloutRecord.kind, name), () => written))
+  })
+
+  const check = Effect.fnUntraced(function*(name: string) {
+    const old = (yield* cluster.view).members.filter(({ meta, status }) =>
+      (status === "alive" || status === "suspect") && meta !== undefined && meta.files !== true
+    ).map(({ id }): string => id)
+    if (old.length > 0) {
+      const detail = `${
+        old.sort().join(", ")
+      } cannot divide calls between versions: install the release of the others there`
+      return yield* new RolloutRefused({ reason: "not-ready", detail })
+    }
+    yield* catalog.refresh
+    const running = yield* catalog.value(RolloutRecord.kind, name)
+    if (Option.isSome(running) && !RolloutState.isOver(running.value)) return yield* isRunning(name)
+    const record = Option.getOrUndefined(yield* catalog.describe(name))
+    return record === undefined ? undefined : CatalogState.current(record, Manifest.live)?.version
+  })
+
+  const master = Effect.gen(function*() {
+    if ((yield* cluster.view).role !== "master") return
+    const running = (yield* catalog.values(RolloutRecord.kind)).filter(([, release]) => !RolloutState.isOver(release))
+    yield* Effect.forEach(
+      running,
+      ([name]) =>
+        Effect.catch(drive(name), (error) =>
+          Effect.logDebug("a rollout could not take its next step").pipe(
+            Effect.annotateLogs({ function: name, cause: error.message })
+          )),
+      { concurrency: breadth, discard: true }
+    )
+  }).pipe(Effect.catchCause((cause) => Effect.logError("looking at the rollouts failed", cause)))
+  yield* Effect.forkScoped(Effect.forever(Effect.andThen(Effect.sleep(tickEvery), master)))
+
+  return RolloutController.of({
+    check,
+    begin: Effect.fn("RolloutController.begin")(function*({ name, plan, to }) {
+      const from = yield* check(name)
+      const now = yield* Clock.currentTimeMillis
+      const release = yield* catalog.update(
+        RolloutRecord.kind,
+        name,
+        (before) =>
+          before !== undefined && !RolloutState.isOver(before)
+            ? Result.fail(isRunning(name))
+            : Result.succeed(RolloutRecord.begin({ from: from ?? to, to, plan, before, now }))
+      )
+      return yield* settled(name, release)
+    }),
+    tell: Effect.fn("RolloutController.tell")(function*(name, command) {
+      yield* catalog.refresh
+      const known = yield* catalog.value(RolloutRecord.kind, name)
+      if (!isName(name) || Option.isNone(known)) return yield* noRollout(name)
+      const numbers = yield* numbersOf(known.value)
+      const now = yield* Clock.currentTimeMillis
+      const release = yield* catalog.update(
+        RolloutRecord.kind,
+        name,
+        (before) =>
+          before === undefined ? Result.fail(noRollout(name)) : Result.mapError(
+            RolloutState.tell(before, command, now, numbers),
+            (why) => new RolloutRefused({ reason: "decided", detail: `${name}: ${why}` })
+          )
+      )
+      if (command._tag === "abort") yield* recordAbort(catalog, name, release)
+      return yield* settled(name, release)
+    }),
+    end: Effect.fnUntraced(function*(name) {
+      const known = yield* catalog.value(RolloutRecord.kind, name)
+      if (!isName(name) || Option.isNone(known) || RolloutState.isOver(known.value)) return Option.none()
+      const numbers = yield* numbersOf(known.value)
+      const now = yield* Clock.currentTimeMillis
+      const ended = yield* Effect.option(
+        catalog.update(RolloutRecord.kind, name, (before) =>
+          before === undefined || RolloutState.isOver(before)
+            ? Result.fail(noRollout(name))
+            : Result.succeed(RolloutState.end(before, now, numbers)))
+      )
+      if (Option.isSome(ended)) {
+        yield* Effect.andThen(report(name, ended.value), recordAbort(catalog, name, ended.value))
+      }
+      return ended
+    }),
+    read: Effect.fnUntraced(function*(name) {
+      const known = yield* catalog.value(RolloutRecord.kind, name)
+      return Option.isNone(known) ? Option.none() : Option.some(yield* seen(known.value))
+    })
+  })
+})
+
+const isRunning = (name: string): RolloutRefused =>
+  new RolloutRefused({
+    reason: "running",
+    detail: `${name} is being released already: end that with \`shoal rollout ${name} promote\` or \`abort\` first`
+  })
+
+/** One line for each step. */
+const report = (name: string, release: RolloutState.RolloutState): Effect.Effect<void> => {
+  const { paused, phase, to, verdict } = release
+  return Effect.annotateLogs(Effect.logInfo("rollout changed"), {
+    function: name,
+    version: to,
+    phase,
+    share: `${RolloutState.shareOf(release) / 100}%`,
+    ...(paused === undefined ? {} : { paused }),
+    ...(verdict === undefined ? {} : { outcome: verdict.outcome, reason: verdict.reason, ...verdict.numbers })
+  })
+}
+
+export const layer: Layer.Layer<RolloutController, never, Catalog | ClusterManager | Figures> = Layer.effect(
+  RolloutController,
+  make
+)

@@ -1,0 +1,59 @@
+/** The release of a function: a value of the catalog beside the function, by which every gateway divides its calls. PURE.
+ *
+ * Boundary: `Release` decides, `Rollouts` carries out. */
+import * as Aliases from "../catalog/Aliases.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
+import * as Kind from "../catalog/Kind.ts"
+import * as Stamp from "../catalog/Stamp.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import type * as Link from "../functions/protocol/Link.ts"
+import * as RolloutState from "./RolloutState.ts"
+
+/** Points to the version that is, or was last, released in steps: it can be called by it before and after. */
+export const alias = Aliases.rollout
+
+/** Begins a rollout. Its serial follows the clock, so the later of two concurrent rollouts wins on nodes of every release. */
+export const begin = (options: Parameters<typeof RolloutState.begin>[0]): RolloutState.RolloutState => {
+  const release = RolloutState.begin(options)
+  return { ...release, serial: Math.max(release.serial, Math.floor(options.now)) }
+}
+
+/** The deploy that began a rollout. */
+const deployOf = (record: CatalogState.FunctionRecord, { to }: RolloutState.RolloutState): Stamp.Stamp | undefined =>
+  record.aliases[alias]?.find(({ version }) => version === to)?.stamp
+
+/** Whether a user chose the former version again after the rollout began. */
+export const isOverruled = (record: CatalogState.FunctionRecord, release: RolloutState.RolloutState): boolean => {
+  const [live, deploy] = [CatalogState.current(record, Manifest.live), deployOf(record, release)]
+  return live !== undefined && deploy !== undefined && live.version === release.from && release.from !== release.to &&
+    Stamp.compare(live.stamp, deploy) > 0
+}
+
+/** The sequence at which a verdict ranks, however late it is carried out. A manual verdict ranks at the time of the command, an
+ * automatic one with the deploy that began the rollout. */
+export const rankOf = (record: CatalogState.FunctionRecord, release: RolloutState.RolloutState): number => {
+  const deploy = deployOf(record, release)
+  const began = deploy === undefined ? Stamp.sequenceAt(release.startedAt) : Stamp.following(deploy, "promotion")
+  return release.verdict?.reason === "by-hand" ? Math.max(began, Stamp.sequenceAt(release.verdict.at)) : began
+}
+
+/** What is counted together: the calls while one share lasts. */
+export const stageOf = ({ serial, stage, to }: RolloutState.RolloutState): string =>
+  `${to.slice(0, 32)}/${serial}/${stage}`
+
+/** Under which names gateways count the calls of a stage. */
+export const countsOf = (stage: string): readonly [former: string, next: string] => [`${stage}/former`, `${stage}/next`]
+
+const splitOf = (release: RolloutState.RolloutState): Link.Split | undefined => {
+  const share = RolloutState.shareOf(release)
+  const { from, to } = release
+  return share === 0 ? undefined : { from, to, share, stage: stageOf(release) }
+}
+
+export const kind = Kind.make({
+  name: "rollout",
+  schema: RolloutState.RolloutState,
+  merge: RolloutState.merge,
+  isOver: RolloutState.isOver,
+  splitOf
+})

@@ -1,0 +1,140 @@
+/** The log that one node keeps: its own lines, and copies for nodes that are gone.
+ *
+ * Job: takes lines as they are written, which never waits; gives them to readers at their own pace, together no faster than
+ * `rate`, so that control connections stay free.
+ * Boundary: knows no other node. `Journal` and `Copies` decide what is kept.
+ * Invariants: M5 (a reader costs a cursor, and there are at most `maxReaders`). */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import { Journal } from "./Journal.ts"
+import * as Line from "./Line.ts"
+import { LogReplicas } from "./LogReplicas.ts"
+
+/** Readers that follow the log of one node. */
+export const maxReaders = 512
+/** Characters for all of them together, each second. */
+const rate = 2 * 1024 * 1024
+const pauseMs = 100
+const batch: Line.Limits = { most: 500, size: 64 * 1024 }
+
+/** The node has as many readers as it can serve. Fault: none. State: unchanged. Retry: later. */
+export class Crowded extends Schema.TaggedError<Crowded>()("Crowded", { readers: Schema.Finite }) {}
+
+/** Lines that follow each other. */
+export interface Batch {
+  readonly lines: ReadonlyArray<Line.Line>
+  /** the cursor behind them */
+  readonly next: number
+  /** lines before these that were lost */
+  readonly lost: number
+}
+
+export class LogStore extends Context.Service<LogStore, {
+  readonly write: (line: Line.Draft) => void
+  /** The newest lines that are kept, also of others, up to `size` characters; the last batch has the cursor for `follow`. */
+  readonly history: (filter: Line.Filter, size: number) => Stream.Stream<Batch>
+  /** What this node writes from a cursor on. */
+  readonly follow: (filter: Line.Filter, from: number) => Stream.Stream<Batch, Crowded>
+  /** Completes when there are lines behind a cursor. */
+  readonly grown: (from: number) => Effect.Effect<void>
+  /** Everything from a cursor on, or its newest lines within the limits. */
+  readonly since: (from: number, limits: Line.Limits) => Batch
+  /** Keeps lines of another run. */
+  readonly keep: (lines: ReadonlyArray<Line.Line>) => void
+  /** The lines of other runs. */
+  readonly copies: () => ReadonlyArray<Line.Line>
+}>()("shoal/telemetry/logs/LogStore") {}
+
+/** For one who asks only for the cursor. */
+const nothing = { lines: [], more: 0 }
+
+const lostIn = (lines: ReadonlyArray<Line.Line>): number => lines.reduce((sum, { lost = 0 }) => sum + lost, 0)
+
+/** An empty log for one run of a node. */
+export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"] => {
+  const journal = new Journal(self)
+  const copies = new LogReplicas()
+  let readers = 0
+  /** When what was sent so far fits into the rate. */
+  let busyUntil = 0
+  let written: Deferred.Deferred<void> | undefined
+
+  const history = (filter: Line.Filter, size: number): Stream.Stream<Batch> =>
+    Stream.suspend(() => {
+      const own = journal.kept(filter.function)
+      const kept = size === 0 ? nothing : Line.select([...own.lists, ...copies.lists], filter, size)
+      const first: Batch = { lines: [], next: own.next, lost: kept.more }
+      return Stream.concat(
+        Stream.succeed(first),
+        Stream.paginate(kept.lines, (rest) =>
+          Effect.sync(() => {
+            const lines = Line.oldest(rest, batch)
+            const left = rest.slice(lines.length)
+            return [
+              lines.length === 0 ? [] : [{ lines, next: own.next, lost: 0 }],
+              left.length === 0 ? Option.none() : Option.some(left)
+            ]
+          }))
+      )
+    })
+
+  /** The next lines that match, however long that takes. */
+  const next = Effect.fnUntraced(function*(filter: Line.Filter, from: number) {
+    let cursor = from
+    while (true) {
+      // Before the journal is read: a line may come right behind.
+      const change = written ??= Deferred.makeUnsafe()
+      const read = journal.read(filter.function, cursor, batch)
+      const lines = read.lines.filter((line) => Line.matches(filter, line))
+      const lost = read.lost + lostIn(read.lines) - lostIn(lines)
+      cursor = read.next
+      if (lines.length > 0 || lost > 0) return { lines, next: cursor, lost }
+      if (read.lines.length === 0) yield* Deferred.await(change)
+    }
+  })
+
+  const follow = (filter: Line.Filter, from: number): Stream.Stream<Batch, Crowded> =>
+    Stream.unwrap(Effect.gen(function*() {
+      if (readers >= maxReaders) return yield* new Crowded({ readers })
+      yield* Effect.acquireRelease(Effect.sync(() => readers++), () => Effect.sync(() => readers--))
+      let pause = 0
+      // Only what is taken counts: readers that wait or take nothing cost the others nothing.
+      const paced = Effect.fnUntraced(function*(cursor: number) {
+        yield* Effect.sleep(pause)
+        const read = yield* next(filter, cursor)
+        const now = yield* Clock.currentTimeMillis
+        const size = read.lines.reduce((sum, line) => sum + Line.sizeOf(line), 0)
+        busyUntil = Math.max(busyUntil, now) + 1000 * size / rate
+        pause = Math.max(pauseMs, busyUntil - now)
+        return [read, read.next] as const
+      })
+      return Stream.unfold(from, paced)
+    }))
+
+  const grown = (from: number): Effect.Effect<void> =>
+    Effect.suspend(() => journal.total > from ? Effect.void : Deferred.await(written ??= Deferred.makeUnsafe()))
+
+  return LogStore.of({
+    grown,
+    write: (line) => {
+      journal.append(line)
+      if (written === undefined) return
+      Deferred.doneUnsafe(written, Exit.void)
+      written = undefined
+    },
+    history,
+    follow,
+    since: (from, limits) => {
+      const lines = Line.newest(journal.read(undefined, Math.max(from, journal.total - limits.most)).lines, limits)
+      return { lines, next: journal.total, lost: journal.total - from - lines.length }
+    },
+    keep: (lines) => copies.add(lines),
+    copies: () => copies.lines
+  })
+}

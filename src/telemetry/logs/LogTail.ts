@@ -1,0 +1,181 @@
+/** New lines of the cluster, in order, for all readers on this node that want the same: each line comes and is put in order once,
+ * however many they are.
+ *
+ * Boundary: what was written before is `Logs`' business.
+ * Invariants: M5 (`maxBatches` wait to be put in order, `kept` characters for readers, who miss what they are too slow for). */
+import * as Clock from "effect/Clock"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as FiberMap from "effect/FiberMap"
+import * as Option from "effect/Option"
+import * as Queue from "effect/Queue"
+import * as Stream from "effect/Stream"
+import type { ClusterManager } from "../../cluster/ClusterManager.ts"
+import type * as ClusterView from "../../cluster/state/ClusterView.ts"
+import * as Event from "./Event.ts"
+import * as Line from "./Line.ts"
+import type { Batch } from "./LogStore.ts"
+import { Ordering } from "./Ordering.ts"
+import { type Cursor, RingBuffer } from "./RingBuffer.ts"
+import * as Sources from "./Sources.ts"
+
+const kept = 1024 * 1024
+const maxBatches = 4
+/** A line waits for one to two of these, for older ones of other nodes. */
+const interval = "200 millis"
+const retryAfter = "1 second"
+/** So many attempts in a row may fail at a member that has just started, or has ended and is not given up yet. */
+const silentTries = 10
+/** For a member to say where its log ends now; one that does not sends all it has later. */
+const startWithin = "1 second"
+
+interface Piece {
+  /** What is no line comes first. */
+  readonly others: ReadonlyArray<Event.Event>
+  readonly lines: ReadonlyArray<Line.Line>
+  /** Both; the same array for every reader, so that it can be encoded once. */
+  readonly events: ReadonlyArray<Event.Event>
+}
+
+export interface LogTail {
+  /** Everything from now on, without lines that `isKnown`. */
+  readonly subscribe: Effect.Effect<
+    (isKnown: (line: Line.Line) => boolean) => Stream.Stream<ReadonlyArray<Event.Event>>
+  >
+}
+
+export interface Options {
+  readonly cluster: ClusterManager["Service"]
+  readonly sourcesOf: (view: ClusterView.ClusterView) => ReadonlyArray<Sources.Source>
+  readonly filter: Line.Filter
+}
+
+type Arrival =
+  | { readonly node: string; readonly batch: Batch }
+  | { readonly node: string; readonly problem: string }
+
+export const make = Effect.fnUntraced(function*(options: Options) {
+  const { cluster, filter } = options
+  const arrivals = yield* Queue.bounded<Arrival>(maxBatches)
+  const ring = new RingBuffer<Piece>(kept)
+  let more = Deferred.makeUnsafe<void>()
+  yield* watchAll(options, arrivals)
+  const next = ordered(arrivals, filter.function)
+  yield* Effect.forkScoped(Effect.forever(Effect.map(next, (piece) => {
+    const size = piece.lines.reduce((sum, line) => sum + Line.sizeOf(line), 0)
+    const count = piece.events.reduce(
+      (sum, event) => sum + (event.event === "lost" ? event.lines : 0),
+      piece.lines.length
+    )
+    ring.push({ value: piece, size, count })
+    const told = more
+    more = Deferred.makeUnsafe()
+    Deferred.doneUnsafe(told, Exit.void)
+  })))
+  const { self } = yield* cluster.view
+
+  const take = Effect.fnUntraced(function*(cursor: Cursor, isKnown: (line: Line.Line) => boolean) {
+    while (true) {
+      const change = more
+      const found = ring.next(cursor)
+      if (found !== undefined) {
+        const now = yield* Clock.currentTimeMillis
+        const missed = Event.lost({ at: now, node: self, lines: found.missed, function: filter.function })
+        const events = missed.length === 0
+          ? without(found.value, isKnown)
+          : [...missed, ...without(found.value, isKnown)]
+        return [events, found.cursor] as const
+      }
+      yield* Deferred.await(change)
+    }
+  })
+  const feed: LogTail = {
+    subscribe: Effect.sync(() => {
+      const from = ring.end
+      return (isKnown) => Stream.unfold(from, (cursor) => take(cursor, isKnown))
+    })
+  }
+  return feed
+})
+
+const without = ({ events, lines, others }: Piece, isKnown: (line: Line.Line) => boolean): ReadonlyArray<Event.Event> =>
+  lines.some(isKnown) ? [...others, ...lines.filter((line) => !isKnown(line)).flatMap(Event.ofLine)] : events
+
+/** Follows every member, also those that come later. */
+const watchAll = Effect.fnUntraced(function*(
+  { cluster, filter, sourcesOf }: Options,
+  arrivals: Queue.Enqueue<Arrival>
+) {
+  const fibers = yield* FiberMap.make<string>()
+  const cursors = new Map<string, number>()
+  yield* Effect.forEach(
+    sourcesOf(yield* cluster.view),
+    (source) =>
+      Stream.runHead(source.history(filter, 0)).pipe(
+        Effect.timeoutOption(startWithin),
+        Effect.map(Option.flatten),
+        Effect.orElseSucceed(() => Option.none<Batch>()),
+        Effect.map(Option.map(({ next }) => cursors.set(source.key, next)))
+      ),
+    { concurrency: "unbounded", discard: true }
+  )
+
+  /** Until the member is gone; a connection that breaks is made again, and once it is said. */
+  const watch = Effect.fnUntraced(function*(source: Sources.Source) {
+    const { key, node } = source
+    let failures = 0
+    let isTold = false
+    while (true) {
+      const followed = source.follow(filter, cursors.get(key) ?? 0).pipe(
+        Stream.runForEach((batch) => {
+          failures = 0
+          isTold = false
+          cursors.set(key, batch.next)
+          return Queue.offer(arrivals, { node, batch })
+        })
+      )
+      const problem = yield* Effect.match(followed, { onFailure: (reason) => reason, onSuccess: () => Event.silent })
+      yield* Effect.sleep(retryAfter)
+      const end = Sources.endOf(yield* cluster.view, source)
+      if (end !== undefined) return yield* Queue.offer(arrivals, { node, problem: end })
+      failures++
+      if (isTold || (problem === Event.silent && failures < silentTries)) continue
+      isTold = true
+      yield* Queue.offer(arrivals, { node, problem })
+    }
+  })
+  const update = (view: ClusterView.ClusterView) => {
+    const runs = new Set(view.members.map(({ bootId, id }) => `${id}/${bootId}`))
+    for (const key of cursors.keys()) if (!runs.has(key)) cursors.delete(key)
+    return Effect.forEach(
+      sourcesOf(view),
+      (source) => FiberMap.run(fibers, source.key, watch(source), { onlyIfMissing: true }),
+      { discard: true }
+    )
+  }
+  yield* Effect.forkScoped(Stream.runForEach(cluster.views, update))
+})
+
+/** The next events, in order. */
+const ordered = (arrivals: Queue.Dequeue<Arrival>, name: string | undefined): Effect.Effect<Piece> => {
+  const ordering = new Ordering()
+  return Effect.gen(function*() {
+    while (true) {
+      const arrived = ordering.isEmpty ? yield* Queue.takeAll(arrivals) : []
+      yield* Effect.sleep(interval)
+      const now = yield* Clock.currentTimeMillis
+      const others: Array<Event.Event> = []
+      for (const arrival of [...arrived, ...(yield* Queue.clear(arrivals))]) {
+        if ("problem" in arrival) others.push(Event.problem(now, arrival.node, arrival.problem))
+        else {
+          others.push(...Event.lost({ at: now, node: arrival.node, lines: arrival.batch.lost, function: name }))
+          ordering.push(arrival.batch.lines)
+        }
+      }
+      const lines = ordering.take()
+      const events = [...others, ...lines.flatMap(Event.ofLine)]
+      if (events.length > 0) return { others, lines, events }
+    }
+  })
+}

@@ -1,0 +1,87 @@
+/** How often functions are called in the whole cluster, and how long that takes.
+ *
+ * Job: adds up what every living node has counted since its start. They are asked whenever somebody looks; what a node that is slow to
+ * answer said last counts until it does.
+ * Invariants: M5 (one question to each node at a time, about `maxNames` functions). */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Layer from "effect/Layer"
+import * as Result from "effect/Result"
+import * as Semaphore from "effect/Semaphore"
+import { ClusterManager } from "../../cluster/ClusterManager.ts"
+import type * as ClusterView from "../../cluster/state/ClusterView.ts"
+import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
+import * as Discovery from "../../membership/Discovery.ts"
+import * as Peers from "../../peers/Peers.ts"
+import { FigureBook, maxNames, StatsRpc } from "./StatsRpc.ts"
+
+export class Figures extends Context.Service<Figures, {
+  /** Of these functions; those that nobody called are missing. */
+  readonly of: (names: ReadonlyArray<string>) => Effect.Effect<ReadonlyMap<string, CallHistogram.Sum>>
+}>()("shoal/telemetry/stats/Figures") {}
+
+const answersWithin = "1 second"
+/** Nobody waits longer for the others. */
+const waitsFor = "300 millis"
+
+/** What one run of a member said last. */
+interface Heard {
+  readonly run: number
+  readonly tallies: Map<string, CallHistogram.CallHistogram>
+}
+
+const make = Effect.gen(function*() {
+  const cluster = yield* ClusterManager
+  const book = yield* FigureBook
+  const clients = yield* Peers.clientsOf(StatsRpc)
+  const scope = yield* Effect.scope
+  const heard = new Map<string, Heard>()
+  const wanted = new Set<string>()
+  const turn = yield* Semaphore.make(1)
+
+  const ask = Effect.fnUntraced(function*({ bootId, id, meta }: ClusterView.MemberView, names: ReadonlyArray<string>) {
+    const rpc = Discovery.parseAddress(meta?.rpc ?? "")
+    if (Result.isFailure(rpc)) return
+    const tallies = yield* (yield* clients({ id, bootId, rpc: rpc.success })).CallFigures({ names })
+    const before = heard.get(id)
+    const known = before?.run === bootId && before.tallies.size < CallHistogram.maxFunctions
+      ? before.tallies
+      : new Map()
+    for (const tally of tallies) known.set(tally.name, tally)
+    heard.set(id, { run: bootId, tallies: known })
+  }, (asking) => Effect.ignoreCause(Effect.timeoutOption(Effect.scoped(asking), answersWithin)))
+
+  const refresh = Effect.suspend(() => {
+    const names = [...wanted].slice(0, maxNames)
+    wanted.clear()
+    if (names.length === 0) return Effect.void
+    return Effect.flatMap(cluster.view, ({ members, self }) => {
+      const others = members.filter(({ id, meta, status }) => status === "alive" && id !== self && meta !== undefined)
+      const there = new Set<string>(others.map(({ id }) => id))
+      for (const id of heard.keys()) if (!there.has(id)) heard.delete(id)
+      return Effect.forEach(others, (member) => ask(member, names), { concurrency: "unbounded", discard: true })
+    })
+  })
+
+  const of = Effect.fnUntraced(function*(names: ReadonlyArray<string>) {
+    for (const name of names) if (wanted.size < maxNames) wanted.add(name)
+    if (names.length > 0) {
+      // Who comes during a question waits for the next, which is about all that was wanted meanwhile.
+      const refreshing = yield* Effect.forkIn(turn.withPermits(1)(refresh), scope)
+      yield* Effect.timeoutOption(Fiber.await(refreshing), waitsFor)
+    }
+    const all = new CallHistogram.Tallies()
+    for (const tally of book.read(names)) all.add(tally)
+    for (const { tallies } of heard.values()) {
+      for (const name of names) {
+        const tally = tallies.get(name)
+        if (tally !== undefined) all.add(tally)
+      }
+    }
+    return new Map(all.read().map((tally) => [tally.name, CallHistogram.sum(tally)]))
+  })
+  return Figures.of({ of })
+})
+
+export const layer: Layer.Layer<Figures, never, ClusterManager | FigureBook | Peers.Peers> = Layer.effect(Figures, make)

@@ -1,0 +1,157 @@
+/** What the master does for a release of the platform: reads the source, and carries out what `Order` decides.
+ *
+ * Boundary: every node runs this and is idle unless it is master. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Random from "effect/Random"
+import * as Result from "effect/Result"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
+import type * as RolloutState from "../rollout/RolloutState.ts"
+import * as Member from "../swim/Member.ts"
+import * as Commands from "./Commands.ts"
+import { Infrastructure } from "./Infrastructure.ts"
+import { LocalNode } from "./LocalNode.ts"
+import * as Planner from "./Planner.ts"
+import type { Release } from "./Release.ts"
+import { ReleaseSource } from "./ReleaseSource.ts"
+import type { UpgradeStore } from "./UpgradeStore.ts"
+
+export interface Settings {
+  /** A release that was found waits for a person. */
+  readonly announce: boolean
+  readonly plan: RolloutState.Plan
+}
+
+/** While a release is under way, and otherwise. */
+const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
+/** Steps in a row; what follows them waits for the next look. */
+const maxSteps = 8
+/** Nodes that can be started in one step. */
+const maxIds = 8
+
+const id = Effect.map(
+  Effect.all([Random.nextIntBetween(0, 0xffffffff), Random.nextIntBetween(0, 0xffffffff)]),
+  (halves) => halves.map((half) => half.toString(16).padStart(8, "0")).join("")
+)
+
+/** Takes the steps that can be taken now, once and again. */
+export const orders = Effect.fnUntraced(function*(book: UpgradeStore) {
+  const cluster = yield* ClusterManager
+  const infrastructure = yield* Infrastructure
+  const own = yield* LocalNode
+  let refusedAt: number | undefined
+
+  const handOver = (to: string) =>
+    cluster.handover(Member.id(to)).pipe(
+      Effect.asVoid,
+      Effect.catch((error) =>
+        Effect.gen(function*() {
+          refusedAt = yield* Clock.currentTimeMillis
+          yield* Effect.annotateLogs(Effect.logInfo("the next master could not take over yet"), {
+            to,
+            cause: error.message
+          })
+        })
+      )
+    )
+
+  const step = Effect.gen(function*() {
+    const platform = yield* book.read
+    const { upgrade } = platform
+    if (upgrade === undefined) return false
+    const isGrowing = upgrade.release.verdict === undefined
+    const action = Planner.step(platform, {
+      at: yield* Clock.currentTimeMillis,
+      self: own.name,
+      nodes: yield* book.nodes,
+      successor: infrastructure.successor,
+      numbers: isGrowing ? yield* book.numbersOf(platform) : CanaryAnalysis.none,
+      canReturn: !isGrowing || (yield* book.answers(upgrade.release.from)),
+      ids: yield* Effect.replicateEffect(id, maxIds),
+      refusedAt
+    })
+    if (action._tag === "Wait") return false
+    if (action._tag === "HandOver") yield* handOver(action.to)
+    else {
+      yield* book.update((now) =>
+        now.revision === platform.revision ? Result.succeed(action.platform) : Result.fail("changed" as const)
+      )
+    }
+    return action._tag === "Write"
+  })
+
+  const turn = Effect.gen(function*() {
+    if ((yield* cluster.view).role !== "master") return
+    for (let steps = 0; steps < maxSteps; steps++) if (!(yield* step)) return
+  }).pipe(
+    Effect.catch((error) =>
+      Effect.annotateLogs(Effect.logDebug("a release of Shoal could not take its next step"), {
+        cause: typeof error === "string" ? error : error.message
+      })
+    ),
+    Effect.catchCause((cause) => Effect.logError("looking at the release of Shoal failed", cause))
+  )
+  return yield* Effect.forever(Effect.gen(function*() {
+    yield* turn
+    yield* Effect.sleep(Commands.isRunning(yield* book.read) ? busyEvery : idleEvery)
+  }))
+})
+
+/** Asks the source for a higher release, again and again. Two equal answers in a row count: one may come from an old copy. */
+export const looks = Effect.fnUntraced(function*(book: UpgradeStore, settings: Settings) {
+  const cluster = yield* ClusterManager
+  const source = yield* ReleaseSource
+  const own = yield* LocalNode
+  let before: Option.Option<Release> | undefined
+  let failures = 0
+  let waitMs: number | undefined
+
+  const note = Effect.fnUntraced(function*(program: Release | undefined) {
+    const now = {
+      ...settings,
+      at: yield* Clock.currentTimeMillis,
+      running: own.version,
+      master: own.name,
+      size: (yield* book.nodes).length
+    }
+    if (Planner.found(yield* book.read, program, now) === undefined) return
+    yield* Effect.ignore(
+      book.update((platform) => Result.fromNullishOr(Planner.found(platform, program, now), () => "known" as const))
+    )
+  })
+
+  const look = Effect.gen(function*() {
+    const answer = yield* Effect.result(source.newest(own.version))
+    if (Result.isFailure(answer)) {
+      failures++
+      waitMs = answer.failure.waitMs
+      before = undefined
+      const { message } = answer.failure
+      if (failures === 1) {
+        yield* Effect.annotateLogs(Effect.logWarning("cannot read the source of releases"), {
+          source: source.name,
+          cause: message
+        })
+      }
+      return yield* Effect.ignore(book.update((platform) => Planner.troubled(platform, message)))
+    }
+    failures = 0
+    waitMs = undefined
+    const found = answer.success
+    const isSame = before !== undefined && digestOf(before) === digestOf(found)
+    before = found
+    if (isSame) yield* note(Option.getOrUndefined(found))
+  })
+
+  return yield* Effect.forever(Effect.gen(function*() {
+    const { role } = yield* cluster.view
+    if (role === "master") yield* look
+    else before = undefined
+    const draw = yield* Random.next
+    yield* Effect.sleep(role === "master" ? source.pauseMs({ failures, waitMs, draw }) : idleEvery)
+  }))
+})
+
+const digestOf = (program: Option.Option<Release>): string | undefined => Option.getOrUndefined(program)?.digest

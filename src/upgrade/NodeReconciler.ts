@@ -1,0 +1,165 @@
+/** What one node does for a release of the platform: carries out its `Duties`.
+ *
+ * Boundary: nothing is decided here. A node that is started is followed until it serves or was given up. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as FiberMap from "effect/FiberMap"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as Commands from "./Commands.ts"
+import { Infrastructure, type InfrastructureError } from "./Infrastructure.ts"
+import { LocalNode } from "./LocalNode.ts"
+import * as NodeTasks from "./NodeTasks.ts"
+import * as Release from "./Release.ts"
+import { ReleaseSource, SourceError } from "./ReleaseSource.ts"
+import type * as Upgrade from "./Upgrade.ts"
+import type { UpgradeStore } from "./UpgradeStore.ts"
+import * as Upkeep from "./Upkeep.ts"
+
+const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
+/** Between two looks at a node that was started. */
+const followEvery = "1 second"
+/** After which a program that could not be fetched is asked for again; each time twice as long. */
+const fetchAgainMs = 1000
+const maxFetches = 7
+
+/** Brings the program here: a source that is out of reach for a moment is asked again. */
+const fetched = Effect.gen(function*() {
+  const source = yield* ReleaseSource
+  const own = yield* LocalNode
+  return (program: Release.Release) => {
+    if (Release.isInstalled(program)) {
+      const { version } = own.installed.program
+      return version === program.version ? Effect.succeed(own.installed) : Effect.fail(
+        new SourceError({
+          reason: "not-found",
+          message: `release ${program.version} is not installed on this machine, but ${version} is`
+        })
+      )
+    }
+    const attempt = (failures: number): ReturnType<typeof source.install> =>
+      Effect.catch(source.install(program), (error) => {
+        const isPassing = error.reason === "unreachable" || error.reason === "rate-limited"
+        if (!isPassing || failures >= maxFetches) return Effect.fail(error)
+        const pause = Math.max(fetchAgainMs * 2 ** failures, Math.min(error.waitMs ?? 0, 60_000))
+        return Effect.andThen(Effect.sleep(pause), Effect.suspend(() => attempt(failures + 1)))
+      })
+    // A machine added later may have this version installed, while the source no longer offers it.
+    const isInstalledHere = own.installed.program.version === program.version
+    return isInstalledHere ? Effect.orElseSucceed(source.install(program), () => own.installed) : attempt(0)
+  }
+})
+
+const tell = (book: UpgradeStore, id: string, state: Upgrade.Launch["state"], detail?: string) =>
+  Effect.flatMap(
+    Clock.currentTimeMillis,
+    (at) =>
+      book.update((platform) =>
+        NodeTasks.told(platform, { id, state, at, ...(detail === undefined ? {} : { detail: detail.slice(0, 300) }) })
+      )
+  )
+
+/** Until it is written down: whoever reads that it is asked for begins again. */
+const tellFailure = (book: UpgradeStore, id: string, detail: string): Effect.Effect<void> =>
+  Effect.catch(Effect.asVoid(tell(book, id, "failed", detail)), (error) =>
+    error === "known"
+      ? Effect.void
+      : Effect.andThen(Effect.sleep(followEvery), Effect.suspend(() => tellFailure(book, id, detail))))
+
+/** Starts a node and follows it. */
+const starts = Effect.fnUntraced(function*(book: UpgradeStore) {
+  const infrastructure = yield* Infrastructure
+  const own = yield* LocalNode
+  const fetch = yield* fetched
+
+  /** True once there is nothing more to follow. */
+  const follow = Effect.fnUntraced(function*({ id }: Upgrade.Launch) {
+    const launch = (yield* book.read).upgrade?.launches.find((one) => one.id === id)
+    if (launch === undefined || launch.state === "serving" || launch.state === "failed") return true
+    const found = (yield* infrastructure.list).find((one) => one.id === id)
+    if (found?.state !== "ended") return false
+    yield* tellFailure(book, id, found.detail ?? "it ended without a word")
+    return true
+  })
+
+  const start = Effect.fnUntraced(function*(launch: Upgrade.Launch, program: Release.Release) {
+    const { id, name, replaces } = launch
+    const isKnown = (yield* infrastructure.list).some((one) => one.id === id)
+    if (!isKnown) {
+      const installed = yield* fetch(program)
+      yield* infrastructure.launch({ id, name, replaces, installed })
+      if (name === own.name) return yield* own.leave
+    }
+    while (!(yield* Effect.orElseSucceed(follow(launch), () => false))) yield* Effect.sleep(followEvery)
+  })
+
+  return (launch: Upgrade.Launch, program: Release.Release) =>
+    Effect.catch(
+      start(launch, program),
+      (error: SourceError | InfrastructureError) => tellFailure(book, launch.id, error.message)
+    )
+})
+
+export const duties = Effect.fnUntraced(function*(book: UpgradeStore) {
+  const cluster = yield* ClusterManager
+  const infrastructure = yield* Infrastructure
+  const { by, successor } = infrastructure
+  const own = yield* LocalNode
+  const start = yield* starts(book)
+  const cleanUp = yield* Upkeep.cleanup
+  const started = yield* FiberMap.make<string>()
+  const isInPlace = successor(own.name) === own.name
+  let memory = NodeTasks.start(yield* Clock.currentTimeMillis)
+  const ended = new Set<string>()
+  let isEligible: boolean | undefined
+
+  const end = (id: string) =>
+    infrastructure.end(id).pipe(
+      Effect.andThen(Effect.sync(() => ended.add(id))),
+      Effect.catch(() => Effect.sleep(followEvery))
+    )
+
+  const fulfil = Effect.fnUntraced(function*(duty: NodeTasks.Duty) {
+    switch (duty._tag) {
+      case "Launch":
+        return yield* FiberMap.run(started, duty.launch.id, start(duty.launch, duty.program), { onlyIfMissing: true })
+      case "End":
+        if (!ended.has(duty.id)) yield* FiberMap.run(started, `end ${duty.id}`, end(duty.id), { onlyIfMissing: true })
+        return
+      case "Ready":
+        if (yield* own.isReady) yield* Effect.ignore(tell(book, duty.id, "ready"))
+        return
+      case "Serve":
+        yield* own.takeAddress
+        memory = { ...memory, hasAddress: true }
+        return yield* Effect.ignore(tell(book, duty.id, "serving"))
+      case "Leave":
+        yield* Effect.annotateLogs(Effect.logInfo("leaving for a release of Shoal"), { why: duty.why })
+        return yield* Effect.andThen(own.leave, Effect.never)
+    }
+  })
+
+  const turn = Effect.gen(function*() {
+    const platform = yield* book.read
+    const { bootId, role } = yield* cluster.view
+    const seen: NodeTasks.Seen = { at: yield* Clock.currentTimeMillis, by, nodes: yield* book.nodes }
+    const { launch, name, version } = own
+    memory = NodeTasks.remembered(platform, { ...memory, launch, version }, seen)
+    const state = { ...memory, name, run: bootId, version, launch, isInPlace, isMaster: role === "master" }
+    const eligible = own.launch === undefined || NodeTasks.isEligible(platform, state, seen.at)
+    if (own.launch !== undefined && eligible !== isEligible) {
+      yield* own.setEligible(eligible)
+      isEligible = eligible
+    }
+    for (const duty of NodeTasks.of(platform, state, seen)) yield* fulfil(duty)
+    const isServing = own.launch === undefined || memory.hasAddress
+    if (isServing) yield* cleanUp(platform)
+    return Commands.isRunning(platform) || !isServing
+  }).pipe(
+    Effect.catchCause((cause) =>
+      Effect.as(Effect.logError("doing this node's part of a release of Shoal failed", cause), false)
+    )
+  )
+  yield* Effect.ignore(book.refresh)
+  yield* Upkeep.reportCrashLoop(book)
+  return yield* Effect.forever(Effect.flatMap(turn, (isBusy) => Effect.sleep(isBusy ? busyEvery : idleEvery)))
+})

@@ -1,0 +1,330 @@
+/** What the master does next for a release of the platform. PURE.
+ *
+ * Job: `step` takes the record, what is observed and the time, and gives one action. What is written is carried out by every node
+ * (`Duties`). The master may end at any point: the next one goes on from the record.
+ * Boundary: shares and verdict are decided by `Release`, who takes whose place by `Places`.
+ * Invariants: D1 to D5 (`Release`), P1, P2 (`Places`), P3 (only a release that was judged, or that a person wants, gets all nodes), P4
+ * (every state is left by the deadline). */
+import * as Result from "effect/Result"
+import type * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
+import * as RolloutState from "../rollout/RolloutState.ts"
+import * as Commands from "./Commands.ts"
+import type { Release } from "./Release.ts"
+import * as Replacement from "./Replacement.ts"
+import * as Upgrade from "./Upgrade.ts"
+import type * as UpgradeRecord from "./UpgradeRecord.ts"
+
+export interface Observed extends Replacement.Seen {
+  readonly at: number
+  /** the name of this node, which is master */
+  readonly self: string
+  /** of the present share */
+  readonly numbers: CanaryAnalysis.Numbers
+  /** a node of the former release has answered within the last second */
+  readonly canReturn: boolean
+  /** for the next nodes that are to be started, each used once */
+  readonly ids: ReadonlyArray<string>
+  /** when a handover was refused last */
+  readonly refusedAt?: number | undefined
+}
+
+export type Action =
+  | { readonly _tag: "Wait" }
+  /** Write this down, durably, if nobody else has changed the record. */
+  | { readonly _tag: "Write"; readonly platform: UpgradeRecord.UpgradeRecord }
+  /** Make this node master. */
+  | { readonly _tag: "HandOver"; readonly to: string }
+
+/** There is a way back for so long after the last node was replaced. */
+export const soakMs = 3_600_000
+/** For a node to be fetched, to start and to be a member. */
+const startWithinMs = 300_000
+/** Gossip may be behind the record. */
+const seenWithinMs = 10_000
+/** Before a refused handover is tried again. */
+const askAgainMs = 10_000
+/** What was decided at the deadline still takes a moment. */
+const clearWithinMs = 300_000
+
+const wait: Action = { _tag: "Wait" }
+
+interface At extends Observed {
+  readonly platform: UpgradeRecord.UpgradeRecord
+}
+
+const write = ({ at, platform }: At, upgrade: Upgrade.Upgrade, ...texts: ReadonlyArray<string>): Action => ({
+  _tag: "Write",
+  platform: { ...platform, upgrade: texts.reduce((all, text) => Upgrade.noted(all, at, text), upgrade) }
+})
+
+// ---- what has become of the nodes that were begun
+
+/** Why a launch has failed, if it has. */
+const failureOf = (launch: Upgrade.Launch, seen: At): string | undefined => {
+  const { at, nodes } = seen
+  const { name, replaces, state, version } = launch
+  const age = at - launch.at
+  const isThere = nodes.some((node) => node.name === name && node.version === version)
+  if (state === "ready" || state === "serving") return isThere || age < seenWithinMs ? undefined : "it ended"
+  if (age >= startWithinMs) return `it was not ready within ${startWithinMs / 1000} s`
+  const isAlone = !isThere && name !== replaces && !nodes.some((node) => node.name === replaces)
+  return isAlone && age >= seenWithinMs ? `${replaces} ended before it was there` : undefined
+}
+
+/** Nothing more is to be done for it. */
+const isFinished = ({ name, replaces, state }: Upgrade.Launch, { nodes, platform }: At): boolean =>
+  state === "serving" && platform.upgrade?.release.verdict !== undefined &&
+  (name === replaces || !nodes.some((node) => node.name === replaces))
+
+/** It is not wanted any more, and has left; or, in place, is there again with whatever it runs. */
+const isGivenUp = (launch: Upgrade.Launch, upgrade: Upgrade.Upgrade, { nodes }: At): boolean => {
+  const { name, replaces, version } = launch
+  // the node whose place it was to take is there again, with the same version
+  if (
+    name !== replaces && Replacement.isPending(launch) &&
+    nodes.some((node) => node.name === replaces && node.version === version)
+  ) return true
+  const wanted = Upgrade.wantedBy(upgrade)
+  if (wanted === undefined || wanted === version) return false
+  return name === replaces
+    ? nodes.some((node) => node.name === name)
+    : !nodes.some((node) => node.name === name && node.version === version)
+}
+
+/** It is still there, and there is reason for it to leave. */
+const isToLeave = (
+  { name, run }: Pick<Replacement.Node, "name" | "run">,
+  upgrade: Upgrade.Upgrade,
+  seen: At
+): boolean => {
+  const node = seen.nodes.find((one) => one.name === name && one.run === run)
+  return node !== undefined &&
+    (node.version !== Upgrade.wantedBy(upgrade) || seen.nodes.some((one) => one.name === seen.successor(name)))
+}
+
+const maxFailed = 10
+
+/** The record without what is past, if something is. */
+const tidied = (upgrade: Upgrade.Upgrade, seen: At): Action | undefined => {
+  const texts: Array<string> = []
+  const finished = new Set<string>()
+  const kept = new Set<string>()
+  const launches = upgrade.launches.flatMap((launch): ReadonlyArray<Upgrade.Launch> => {
+    if (launch.state === "failed") return [launch]
+    if (isGivenUp(launch, upgrade, seen)) return []
+    const detail = failureOf(launch, seen)
+    if (detail !== undefined) {
+      kept.add(launch.replaces)
+      texts.push(`${launch.name} failed: ${detail}`)
+      return [{ ...launch, state: "failed", at: seen.at, detail }]
+    }
+    if (!isFinished(launch, seen)) return [launch]
+    finished.add(launch.replaces)
+    const { name, replaces, version } = launch
+    texts.push(name === replaces ? `${name} runs ${version} now` : `${name} has taken the place of ${replaces}`)
+    return []
+  })
+  const failed = launches.filter(({ state }) => state === "failed")
+  const isReplaced = ({ replaces }: Upgrade.Launch) => finished.has(replaces)
+  const forgotten = new Set([...failed.slice(0, Math.max(0, failed.length - maxFailed)), ...failed.filter(isReplaced)])
+  const leaving = upgrade.leaving.filter((one) => !kept.has(one.name) && isToLeave(one, upgrade, seen))
+  const rest = launches.filter((one) => !forgotten.has(one))
+  const isSame = texts.length === 0 && rest.length === upgrade.launches.length &&
+    leaving.length === upgrade.leaving.length
+  return isSame ? undefined : write(seen, { ...upgrade, launches: rest, leaving }, ...texts)
+}
+
+// ---- canaries
+
+const launched = (seen: At, upgrade: Upgrade.Upgrade, version: string, nodes: ReadonlyArray<Replacement.Node>) => {
+  const begun = nodes.flatMap((node, i): ReadonlyArray<Upgrade.Launch> => {
+    const id = seen.ids[i]
+    const name = seen.successor(node.name)
+    return id === undefined ? [] : [{ id, replaces: node.name, name, version, at: seen.at, state: "asked" }]
+  })
+  return { ...upgrade, launches: [...upgrade.launches, ...begun] }
+}
+
+const asText = (nodes: ReadonlyArray<Replacement.Node>): string => nodes.map(({ name }) => name).join(", ")
+
+const startText = (seen: At, version: string, nodes: ReadonlyArray<Replacement.Node>): string =>
+  nodes.some(({ name }) => Replacement.isInPlace(seen, name))
+    ? `${asText(nodes)} restarts with ${version}`
+    : `${version} starts beside ${asText(nodes)}`
+
+const percent = (release: RolloutState.RolloutState): string => `${RolloutState.shareOf(release) / 100}%`
+
+const countsText = ({ calls, errors }: CanaryAnalysis.Counts): string => `${errors} of ${calls} calls failed`
+
+/** The text of a change that `Release` decided, and the record with its effects. */
+const decided = (seen: At, upgrade: Upgrade.Upgrade, release: RolloutState.RolloutState, why?: string): Action => {
+  const { at, numbers, platform } = seen
+  const { from, paused, phase, to } = release
+  if (phase === "promoting") {
+    return write(
+      seen,
+      { ...upgrade, release: Commands.timed(release, at, upgrade.size) },
+      `${to} ${numbers.next.calls === 0 ? "is ready" : `does as well as ${from}`}: it takes the place of every node`
+    )
+  }
+  if (phase === "returning") {
+    const reason = why ?? (release.verdict?.reason === "deadline"
+      ? "it was not promoted by the deadline"
+      : `${countsText(numbers.next)}, with ${from} ${countsText(numbers.former)}`)
+    const given = Commands.given(platform, upgrade.program, at, reason)
+    return write({ ...seen, platform: given }, { ...upgrade, release }, `${to} is given up: ${reason}`)
+  }
+  const texts = {
+    "no-traffic": "paused: too few calls to judge it by",
+    "cannot-roll-back": `paused: it does worse, but no node of ${from} answers (cannot-roll-back)`,
+    "by-hand": "paused"
+  }
+  const text = paused === undefined ? `${percent(release)} of the calls go to ${to}` : texts[paused]
+  return write(seen, { ...upgrade, release }, text)
+}
+
+/** The nodes beside which the new release is to be tried next; that of the master only if there is no other. */
+const canaries = (seen: At, upgrade: Upgrade.Upgrade): ReadonlyArray<Replacement.Node> => {
+  const { launches, last, release } = upgrade
+  const failed = launches.filter(({ state }) => state === "failed")
+  const missing = Upgrade.canariesFor(upgrade) - (launches.length - failed.length)
+  if (release.paused !== undefined || missing <= 0 || failed.length >= Replacement.maxTries) return []
+  if (Replacement.isTooSoon(failed, seen.at)) return []
+  const nodes = Replacement.toLaunch(release.to, upgrade, seen)
+  const others = nodes.filter(({ name }) => name !== last)
+  return (upgrade.size > 1 ? others : nodes).slice(0, Math.min(missing, Replacement.roomFor(release.to, upgrade, seen)))
+}
+
+const grow = (seen: At, upgrade: Upgrade.Upgrade): Action => {
+  const { at, canReturn, numbers } = seen
+  const { launches, release } = upgrade
+  const { from, to, until } = release
+  const ready = launches.filter(({ state }) => state === "ready" || state === "serving")
+  const failed = launches.filter(({ state }) => state === "failed")
+  const observed: RolloutState.Observed = { live: from, isApplied: true, canReturn, numbers }
+  const back = (reason: "errors" | "deadline", why: string): Action => {
+    const action = RolloutState.back(release, reason, observed, at)
+    return action._tag === "Write" ? decided(seen, upgrade, action.release, why) : wait
+  }
+  const last = failed.at(-1)
+  const lastWords = `${last?.name} failed: ${last?.detail}`
+  if (ready.length === 0) {
+    if (failed.length >= Replacement.maxTries) return back("errors", lastWords)
+    if (at >= until) return back("deadline", last === undefined ? "no node was ready by the deadline" : lastWords)
+  }
+  const more = canaries(seen, upgrade)
+  if (more.length > 0) return write(seen, launched(seen, upgrade, to, more), startText(seen, to, more))
+  if (ready.length === 0) return wait
+  // a share lasts from the time when there was somebody to have it
+  const since = Math.max(release.since, Math.min(...ready.map((launch) => launch.at)))
+  const action = RolloutState.step({ ...release, since }, observed, at)
+  return action._tag === "Write" ? decided(seen, upgrade, action.release) : wait
+}
+
+// ---- all nodes
+
+const successorOf = (version: string, upgrade: Upgrade.Upgrade, { nodes, refusedAt, at, self }: At) => {
+  if (nodes.find(({ name }) => name === self)?.version === version) return undefined
+  if (refusedAt !== undefined && at - refusedAt < askAgainMs) return undefined
+  const isWaiting = (name: string) => upgrade.launches.some((one) => one.name === name && Replacement.isPending(one))
+  return nodes.find((node) =>
+    node.version === version && node.eligible && node.isAlive && !isWaiting(node.name) &&
+    !upgrade.leaving.some(({ name }) => name === node.name)
+  )
+}
+
+const settled = (
+  seen: At,
+  upgrade: Upgrade.Upgrade,
+  version: string,
+  others: ReadonlyArray<Replacement.Node>
+): Action => {
+  const { at, numbers, platform } = seen
+  const release = RolloutState.end(upgrade.release, at, numbers)
+  // after a way back there is no other way
+  const final = upgrade.final || release.verdict?.outcome !== "promoted" ||
+    platform.failed.some(({ digest }) => digest === upgrade.former.digest)
+  const launches = upgrade.launches.filter(({ state }) => state === "failed")
+  const { settledAt = at } = upgrade
+  const skipped = seen.nodes.filter((node) => node.version !== version).map((node) => `${node.name} (${node.version})`)
+  const text = others.length === 0
+    ? `every node runs ${version}${skipped.length === 0 ? "" : `, except ${skipped.join(", ")}`}`
+    : `${asText(others)} could not be replaced: \`shoal release retry\` tries again`
+  return write(seen, { ...upgrade, launches, release, settledAt, final, left: others.length }, text)
+}
+
+/** Brings every node to one version. */
+const replace = (seen: At, upgrade: Upgrade.Upgrade, version: string, until: number): Action => {
+  const others = Replacement.othersThan(version, upgrade, seen)
+  const isStarting = upgrade.launches.some((launch) =>
+    launch.state !== "failed" && (launch.version === version || launch.name === launch.replaces)
+  )
+  const isDone = !isStarting && others.every((node) => Replacement.isStuck(node, version, upgrade))
+  if (isDone || seen.at >= until) return settled(seen, upgrade, version, others)
+  const successor = successorOf(version, upgrade, seen)
+  if (successor !== undefined) return { _tag: "HandOver", to: successor.name }
+  const { launch, leave } = Replacement.next(version, upgrade, seen)
+  if (leave.length > 0) {
+    const leaving = [...upgrade.leaving, ...leave.map(({ name, run }) => ({ name, run }))]
+    return write(seen, { ...upgrade, leaving }, `${asText(leave)} may leave: another node serves in its place`)
+  }
+  return launch.length === 0
+    ? wait
+    : write(seen, launched(seen, upgrade, version, launch), startText(seen, version, launch))
+}
+
+/** A canary that joined after its launch was canceled leaves by itself, and is no reason to reopen the upgrade. */
+const isLateCanary = (node: Replacement.Node, { dismissed = [] }: Upgrade.Upgrade, { nodes }: At): boolean =>
+  !node.eligible &&
+  dismissed.some(({ name, replaces }) =>
+    name === node.name && name !== replaces && nodes.some((other) => other.name === replaces)
+  )
+
+/** Once it is over: a node of the other version may come back, after a partition or from a machine that was off. */
+const rest = (seen: At, upgrade: Upgrade.Upgrade): Action => {
+  const { final, left = 0, release, settledAt = release.since } = upgrade
+  const others = Replacement.othersThan(Upgrade.wantedBy(upgrade) ?? release.from, upgrade, seen)
+    .filter((node) => !isLateCanary(node, upgrade, seen)).length
+  if (others > left) return write(seen, Commands.reopened(upgrade, seen.at), "a node of the other version is there")
+  if (others < left) return write(seen, { ...upgrade, left: others })
+  if (final || seen.at - settledAt < soakMs) return wait
+  return write(seen, { ...upgrade, final: true }, `${release.to} is final: there is no way back to ${release.from}`)
+}
+
+/** What to do next. */
+export const step = (platform: UpgradeRecord.UpgradeRecord, observed: Observed): Action => {
+  const { upgrade } = platform
+  if (upgrade === undefined) return wait
+  const seen: At = { ...observed, platform }
+  const { from, phase, to, until, verdict } = upgrade.release
+  if (phase === "over") return rest(seen, upgrade)
+  const tidy = tidied(upgrade, seen)
+  if (tidy !== undefined) return tidy
+  if (phase === "promoting") return replace(seen, upgrade, to, until)
+  if (phase === "returning") return replace(seen, upgrade, from, Math.max(until, (verdict?.at ?? 0) + clearWithinMs))
+  return grow(seen, upgrade)
+}
+
+/** The record with the reason why the source cannot be read; fails where it says so already. */
+export const troubled = (
+  platform: UpgradeRecord.UpgradeRecord,
+  message: string
+): Result.Result<UpgradeRecord.UpgradeRecord, "known"> => {
+  const problem = message.slice(0, 300)
+  return platform.problem === problem ? Result.fail("known") : Result.succeed({ ...platform, problem })
+}
+
+/** The record after the source has named a release twice in a row; undefined where that changes nothing. */
+export const found = (
+  platform: UpgradeRecord.UpgradeRecord,
+  program: Release | undefined,
+  now: Omit<Commands.Now, "numbers" | "canReturn"> & { readonly announce: boolean }
+): UpgradeRecord.UpgradeRecord | undefined => {
+  const { failed, found: before, problem, upgrade } = platform
+  const isGiven = failed.some(({ digest }) => digest === program?.digest)
+  const isKnown = program === undefined || program.digest === upgrade?.program.digest && !isGiven
+  const { found: _, problem: __, ...known } = platform
+  if (isKnown) return before === undefined && problem === undefined ? undefined : known
+  if (!isGiven && !now.announce && !Commands.isRunning(platform)) return Commands.begin(known, program, now)
+  return before?.digest === program.digest && problem === undefined ? undefined : { ...known, found: program }
+}

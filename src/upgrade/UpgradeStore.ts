@@ -1,0 +1,115 @@
+/** The record of the platform, as one node reads and changes it, with what the node sees of the cluster.
+ *
+ * Job: every change is a write to the catalog; each step that it brings is a line of the log, counted, and an event.
+ * Boundary: nothing is decided here. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import { Catalog } from "../catalog/Catalog.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
+import * as RolloutRecord from "../rollout/RolloutRecord.ts"
+import { Figures } from "../telemetry/stats/CallStats.ts"
+import { LocalNode } from "./LocalNode.ts"
+import * as Metrics from "./Metrics.ts"
+import type * as Replacement from "./Replacement.ts"
+import * as UpgradeRecord from "./UpgradeRecord.ts"
+
+export const make = Effect.gen(function*() {
+  const catalog = yield* Catalog
+  const cluster = yield* ClusterManager
+  const figures = yield* Figures
+  const own = yield* LocalNode
+
+  const report = (before: UpgradeRecord.UpgradeRecord, { failed, upgrade }: UpgradeRecord.UpgradeRecord) => {
+    const known = new Set(before.upgrade?.steps.map(({ at, text }) => `${at} ${text}`))
+    const added = (upgrade?.steps ?? []).filter(({ at, text }) => !known.has(`${at} ${text}`))
+    const version = upgrade?.program.version ?? ""
+    const lines = Effect.forEach(
+      added,
+      (step) =>
+        Effect.andThen(
+          Effect.annotateLogs(Effect.logInfo("release of Shoal continued"), { step: step.text, version }),
+          own.announce({ ...step, version })
+        ),
+      { discard: true }
+    )
+    const given = failed.filter((one) =>
+      !before.failed.some(({ at, digest }) => at === one.at && digest === one.digest)
+    )
+    const warnings = Effect.forEach(
+      given,
+      ({ reason, version }) =>
+        Effect.annotateLogs(Effect.logWarning("gave up a release of Shoal; the nodes before it serve on"), {
+          version,
+          reason
+        }),
+      { discard: true }
+    )
+    return Effect.all([
+      Metric.update(Metrics.steps, added.length),
+      Metric.update(Metrics.failures, given.length),
+      lines,
+      warnings
+    ], { discard: true })
+  }
+
+  return {
+    read: Effect.map(
+      catalog.value(UpgradeRecord.kind, UpgradeRecord.name),
+      Option.getOrElse(() => UpgradeRecord.empty)
+    ),
+    refresh: catalog.refresh,
+    /** `change` may be asked again, with what others have written meanwhile. */
+    update: Effect.fnUntraced(function*<E>(
+      change: (platform: UpgradeRecord.UpgradeRecord) => Result.Result<UpgradeRecord.UpgradeRecord, E>
+    ) {
+      const at = yield* Clock.currentTimeMillis
+      let former = UpgradeRecord.empty
+      const after = yield* catalog.update(UpgradeRecord.kind, UpgradeRecord.name, (before = UpgradeRecord.empty) => {
+        former = before
+        return Result.map(change(before), (after) => UpgradeRecord.next(before, after, at))
+      })
+      yield* report(former, after)
+      return after
+    }),
+    /** The nodes that are members, and whether they answer. */
+    nodes: Effect.map(
+      cluster.view,
+      ({ members }) =>
+        members.flatMap(({ bootId, id, meta, status }): ReadonlyArray<Replacement.Node> =>
+          meta === undefined || (status !== "alive" && status !== "suspect") ? [] : [{
+            name: id,
+            run: bootId,
+            version: meta.release,
+            eligible: meta.eligible,
+            isAlive: status === "alive"
+          }]
+        )
+    ),
+    /** Calls and errors on the present share. */
+    numbersOf: Effect.fnUntraced(function*({ upgrade }: UpgradeRecord.UpgradeRecord) {
+      if (upgrade === undefined) return CanaryAnalysis.none
+      const [former, next] = RolloutRecord.countsOf(RolloutRecord.stageOf(upgrade.release))
+      const sums = yield* figures.of([former, next])
+      const countsOf = (name: string): CanaryAnalysis.Counts => {
+        const { errors = 0, total: calls = 0 } = sums.get(name) ?? {}
+        return { calls, errors }
+      }
+      return { former: countsOf(former), next: countsOf(next) }
+    }),
+    /** Whether a node of this version answers at this moment. */
+    answers: Effect.fnUntraced(function*(version: string) {
+      const { members, self } = yield* cluster.view
+      const ofVersion = members.filter(({ meta, status }) => meta?.release === version && status === "alive")
+      if (ofVersion.length === 0) return false
+      if (ofVersion.some(({ id }) => id === self)) return true
+      const silent = new Set(yield* catalog.follow(`${UpgradeRecord.kind.name}/${UpgradeRecord.name}`))
+      return ofVersion.some(({ id }) => !silent.has(id))
+    })
+  }
+})
+
+export type UpgradeStore = Effect.Success<typeof make>

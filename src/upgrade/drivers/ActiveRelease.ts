@@ -1,0 +1,62 @@
+/** Which node served last for one that somebody started: after a reboot the same arguments start it again, with its program.
+ *
+ * Boundary: stands in the data folder that those arguments name. Releases that do not know it start the node that is named there. */
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import * as SemVer from "effect/SemVer"
+import { existsSync } from "node:fs"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as Policy from "../sources/Policy.ts"
+
+export const ActiveRelease = Schema.Struct({
+  name: Schema.String,
+  dataDir: Schema.String,
+  /** the program that it runs, and its `shoal.js` */
+  version: Schema.String,
+  entry: Schema.String,
+  /** the launch by which it has come: when it starts again with the same environment, that is over */
+  launch: Schema.optionalKey(Schema.String),
+  /** The release to start if this one keeps crashing. Removed when the upgrade is finalized. */
+  fallback: Schema.optionalKey(Schema.Struct({ version: Schema.String, entry: Schema.String })),
+  /** The version that this node fell back from. */
+  crashed: Schema.optionalKey(Schema.String)
+})
+export type ActiveRelease = typeof ActiveRelease.Type
+
+export const isNewer = (release: Pick<ActiveRelease, "version">, than: Pick<ActiveRelease, "version">): boolean =>
+  Option.getOrElse(
+    Option.zipWith(Policy.versionOf(release.version), Policy.versionOf(than.version), SemVer.isGreaterThan),
+    () => false
+  )
+
+/** Paths are stored absolute, as 0.2.0 expects. `root` records where the data directory was, so that it can be moved or copied. */
+const Text = Schema.fromJsonString(Schema.Struct({ ...ActiveRelease.fields, root: Schema.optionalKey(Schema.String) }))
+const decode = Schema.decodeUnknownOption(Text)
+
+const fileOf = (home: string): string => Path.join(home, "served.json")
+
+/** Whether there may be something to read. */
+export const exists = (home: string): boolean => existsSync(fileOf(home))
+
+/** Undefined where no other node has taken the place of the one that is started there. */
+export const read = async (home: string): Promise<ActiveRelease | undefined> => {
+  const text = await Fs.readFile(fileOf(home), "utf8").catch(() => "")
+  const stored = Option.getOrUndefined(decode(text))
+  if (stored === undefined) return undefined
+  const { fallback, root = Path.resolve(home), ...served } = stored
+  const moved = (path: string): string =>
+    path === root || path.startsWith(root + Path.sep) ? Path.resolve(home, Path.relative(root, path)) : path
+  return {
+    ...served,
+    dataDir: moved(served.dataDir),
+    entry: moved(served.entry),
+    ...(fallback === undefined ? {} : { fallback: { ...fallback, entry: moved(fallback.entry) } })
+  }
+}
+
+export const write = async (home: string, served: ActiveRelease): Promise<void> => {
+  await DataDirectory.make(home)
+  await DataDirectory.put(fileOf(home), JSON.stringify({ ...served, root: Path.resolve(home) }, undefined, 2))
+}

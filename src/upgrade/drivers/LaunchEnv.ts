@@ -1,0 +1,84 @@
+/** A node that starts on a machine or in a container of its own: what it is told, as variables of its environment.
+ *
+ * Boundary: `Launched` reads them there. Where it keeps its data and listens is for whoever starts it. */
+import * as Effect from "effect/Effect"
+import * as Semaphore from "effect/Semaphore"
+import type { NodeConfig, Releases } from "../../config/NodeConfig.ts"
+import type { ClusterKey } from "../../membership/ClusterKey.ts"
+import { formatAddress } from "../../membership/Transport.ts"
+import type { Address } from "../../swim/Member.ts"
+import { Infrastructure, InfrastructureError, type Launch } from "../Infrastructure.ts"
+import * as Release from "../Release.ts"
+import * as LaunchInfo from "./LaunchInfo.ts"
+import * as Processes from "./Processes.ts"
+
+/** The node that launches. */
+export interface Own {
+  readonly config: NodeConfig
+  /** the program that somebody installed, in the words of this infrastructure */
+  readonly installed: LaunchInfo.Home["installed"]
+  readonly gossip: Address
+  /** The cluster's current keys, which differ from those in `config` after a rotation. */
+  readonly ring?: { readonly primary: () => Pick<ClusterKey, "secret"> } | undefined
+}
+
+export const variables = (
+  { config, gossip, installed }: Own,
+  { id, name, replaces }: Pick<Launch, "id" | "name" | "replaces">
+): Readonly<Record<string, string>> => {
+  const launched: LaunchInfo.LaunchInfo = { id, replaces, installed }
+  return {
+    [LaunchInfo.variable]: JSON.stringify(launched),
+    SHOAL_NAME: name,
+    SHOAL_JOIN: [formatAddress(gossip), ...config.join].slice(0, 16).join(","),
+    SHOAL_LABEL: config.label,
+    ...(config.adminAuth === "required" ? { SHOAL_ADMIN_AUTH: config.adminAuth } : {}),
+    ...(config.releases === undefined ? {} : releases(config.releases))
+  }
+}
+
+/** It takes part in releases as this node does. */
+const releases = ({ infrastructure, key, plan, policy, source }: Releases): Readonly<Record<string, string>> => ({
+  SHOAL_RELEASES: source,
+  SHOAL_RELEASE_POLICY: [policy.upTo, policy.prerelease ? "prerelease" : "", policy.announce ? "announce" : ""].join(
+    " "
+  ).trim(),
+  SHOAL_RELEASE_SHARES: plan.shares.map((share) => `${share / 100}%`).join(","),
+  SHOAL_RELEASE_HOLD: `${plan.holdMs}ms`,
+  SHOAL_RELEASE_CALLS: String(plan.calls),
+  SHOAL_RELEASE_DEADLINE: `${plan.deadlineMs}ms`,
+  ...(key === undefined ? {} : { SHOAL_RELEASE_KEY: key }),
+  ...(infrastructure === undefined ? {} : { SHOAL_INFRASTRUCTURE: infrastructure })
+})
+
+/** Launches one node after the other; `turns` is shared with what may not happen meanwhile. */
+export const infrastructure = (
+  { launch, ...rest }: Omit<Infrastructure["Service"], "successor">,
+  turns = Semaphore.makeUnsafe(1)
+): Infrastructure["Service"] =>
+  Infrastructure.of({
+    ...rest,
+    successor: Processes.successor,
+    launch: (one) => turns.withPermits(1)(launch(one))
+  })
+
+/** A program as a file on this machine, and not as an image. */
+export const isFile = (entry: string): boolean => entry.startsWith("/")
+
+/** The image that a launch needs: that of the node itself where a program is meant that somebody installed. */
+export const imageOf = (
+  { installed }: Pick<Launch, "installed">,
+  own: string,
+  kind: string
+): Effect.Effect<string, InfrastructureError> => {
+  const { entry, program } = installed
+  if (entry !== "" && !isFile(entry)) return Effect.succeed(entry)
+  if (Release.isInstalled(program)) return Effect.succeed(own)
+  return Effect.fail(
+    new InfrastructureError({
+      reason: "unsupported",
+      message:
+        `release ${program.version} is no image, which ${kind} needs: name an OCI registry with images in --releases`
+    })
+  )
+}

@@ -1,0 +1,53 @@
+/** Brings a release to this machine from the place that its record names, whichever source found it. */
+import * as Effect from "effect/Effect"
+import type { Release } from "../Release.ts"
+import { SourceError } from "../ReleaseSource.ts"
+import * as LocalSource from "./LocalSource.ts"
+import * as NpmSource from "./NpmSource.ts"
+import * as OciSource from "./OciSource.ts"
+import * as Package from "./Package.ts"
+
+const differs = ({ digest, version }: Release, place: string, found: string) =>
+  new SourceError({
+    reason: "digest",
+    message:
+      `${place} has the digest ${found}, and release ${version} has ${digest}: bring the same file to every machine`
+  })
+
+const inspect = (
+  program: Release,
+  access: NpmSource.Access
+): Effect.Effect<Package.Package | { readonly image: string }, SourceError> =>
+  Effect.gen(function*() {
+    const { digest, location } = program
+    const image = OciSource.parse(location)
+    if (image !== undefined) {
+      const archive = yield* OciSource.fetchArchive({ ...image, environment: access.environment }, digest)
+      return archive === undefined
+        ? { image: `${image.host}/${image.repository}@${digest}` }
+        : yield* Package.unpack(archive, `${image.host}/${image.repository}`)
+    }
+    if (/^https?:/i.test(location)) {
+      const place = new URL(location)
+      const bytes = yield* NpmSource.fetchArchive(location, access)
+      const found = yield* Package.digestOf(bytes)
+      return found === digest
+        ? yield* Package.unpack(bytes, `${place.origin}${place.pathname}`)
+        : yield* differs(program, `${place.origin}${place.pathname}`, found)
+    }
+    const local = yield* LocalSource.read(location)
+    return local.digest === digest ? local.package : yield* differs(program, location, local.digest)
+  })
+
+/** The files of the release, or the reference of its image; both are what the digest says. */
+export const fetch = (
+  program: Release,
+  access: NpmSource.Access
+): Effect.Effect<Package.Package | { readonly image: string }, SourceError> =>
+  Effect.tap(
+    inspect(program, access),
+    (found) =>
+      "image" in found || found.version === program.version ? Effect.void : Effect.fail(Package.malformed(
+        `what is offered as release ${program.version} is ${found.version} inside: correct the version where it is listed`
+      ))
+  )

@@ -1,0 +1,97 @@
+/** The programs that were installed on this machine: a folder for each, named after version and digest.
+ *
+ * Job: writes one under another name, syncs it, and renames it when it is whole: a folder with its own name can be started, also after a
+ * power failure.
+ * Boundary: what it is given was checked. Several nodes may share the folder. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import { randomBytes } from "node:crypto"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import * as DataDirectory from "../../os/DataDirectory.ts"
+import * as SystemError from "../../os/SystemError.ts"
+import type { Release } from "../Release.ts"
+import { type Installed, SourceError } from "../ReleaseSource.ts"
+import * as Package from "./Package.ts"
+
+const unfinished = ".unfinished-"
+const unfinishedForMs = 3_600_000
+
+const nameOf = ({ digest, version }: Release): string => `${version}-${digest.slice("sha256:".length, 23)}`
+
+const attempt = <A>(folder: string, run: () => Promise<A>): Effect.Effect<A, SourceError> =>
+  Effect.tryPromise({
+    try: run,
+    catch: (cause) =>
+      new SourceError({
+        reason: "unsupported",
+        message: `the release could not be installed: ${SystemError.ofFile(cause, folder)}`
+      })
+  })
+
+/** The program when it is installed already. */
+export const find = (folder: string, program: Release): Effect.Effect<Installed | undefined> =>
+  Effect.promise(async () => {
+    const own = Path.join(folder, nameOf(program))
+    const manifest = await Fs.readFile(Path.join(own, "package.json")).catch(() => undefined)
+    const described = manifest === undefined ? undefined : Package.describe(manifest)
+    return described === undefined ? undefined : { program, entry: Path.join(own, described.entry) }
+  })
+
+const write = async (folder: string, files: ReadonlyArray<Package.File>): Promise<void> => {
+  const written: Array<string> = []
+  const folders = new Set<string>()
+  for (const { bytes, path } of files) {
+    if (path.endsWith(".d.ts")) continue // for editors only
+    const file = Path.join(folder, ...path.split("/"))
+    const above = Path.dirname(file)
+    if (!folders.has(above)) await Fs.mkdir(above, { recursive: true, mode: 0o700 })
+    folders.add(above)
+    await Fs.writeFile(file, bytes, { mode: 0o600 })
+    written.push(file)
+  }
+  // one by one: the threads that read and write files are few, and the node needs them
+  for (const path of [...written, ...folders]) await DataDirectory.sync(path)
+}
+
+const removeOld = async (folder: string, now: number): Promise<void> => {
+  for (const name of await Fs.readdir(folder)) {
+    if (!name.startsWith(unfinished)) continue
+    const found = await Fs.stat(Path.join(folder, name)).catch(() => undefined)
+    if (found !== undefined && now - found.mtimeMs > unfinishedForMs) await remove(Path.join(folder, name))
+  }
+}
+
+const remove = (folder: string): Promise<void> => Fs.rm(folder, { recursive: true, force: true })
+
+export const install = (
+  folder: string,
+  program: Release,
+  { entry, files }: Package.Package
+): Effect.Effect<Installed, SourceError> =>
+  Effect.gen(function*() {
+    const now = yield* Clock.currentTimeMillis
+    const target = Path.join(folder, nameOf(program))
+    const temporary = Path.join(folder, `${unfinished}${randomBytes(8).toString("hex")}`)
+    yield* attempt(folder, async () => {
+      await DataDirectory.make(folder)
+      await removeOld(folder, now)
+      await write(temporary, files)
+      await Fs.rename(temporary, target).catch(async (cause: unknown) => {
+        // another node of this machine was faster
+        if (!["ENOTEMPTY", "EEXIST"].includes(SystemError.codeOf(cause) ?? "")) throw cause
+      })
+      await DataDirectory.sync(folder)
+    }).pipe(Effect.uninterruptible, Effect.ensuring(Effect.promise(() => remove(temporary).catch(() => undefined))))
+    return { program, entry: Path.join(target, entry) }
+  })
+
+/** Removes all other versions. Compares versions, not digests, because a node only knows which version it runs. */
+export const keep = (folder: string, programs: ReadonlyArray<Release>): Effect.Effect<void> =>
+  Effect.promise(async () => {
+    const kept = new Set(programs.map(({ version }) => version))
+    for (const name of await Fs.readdir(folder).catch((): ReadonlyArray<string> => [])) {
+      const version = /^(\d.*)-[0-9a-f]{16}$/.exec(name)?.[1]
+      if (version !== undefined && !kept.has(version)) await remove(Path.join(folder, name)).catch(() => undefined)
+    }
+  })

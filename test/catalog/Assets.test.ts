@@ -1,0 +1,139 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import { createHash } from "node:crypto"
+import * as AssetIndex from "../../src/functions/AssetIndex.ts"
+import { CatalogCluster } from "./CatalogCluster.ts"
+
+const digestOf = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex")
+
+/** A function whose code and page lie in two parts. */
+const parcelOf = (text: string, more: Partial<AssetIndex.Index> = {}) => {
+  const parts = [Buffer.from(`export default () => "${text}"`), Buffer.from(`<p>${text}</p>`)]
+  const index: AssetIndex.Index = {
+    entry: "code.mjs",
+    parts: parts.map((bytes) => ({ digest: digestOf(bytes), size: bytes.length })),
+    files: parts.map((bytes, i) => ({
+      path: ["code.mjs", "views/page.html"][i] ?? "",
+      slices: [[i, 0, bytes.length]]
+    })),
+    ...more
+  }
+  return { bundle: AssetIndex.encode(index), parts: new Map(parts.map((bytes) => [digestOf(bytes), bytes])) }
+}
+
+const start = (seed: number, ids: ReadonlyArray<string>, old: ReadonlyArray<string> = []) => {
+  const cluster = new CatalogCluster({ seed, ids })
+  for (const id of old) cluster.old.add(id)
+  cluster.tellMembers()
+  cluster.reign(1, ids[0] ?? "", { replicas: ids.slice(1, 3) })
+  cluster.world.runFor(100)
+  return cluster
+}
+
+const upload = (cluster: CatalogCluster, at: string, { parts }: ReturnType<typeof parcelOf>) =>
+  Effect.gen(function*() {
+    const missing = yield* cluster.catalog(at).missingParts([...parts.keys()])
+    for (const digest of missing) yield* cluster.catalog(at).receivePart(digest, parts.get(digest) ?? Buffer.alloc(0))
+    return missing.length
+  })
+
+const holdersOf = (cluster: CatalogCluster, digest: string): ReadonlyArray<string> =>
+  [...cluster.disks].filter(([, files]) => files.has(`files/${digest}`)).map(([id]) => id)
+
+describe("Assets", () => {
+  it("has every part on three disks before a deploy is acknowledged, and asks only for parts that no node has", () => {
+    const cluster = start(1, ["a", "b", "c", "d", "e"])
+    const one = parcelOf("one")
+    assert.strictEqual(cluster.get(upload(cluster, "e", one)), 2)
+    for (const digest of one.parts.keys()) assert.lengthOf(holdersOf(cluster, digest), 3)
+    cluster.get(cluster.catalog("e").deploy({ name: "one", bundle: one.bundle }))
+    assert.strictEqual(cluster.get(upload(cluster, "d", one)), 0)
+    const page = one.parts.keys().toArray()[1] ?? ""
+    const other = parcelOf("two")
+    const shared = { ...other, parts: new Map([...other.parts, [page, one.parts.get(page) ?? Buffer.alloc(0)]]) }
+    assert.strictEqual(cluster.get(upload(cluster, "d", shared)), 2)
+  })
+
+  it("lays the files out on a node that never had them, and again when they were changed", () => {
+    const cluster = start(2, ["a", "b", "c", "d"])
+    const parcel = parcelOf("hello")
+    cluster.get(upload(cluster, "a", parcel))
+    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "hello", bundle: parcel.bundle }))
+    assert.strictEqual(cluster.get(cluster.catalog("d").bundlePath(bundle)), `${bundle}/code.mjs`)
+    const laidOut = cluster.folders.get("d")?.get(bundle)
+    assert.strictEqual(Buffer.from(laidOut?.get("views/page.html") ?? []).toString(), "<p>hello</p>")
+    assert.isFalse(cluster.get(cluster.catalog("d").repairBundle(bundle)))
+    laidOut?.set("views/page.html", Buffer.from("<p>changed</p>"))
+    assert.isTrue(cluster.get(cluster.catalog("d").repairBundle(bundle)))
+    cluster.get(cluster.catalog("d").bundlePath(bundle))
+    assert.strictEqual(
+      Buffer.from(cluster.folders.get("d")?.get(bundle)?.get("views/page.html") ?? []).toString(),
+      "<p>hello</p>"
+    )
+  })
+
+  it("gets a damaged part from another node", () => {
+    const cluster = start(3, ["a", "b", "c"])
+    const parcel = parcelOf("hello")
+    cluster.get(upload(cluster, "a", parcel))
+    const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "hello", bundle: parcel.bundle }))
+    const [digest = ""] = parcel.parts.keys()
+    cluster.disks.get("b")?.set(`files/${digest}`, Buffer.from("torn"))
+    cluster.world.runFor(120_000) // it was found whole a moment ago
+    cluster.get(cluster.catalog("b").bundlePath(bundle))
+    assert.deepStrictEqual(cluster.folders.get("b")?.get(bundle)?.get("code.mjs"), parcel.parts.get(digest))
+    assert.strictEqual(digestOf(cluster.disks.get("b")?.get(`files/${digest}`) ?? Buffer.alloc(0)), digest)
+  })
+
+  it("removes folders that no instance uses, and the parts of a function that was removed", () => {
+    const cluster = start(4, ["a"])
+    const parcel = parcelOf("hello")
+    cluster.get(upload(cluster, "a", parcel))
+    const { bundle, version } = cluster.get(cluster.catalog("a").deploy({ name: "hello", bundle: parcel.bundle }))
+    cluster.get(cluster.catalog("a").bundlePath(bundle))
+    cluster.warm("a", version, ["a"])
+    cluster.world.runFor(12 * 60_000)
+    const [digest = ""] = parcel.parts.keys()
+    assert.deepStrictEqual(holdersOf(cluster, digest), ["a"])
+    assert.isTrue(cluster.folders.get("a")?.has(bundle), "an instance runs")
+    cluster.warm("a", version, [])
+    cluster.world.runFor(2 * 60_000)
+    assert.isFalse(cluster.folders.get("a")?.has(bundle))
+    cluster.get(cluster.catalog("a").remove("hello"))
+    cluster.world.runFor(21 * 60_000)
+    assert.deepStrictEqual(holdersOf(cluster, digest), [])
+  })
+
+  it("refuses, and names the reason: an old node, parts that were not sent, another machine, a broken index", () => {
+    const cluster = start(5, ["a", "b", "c"], ["b"])
+    const parcel = parcelOf("hello")
+    assert.match(cluster.error(upload(cluster, "a", parcel)).message, /^b cannot run functions with files/)
+    const deploy = (bundle: Uint8Array) => cluster.error(cluster.catalog("a").deploy({ name: "hello", bundle })).message
+    assert.match(deploy(parcel.bundle), /^b cannot run functions with files/)
+    cluster.old.clear()
+    cluster.tellMembers()
+    assert.match(deploy(parcel.bundle), /send the files of hello first/)
+    assert.match(
+      deploy(parcelOf("x", { platforms: ["darwin-arm64"] }).bundle),
+      /add-ons for darwin-arm64, and a is test-machine/
+    )
+    assert.match(deploy(parcelOf("x", { entry: "none.mjs" }).bundle), /the entry is not among the files/)
+    assert.match(
+      cluster.error(cluster.catalog("a").receivePart("0".repeat(64), Buffer.from("x"))).message,
+      /expected at most \d+ bytes with the SHA-256/
+    )
+    assert.isUndefined(cluster.live("a", "hello"))
+  })
+
+  it("takes no more parts than can wait for their deploy", () => {
+    const cluster = start(6, ["a"])
+    const part = (i: number) => Buffer.from(`part ${i}`)
+    for (let i = 0; i < 512; i++) cluster.get(cluster.catalog("a").receivePart(digestOf(part(i)), part(i)))
+    assert.match(
+      cluster.error(cluster.catalog("a").receivePart(digestOf(part(512)), part(512))).message,
+      /512 files wait for a deploy/
+    )
+    cluster.world.runFor(15 * 60_000)
+    cluster.get(cluster.catalog("a").receivePart(digestOf(part(512)), part(512)))
+  })
+})

@@ -1,0 +1,24 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as DeployPath from "../../src/cli/DeployPath.ts"
+
+describe("DeployPath", () => {
+  it.effect("asks for --name where a path has no letter that a name may have", () =>
+    Effect.gen(function*() {
+      assert.strictEqual(yield* DeployPath.named("a/hello.ts", "hello"), "hello")
+      const { message } = yield* Effect.flip(DeployPath.named("日本.ts", ""))
+      assert.match(message, /^"日本\.ts" has no letter .*--name NAME$/)
+    }))
+
+  it("names each package that is left out once, and who may need it", () => {
+    const line = DeployPath.leftOut([
+      { file: "node_modules/knex/lib/dialects/mysql/index.js", message: "Could not resolve 'mysql'" },
+      { file: "/home/ann/node_modules/knex/lib/utils.js", message: "Could not resolve 'mysql/lib/pool'" },
+      { file: "../node_modules/@scope/driver/index.js", message: "Could not resolve '@native/add-on/binding'" },
+      { file: "src/own.ts", message: "Could not resolve 'later'" }
+    ])
+    assert.match(line, /left out: @native\/add-on, later, mysql \(/)
+    assert.match(line, /by @scope\/driver, knex, src\/own\.ts;/)
+    assert.strictEqual(line.trimEnd().split("\n").length, 1)
+  })
+})

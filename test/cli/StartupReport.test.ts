@@ -1,0 +1,26 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as StartupReport from "../../src/cli/StartupReport.ts"
+
+describe("Start.excerpt", () => {
+  const text = `first\n\tconst settings = JSON.parse(readFileSync("/nowhere/settings.json", "utf8"))\n`
+
+  it("marks the column of the line", () => {
+    assert.deepStrictEqual(StartupReport.excerpt({ file: "a.ts", line: 2, column: 24 }, text), [
+      `2 | const settings = JSON.parse(readFileSync("/nowhere/settings.json", "utf8"))`,
+      "                          ^"
+    ])
+  })
+
+  it("keeps the mark below what it means when the line is wider than the terminal", () => {
+    for (let column = 2; column <= 75; column++) {
+      const [shown = "", mark = ""] = StartupReport.excerpt({ file: "a.ts", line: 2, column }, text, 40)
+      assert.isAtMost(shown.length, 40)
+      assert.strictEqual(shown[mark.length - 1], text.split("\n")[1]?.[column - 1])
+    }
+  })
+
+  it("shows nothing of a line that is not there", () => {
+    assert.deepStrictEqual(StartupReport.excerpt({ file: "a.ts", line: 9, column: 1 }, text), [])
+    assert.deepStrictEqual(StartupReport.excerpt({ file: "a.ts", line: 3, column: 1 }, text), [])
+  })
+})

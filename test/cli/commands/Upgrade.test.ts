@@ -1,0 +1,150 @@
+/** The command against the route that nodes have, on a record in memory. */
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import { beforeEach } from "vitest"
+import * as AdminError from "../../../src/admin/AdminError.ts"
+import * as AdminReleases from "../../../src/admin/UpgradeRoutes.ts"
+import * as Upgrade from "../../../src/cli/commands/Upgrade.ts"
+import * as Failure from "../../../src/cli/Failure.ts"
+import { Session } from "../../../src/cli/Session.ts"
+import * as MemoryUpgrades from "../../admin/MemoryUpgrades.ts"
+import { answering, type Asked } from "../fixtures/Answering.ts"
+import * as Sessions from "../fixtures/Sessions.ts"
+
+let memory = MemoryUpgrades.make()
+/** What happens before each answer. */
+let events: Array<() => void> = []
+
+const answer = ({ body, method, url }: Asked) => {
+  const asked = { method, path: url, query: "", body, callId: "1" }
+  if (asked.path !== "/system/release") return AdminError.reply(asked, AdminError.noRoute(asked.path))
+  events.shift()?.()
+  return (asked.method === "GET"
+    ? AdminReleases.read(memory.upgrades)
+    : AdminReleases.tell(memory.upgrades, body)).pipe(
+      Effect.catchTag("UpgradeRefused", AdminError.ofUpgrade),
+      Effect.catchTag("Refusal", (refusal) => AdminError.reply(asked, refusal))
+    )
+}
+
+const node = answering((asked) => Effect.runPromise(answer(asked)))
+const missing = { component: "admin", reason: "not-found", callId: "", retryable: false, message: "nothing at" }
+const old = answering(() => ({ status: 404, body: missing }))
+beforeEach(() => {
+  memory = MemoryUpgrades.make()
+  events = []
+})
+
+const run = (action?: string, more: Partial<Upgrade.Flags> = {}) => {
+  const { printed, session } = Sessions.make()
+  const flags = { server: node.url, action, version: undefined, follow: false, json: false, ...more }
+  return Effect.provideService(Upgrade.release(flags), Session, session).pipe(
+    Effect.map(() => printed.stdout),
+    Effect.mapError((error) => ({ error, stdout: printed.stdout }))
+  )
+}
+
+const launch = { id: "0".repeat(16), replaces: "b", name: "b.b", version: "0.3.0", at: MemoryUpgrades.start }
+
+describe("shoal release", () => {
+  it.live("says what was found, and how to begin with it", () =>
+    Effect.gen(function*() {
+      assert.deepStrictEqual((yield* run()).split("\n"), [
+        "running  0.2.0",
+        "source   releases (minor)",
+        "found    0.3.0; `shoal release apply` begins with it",
+        "release  none yet",
+        ""
+      ])
+    }))
+
+  it.live("shows steps, nodes, calls, what comes next and what a person can do", () =>
+    Effect.gen(function*() {
+      yield* run("apply", { version: "0.3.0" })
+      const failed = { ...launch, name: "c.b", state: "failed", detail: "x" } as const
+      memory.change(() => ({ launches: [{ ...launch, state: "ready" }, failed] }))
+      const text = yield* run("status")
+      assert.deepStrictEqual(text.split("\n"), [
+        "running  0.2.0",
+        "source   releases (minor)",
+        "release  0.3.0 has 10% of the calls",
+        "new      0.3.0: 0 of 30 calls failed (0.0%)",
+        "former   0.2.0: 9 of 900 calls failed (1.0%)",
+        "next     all nodes after 100 calls that go as well as on 0.2.0; back to 0.2.0 at 2026-01-31 13:01:00Z otherwise",
+        "         `shoal release promote` gives 0.3.0 all nodes",
+        "         `shoal release pause` keeps the share as it is",
+        "         `shoal release abort` returns to 0.2.0",
+        "",
+        "NODE  REPLACES  RELEASE  STATE   SINCE                 WHY",
+        "b.b   b         0.3.0    ready   2026-01-31 12:00:00Z",
+        "c.b   b         0.3.0    failed  2026-01-31 12:00:00Z  x",
+        "",
+        "2026-01-31 12:01:00Z  release of 0.3.0 begins, from 0.2.0",
+        ""
+      ])
+      assert.strictEqual(JSON.parse(yield* run("status", { json: true })).release.to, "0.3.0")
+    }))
+
+  it.live("shows whoever follows it after a command only what is new, and what a pause waits for", () =>
+    Effect.gen(function*() {
+      yield* run("apply")
+      const over = () => memory.change(({ release }) => ({ release: { ...release, phase: "over" } }))
+      events = [() => {}, () => {}, over]
+      assert.deepStrictEqual((yield* run("pause", { follow: true })).split("\n"), [
+        "2026-01-31 12:02:00Z  pause, as a person asked",
+        "0.3.0 keeps 10% of the calls: paused by a person; next: back to 0.2.0 at 2026-01-31 13:01:00Z",
+        "  `shoal release resume` continues",
+        "  `shoal release promote` gives 0.3.0 all nodes",
+        "  `shoal release abort` returns to 0.2.0",
+        "0.3.0 has replaced 0.2.0; next: final after an hour; until then 0.2.0 can be had back",
+        ""
+      ])
+    }))
+
+  it.live("follows a release to its end, and fails when it was given up", () =>
+    Effect.gen(function*() {
+      yield* run("apply")
+      const at = MemoryUpgrades.start + 120_000
+      const numbers = { former: { calls: 900, errors: 9 }, next: { calls: 100, errors: 20 } }
+      const verdict = { outcome: "returned", reason: "errors", at, numbers } as const
+      const over = () =>
+        memory.change(({ release, steps }) => ({
+          release: { ...release, phase: "over", verdict },
+          steps: [...steps, { at, text: "0.3.0 was given up" }]
+        }))
+      events = [() => {}, over]
+      const { error, stdout } = yield* Effect.flip(run("status", { follow: true }))
+      assert.deepStrictEqual(stdout.split("\n"), [
+        "2026-01-31 12:01:00Z  release of 0.3.0 begins, from 0.2.0",
+        "the first nodes of 0.3.0 are starting; next: all nodes after 100 calls that go as well as on 0.2.0; back to " +
+        "0.2.0 at 2026-01-31 13:01:00Z otherwise",
+        "2026-01-31 12:02:00Z  0.3.0 was given up",
+        "0.2.0 serves; 0.3.0 was given up, because calls failed clearly more often than on the former release; next: " +
+        "0.3.0 is not tried again by itself",
+        ""
+      ])
+      assert.match(Failure.render(error), /0\.3\.0 was given up, because .*\n.*`shoal release retry` tries it again/)
+      assert.strictEqual(Failure.exitCode(error), 1)
+    }))
+
+  it.live("passes on why a node refuses, and refuses what has no meaning before it asks", () =>
+    Effect.gen(function*() {
+      const failure = (action: string, more?: Partial<Upgrade.Flags>) =>
+        Effect.map(Effect.flip(run(action, more)), ({ error }) => [Failure.exitCode(error), Failure.render(error)])
+      assert.deepStrictEqual(yield* failure("pause"), [
+        1,
+        "shoal: no release of Shoal is under way or was found (admin: no-release, call id 1)"
+      ])
+      events = [() => assert.fail("the node was asked")]
+      assert.match(String(yield* failure("undo")), /^2,shoal: "undo" is not one of status, apply/)
+      assert.match(String(yield* failure("abort", { version: "1" })), /^2,shoal: "1": only `apply` takes a version/)
+    }))
+
+  it.live("names the remedy for a node of an older release", () =>
+    Effect.gen(function*() {
+      for (const follow of [false, true]) {
+        const { error } = yield* Effect.flip(run("status", { server: old.url, follow }))
+        assert.match(Failure.render(error), /is of a release that cannot do this\n.*`shoal members` lists their/)
+      }
+    }))
+})

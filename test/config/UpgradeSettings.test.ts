@@ -1,0 +1,106 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Result from "effect/Result"
+import type { Releases } from "../../src/config/NodeConfig.ts"
+import * as UpgradeSettings from "../../src/config/UpgradeSettings.ts"
+
+type Key = keyof typeof UpgradeSettings.settings
+type Given = Partial<Record<Key, string>>
+
+const publicKey = "MCowBQYDK2VwAyEAKloYNyveWrR4PDSI1TxKsRrKtzFJcrG+Spf5CY86GMM="
+const privateKey = "MC4CAQAwBQYDK2VwBCIEIOvAQk+Tbu2BttAGSuuEEtcHJXDf2scTUQK5o64iTXst"
+const pem = (name: string, text: string) => `-----BEGIN ${name} KEY-----\n${text}\r\n-----END ${name} KEY-----\n`
+const files: Readonly<Record<string, string>> = {
+  "release.pub": pem("PUBLIC", publicKey),
+  "release.key": pem("PRIVATE", privateKey),
+  "notes.txt": "nothing"
+}
+
+const resolve = (given: Given): Result.Result<Releases | undefined, string> =>
+  UpgradeSettings.resolve((key) => {
+    const text = given[key]
+    return text === undefined ? undefined : { text, from: `--${UpgradeSettings.settings[key].flag}` }
+  }, (path) => files[path])
+
+const accepted = (given: Given): Releases | undefined =>
+  Result.getOrThrowWith(resolve({ releases: "npm:shoal", ...given }), (why) => new Error(why))
+
+describe("UpgradeSettings", () => {
+  it("needs only a source", () => {
+    assert.deepStrictEqual(resolve({}), Result.succeed(undefined))
+    assert.deepStrictEqual(resolve({ releases: "none", releaseCalls: "9" }), Result.succeed(undefined))
+    assert.deepStrictEqual(accepted({}), {
+      source: "npm:shoal",
+      policy: { upTo: "minor", prerelease: false, announce: false },
+      plan: { shares: [1000], holdMs: 60_000, calls: 100, byHand: false, deadlineMs: 3_600_000 }
+    })
+  })
+
+  it("takes every kind of source as people write it", () => {
+    const sources = [
+      "./releases",
+      "/srv/shoal-1.2.3.tgz",
+      "C:\\releases",
+      "http://127.0.0.1:8000/release.json",
+      "https://example.org/shoal/release.json",
+      "npm:@tools/shoal",
+      "oci://ghcr.io/tools/shoal",
+      "oci://[::1]:5000/shoal"
+    ]
+    for (const source of sources) assert.strictEqual(accepted({ releases: source })?.source, source)
+  })
+
+  it("reads a public key as text and from its file", () => {
+    for (const releaseKey of [publicKey, pem("PUBLIC", publicKey), "release.pub"]) {
+      assert.strictEqual(accepted({ releaseKey })?.key, publicKey)
+    }
+  })
+
+  it("gives a release with several long shares the time for them", () => {
+    const plan = accepted({ releaseShares: "1%, 10% 50%,100%", releaseHold: "1h" })?.plan
+    assert.deepStrictEqual(plan?.shares, [100, 1000, 5000])
+    assert.strictEqual(plan?.deadlineMs, 6 * 3_600_000)
+  })
+
+  const refused: ReadonlyArray<readonly [Given, RegExp]> = [
+    [{ releases: "" }, /^--releases: name a folder/],
+    [{ releases: "ftp://example.org/a" }, /^--releases: .* no sources of the kind ftp:, only folders, http/],
+    [{ releases: "http://" }, /^--releases: "http:\/\/" is not a URL/],
+    [{ releases: "https://ada:secret@example.org/r.json" }, /^--releases: leave user name and password out of the URL/],
+    [{ releases: "npm:shoal@1.2.3" }, /^--releases: "npm:shoal@1.2.3" is not npm:NAME/],
+    [{ releases: "oci://ghcr.io/tools/shoal:1.2" }, /^--releases: .* is not oci:\/\/HOST\/REPOSITORY without a tag/],
+    [{ releasePolicy: "major" }, /^--release-policy: "major" is none of patch, minor, any, announce, prerelease/],
+    [{ releasePolicy: "patch, any" }, /^--release-policy: choose one of patch and any/],
+    [{ releaseKey: "missing.pub" }, /^--release-key: there is neither a public key nor a readable file with one/],
+    [{ releaseKey: "notes.txt" }, /^--release-key: that is not an Ed25519 public key/],
+    [{ releaseShares: "50%,10%" }, /^--release-shares: "50%,10%" does not grow/],
+    [{ releaseShares: "100%" }, /^--release-shares: 1 to 20 shares below 100%/],
+    [{ releaseHold: "soon" }, /^--release-hold: "soon" is not a duration/],
+    [{ releaseCalls: "-1" }, /^--release-calls: "-1" is not a whole number/],
+    [{ releaseDeadline: "40s" }, /^--release-deadline: the deadline comes before each share has had its time/],
+    [{ infrastructure: "podman" }, /^--infrastructure: "podman" is none of processes, .*command:COMMAND/],
+    [{ infrastructure: "command:" }, /^--infrastructure: /]
+  ]
+  for (const [given, why] of refused) {
+    it(`refuses ${JSON.stringify(given)} and names the place`, () => {
+      const resolved = resolve({ releases: "npm:shoal", ...given })
+      assert.match(Result.isFailure(resolved) ? resolved.failure : "accepted", why)
+    })
+  }
+
+  it("refuses a private key without repeating it", () => {
+    for (const releaseKey of [privateKey, pem("PRIVATE", privateKey), "release.key"]) {
+      const resolved = resolve({ releases: "npm:shoal", releaseKey })
+      const why = Result.isFailure(resolved) ? resolved.failure : "accepted"
+      assert.match(why, /^--release-key: that is the private key, which stays where releases are signed/)
+      assert.notInclude(why, privateKey.slice(10, 30))
+    }
+  })
+
+  it("asks for a source where only another setting is given", () => {
+    const resolved = resolve({ releasePolicy: "any" })
+    assert.deepStrictEqual(
+      resolved,
+      Result.fail("--release-policy: needs a source of releases beside it, such as --releases npm:shoal")
+    )
+  })
+})

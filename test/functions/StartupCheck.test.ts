@@ -1,0 +1,178 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Layer from "effect/Layer"
+import * as TestClock from "effect/testing/TestClock"
+import * as Admin from "../../src/admin/Admin.ts"
+import { AdminHandler, type Request } from "../../src/admin/AdminHandler.ts"
+import * as Catalog from "../../src/catalog/Catalog.ts"
+import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
+import * as Manifest from "../../src/functions/Manifest.ts"
+import * as Link from "../../src/functions/protocol/Link.ts"
+import { NotStarted, type Starter, Trials } from "../../src/functions/StartupCheck.ts"
+import { CatalogCluster } from "../catalog/CatalogCluster.ts"
+
+const manifest: Manifest.Manifest = {
+  name: Manifest.FunctionName.make("hello"),
+  version: "1".repeat(64),
+  bundle: "b".repeat(64),
+  size: 1,
+  limits: Manifest.defaults,
+  env: {},
+  createdAt: 0
+}
+
+/** The trials of a gateway that answers with `outcome`, or never. */
+const setup = (outcome?: Link.Tried) => {
+  const { control, gateway } = Link.pair()
+  const trials = new Trials(control)
+  const told: Array<Link.ToGateway> = []
+  gateway.onMessage((message) => {
+    told.push(message)
+    if (message._tag === "Try" && outcome !== undefined) {
+      queueMicrotask(() => trials.tried({ _tag: "Tried", trial: message.trial, outcome }))
+    }
+  })
+  return { trials, told }
+}
+
+describe("StartupCheck", () => {
+  it.effect("publish a version after it has started, and tell the gateway that calls will come", () =>
+    Effect.gen(function*() {
+      const { told, trials } = setup({ _tag: "Started", tookMs: 7 })
+      const tookMs = yield* trials.during(1, (starter) => starter(manifest, Effect.succeed))
+      assert.strictEqual(tookMs, 7)
+      assert.deepStrictEqual(told, [
+        { _tag: "Try", trial: 1, manifest },
+        { _tag: "TryEnd", trial: 1, live: true }
+      ])
+    }))
+
+  it.effect("publish nothing that has not started", () =>
+    Effect.gen(function*() {
+      const outcome = { _tag: "NotStarted", reason: "crashed", message: "no", lines: ["a"], tookMs: 3 } as const
+      const { told, trials } = setup(outcome)
+      const error = yield* Effect.flip(
+        trials.during(1, (starter) => starter(manifest, () => Effect.die("it was published")))
+      )
+      assert.deepInclude(error, { reason: "crashed", detail: "no", lines: ["a"], tookMs: 3 })
+      assert.deepStrictEqual(told.at(-1), { _tag: "TryEnd", trial: 1, live: false })
+    }))
+
+  it.effect("tell the gateway that no call will come when publishing fails", () =>
+    Effect.gen(function*() {
+      const { told, trials } = setup({ _tag: "Started", tookMs: 7 })
+      yield* Effect.flip(trials.during(1, (starter) => starter(manifest, () => Effect.fail("too few copies"))))
+      assert.deepStrictEqual(told.at(-1), { _tag: "TryEnd", trial: 1, live: false })
+    }))
+
+  it.effect("leave a start whose client has gone, but not a deploy that has begun", () =>
+    Effect.gen(function*() {
+      const { told, trials } = setup()
+      const waiting = yield* Effect.forkChild(
+        trials.during(5, (starter) => starter(manifest, () => Effect.die("it was published"))),
+        { startImmediately: true }
+      )
+      trials.gone(4)
+      trials.gone(5)
+      yield* Effect.flip(Fiber.join(waiting))
+      assert.deepStrictEqual(told.at(-1), { _tag: "TryEnd", trial: 1, live: false })
+
+      const begun = yield* Deferred.make<void>()
+      const done = yield* Deferred.make<string>()
+      const second = setup({ _tag: "Started", tookMs: 7 })
+      const publishing = yield* Effect.forkChild(
+        second.trials.during(6, (starter) =>
+          starter(manifest, () => Effect.andThen(Deferred.succeed(begun, undefined), Deferred.await(done)))),
+        { startImmediately: true }
+      )
+      yield* Deferred.await(begun)
+      second.trials.gone(6)
+      yield* Deferred.succeed(done, "live")
+      assert.strictEqual(yield* Fiber.join(publishing), "live")
+    }))
+
+  it.effect("do not wait for a gateway that does not answer", () =>
+    Effect.gen(function*() {
+      const { trials } = setup()
+      const waiting = yield* Effect.forkChild(
+        Effect.flip(trials.during(1, (starter) => starter(manifest, Effect.succeed))),
+        { startImmediately: true }
+      )
+      yield* TestClock.adjust("18 seconds")
+      assert.deepInclude(yield* Fiber.join(waiting), { reason: "capacity" })
+    }))
+})
+
+describe("a deploy through the administration", () => {
+  const started = () => {
+    const cluster = new CatalogCluster({ seed: 1, ids: ["a", "b", "c"] })
+    cluster.world.runFor(100)
+    cluster.reign(4, "a", { replicas: ["b"] })
+    cluster.world.runFor(100)
+    const deploy = (code: string, starter: Starter, alias?: string): Readonly<Record<string, unknown>> => {
+      const admin = Admin.layer({ leave: Effect.void }).pipe(
+        Layer.provide(Layer.succeed(Catalog.Catalog, cluster.catalog("c"))),
+        Layer.provide(Layer.succeed(ClusterManager, cluster.manager("c")))
+      )
+      const bundle = Buffer.from(code).toString("base64")
+      const request: Request = {
+        method: "POST",
+        path: "/system/functions",
+        query: "",
+        body: Buffer.from(JSON.stringify({ service: "hello", bundle, ...(alias === undefined ? {} : { alias }) })),
+        callId: "call-1"
+      }
+      const { body, status } = cluster.get(Effect.scoped(
+        Effect.flatMap(Layer.build(admin), (context) => Context.get(context, AdminHandler).handle(request, starter))
+      ))
+      return { ...JSON.parse(Buffer.from(body as Uint8Array).toString()), status }
+    }
+    const live = () => cluster.get(cluster.catalog("b").list).map(({ aliases }) => Object.keys(aliases))
+    return { deploy, live }
+  }
+  const starts: Starter = (_manifest, publish) => publish(12)
+  const fails = (reason: string, detail: string): Starter => (manifest) =>
+    Effect.fail(new NotStarted({ manifest, reason, detail, lines: ["loading"], tookMs: 40 }))
+
+  it("names the node on which the version was started, and the time that took", () => {
+    const { deploy } = started()
+    const answer = deploy("1", starts)
+    assert.deepInclude(answer, { status: 200, name: "hello", nodes: ["a", "b", "c"] })
+    assert.deepInclude(answer, { started: { node: "c", tookMs: 12 } })
+  })
+
+  it("refuses a version that does not start, with the reason, the place and its last lines, and changes nothing", () => {
+    const { deploy, live } = started()
+    const stack = "TypeError: x is not a function\n    at Object.<anonymous> (/home/ada/hello.ts:3:9)"
+    const first = deploy("1", fails("import-failed", stack))
+    assert.deepInclude(first, {
+      status: 422,
+      component: "executor",
+      reason: "start-failed",
+      callId: "call-1",
+      retryable: false,
+      message: "hello does not start: TypeError: x is not a function (/home/ada/hello.ts:3:9)",
+      name: "hello",
+      node: "c",
+      cause: "import-failed",
+      serving: null
+    })
+    assert.deepInclude(first, { source: { file: "/home/ada/hello.ts", line: 3, column: 9 }, lines: ["loading"] })
+    assert.deepStrictEqual(live(), [])
+    const { version } = deploy("2", starts)
+    assert.deepInclude(deploy("3", fails("crashed", "it exited with code 3")), { status: 422, serving: version })
+    assert.deepInclude(deploy("4", fails("crashed", "it exited with code 3"), "canary"), { status: 422, serving: null })
+    assert.deepStrictEqual(live(), [["live"]])
+  })
+
+  it("does not blame the function when the node has no place for it", () => {
+    const { deploy, live } = started()
+    const answer = deploy("1", fails("capacity", "64 instances run already"))
+    assert.deepInclude(answer, { status: 503, reason: "no-capacity", retryable: true })
+    assert.deepInclude(deploy("1", fails("closed", "the node leaves")), { status: 503, reason: "draining" })
+    assert.deepStrictEqual(live(), [])
+  })
+})

@@ -1,0 +1,54 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as CallHistogram from "../../../src/functions/protocol/CallHistogram.ts"
+
+const sumOf = (tallies: CallHistogram.Tallies, name: string): CallHistogram.Sum | undefined =>
+  tallies.read([name]).map(CallHistogram.sum)[0]
+
+const near = (actual: number | null | undefined, expected: number): void => {
+  assert.isAtLeast(actual ?? 0, expected)
+  assert.isAtMost(actual ?? 0, expected * 1.26)
+}
+
+describe("CallHistogram", () => {
+  it("tells how many calls there were, and within which time half and nearly all of them ended", () => {
+    const tallies = new CallHistogram.Tallies()
+    for (let call = 1; call <= 1000; call++) tallies.count("a", call <= 980 ? 4 : 900, call % 100 === 0)
+    const sum = sumOf(tallies, "a")
+    assert.deepInclude(sum, { total: 1000, errors: 10 })
+    near(sum?.p50Ms, 4)
+    near(sum?.p99Ms, 900)
+    assert.isUndefined(sumOf(tallies, "b"))
+  })
+
+  it("adds up to the same, wherever a call was counted", () => {
+    const [whole, ...parts] = [new CallHistogram.Tallies(), new CallHistogram.Tallies(), new CallHistogram.Tallies()]
+    let seed = 7
+    for (let call = 0; call < 2000; call++) {
+      seed = seed * 48_271 % 2_147_483_647
+      const [name, ms, isError] = [`f${seed % 3}`, 1e-3 * 1.01 ** (seed % 2500), seed % 5 === 0] as const
+      whole.count(name, ms, isError)
+      parts[seed % 2]?.count(name, ms, isError)
+    }
+    const all = new CallHistogram.Tallies()
+    for (const part of parts) for (const tally of part.read()) all.add(structuredClone(tally))
+    for (const name of ["f0", "f1", "f2"]) assert.deepStrictEqual(sumOf(all, name), sumOf(whole, name))
+  })
+
+  it("forgets the function that was called the longest ago when there are too many", () => {
+    const tallies = new CallHistogram.Tallies()
+    const one = (name: string): CallHistogram.CallHistogram => ({ name, errors: 0, first: 0, counts: [1] })
+    for (let at = 0; at < CallHistogram.maxFunctions; at++) tallies.add(one(`f${at}`))
+    tallies.add(one("f0"))
+    tallies.add(one("more"))
+    assert.strictEqual(tallies.size, CallHistogram.maxFunctions)
+    assert.strictEqual(sumOf(tallies, "f0")?.total, 2)
+    assert.isUndefined(sumOf(tallies, "f1"))
+  })
+
+  it("keeps what another node says within its classes", () => {
+    const tallies = new CallHistogram.Tallies()
+    tallies.add({ name: "a", errors: 0, first: -5, counts: [1, 1] })
+    tallies.add({ name: "a", errors: 0, first: 1e9, counts: Array.from({ length: 5000 }, () => 1) })
+    assert.isAtMost(tallies.read()[0]?.counts.length ?? 0, 80)
+  })
+})

@@ -1,0 +1,38 @@
+import { assert, describe, it } from "@effect/vitest"
+import { StreamTable } from "../../../src/functions/protocol/StreamTable.ts"
+
+class One {
+  readonly id: number
+  beside: One | undefined = undefined
+
+  constructor(id: number) {
+    this.id = id
+  }
+}
+
+describe("StreamTable", () => {
+  it("finds what is there, whatever has come and gone, and leads nowhere from what has gone", () => {
+    const streams = new StreamTable<One>()
+    const known = new Map<number, One>()
+    const gone: Array<One> = []
+    for (let id = 1; id <= 5000; id++) {
+      const one = new One(id)
+      streams.add(one)
+      known.set(id, one)
+      // most go soon, some never, and one in the middle of those that share its place
+      const leaving = known.get(id % 7 === 0 ? id - 1024 : id - 3)
+      if (leaving === undefined || leaving.id % 50 === 0) continue
+      streams.remove(leaving)
+      streams.remove(leaving)
+      known.delete(leaving.id)
+      gone.push(leaving)
+    }
+    assert.isAbove(known.size, 256)
+    assert.strictEqual(streams.size, known.size)
+    for (let id = 0; id <= 5001; id++) assert.strictEqual(streams.get(id), known.get(id))
+    assert.isTrue(gone.every(({ beside }) => beside === undefined))
+    assert.deepStrictEqual(streams.takeAll().map(({ id }) => id), [...known.keys()])
+    assert.strictEqual(streams.size, 0)
+    assert.isUndefined(streams.get(50))
+  })
+})

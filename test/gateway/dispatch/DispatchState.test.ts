@@ -1,0 +1,291 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Schema from "effect/Schema"
+import * as DispatchState from "../../../src/gateway/dispatch/DispatchState.ts"
+
+const node = (id: string) => ({ id, bootId: 1 })
+
+const around = (
+  local: DispatchState.Local,
+  nodes: ReadonlyArray<string> = [],
+  others: ReadonlyArray<string> = [],
+  canaries: ReadonlyArray<string> = []
+): DispatchState.Surroundings => ({
+  local: () => local,
+  pick: (tried) => nodes.filter((id) => !tried.includes(id)).map(node)[0],
+  helper: (tried) => others.filter((id) => !tried.includes(id)).map(node)[0],
+  canary: (tried) => canaries.filter((id) => !tried.includes(id)).map(node)[0]
+})
+
+const entry = (method = "POST") => DispatchState.make({ entry: true, method })
+const handedOver = () => DispatchState.make({ entry: false, method: "POST" })
+const begin = DispatchState.begin(false)
+const tag = (action: DispatchState.Action) => action._tag
+
+describe("DispatchState", () => {
+  it("runs a call on a warm instance here without asking anyone", () => {
+    assert.deepStrictEqual(DispatchState.step(entry(), begin, around("ready", ["b"])), { _tag: "Run" })
+  })
+
+  it("queues a call behind a start that is on its way here", () => {
+    assert.strictEqual(tag(DispatchState.step(entry(), begin, around("starting", ["b"]))), "Join")
+    assert.strictEqual(tag(DispatchState.step(entry(), begin, around("grow", ["b"]))), "Join")
+  })
+
+  it("forwards to a known warm node when it is not warm here, or full", () => {
+    const forward = { _tag: "Forward", node: node("b"), starts: false } as const
+    assert.deepStrictEqual(DispatchState.step(entry(), begin, around("none", ["b"])), forward)
+    assert.deepStrictEqual(DispatchState.step(entry(), begin, around("full", ["b"])), forward)
+  })
+
+  it("asks for a lease only when it could start the version itself", () => {
+    assert.deepStrictEqual(DispatchState.step(entry(), begin, around("none")), { _tag: "Locate", lease: true })
+    assert.deepStrictEqual(DispatchState.step(entry(), begin, around("full")), { _tag: "Locate", lease: false })
+  })
+
+  it("starts when the lease is granted, waits while another node has it, and starts when nobody is left", () => {
+    const located = (lease: "granted" | "wait" | "none", local: DispatchState.Local = "none") => {
+      const call = entry()
+      DispatchState.step(call, begin, around("none"))
+      return tag(DispatchState.step(call, { _tag: "Located", lease }, around(local)))
+    }
+    assert.strictEqual(located("granted"), "Start")
+    assert.strictEqual(located("wait"), "Wait")
+    assert.strictEqual(located("none"), "Start")
+    assert.strictEqual(located("granted", "ready"), "Run")
+    assert.strictEqual(located("granted", "starting"), "Join")
+    assert.strictEqual(located("none", "full"), "Fail")
+  })
+
+  it("sends a waiting call to the node that starts it, and waits when it came there too early", () => {
+    const call = entry()
+    DispatchState.step(call, begin, around("none"))
+    assert.strictEqual(
+      tag(DispatchState.step(call, { _tag: "Located", lease: "wait" }, around("none", ["b"]))),
+      "Forward"
+    )
+    const refused = { _tag: "Refused", node: "b", refusal: "not-warm", replayable: true } as const
+    assert.strictEqual(tag(DispatchState.step(call, refused, around("none"))), "Locate")
+    assert.strictEqual(tag(DispatchState.step(call, { _tag: "Located", lease: "wait" }, around("none", ["b"]))), "Wait")
+    assert.strictEqual(
+      tag(DispatchState.step(call, { _tag: "Located", lease: "wait" }, around("none", ["b"]))),
+      "Forward"
+    )
+  })
+
+  it("never starts a version while another node holds its lease, however often that node was asked too early", () => {
+    const call = entry()
+    let action = DispatchState.step(call, begin, around("none"))
+    for (let i = 0; i < 100; i++) {
+      switch (action._tag) {
+        case "Locate":
+        case "Wait":
+          action = DispatchState.step(call, { _tag: "Located", lease: "wait" }, around("none", ["b"]))
+          break
+        case "Forward": {
+          const refused = { _tag: "Refused", node: "b", refusal: "not-warm", replayable: true } as const
+          action = DispatchState.step(call, refused, around("none"))
+          break
+        }
+        default:
+          assert.fail(`${action._tag} in step ${i}`)
+      }
+    }
+    assert.strictEqual(
+      tag(DispatchState.step(call, { _tag: "Located", lease: "none" }, around("none", ["b"]))),
+      "Forward"
+    )
+  })
+
+  it("gives up on a route that is wrong each time and starts the version", () => {
+    const call = entry()
+    let action = DispatchState.step(call, begin, around("none"))
+    let steps = 0
+    while (action._tag !== "Start" && steps++ < 50) {
+      const refused = { _tag: "Refused", node: "b", refusal: "not-warm", replayable: true } as const
+      action = action._tag === "Forward"
+        ? DispatchState.step(call, refused, around("none"))
+        : DispatchState.step(call, { _tag: "Located", lease: "none" }, around("none", ["b"]))
+    }
+    assert.strictEqual(action._tag, "Start")
+  })
+
+  it("never forwards a call that another node handed over", () => {
+    const table: ReadonlyArray<[DispatchState.Local, string]> = [
+      ["ready", "Run"],
+      ["starting", "Join"],
+      ["grow", "Join"],
+      ["full", "Refuse"],
+      ["stuck", "Refuse"],
+      ["none", "Refuse"],
+      ["failing", "Refuse"]
+    ]
+    for (const [local, expected] of table) {
+      assert.strictEqual(tag(DispatchState.step(handedOver(), begin, around(local, ["c"]))), expected, local)
+    }
+  })
+
+  it("gives calls back while it drains, and still serves its own", () => {
+    const draining = DispatchState.begin(true)
+    assert.deepStrictEqual(DispatchState.step(handedOver(), draining, around("ready")), {
+      _tag: "Refuse",
+      refusal: "draining"
+    })
+    assert.strictEqual(tag(DispatchState.step(entry(), draining, around("ready"))), "Run")
+  })
+
+  it("runs a call itself when every warm node is busy", () => {
+    const call = entry()
+    DispatchState.step(call, begin, around("none", ["b", "c"]))
+    const busy = (id: string) => ({ _tag: "Refused", node: id, refusal: "busy", replayable: true }) as const
+    assert.deepStrictEqual(DispatchState.step(call, busy("b"), around("none", ["b", "c"])), {
+      _tag: "Forward",
+      node: node("c"),
+      starts: false
+    })
+    assert.strictEqual(tag(DispatchState.step(call, busy("c"), around("none", ["b", "c"]))), "Start")
+  })
+
+  it("lets another node start what has no room here, warm or not, and gives up when none has any", () => {
+    const call = entry()
+    DispatchState.step(call, begin, around("none"))
+    DispatchState.step(call, { _tag: "Located", lease: "granted" }, around("none"))
+    const full = around("none", [], ["b", "c"])
+    const lent = (id: string) => ({ _tag: "Forward", node: node(id), starts: true }) as const
+    assert.deepStrictEqual(DispatchState.step(call, { _tag: "NoRoom", replayable: true }, full), lent("b"))
+    const refused = { _tag: "Refused", refusal: "not-warm", replayable: true } as const
+    assert.deepStrictEqual(DispatchState.step(call, { ...refused, node: "b" }, full), lent("c"))
+    const given = DispatchState.step(call, { ...refused, node: "c" }, full)
+    assert.deepStrictEqual(given, { _tag: "Fail", reason: "no-capacity" })
+    const sent = DispatchState.step(entry(), { _tag: "NoRoom", replayable: false }, full)
+    assert.deepStrictEqual(sent, { _tag: "Fail", reason: "no-capacity" })
+  })
+
+  it("lets others start what does not start here, after it looked for a warm one", () => {
+    const call = entry()
+    const unable = around("unable", [], ["b"])
+    assert.deepStrictEqual(DispatchState.step(call, begin, unable), { _tag: "Locate", lease: false })
+    const located = DispatchState.step(call, { _tag: "Located", lease: "none" }, unable)
+    assert.deepStrictEqual(located, { _tag: "Forward", node: node("b"), starts: true })
+  })
+
+  it("starts a call of another node only if that has no room for it", () => {
+    assert.strictEqual(tag(DispatchState.step(handedOver(), begin, around("none"))), "Refuse")
+    const lent = DispatchState.make({ entry: false, method: "POST", starts: true })
+    assert.strictEqual(tag(DispatchState.step(lent, begin, around("none"))), "Join")
+    const full = DispatchState.step(lent, { _tag: "NoRoom", replayable: true }, around("none", [], ["c"]))
+    assert.deepStrictEqual(full, { _tag: "Refuse", refusal: "busy" })
+  })
+
+  it("answers 429 when it is full here and busy everywhere", () => {
+    const call = entry()
+    DispatchState.step(call, begin, around("full", ["b"]))
+    const busy = { _tag: "Refused", node: "b", refusal: "busy", replayable: true } as const
+    assert.deepStrictEqual(DispatchState.step(call, busy, around("full", ["b"])), {
+      _tag: "Fail",
+      reason: "concurrency"
+    })
+  })
+
+  it("waits for an instance that computes when no other node has a place, instead of a refusal", () => {
+    const call = entry()
+    const busy = (id: string) => ({ _tag: "Refused", node: id, refusal: "busy", replayable: true }) as const
+    assert.strictEqual(tag(DispatchState.step(call, begin, around("stuck", ["b"]))), "Forward")
+    assert.strictEqual(tag(DispatchState.step(call, busy("b"), around("stuck", ["b"]))), "Join")
+    const alone = entry()
+    assert.deepStrictEqual(DispatchState.step(alone, begin, around("stuck")), { _tag: "Locate", lease: false })
+    assert.strictEqual(tag(DispatchState.step(alone, { _tag: "Located", lease: "none" }, around("stuck"))), "Join")
+  })
+
+  it("repeats a call that may have started only when its method is idempotent", () => {
+    const lost = (method: string, sent: boolean, replayable = true) => {
+      const call = entry(method)
+      DispatchState.step(call, begin, around("none", ["b", "c"]))
+      return DispatchState.step(call, { _tag: "PeerLost", node: "b", sent, replayable }, around("none", ["b", "c"]))
+    }
+    assert.strictEqual(tag(lost("POST", false)), "Forward")
+    assert.strictEqual(tag(lost("GET", true)), "Forward")
+    assert.deepStrictEqual(lost("POST", true), { _tag: "Fail", reason: "peer-lost" })
+    assert.deepStrictEqual(lost("GET", true, false), { _tag: "Fail", reason: "peer-lost" })
+  })
+
+  it("places a call anew when its instance went before it was looked at, but not for ever", () => {
+    const call = entry()
+    DispatchState.step(call, begin, around("starting"))
+    const gone = { _tag: "InstanceLost", replayable: true } as const
+    assert.strictEqual(tag(DispatchState.step(call, gone, around("starting"))), "Join")
+    assert.strictEqual(tag(DispatchState.step(call, gone, around("starting"))), "Join")
+    assert.deepStrictEqual(DispatchState.step(call, gone, around("starting")), { _tag: "Fail", reason: "crashed" })
+  })
+
+  it("finds a loop by hops, depth and path", () => {
+    const fine = { self: "a", hops: 1, depth: 0, path: ["b"] }
+    assert.isUndefined(DispatchState.breach(fine))
+    assert.isUndefined(DispatchState.breach({ ...fine, hops: 2, depth: 16 }))
+    assert.strictEqual(DispatchState.breach({ ...fine, hops: 3 }), "loop")
+    assert.strictEqual(DispatchState.breach({ ...fine, depth: 17 }), "loop")
+    assert.strictEqual(DispatchState.breach({ ...fine, path: ["b", "a"] }), "loop")
+  })
+
+  const local = Schema.Literals(["ready", "starting", "grow", "full", "stuck", "none", "failing"])
+  const Answers = Schema.Array(Schema.Struct({
+    local,
+    lease: Schema.Literals(["granted", "none"]),
+    refusal: Schema.Literals(["busy", "not-warm", "draining", "failing"]),
+    lost: Schema.Boolean
+  }))
+
+  it("sends a call that is for another release there, to be started, and where all others go when no node of it takes it", () => {
+    const call = DispatchState.make({ entry: true, method: "POST", isAhead: true })
+    const surroundings = around("ready", ["b"], [], ["x", "y", "z"])
+    const ahead = (id: string): DispatchState.Action => ({ _tag: "Forward", node: node(id), starts: true })
+    assert.deepStrictEqual(DispatchState.step(call, begin, surroundings), ahead("x"))
+    const failing = { _tag: "Refused", node: "x", refusal: "failing", replayable: true } as const
+    assert.deepStrictEqual(DispatchState.step(call, failing, surroundings), ahead("y"))
+    const lost = { _tag: "PeerLost", node: "y", sent: false, replayable: true } as const
+    assert.deepStrictEqual(DispatchState.step(call, lost, surroundings), { _tag: "Run" })
+  })
+
+  it("does not run a call twice for the sake of another release", () => {
+    const call = DispatchState.make({ entry: true, method: "POST", isAhead: true })
+    const surroundings = around("ready", [], [], ["x", "y"])
+    DispatchState.step(call, begin, surroundings)
+    const lost = { _tag: "PeerLost", node: "x", sent: true, replayable: true } as const
+    assert.deepStrictEqual(DispatchState.step(call, lost, surroundings), { _tag: "Fail", reason: "peer-lost" })
+  })
+
+  it.prop("places every call after a bounded number of forwards and look-ups, unless another node is starting it", [
+    Answers,
+    Schema.Boolean
+  ], ([answers, isAhead]) => {
+    const call = DispatchState.make({ entry: true, method: "GET", isAhead })
+    let forwards = 0
+    let lookups = 0
+    let now: DispatchState.Local = "none"
+    const surroundings: DispatchState.Surroundings = {
+      local: () => now,
+      pick: (tried) => ["b", "c", "d", "e", "f", "g"].filter((id) => !tried.includes(id)).map(node)[0],
+      helper: (tried) => ["b", "c", "d", "e", "f", "g", "h"].filter((id) => !tried.includes(id)).map(node)[0],
+      canary: (tried) => ["x", "y", "z"].filter((id) => !tried.includes(id)).map(node)[0]
+    }
+    let action = DispatchState.step(call, begin, surroundings)
+    for (const answer of answers) {
+      now = answer.local
+      if (action._tag === "Forward") {
+        forwards++
+        const { id } = action.node
+        action = answer.lost
+          ? DispatchState.step(call, { _tag: "PeerLost", node: id, sent: true, replayable: true }, surroundings)
+          : DispatchState.step(
+            call,
+            { _tag: "Refused", node: id, refusal: answer.refusal, replayable: true },
+            surroundings
+          )
+      } else if (action._tag === "Locate") {
+        lookups++
+        action = DispatchState.step(call, { _tag: "Located", lease: answer.lease }, surroundings)
+      } else break
+    }
+    assert.isAtMost(forwards, DispatchState.maxForwards + (isAhead ? DispatchState.maxAhead : 0))
+    assert.isAtMost(lookups, DispatchState.maxLookups)
+  })
+})

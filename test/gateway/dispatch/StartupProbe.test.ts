@@ -1,0 +1,131 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Executor from "../../../src/functions/protocol/Executor.ts"
+import type * as Link from "../../../src/functions/protocol/Link.ts"
+import * as Fakes from "../Fakes.ts"
+import * as Nodes from "../Nodes.ts"
+
+const hello = Fakes.manifestOf("hello")
+const other = Fakes.manifestOf("other")
+const handler: Fakes.Handler = (_head, stream) => Fakes.reply(stream, "x")
+
+const outcomes = (node: Nodes.Node): ReadonlyArray<Link.Tried> =>
+  node.control.seen.flatMap((message) => message._tag === "Tried" ? [message.outcome] : [])
+
+const tried = async (node: Nodes.Node, trial: number, manifest: Link.Version): Promise<Link.Tried | undefined> => {
+  const before = outcomes(node).length
+  node.control.port.post({ _tag: "Try", trial, manifest })
+  await Nodes.until(() => outcomes(node).length > before)
+  return outcomes(node).at(-1)
+}
+
+describe("StartupProbe", () => {
+  it("starts a version that no catalog has, and its instance takes the first call once it is live", async () => {
+    await using nodes = await Nodes.start({ handler, functions: [] })
+    const { control, executor } = nodes.first
+    assert.deepStrictEqual(await tried(nodes.first, 1, hello), { _tag: "Started", tookMs: 2 })
+    assert.strictEqual(control.count("Started"), 1)
+    // The catalog is told of other changes meanwhile.
+    nodes.push()
+    control.port.post({ _tag: "TryEnd", trial: 1, live: true })
+    nodes.cluster.functions = [Fakes.functionOf(hello)]
+    nodes.push()
+    const answer = await Nodes.call(nodes.first, "/function/hello")
+    assert.deepStrictEqual([answer.status, answer.headers["x-shoal-start"]], [200, "warm"])
+    assert.strictEqual(executor.started.length, 1)
+  })
+
+  it("ends the instance of a version that does not become live, and takes its route back", async () => {
+    await using nodes = await Nodes.start({ handler, functions: [other] })
+    await tried(nodes.first, 1, hello)
+    nodes.first.control.port.post({ _tag: "TryEnd", trial: 1, live: false })
+    await Nodes.until(() => nodes.first.control.count("Stopped") === 1)
+    assert.strictEqual(nodes.first.executor.started[0]?.stopped, "idle")
+  })
+
+  it("tells why a version does not start, and serves what is live as before", async () => {
+    await using nodes = await Nodes.start({ handler, functions: [other] })
+    nodes.first.executor.failure = new Executor.StartError({ reason: "import-failed", message: "no settings" })
+    const outcome = await tried(nodes.first, 1, hello)
+    assert.deepInclude(outcome, { _tag: "NotStarted", reason: "import-failed", message: "no settings" })
+    nodes.first.control.port.post({ _tag: "TryEnd", trial: 1, live: false })
+    nodes.first.executor.failure = undefined
+    assert.strictEqual((await Nodes.call(nodes.first, "/function/other")).status, 200)
+  })
+
+  it("does not call started what ends as soon as its loop turns", async () => {
+    await using nodes = await Nodes.start({ handler, functions: [] })
+    const starting = tried(nodes.first, 1, hello)
+    await Nodes.until(() => nodes.first.executor.started.length === 1)
+    nodes.first.executor.started[0]?.end({ kind: "crashed", message: "it exited with code 3" })
+    assert.deepInclude(await starting, { _tag: "NotStarted", reason: "crashed", message: "it exited with code 3" })
+  })
+
+  it("starts one instance for several deploys of a version, and keeps it if one of them succeeds", async () => {
+    await using nodes = await Nodes.start({ handler, functions: [] })
+    const { control, executor } = nodes.first
+    for (const trial of [1, 2, 3]) control.port.post({ _tag: "Try", trial, manifest: hello })
+    await Nodes.until(() => outcomes(nodes.first).length === 3)
+    assert.deepStrictEqual(outcomes(nodes.first).map(({ _tag }) => _tag), ["Started", "Started", "Started"])
+    for (const trial of [1, 2]) control.port.post({ _tag: "TryEnd", trial, live: false })
+    nodes.push()
+    control.port.post({ _tag: "TryEnd", trial: 3, live: true })
+    nodes.cluster.functions = [Fakes.functionOf(hello)]
+    nodes.push()
+    assert.strictEqual((await Nodes.call(nodes.first, "/function/hello")).headers["x-shoal-start"], "warm")
+    assert.strictEqual(executor.started.length, 1)
+  })
+
+  it("starts two at a time, so that functions which hang while they load leave room for calls", async () => {
+    await using nodes = await Nodes.start({ handler, functions: [] })
+    const { control, executor } = nodes.first
+    const gate = Promise.withResolvers<void>()
+    executor.gate = gate.promise
+    const manifests = ["a", "b", "c", "d"].map((name) => Fakes.manifestOf(name))
+    for (const [trial, manifest] of manifests.entries()) control.port.post({ _tag: "Try", trial, manifest })
+    await Nodes.until(() => control.count("Bundle") === 2)
+    // The third deploy is given up before its turn: it is never started.
+    control.port.post({ _tag: "TryEnd", trial: 2, live: false })
+    gate.resolve()
+    await Nodes.until(() => outcomes(nodes.first).length === 3)
+    assert.deepStrictEqual(
+      executor.started.map(({ version }) => version),
+      [0, 1, 3].map((at) => manifests[at]?.version)
+    )
+  })
+
+  it("ends the instance that has been idle the longest when there is no place for another", async () => {
+    await using nodes = await Nodes.start({ handler, functions: [hello, other] })
+    const { executor } = nodes.first
+    await Nodes.call(nodes.first, "/function/hello")
+    await Nodes.call(nodes.first, "/function/other")
+    executor.places = 2
+    assert.deepInclude(await tried(nodes.first, 1, Fakes.manifestOf("new")), { _tag: "Started" })
+    assert.deepStrictEqual(executor.started.map(({ stopped }) => stopped === undefined), [false, true, true])
+  })
+
+  it("ends a start that nothing waits for, so that the next deploy has its turn", async () => {
+    await using nodes = await Nodes.start({ handler, functions: [] })
+    const { control, executor } = nodes.first
+    executor.gate = new Promise(() => {})
+    for (const trial of [1, 2, 3]) {
+      control.port.post({ _tag: "Try", trial, manifest: Fakes.manifestOf(`hangs-${trial}`) })
+    }
+    await Nodes.until(() => control.count("Bundle") === 2)
+    await new Promise((done) => setImmediate(done)) // both have their bundle and wait for the executor
+    executor.gate = Promise.resolve()
+    control.port.post({ _tag: "TryEnd", trial: 1, live: false })
+    await Nodes.until(() => executor.started.length === 1)
+    assert.strictEqual(executor.started[0]?.version, Fakes.manifestOf("hangs-3").version)
+  })
+
+  it("says that there is no place when every instance is busy", async () => {
+    await using nodes = await Nodes.start({ handler: () => {}, functions: [hello] })
+    const answer = Nodes.call(nodes.first, "/function/hello")
+    await Nodes.until(() => nodes.first.executor.started[0]?.inflight === 1)
+    nodes.first.executor.places = 1
+    assert.deepInclude(await tried(nodes.first, 1, other), { _tag: "NotStarted", reason: "capacity" })
+    assert.isUndefined(nodes.first.executor.started[0]?.stopped)
+    await nodes.first.gateway.close()
+    await answer
+  })
+})

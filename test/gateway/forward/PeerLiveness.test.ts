@@ -1,0 +1,154 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as PeerLiveness from "../../../src/gateway/forward/PeerLiveness.ts"
+import * as Prng from "../../../src/swim/Prng.ts"
+
+/** How often its owner looks. */
+const step = 20
+
+interface Peer {
+  /** how long its answer takes when asked at `now`; Infinity while it is stopped, from then on for good */
+  readonly answers: (now: number) => number
+  /** calls sent at `now`, and whether one is on its way */
+  readonly calls: (now: number) => boolean
+  readonly busy: (now: number) => boolean
+}
+
+/** Plays a connection from its greeting until `until`; answers what was decided and when. */
+const play = ({ answers, busy, calls }: Peer, until: number) => {
+  const pulse = PeerLiveness.make(0)
+  const greeted = 2 * answers(0) // a connection takes two round trips at least
+  PeerLiveness.answered(pulse, greeted)
+  const asked: Array<number> = []
+  const left: Array<number> = []
+  let due = Infinity
+  for (let now = Math.ceil(greeted / step) * step; now <= until; now += step) {
+    if (due <= now) {
+      due = Infinity
+      PeerLiveness.answered(pulse, now)
+    }
+    if (calls(now)) PeerLiveness.called(pulse, now)
+    const action = PeerLiveness.check(pulse, now, busy(now))
+    if (action === "ask") {
+      asked.push(now)
+      due = now + answers(now)
+    }
+    if (action === "leave") left.push(now)
+  }
+  return { asked, left, pulse }
+}
+
+const always = () => true
+const never = () => false
+
+describe("PeerLiveness", () => {
+  it("asks nothing while nothing is asked of the node", () => {
+    assert.deepStrictEqual(play({ answers: () => 1, calls: never, busy: never }, 600_000).asked, [])
+  })
+
+  it("asks once a second at most about a call that takes long", () => {
+    const { asked, left } = play({ answers: () => 1, calls: (now) => now === step, busy: always }, 600_000)
+    assert.isAtMost(asked.length, 610)
+    assert.isAtLeast(asked.length, 500)
+    assert.deepStrictEqual(left, [])
+  })
+
+  it("asks nothing of a node that sends data", () => {
+    const pulse = PeerLiveness.make(0)
+    PeerLiveness.answered(pulse, 0)
+    for (let now = step; now < 10_000; now += step) {
+      PeerLiveness.called(pulse, now)
+      PeerLiveness.heard(pulse, now)
+      assert.isUndefined(PeerLiveness.check(pulse, now, true))
+    }
+  })
+
+  it("holds a node for silent some 100 ms after the first call that it leaves unanswered, however many follow", () => {
+    for (const every of [step, 60, 1000]) {
+      const frozenAt = 5000
+      const { left } = play({
+        answers: (now) => now >= frozenAt ? Infinity : 1,
+        calls: (now) => now % every === 0,
+        busy: (now) => now >= frozenAt
+      }, 20_000)
+      const first = Math.ceil(frozenAt / every) * every
+      assert.strictEqual(left.length, 1, "it is said once")
+      assert.isAtMost((left[0] ?? Infinity) - first, 140, `a call every ${every} ms`)
+    }
+  })
+
+  it("is in doubt before that, and neither once something was heard", () => {
+    const pulse = PeerLiveness.make(0)
+    PeerLiveness.answered(pulse, 0)
+    PeerLiveness.called(pulse, 1000)
+    assert.strictEqual(PeerLiveness.check(pulse, 1000 + PeerLiveness.quietMs, true), "ask")
+    const asked = 1000 + PeerLiveness.quietMs
+    assert.isFalse(PeerLiveness.isDoubtful(pulse, asked + PeerLiveness.doubtMs - 1))
+    assert.isTrue(PeerLiveness.isDoubtful(pulse, asked + PeerLiveness.doubtMs))
+    assert.isUndefined(PeerLiveness.check(pulse, asked + PeerLiveness.silentMs - 1, true))
+    assert.strictEqual(PeerLiveness.check(pulse, asked + PeerLiveness.silentMs, true), "leave")
+    assert.isTrue(pulse.silent)
+    PeerLiveness.heard(pulse, asked + 500)
+    assert.isFalse(pulse.silent || PeerLiveness.isDoubtful(pulse, asked + 500))
+  })
+
+  it("gives a connection up that stays silent, after the time of a long pause", () => {
+    const pulse = PeerLiveness.make(0)
+    assert.strictEqual(PeerLiveness.check(pulse, PeerLiveness.firstMs + PeerLiveness.silentMs, false), "leave")
+    assert.isUndefined(PeerLiveness.check(pulse, PeerLiveness.lostMs, false))
+    assert.strictEqual(PeerLiveness.check(pulse, PeerLiveness.lostMs + PeerLiveness.firstMs, false), "close")
+  })
+
+  it("gives a distant or busy node the time that its answers take, whatever that is below a second", () => {
+    for (let seed = 1; seed <= 100; seed++) {
+      const random = Prng.make(seed)
+      const usual = 5 + Prng.below(random, 400)
+      const { asked, left } = play({
+        answers: () => usual + Prng.below(random, 1 + Math.floor(usual / 4)),
+        calls: (now) => now % 100 === 0,
+        busy: always
+      }, 60_000)
+      assert.isAbove(asked.length, 50)
+      assert.deepStrictEqual(left, [], `seed ${seed}: about ${usual} ms`)
+    }
+  })
+
+  it("learns little from one long silence: the next one is noticed nearly as soon", () => {
+    const pulse = PeerLiveness.make(0)
+    PeerLiveness.answered(pulse, 0)
+    let now = 1000
+    const silence = (): number => {
+      PeerLiveness.called(pulse, now)
+      let action = PeerLiveness.check(pulse, now, true)
+      const from = now
+      while (action !== "leave") action = PeerLiveness.check(pulse, now += step, true)
+      const took = now - from
+      PeerLiveness.answered(pulse, now += 3000)
+      return took
+    }
+    const first = silence()
+    const second = silence()
+    assert.isAtMost(first, 140)
+    assert.isAtMost(second, 3 * first)
+    for (let at = 0; at < 40; at++) {
+      PeerLiveness.called(pulse, now += 100)
+      PeerLiveness.check(pulse, now += 60, true)
+      PeerLiveness.answered(pulse, now)
+    }
+    assert.isAtMost(silence(), 160)
+  })
+
+  describe("Attention", () => {
+    it("counts a pause of any length as one step, so that nobody looks silent for it", () => {
+      const attention = new PeerLiveness.Attention(30)
+      attention.pass(5000)
+      assert.strictEqual(attention.pass(5020), 20)
+      assert.strictEqual(attention.pass(65_020), 50)
+      assert.strictEqual(attention.pass(65_010), 50, "a clock that goes back")
+      const pulse = PeerLiveness.make(attention.now)
+      PeerLiveness.answered(pulse, attention.now)
+      PeerLiveness.called(pulse, attention.now)
+      assert.strictEqual(PeerLiveness.check(pulse, attention.pass(66_000), true), "ask")
+      assert.isUndefined(PeerLiveness.check(pulse, attention.pass(69_000), true))
+    })
+  })
+})

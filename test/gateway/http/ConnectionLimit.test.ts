@@ -1,0 +1,161 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Net from "node:net"
+import type * as Gateway from "../../../src/gateway/Gateway.ts"
+import * as ConnectionLimit from "../../../src/gateway/http/ConnectionLimit.ts"
+import type * as Exchange from "../../../src/gateway/http/Exchange.ts"
+import * as HttpServer from "../../../src/gateway/http/HttpServer.ts"
+import { GatewayMetrics } from "../../../src/gateway/metrics/GatewayMetrics.ts"
+import * as Nodes from "../Nodes.ts"
+
+describe("places", () => {
+  it("leaves descriptors for the node whatever the limit, and takes a few clients however low it is", () => {
+    for (const limit of [64, 100, 256, 1024, 4096, 65_536, 1_048_576, Infinity]) {
+      for (const others of [40, 60, 300]) {
+        const places = ConnectionLimit.places({ limit, others })
+        assert.isAtLeast(places, ConnectionLimit.least)
+        assert.isAtMost(places, ConnectionLimit.most)
+        if (places > ConnectionLimit.least) assert.isAtLeast(limit - others - places, 12)
+      }
+    }
+    assert.strictEqual(ConnectionLimit.places({ limit: 1024, others: 48 }), 848)
+    // An idle node keeps what its functions will need.
+    assert.strictEqual(ConnectionLimit.places({ limit: 64, others: 30 }), ConnectionLimit.least)
+    assert.strictEqual(ConnectionLimit.places({ limit: Infinity, others: 48 }), ConnectionLimit.most)
+  })
+})
+
+/** A server with room for ten clients and three that are told so, and a clock that the test moves. */
+const start = async () => {
+  const metrics = new GatewayMetrics()
+  const log: Array<Parameters<Gateway.Log>[0]> = []
+  const held: Array<Exchange.Exchange> = []
+  let now = 10_000
+  const server = HttpServer.createServer({
+    bootId: 1,
+    metrics,
+    state: { draining: false },
+    keepAliveMs: undefined,
+    accept: (exchange) => {
+      if (exchange.url === "/hold") held.push(exchange)
+      else exchange.answer(200, "text/plain", "fine")
+    }
+  })
+  let others = 48
+  const openFiles = { limit: () => 70, count: async () => others + admission.clients }
+  const admission: ConnectionLimit.ConnectionLimit = new ConnectionLimit.ConnectionLimit({
+    server,
+    metrics,
+    now: () => now,
+    log: (line) => log.push(line),
+    openFiles
+  })
+  const pass = async (milliseconds: number) => {
+    now += milliseconds
+    admission.sweep(now)
+    await new Promise((done) => setImmediate(done))
+  }
+  await pass(0)
+  await new Promise<void>((done) => server.listen(0, "127.0.0.1", done))
+  const address = server.address()
+  const port = typeof address === "object" && address !== null ? address.port : 0
+  const sockets: Array<Net.Socket> = []
+  /** A client that asks for a path, if any, and stays; what it was answered. */
+  const connect = async (path?: string) => {
+    const before = admission.clients + metrics.clientsRefused + metrics.clientsClosed
+    const socket = Net.connect(port, "127.0.0.1").on("error", () => {})
+    sockets.push(socket)
+    let heard = ""
+    socket.on("data", (chunk: Buffer) => heard += chunk.toString())
+    if (path !== undefined) socket.write(`GET ${path} HTTP/1.1\r\nHost: x\r\n\r\n`)
+    await Nodes.until(() => admission.clients + metrics.clientsRefused + metrics.clientsClosed > before)
+    if (path !== undefined && path !== "/hold") await Nodes.until(() => heard !== "" || socket.destroyed)
+    return { socket, heard: () => heard }
+  }
+  const crowd = async (size: number, path?: string) => {
+    const clients = []
+    for (let at = 0; at < size; at++) clients.push(await connect(path))
+    return clients
+  }
+  return {
+    metrics,
+    log,
+    held,
+    pass,
+    crowd,
+    connect,
+    admission,
+    grow: (by: number) => others += by,
+    [Symbol.asyncDispose]: async () => {
+      sockets.forEach((socket) => socket.destroy())
+      await new Promise((done) => server.close(done))
+    }
+  }
+}
+
+const messages = (log: ReadonlyArray<Parameters<Gateway.Log>[0]>) => log.map(({ message }) => message)
+
+describe("ConnectionLimit", () => {
+  it("closes what was idle for as long as connections are kept, and no other", async () => {
+    await using node = await start()
+    const [early, busy] = [await node.connect("/"), await node.connect("/hold")]
+    await node.pass(1000)
+    const late = await node.connect("/")
+    await node.pass(1000)
+    await node.pass(HttpServer.keepAliveMs - 500)
+    await Nodes.until(() => early.socket.destroyed)
+    assert.deepStrictEqual([busy, late].map(({ socket }) => socket.destroyed), [false, false])
+    assert.strictEqual(node.admission.clients, 2)
+  })
+
+  it("closes the connection that was idle for the longest for a new one, whether it ever asked or not", async () => {
+    await using node = await start()
+    const silent = await node.crowd(5)
+    await node.pass(2000)
+    const keeping = await node.crowd(5, "/")
+    await node.pass(2000)
+    await node.pass(2000)
+    for (const client of silent) {
+      assert.include((await node.connect("/")).heard(), "200 OK")
+      await Nodes.until(() => client.socket.destroyed)
+    }
+    assert.isTrue(keeping.every(({ socket }) => !socket.destroyed))
+    assert.strictEqual(node.metrics.clientsClosed, 5)
+    assert.strictEqual(node.metrics.clientsRefused, 0)
+    assert.deepStrictEqual(messages(node.log), ["too many clients; closing idle connections"])
+    assert.include(String(node.log[0]?.fields["cause"]), "the limit on open files is 70")
+  })
+
+  it("closes none that is in use: the next ones are answered with 503, those after them closed", async () => {
+    await using node = await start()
+    const busy = await node.crowd(10, "/hold")
+    await node.pass(5000)
+    await node.pass(5000)
+    const refused = await node.connect("/")
+    assert.match(
+      refused.heard(),
+      /503 Service Unavailable[^]*Connection: close[^]*"reason":"no-capacity"[^]*"retryable":true/i
+    )
+    await Nodes.until(() => refused.socket.destroyed)
+    const beyond = await node.crowd(6)
+    await Nodes.until(() => beyond.filter(({ socket }) => socket.destroyed).length === 3)
+    assert.isTrue(busy.every(({ socket }) => !socket.destroyed))
+    assert.deepStrictEqual(messages(node.log), ["too many clients; refusing new ones"])
+    for (const exchange of node.held) exchange.answer(200, "text/plain", "held")
+    await Nodes.until(() => busy.every(({ heard }) => heard().endsWith("held")))
+    await node.pass(2000)
+    await node.pass(2000)
+    assert.include((await node.connect("/")).heard(), "200 OK")
+    await node.pass(70_000)
+    assert.strictEqual(messages(node.log).at(-1), "accepting all clients again")
+  })
+
+  it("gives back what the node itself comes to need", async () => {
+    await using node = await start()
+    await node.crowd(10, "/")
+    await node.pass(2000)
+    node.grow(4)
+    await node.pass(2000)
+    await node.pass(2000)
+    await Nodes.until(() => node.admission.clients === 6)
+  })
+})

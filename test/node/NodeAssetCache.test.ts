@@ -1,0 +1,61 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fs from "node:fs"
+import * as Os from "node:os"
+import * as Path from "node:path"
+import { AssetCache } from "../../src/catalog/AssetCache.ts"
+import type * as AssetIndex from "../../src/functions/AssetIndex.ts"
+import * as NodeAssetCache from "../../src/node/NodeAssetCache.ts"
+
+const parts: Readonly<Record<string, Uint8Array>> = { one: Buffer.from("hello world"), two: Buffer.from("!") }
+const index: AssetIndex.Index = {
+  entry: "a.mjs",
+  parts: [{ digest: "one", size: 11 }, { digest: "two", size: 1 }],
+  files: [
+    { path: "a.mjs", slices: [[0, 0, 5]] },
+    { path: "deep/er/日本 b", slices: [[0, 6, 5], [1, 0, 1]], executable: true },
+    { path: "deep/empty", slices: [] }
+  ]
+}
+const read = (digest: string) => Effect.succeed(parts[digest] ?? Buffer.alloc(0))
+
+const scratch = Effect.acquireRelease(
+  Effect.sync(() => Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-folders-"))),
+  (folder) => Effect.sync(() => Fs.rmSync(folder, { recursive: true }))
+)
+
+describe("NodeAssetCache", () => {
+  it.live("lays files out read-only, notices a change, and removes them", () =>
+    Effect.gen(function*() {
+      const dir = yield* scratch
+      yield* Effect.gen(function*() {
+        const folders = yield* AssetCache
+        yield* folders.make("x", index, read)
+        const at = (path: string) => folders.location("x", path)
+        assert.strictEqual(Fs.readFileSync(at("a.mjs"), "utf8"), "hello")
+        assert.strictEqual(Fs.readFileSync(at("deep/er/日本 b"), "utf8"), "world!")
+        assert.strictEqual(Fs.statSync(at("deep/empty")).size, 0)
+        assert.strictEqual(Fs.statSync(at("a.mjs")).mode & 0o777, 0o400)
+        assert.strictEqual(Fs.statSync(at("deep/er/日本 b")).mode & 0o777, 0o500)
+        assert.isTrue(yield* folders.isWhole("x", index, read))
+        Fs.rmSync(at("deep/empty"))
+        assert.isFalse(yield* folders.isWhole("x", index, read))
+        yield* folders.remove("x")
+        assert.deepStrictEqual(Fs.readdirSync(Path.join(dir, "folders")), [])
+      }).pipe(Effect.provide(NodeAssetCache.layer({ dir })))
+    }).pipe(Effect.scoped))
+
+  it.live("leaves nothing of a folder that could not be finished, nor of a former process", () =>
+    Effect.gen(function*() {
+      const dir = yield* scratch
+      Fs.mkdirSync(Path.join(dir, "folders/old"), { recursive: true })
+      Fs.writeFileSync(Path.join(dir, "folders/old/file"), "half")
+      yield* Effect.gen(function*() {
+        const folders = yield* AssetCache
+        assert.isFalse(Fs.existsSync(Path.join(dir, "folders")))
+        const failing = (digest: string) => digest === "two" ? Effect.fail("gone" as const) : read(digest)
+        assert.strictEqual(yield* Effect.flip(folders.make("x", index, failing)), "gone")
+        assert.deepStrictEqual(Fs.readdirSync(Path.join(dir, "folders")), [])
+      }).pipe(Effect.provide(NodeAssetCache.layer({ dir })))
+    }).pipe(Effect.scoped))
+})
