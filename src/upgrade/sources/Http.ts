@@ -12,8 +12,8 @@ import * as HttpClient from "effect/http/HttpClient"
 import type * as HttpClientError from "effect/http/HttpClientError"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import type * as HttpClientResponse from "effect/http/HttpClientResponse"
-import * as Stream from "effect/Stream"
 import process from "node:process"
+import * as HttpBody from "../../os/HttpBody.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import { SourceError } from "../ReleaseSource.ts"
 import * as ContentEncoding from "./ContentEncoding.ts"
@@ -111,16 +111,10 @@ const bodyOf = Effect.fnUntraced(function*(
   const malformed = (why: string) => new SourceError({ reason: "malformed", message: `${placeOf(url)} ${why}` })
   const tooLarge = () => malformed(`sends more than ${Math.ceil(maxBytes / 1024 / 1024)} MB: check what it is`)
   if (Number(response.headers["content-length"]) > maxBytes) return yield* tooLarge()
-  const parts: Array<Uint8Array> = []
-  let size = 0
-  yield* Stream.runForEach(response.stream, (part) => {
-    size += part.length
-    parts.push(part)
-    return size <= maxBytes ? Effect.void : Effect.fail(tooLarge())
-  })
+  const body = yield* HttpBody.read(response.stream, { maxBytes, tooLarge })
   const encoding = response.headers["content-encoding"] ?? ""
   return yield* Effect.tryPromise({
-    try: () => ContentEncoding.decode(Buffer.concat(parts.splice(0)), { encoding, isArchive, maxBytes }),
+    try: () => ContentEncoding.decode(body, { encoding, isArchive, maxBytes }),
     catch: (cause) =>
       cause instanceof RangeError
         ? tooLarge()
