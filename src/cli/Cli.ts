@@ -44,6 +44,13 @@ export const texts = (spec: FlagText): Flag.Flag<ReadonlyArray<string>> => Flag.
 export const toggle = (flag: string, description: string): Flag.Flag<boolean> =>
   Flag.Boolean(flag).pipe(Flag.withoutNegation, Flag.withDescription(description), Flag.withDefault(false))
 
+export const optionalArgument = (name: string, description: string): Argument.Argument<string | undefined> =>
+  Argument.String(name).pipe(
+    Argument.withDescription(description),
+    Argument.optional,
+    Argument.map(Option.getOrUndefined)
+  )
+
 const described = (spec: FlagText): Flag.Flag<string> => {
   const notes = [
     ...(spec.default === undefined ? [] : [`default: ${spec.default}`]),

@@ -11,14 +11,14 @@ import { type CommandError, fromSettings, type UsageError } from "./Failure.ts"
 export const key: FlagText = {
   flag: "key",
   metavar: "BASE64",
-  description: "Key of the cluster; appears in process lists, unlike the variable or a file",
+  description: "Cluster key; visible in process lists, so prefer --key-file or the environment variable",
   env: "SHOAL_KEY"
 }
 
 export const keyFile: FlagText = {
   flag: "key-file",
   metavar: "FILE",
-  description: "File with the key of the cluster; of several, one per line, the first is used",
+  description: "File with one cluster key per line; the first is the primary key",
   env: "SHOAL_KEY_FILE"
 }
 

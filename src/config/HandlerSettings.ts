@@ -13,7 +13,7 @@ export const settings = {
     flag: "on",
     env: "SHOAL_ON",
     metavar: "EVENT=COMMAND",
-    description: "Command to run at an event, such as member-failed=./alert.sh; repeatable",
+    description: "Command to run when an event occurs, such as member-failed=./alert.sh; repeatable",
     repeated: true,
     lines: true
   },
@@ -21,7 +21,7 @@ export const settings = {
     flag: "event-handler",
     env: "SHOAL_EVENT_HANDLER",
     metavar: "[EVENT=]SCRIPT",
-    description: "The same for scripts written for Serf, with its variables and input; repeatable",
+    description: "Serf-compatible event handler script; repeatable",
     repeated: true,
     lines: true
   },
@@ -29,7 +29,7 @@ export const settings = {
     flag: "handler-timeout",
     env: "SHOAL_HANDLER_TIMEOUT",
     metavar: "DURATION",
-    description: "How long such a command may run",
+    description: "Timeout for event handlers",
     default: "1m"
   }
 } as const

@@ -54,7 +54,7 @@ export const settings = {
     flag: "name",
     env: "SHOAL_NAME",
     metavar: "NAME",
-    description: "Name of the node, unique in the cluster",
+    description: "Node name, unique within the cluster",
     default: "host name and gossip port"
   },
   bind: {
@@ -68,21 +68,21 @@ export const settings = {
     flag: "advertise",
     env: "SHOAL_ADVERTISE",
     metavar: "HOST:PORT",
-    description: "Gossip address that other members use",
+    description: "Gossip address to advertise to other members",
     default: "the bound address"
   },
   join: {
     flag: "join",
     env: "SHOAL_JOIN",
     metavar: "HOST:PORT",
-    description: "Gossip address of a member to join, retried until it answers; repeatable",
+    description: "Gossip address of a member to join, retried until it responds; repeatable",
     repeated: true
   },
   http: {
     flag: "http",
     env: "SHOAL_HTTP",
     metavar: "HOST:PORT",
-    description: "HTTP address for function calls and administration",
+    description: "HTTP address for function calls and the admin API",
     default: "127.0.0.1:8080"
   },
   adminAuth: {
@@ -96,14 +96,14 @@ export const settings = {
     flag: "keep-alive",
     env: "SHOAL_KEEP_ALIVE",
     metavar: "DURATION",
-    description: "How long an idle HTTP connection stays open; a load balancer must close it earlier",
+    description: "Idle timeout for HTTP connections; must exceed your load balancer's",
     default: "620s"
   },
   fastHttp: {
     flag: "fast-http",
     env: "SHOAL_FAST_HTTP",
     metavar: "on|off",
-    description: "Whether plain calls of functions are answered without the HTTP server of Node",
+    description: "Serve simple function calls on a fast path that bypasses node:http",
     default: "on"
   },
   trustProxy: {
@@ -111,7 +111,7 @@ export const settings = {
     env: "SHOAL_TRUST_PROXY",
     metavar: "ADDRESS",
     description:
-      "Proxy whose X-Forwarded-For, -Proto and -Host count: an address, a network, loopback or none; repeatable",
+      "Trust X-Forwarded-For, -Proto and -Host from this IP address or subnet, or loopback or none; repeatable",
     default: "loopback, without -Host",
     repeated: true
   },
@@ -133,55 +133,55 @@ export const settings = {
     flag: "datagram-size",
     env: "SHOAL_DATAGRAM_SIZE",
     metavar: "BYTES",
-    description: "Largest gossip datagram, for networks that carry less or more than usual",
+    description: "Maximum gossip datagram size; adjust it for networks with an unusual MTU",
     default: "1400"
   },
   dataDir: {
     flag: "data-dir",
     env: "SHOAL_DATA_DIR",
     metavar: "DIR",
-    description: "Folder for functions and cluster state, used by one node only",
+    description: "Directory for functions and cluster state; each node needs its own",
     default: "~/.shoal/NAME"
   },
   profile: {
     flag: "profile",
     env: "SHOAL_PROFILE",
     metavar: "lan|wan|local",
-    description: "Timing of failure detection",
+    description: "Failure detection preset",
     default: "lan"
   },
   tag: {
     flag: "tag",
     env: "SHOAL_TAG",
     metavar: "KEY=VALUE",
-    description: "Metadata that other members see; repeatable",
+    description: "Tag to advertise to other members; repeatable",
     repeated: true
   },
   release: {
     flag: "release",
     env: "SHOAL_RELEASE",
     metavar: "VERSION",
-    description: "Release that other members see",
-    default: "version of this program"
+    description: "Version to advertise to other members",
+    default: "the Shoal version"
   },
   label: {
     flag: "label",
     env: "SHOAL_LABEL",
     metavar: "LABEL",
-    description: "Name of the cluster; nodes with another label are refused",
+    description: "Cluster name; nodes with a different label are rejected",
     default: "shoal"
   },
   membersFile: {
     flag: "members-file",
     env: "SHOAL_MEMBERS_FILE",
     metavar: "FILE",
-    description: "File that always holds the current members, as JSON"
+    description: "JSON file to keep updated with the member list"
   },
   linger: {
     flag: "linger",
     env: "SHOAL_LINGER",
     metavar: "DURATION",
-    description: "How long a leaving node still accepts requests, so that load balancers notice",
+    description: "How long to keep serving during shutdown, giving load balancers time to react",
     default: "5s"
   },
   ...HandlerSettings.settings,
@@ -190,7 +190,7 @@ export const settings = {
     flag: "log-level",
     env: "SHOAL_LOG_LEVEL",
     metavar: "LEVEL",
-    description: `Minimum level of log lines on stderr: ${logLevels.join(", ")}`,
+    description: `Minimum log level: ${logLevels.join(", ")}`,
     default: "info"
   }
 } as const satisfies Record<string, Setting>

@@ -15,7 +15,7 @@ export const settings = {
     env: "SHOAL_RELEASES",
     metavar: "SOURCE",
     description:
-      "Where the cluster finds newer releases of Shoal: a folder, a .tgz, a URL of a release.json, npm:NAME or oci://HOST/REPOSITORY",
+      "Where to check for new Shoal releases: a directory, a .tgz file, a release.json URL, npm:NAME or oci://HOST/REPOSITORY",
     default: "none"
   },
   releasePolicy: {
@@ -23,50 +23,50 @@ export const settings = {
     env: "SHOAL_RELEASE_POLICY",
     metavar: "POLICY",
     description:
-      "Which releases it takes: patch, minor or any; with prerelease also those, with announce only after `shoal release apply`",
+      "Upgrades to accept: patch, minor or any; add prerelease to include prereleases, or announce to wait for `shoal upgrade apply`",
     default: "minor"
   },
   releaseKey: {
     flag: "release-key",
     env: "SHOAL_RELEASE_KEY",
     metavar: "KEY",
-    description: "Ed25519 public key, or its file: only releases signed with it are taken",
+    description: "Ed25519 public key or key file; releases must have a matching signature",
     default: "none"
   },
   releaseShares: {
     flag: "release-shares",
     env: "SHOAL_RELEASE_SHARES",
     metavar: "SHARES",
-    description: "Shares of the calls that a release has one after another before it has all, such as 10%,50%",
+    description: "Canary traffic steps for upgrades, such as 10%,50%",
     default: "10%"
   },
   releaseHold: {
     flag: "release-hold",
     env: "SHOAL_RELEASE_HOLD",
     metavar: "DURATION",
-    description: "Least time on each share",
+    description: "Minimum duration of each canary step",
     default: "1m"
   },
   releaseCalls: {
     flag: "release-calls",
     env: "SHOAL_RELEASE_CALLS",
     metavar: "N",
-    description: "Least number of calls to judge a share by; 0 needs none",
+    description: "Minimum number of canary calls per step; 0 upgrades without traffic",
     default: "100"
   },
   releaseDeadline: {
     flag: "release-deadline",
     env: "SHOAL_RELEASE_DEADLINE",
     metavar: "DURATION",
-    description: "Return to the former release when not promoted by then",
+    description: "Time limit for promotion; the upgrade then pauses if it lacks traffic, and otherwise rolls back",
     default: "1h"
   },
   infrastructure: {
     flag: "infrastructure",
     env: "SHOAL_INFRASTRUCTURE",
     metavar: "KIND",
-    description: "What starts the nodes of a release: processes, in-place, docker, kubernetes or command:COMMAND",
-    default: "what the node runs under"
+    description: "How to start upgraded nodes: processes, in-place, docker, kubernetes or command:COMMAND",
+    default: "auto-detected"
   }
 } as const
 

@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Cli from "../../src/cli/Cli.ts"
-import * as Root from "../../src/cli/Root.ts"
+import { upFlags } from "../../src/cli/definitions/Nodes.ts"
 import * as UpArguments from "../../src/cli/UpArguments.ts"
 import { settings } from "../../src/config/NodeSettings.ts"
 
@@ -9,7 +9,7 @@ import { settings } from "../../src/config/NodeSettings.ts"
 const whole = (args: ReadonlyArray<string>) =>
   Effect.gen(function*() {
     const seen: Array<object> = []
-    const up = Cli.Command.make("up", Root.upFlags, (flags) => Effect.sync(() => seen.push(flags)))
+    const up = Cli.Command.make("up", upFlags, (flags) => Effect.sync(() => seen.push(flags)))
     const command = Cli.Command.make("shoal").pipe(Cli.Command.withSubcommands([up]))
     yield* Cli.run(command, { args, version: "", color: false, width: undefined, print: () => Effect.void })
     return seen[0]

@@ -27,7 +27,6 @@ import * as Upload from "../Upload.ts"
 import type { Flags } from "./Inspect.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Rollout from "./Rollout.ts"
-import * as Versions from "./Versions.ts"
 
 export interface DeployFlags extends Flags, Rollout.StepFlags {
   readonly paths: ReadonlyArray<string>
@@ -260,35 +259,6 @@ const describe = (server: URL, { name, started, version }: Deployed, { code, par
   const url = new URL(`/function/${name}`, server)
   return `deployed ${name} (${Report.shortVersion(version)}, ${code.byteLength} bytes${files})${where}\n${url.href}\n`
 }
-
-export const remove = Effect.fn("Deploy.remove")(function*(flags: Flags & { readonly name: string }) {
-  if (flags.name.includes("@")) return yield* Versions.erase(flags)
-  const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  const body = Formatter.formatJson({ functionName: flags.name })
-  const reply = yield* Client.call(server, {
-    method: "DELETE",
-    path: "/system/functions",
-    body,
-    contentType: "application/json"
-  })
-  yield* Client.accepted(server, { method: "DELETE", path: "/system/functions" }, reply)
-  yield* session.print(
-    flags.json ? `${Formatter.formatJson({ name: flags.name, removed: true })}\n` : `removed ${flags.name}\n`
-  )
-})
-
-export const leave = Effect.fn("Deploy.leave")(function*(flags: Flags) {
-  const session = yield* Session
-  const server = yield* Client.serverUrl(flags.server, session.env)
-  const request = { method: "POST", path: "/system/leave" } as const
-  yield* Client.accepted(server, request, yield* Client.call(server, request))
-  yield* session.print(
-    flags.json
-      ? `${Formatter.formatJson({ server: server.origin, leaving: true })}\n`
-      : `the node at ${server.host} leaves\n`
-  )
-})
 
 const envOf = (given: ReadonlyArray<string>): Effect.Effect<Record<string, string>, UsageError> => {
   const env: Record<string, string> = {}

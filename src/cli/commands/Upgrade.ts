@@ -181,7 +181,7 @@ const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before:
   }
 })
 
-export const release = Effect.fn("Upgrade.release")(function*(flags: Flags) {
+export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
   const session = yield* Session
   const { action = "status", json, version } = flags
   if (!actions.includes(action)) {

@@ -38,7 +38,7 @@ beforeEach(() => {
 const run = (action?: string, more: Partial<Upgrade.Flags> = {}) => {
   const { printed, session } = Sessions.make()
   const flags = { server: node.url, action, version: undefined, follow: false, json: false, ...more }
-  return Effect.provideService(Upgrade.release(flags), Session, session).pipe(
+  return Effect.provideService(Upgrade.upgrade(flags), Session, session).pipe(
     Effect.map(() => printed.stdout),
     Effect.mapError((error) => ({ error, stdout: printed.stdout }))
   )

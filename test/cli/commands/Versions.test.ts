@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Deploy from "../../../src/cli/commands/Deploy.ts"
+import * as Remove from "../../../src/cli/commands/Remove.ts"
 import * as Versions from "../../../src/cli/commands/Versions.ts"
 import * as Failure from "../../../src/cli/Failure.ts"
 import * as KnownNames from "../../../src/cli/KnownNames.ts"
@@ -52,7 +52,7 @@ const rollback = (name: string, to?: string) => (flags: { readonly server: strin
 describe("shoal remove NAME@VERSION", () => {
   it.live("erases the version and names the nodes that still have it", () =>
     Effect.gen(function*() {
-      const printed = JSON.stringify(yield* run((flags) => Deploy.remove({ ...flags, name: "hello@b1b1b1" })))
+      const printed = JSON.stringify(yield* run((flags) => Remove.remove({ ...flags, name: "hello@b1b1b1" })))
       assert.include(printed, "erased hello@b1b1b1")
       assert.include(printed, "n3 did not confirm")
     }))
@@ -60,7 +60,7 @@ describe("shoal remove NAME@VERSION", () => {
   it.live("never takes a malformed version for the whole function", () =>
     Effect.forEach(["hello@", "hello@b1", "hello@../..", "hello@b1b1b1@", "@b1b1b1"], (name) =>
       Effect.map(
-        Effect.flip(run((flags) => Deploy.remove({ ...flags, name }))),
+        Effect.flip(run((flags) => Remove.remove({ ...flags, name }))),
         (error) => assert.instanceOf(error, Failure.UsageError)
       )))
 })

@@ -1,0 +1,98 @@
+/** Flags and help for the commands that inspect and manage a cluster. */
+import { Argument, Command, Flag, optionalArgument, text, toggle } from "../Cli.ts"
+import { client, runClient } from "./Shared.ts"
+
+export const members = Command.make(
+  "members",
+  client,
+  (flags) => runClient(flags, () => import("../commands/Inspect.ts"), (_) => _.members(flags))
+).pipe(
+  Command.withDescription("List cluster members")
+)
+
+export const status = Command.make(
+  "status",
+  client,
+  (flags) => runClient(flags, () => import("../commands/Inspect.ts"), (_) => _.status(flags))
+).pipe(
+  Command.withDescription("Show the cluster's status as seen by one node")
+)
+
+export const doctor = Command.make(
+  "doctor",
+  client,
+  (flags) => runClient(flags, () => import("../commands/Doctor.ts"), (_) => _.doctor(flags))
+).pipe(
+  Command.withDescription("Diagnose a running node and suggest fixes")
+)
+
+export const ui = Command.make("ui", {
+  noOpen: toggle("no-open", "Print the URL and token without opening a browser"),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Ui.ts"), (_) => _.ui(flags))).pipe(
+  Command.withDescription("Open the dashboard in a browser and print its login token")
+)
+
+const makeUpgrade = (name: "upgrade" | "release") =>
+  Command.make(name, {
+    action: optionalArgument(
+      "action",
+      "status, apply, promote, pause, resume, abort, retry or finalize; status by default"
+    ),
+    version: optionalArgument("version", "Version to apply; defaults to the latest eligible release"),
+    follow: Flag.withAlias(toggle("follow", "Print progress until the upgrade finishes"), "f"),
+    ...client
+  }, (flags) => runClient(flags, () => import("../commands/Upgrade.ts"), (_) => _.upgrade(flags)))
+
+export const upgrade = makeUpgrade("upgrade").pipe(
+  Command.withDescription("Upgrade the cluster to a newer version of Shoal"),
+  Command.withExamples([{ command: "shoal upgrade status -f" }, { command: "shoal upgrade apply" }])
+)
+
+export const release = makeUpgrade("release").pipe(Command.withDescription("Alias for `shoal upgrade`"))
+
+const archive = {
+  file: Argument.String("file").pipe(Argument.withDescription("Path of the backup, a tar archive")),
+  allowMissing: toggle("allow-missing", "Skip versions whose code or assets are lost")
+}
+
+export const backup = Command.make(
+  "backup",
+  { ...archive, ...client },
+  (flags) => runClient(flags, () => import("../commands/Backup.ts"), (_) => _.backup(flags))
+).pipe(Command.withDescription("Save all functions to a file, with their versions, assets and secrets"))
+
+export const restore = Command.make("restore", {
+  ...archive,
+  names: Argument.String("name").pipe(Argument.variadic(), Argument.withDescription("Restore only these functions")),
+  overwrite: toggle("overwrite", "Switch existing functions to the versions in the backup"),
+  dryRun: toggle("dry-run", "Verify the backup and show what would change"),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Restore.ts"), (_) => _.restore(flags))).pipe(
+  Command.withDescription("Load functions from a backup into a new or running cluster"),
+  Command.withExamples([{ command: "shoal restore shoal.tar hello", description: "Restore a single function" }])
+)
+
+export const leave = Command.make(
+  "leave",
+  client,
+  (flags) => runClient(flags, () => import("../commands/Leave.ts"), (_) => _.leave(flags))
+).pipe(
+  Command.withDescription("Make a node leave the cluster and exit")
+)
+
+export const forget = Command.make("forget", {
+  name: Argument.String("name").pipe(Argument.withDescription("Name of the failed member, from `shoal members`")),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Forget.ts"), (_) => _.forget(flags))).pipe(
+  Command.withDescription("Mark a permanently failed member as having left"),
+  Command.withExamples([{ command: "shoal forget n3" }])
+)
+
+export const handover = Command.make("handover", {
+  to: text({ flag: "to", metavar: "NODE", description: "Member to make the new master" }),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Handover.ts"), (_) => _.handover(flags))).pipe(
+  Command.withDescription("Move the master role to another member, without interrupting calls"),
+  Command.withExamples([{ command: "shoal handover --to n2" }])
+)

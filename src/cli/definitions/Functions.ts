@@ -1,0 +1,178 @@
+/** Flags and help for the commands that deploy, call and manage functions. */
+import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../Cli.ts"
+import { client, loadAndRun, runClient, suggestNames } from "./Shared.ts"
+
+export const functions = Command.make(
+  "functions",
+  client,
+  (flags) => runClient(flags, () => import("../commands/Inspect.ts"), (_) => _.functions(flags))
+).pipe(Command.withDescription("List the deployed functions"))
+
+export const deploy = Command.make("deploy", {
+  paths: Argument.String("path").pipe(
+    Argument.withDescription("A .ts or .js file, or a directory with an entry point; each path becomes a function"),
+    Argument.atLeast(1)
+  ),
+  name: text({ flag: "name", metavar: "NAME", description: "Function name", default: "the file name" }),
+  env: texts({ flag: "env", metavar: "NAME=VALUE", description: "Environment variable for the function; repeatable" }),
+  timeout: text({
+    flag: "timeout",
+    metavar: "DURATION",
+    description: "Timeout per call, such as 500ms",
+    default: "30s"
+  }),
+  memory: text({ flag: "memory", metavar: "MIB", description: "Memory limit per instance, in MiB", default: "128" }),
+  concurrency: text({
+    flag: "concurrency",
+    metavar: "N",
+    description: "Concurrent calls per instance",
+    default: "100"
+  }),
+  instances: text({ flag: "instances", metavar: "N", description: "Instances per node", default: "4" }),
+  body: text({
+    flag: "body",
+    metavar: "SIZE",
+    description: "Maximum request body size, such as 10MiB",
+    default: "6MiB"
+  }),
+  idle: text({
+    flag: "idle",
+    metavar: "DURATION",
+    description: "Stop an instance after it has been idle this long",
+    default: "5m"
+  }),
+  envFile: texts({
+    flag: "env-file",
+    metavar: "FILE",
+    description: "Env file with one NAME=VALUE per line; repeatable"
+  }),
+  external: texts({
+    flag: "external",
+    metavar: "PACKAGE",
+    description: "Package to exclude from the bundle and, if installed, deploy unbundled; repeatable"
+  }),
+  share: text({
+    flag: "share",
+    metavar: "SHARE",
+    description: "Start a canary rollout with these traffic steps, such as 10% or 10%,50%",
+    default: "all traffic at once"
+  }),
+  hold: text({ flag: "hold", metavar: "DURATION", description: "Minimum duration of each canary step", default: "1m" }),
+  calls: text({
+    flag: "calls",
+    metavar: "N",
+    description: "Minimum number of canary calls per step",
+    default: "100"
+  }),
+  byHand: toggle("by-hand", "Wait for `shoal rollout NAME promote` at each step"),
+  deadline: text({
+    flag: "deadline",
+    metavar: "DURATION",
+    description: "Time limit for promotion; the rollout then pauses if it lacks traffic, and otherwise rolls back",
+    default: "1h, 24h with --by-hand"
+  }),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Deploy.ts"), (_) => _.deploy(flags))).pipe(
+  Command.withDescription("Deploy functions after checking that they start"),
+  Command.withExamples([
+    { command: "shoal deploy hello.ts", description: "Serve /function/hello on every node" },
+    {
+      command: "shoal deploy hello.ts --share 10%",
+      description: "Start with a canary and promote it if it stays healthy"
+    }
+  ])
+)
+
+const functionName = Argument.String("name").pipe(Argument.withDescription("Function name"))
+
+export const versions = Command.make(
+  "versions",
+  { name: functionName, ...client },
+  (flags) => runClient(flags, () => import("../commands/Versions.ts"), (_) => _.versions(flags))
+).pipe(Command.withDescription("List a function's versions and show which are in use"))
+
+export const rollout = Command.make("rollout", {
+  name: functionName,
+  action: optionalArgument("action", "status, promote, pause, resume or abort; status by default"),
+  share: text({
+    flag: "share",
+    metavar: "SHARE",
+    description: "Percentage of traffic to send to the canary when promoting",
+    default: "the next step"
+  }),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Rollout.ts"), (_) => _.rollout(flags))).pipe(
+  Command.withDescription("Manage a function's canary rollout"),
+  Command.withExamples([{ command: "shoal rollout hello promote" }])
+)
+
+export const rollback = Command.make("rollback", {
+  name: functionName,
+  to: text({
+    flag: "to",
+    metavar: "VERSION",
+    description: "Version ID or prefix, from `shoal versions`",
+    default: "the previous version"
+  }),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Versions.ts"), (_) => _.rollback(flags))).pipe(
+  Command.withDescription("Roll a function back to an earlier version, including its assets, limits and environment"),
+  Command.withExamples([{ command: "shoal rollback hello" }])
+)
+
+export const remove = Command.make("remove", {
+  name: Argument.String("name").pipe(Argument.withDescription("Function name, or NAME@VERSION")),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Remove.ts"), (_) => _.remove(flags))).pipe(
+  Command.withDescription("Remove a function, or erase one of its versions")
+)
+
+export const invoke = Command.make("invoke", {
+  name: Argument.String("name").pipe(Argument.withDescription("NAME, NAME:ALIAS or NAME@VERSION")),
+  data: Flag.withAlias(
+    text({
+      flag: "data",
+      metavar: "TEXT",
+      description: "Request body; use @FILE to read a file or @- to read stdin; implies POST"
+    }),
+    "d"
+  ),
+  path: text({
+    flag: "path",
+    metavar: "PATH",
+    description: "Path and query string to append to the function's URL",
+    default: "/"
+  }),
+  method: Flag.withAlias(
+    text({ flag: "method", metavar: "METHOD", description: "HTTP method", default: "GET, or POST with --data" }),
+    "X"
+  ),
+  header: Flag.withAlias(
+    texts({ flag: "header", metavar: "HEADER", description: "Request header, 'NAME: VALUE'; repeatable" }),
+    "H"
+  ),
+  ...client
+}, (flags) => suggestNames(flags, loadAndRun(() => import("../commands/Invoke.ts"), (_) => _.invoke(flags)))).pipe(
+  Command.withDescription("Call a function and print its response"),
+  Command.withExamples([
+    { command: "shoal invoke hello --data '{\"name\":\"Ada\"}'" },
+    { command: "shoal invoke resize --data @photo.jpg > small.jpg" }
+  ])
+)
+
+export const logs = Command.make("logs", {
+  name: optionalArgument("name", "Function name; omit it to show logs from all functions and nodes"),
+  follow: Flag.withAlias(toggle("follow", "Stream new lines until interrupted"), "f"),
+  level: text({ flag: "level", metavar: "LEVEL", description: "Minimum level: trace, debug, info, warn, error" }),
+  call: text({ flag: "call", metavar: "ID", description: "Show only the call with this X-Call-Id" }),
+  since: text({
+    flag: "since",
+    metavar: "TIME",
+    description: "Show lines newer than a duration (10m) or timestamp (2026-01-31T12:00:00Z)"
+  }),
+  tail: text({ flag: "tail", metavar: "N", description: "Start with the last N lines", default: "all" }),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Logs.ts"), (_) => _.logs(flags))).pipe(
+  Command.withDescription("Show function logs from all nodes"),
+  Command.withExamples([{ command: "shoal logs hello -f" }])
+)

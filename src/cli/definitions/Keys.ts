@@ -1,0 +1,54 @@
+/** Flags and help for `shoal key` and its subcommands. */
+import { Argument, Command, optionalArgument, text, toggle } from "../Cli.ts"
+import { client, loadAndRun, runClient } from "./Shared.ts"
+
+const keyGenerate = Command.make("generate", {
+  bits: text({ flag: "bits", metavar: "128|192|256", description: "Key length in bits", default: "256" }),
+  out: text({ flag: "out", metavar: "FILE", description: "Write the key to a new file instead of stdout" })
+}, (flags) => loadAndRun(() => import("../commands/Key.ts"), (_) => _.generate(flags))).pipe(
+  Command.withDescription("Generate a key"),
+  Command.withExamples([{ command: "shoal key generate --out cluster.key" }])
+)
+
+const keyToken = Command.make(
+  "token",
+  client,
+  (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.token(flags))
+).pipe(Command.withDescription("Print a bearer token for the admin API, for curl and other clients"))
+
+const keyList = Command.make(
+  "list",
+  client,
+  (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.list(flags))
+).pipe(Command.withDescription("List the installed keys, and how many members use each"))
+
+const keyInstall = Command.make("install", {
+  newKey: optionalArgument("key", "New key; --from FILE keeps it out of process lists"),
+  from: text({ flag: "from", metavar: "FILE", description: "File that holds the new key" }),
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.install(flags))).pipe(
+  Command.withDescription("Install a key on all members, so that they can decrypt with it")
+)
+
+const keyStep = {
+  id: Argument.String("id").pipe(Argument.withDescription("Fingerprint of the key, from `shoal key list`")),
+  force: toggle("force", "Proceed even if it cuts off members that are not ready"),
+  ...client
+}
+
+const keyUse = Command.make(
+  "use",
+  keyStep,
+  (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.use(flags))
+).pipe(Command.withDescription("Make all members encrypt with an installed key"))
+
+const keyRemove = Command.make(
+  "remove",
+  keyStep,
+  (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.remove(flags))
+).pipe(Command.withDescription("Remove a key from all members, and close connections that use it"))
+
+export const key = Command.make("key").pipe(
+  Command.withDescription("Generate and rotate cluster keys"),
+  Command.withSubcommands([keyGenerate, keyToken, keyList, keyInstall, keyUse, keyRemove])
+)

@@ -1,0 +1,180 @@
+/** Flags and help for the commands that run real or simulated nodes. */
+import { settings } from "../../config/NodeSettings.ts"
+import { Argument, Command, Flag, text, texts, toggle } from "../Cli.ts"
+import * as KeyOption from "../KeyOption.ts"
+import { loadAndRun } from "./Shared.ts"
+
+const config = text({
+  flag: "config",
+  metavar: "FILE",
+  description: "JSON configuration file; flags and environment variables take precedence",
+  env: "SHOAL_CONFIG"
+})
+
+/** Keep in sync with the fast parser in `UpArguments`. */
+export const upFlags = {
+  name: text(settings.name),
+  bind: text(settings.bind),
+  advertise: text(settings.advertise),
+  join: texts(settings.join),
+  http: text(settings.http),
+  adminAuth: text(settings.adminAuth),
+  keepAlive: text(settings.keepAlive),
+  fastHttp: text(settings.fastHttp),
+  trustProxy: texts(settings.trustProxy),
+  rpc: text(settings.rpc),
+  data: text(settings.data),
+  datagramSize: text(settings.datagramSize),
+  dataDir: text(settings.dataDir),
+  profile: text(settings.profile),
+  tag: texts(settings.tag),
+  release: text(settings.release),
+  label: text(settings.label),
+  key: text(KeyOption.key),
+  keyFile: text(KeyOption.keyFile),
+  membersFile: text(settings.membersFile),
+  linger: text(settings.linger),
+  on: texts(settings.on),
+  eventHandler: texts(settings.eventHandler),
+  handlerTimeout: text(settings.handlerTimeout),
+  releases: text(settings.releases),
+  releasePolicy: text(settings.releasePolicy),
+  releaseKey: text(settings.releaseKey),
+  releaseShares: text(settings.releaseShares),
+  releaseHold: text(settings.releaseHold),
+  releaseCalls: text(settings.releaseCalls),
+  releaseDeadline: text(settings.releaseDeadline),
+  infrastructure: text(settings.infrastructure),
+  logLevel: text(settings.logLevel),
+  config,
+  json: toggle("json", "Print JSON, one object per line"),
+  dieWithParent: Flag.withHidden(toggle("die-with-parent", "Leave when stdin closes"))
+}
+
+export const up = Command.make(
+  "up",
+  upFlags,
+  (flags) => loadAndRun(() => import("../commands/Up.ts"), ({ up }) => up(flags))
+).pipe(
+  Command.withDescription("Start a node"),
+  Command.withExamples([
+    { command: "shoal up", description: "First node of a cluster" },
+    {
+      command: "shoal up --bind 127.0.0.1:7947 --http 127.0.0.1:8081 --join 127.0.0.1:7946",
+      description: "Second node on the same machine"
+    }
+  ])
+)
+
+export const agent = Command.make("agent", {
+  name: text(settings.name),
+  bind: text(settings.bind),
+  advertise: text(settings.advertise),
+  join: texts(settings.join),
+  datagramSize: text(settings.datagramSize),
+  profile: text(settings.profile),
+  tag: texts(settings.tag),
+  release: text(settings.release),
+  label: text(settings.label),
+  key: text(KeyOption.key),
+  keyFile: text(KeyOption.keyFile),
+  dataDir: text({
+    ...settings.dataDir,
+    description: "Directory that stores members and keys across restarts",
+    default: "none"
+  }),
+  membersFile: text(settings.membersFile),
+  on: texts(settings.on),
+  eventHandler: texts(settings.eventHandler),
+  handlerTimeout: text(settings.handlerTimeout),
+  logLevel: text(settings.logLevel),
+  config,
+  json: toggle("json", "Print JSON, one object per line")
+}, (flags) => loadAndRun(() => import("../commands/Agent.ts"), (_) => _.agent(flags))).pipe(
+  Command.withDescription("Run a membership-only node, which prints changes and can maintain a members file"),
+  Command.withExamples([
+    { command: "shoal agent --bind 127.0.0.1:0 --name watcher --join 127.0.0.1:7946 --members-file members.json" }
+  ])
+)
+
+export const dev = Command.make("dev", {
+  files: Argument.String("files").pipe(
+    Argument.variadic(),
+    Argument.withDescription("Functions to deploy, now and whenever they are saved")
+  ),
+  nodes: text({ flag: "nodes", metavar: "N", description: "Number of nodes, 1 to 32", default: "3" }),
+  port: text({
+    flag: "port",
+    metavar: "PORT",
+    description: "HTTP port of the first node; the others use consecutive ports, and 0 picks free ones",
+    default: "8080"
+  }),
+  dataDir: text({
+    flag: "data-dir",
+    metavar: "DIR",
+    description: "Directory for node data, preserved on exit",
+    default: "a temporary directory"
+  }),
+  logLevel: text({
+    ...settings.logLevel,
+    description: "Minimum log level: trace, debug, info, warn, error, none",
+    default: "warn"
+  }),
+  upgrade: toggle("upgrade", "Demonstrate a cluster upgrade under load and count failed calls"),
+  key: text(KeyOption.key),
+  keyFile: text(KeyOption.keyFile),
+  json: toggle("json", "Print JSON, one object per line")
+}, (flags) => loadAndRun(() => import("../dev/Dev.ts"), ({ dev }) => dev(flags))).pipe(
+  Command.withDescription("Run a local cluster, and deploy functions whenever they are saved"),
+  Command.withExamples([{ command: "shoal dev --nodes 5 hello.ts" }, { command: "shoal dev --upgrade" }])
+)
+
+export const simulate = Command.make("simulate", {
+  scenario: text({ flag: "scenario", metavar: "NAME", description: "Scenario to run, from --list", default: "crash" }),
+  nodes: text({
+    flag: "nodes",
+    metavar: "N",
+    description: "Number of members, 2 to 20000",
+    default: "set by the scenario"
+  }),
+  seed: text({
+    flag: "seed",
+    metavar: "S",
+    description: "Seed for the first run, incremented for each later run",
+    default: "1"
+  }),
+  runs: text({ flag: "runs", metavar: "R", description: "Number of runs", default: "1" }),
+  profile: text({
+    flag: "profile",
+    metavar: "NAME",
+    description: "Failure detection preset: lan, wan or local",
+    default: "lan"
+  }),
+  settings: text({
+    flag: "settings",
+    metavar: "NAME",
+    description: "Protocol variant: shoal, lifeguard or swim",
+    default: "shoal"
+  }),
+  loss: text({ flag: "loss", metavar: "SHARE", description: "Packet loss rate, such as 0.2 or 20%" }),
+  duration: text({ flag: "duration", metavar: "DURATION", description: "Duration for the scenario, see --list" }),
+  count: text({ flag: "count", metavar: "N", description: "Count for the scenario, see --list" }),
+  set: texts({ flag: "set", metavar: "NAME=VALUE", description: "Protocol setting; repeatable" }),
+  plan: text({ flag: "plan", metavar: "FILE", description: "JSON file with a plan to run, such as one from --save" }),
+  plot: text({ flag: "plot", metavar: "FILE", description: "Write a plot to this .svg or .html file" }),
+  save: text({
+    flag: "save",
+    metavar: "DIR",
+    description: "Directory in which to save the minimized plan of a failing seed"
+  }),
+  bytes: toggle("bytes", "Encode and decode every datagram"),
+  fast: toggle("fast", "Skip invariant checks and stop once all members agree"),
+  list: toggle("list", "List the scenarios"),
+  json: toggle("json", "Print JSON")
+}, (flags) => loadAndRun(() => import("../commands/Simulate.ts"), ({ simulate }) => simulate(flags))).pipe(
+  Command.withDescription("Simulate a cluster in virtual time and report how quickly changes spread"),
+  Command.withExamples([
+    { command: "shoal simulate --nodes 100 --runs 100" },
+    { command: "shoal simulate --scenario steady --nodes 100 --loss 20% --duration 10m" }
+  ])
+)
