@@ -14,6 +14,7 @@ import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import { monotonicTime } from "../membership/Alarm.ts"
+import * as Member from "../swim/Member.ts"
 import { copies } from "./AntiEntropy.ts"
 import type { AssetCache } from "./AssetCache.ts"
 import type { Bundles } from "./Bundles.ts"
@@ -74,7 +75,7 @@ interface Parts {
 
 const oldNodes = (view: ClusterView): ReadonlyArray<string> =>
   view.members
-    .filter(({ meta, status }) => (status === "alive" || status === "suspect") && meta !== undefined && !meta.files)
+    .filter(({ meta, status }) => Member.isActive(status) && meta !== undefined && !meta.files)
     .map(({ id }): string => id).sort()
 
 const ready = ({ peers }: Parts): Effect.Effect<void, OldNodes> =>

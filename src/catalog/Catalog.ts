@@ -17,6 +17,7 @@ import { NoMaster } from "../cluster/ClusterError.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
+import * as Member from "../swim/Member.ts"
 import * as Aliases from "./Aliases.ts"
 import type { Assets } from "./Assets.ts"
 import * as Batching from "./Batching.ts"
@@ -275,9 +276,7 @@ const isFollowedAt = (
 const follow = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: string) {
   if (recordsOf(node.ledger, name).length === 0) return []
   const { members, self } = yield* node.peers.view
-  const asked = members.filter(({ id, meta, status }) =>
-    (status === "alive" || status === "suspect") && meta !== undefined && id !== self
-  )
+  const asked = members.filter(({ id, meta, status }) => Member.isActive(status) && meta !== undefined && id !== self)
   const here = Effect.map(Effect.timeoutOption(node.ledger.feed.followed(name), followTimeout), Option.isSome)
   const answers = yield* Effect.all([
     Effect.map(here, (follows) => ({ id: self, follows })),

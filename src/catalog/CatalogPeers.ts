@@ -16,7 +16,7 @@ import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type * as ClusterView from "../cluster/state/ClusterView.ts"
 import * as Discovery from "../membership/Discovery.ts"
 import * as Peers from "../peers/Peers.ts"
-import type { MemberId } from "../swim/Member.ts"
+import * as Member from "../swim/Member.ts"
 import { CatalogRpc } from "./CatalogRpc.ts"
 
 /** A node did not answer: not a member, not reachable, gone or too slow. Fault: the network or the node. State: unknown
@@ -52,11 +52,9 @@ const peerOf = (view: ClusterView.ClusterView, id: string): Peers.Peer | undefin
     : { id, bootId: member.bootId, rpc: rpc.success }
 }
 
-const isActive = (member: ClusterView.MemberView): boolean => member.status === "alive" || member.status === "suspect"
-
 /** The alive and suspect members that take part, but for this node: replicas first, then the rest, the suspects last. One
  * of membership alone has no disk for a copy, and a master that its witnesses lost is not waited for. */
-export const others = (view: ClusterView.ClusterView): ReadonlyArray<MemberId> => {
+export const others = (view: ClusterView.ClusterView): ReadonlyArray<Member.MemberId> => {
   const place = (member: ClusterView.MemberView): number => {
     if (member.status === "suspect") return Number.MAX_SAFE_INTEGER
     if (member.id === view.reign?.id) return -1
@@ -64,7 +62,7 @@ export const others = (view: ClusterView.ClusterView): ReadonlyArray<MemberId> =
     return replica < 0 ? view.replicas.length : replica
   }
   const counts = (member: ClusterView.MemberView): boolean =>
-    isActive(member) && member.meta !== undefined && member.id !== view.self && member.id !== view.lost
+    Member.isActive(member.status) && member.meta !== undefined && member.id !== view.self && member.id !== view.lost
   return view.members.filter(counts).sort((a, b) => place(a) - place(b)).map((member) => member.id)
 }
 

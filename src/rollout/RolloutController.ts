@@ -17,8 +17,10 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Stamp from "../catalog/Stamp.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as Member from "../swim/Member.ts"
 import { Figures } from "../telemetry/stats/CallStats.ts"
 import type * as CanaryAnalysis from "./CanaryAnalysis.ts"
+import * as Reconcile from "./Reconcile.ts"
 import * as RolloutRecord from "./RolloutRecord.ts"
 import * as RolloutState from "./RolloutState.ts"
 
@@ -58,8 +60,6 @@ type Unwritten = Effect.Error<ReturnType<Catalog["Service"]["point"]>>
 const tickEvery = "1 second"
 /** Rollouts that are looked at at once. */
 const breadth = 8
-/** Steps in a row; what goes on after them waits for the next look. */
-const maxSteps = 8
 
 const isName = Schema.is(Manifest.FunctionName)
 
@@ -90,15 +90,7 @@ const make = Effect.gen(function*() {
   /** What every gateway has confirmed last, by function. */
   const applied = new Map<string, string>()
 
-  const numbersOf = Effect.fnUntraced(function*(release: RolloutState.RolloutState) {
-    const [former, next] = RolloutRecord.countsOf(RolloutRecord.stageOf(release))
-    const sums = yield* figures.of([former, next])
-    const countsOf = (name: string): CanaryAnalysis.Counts => {
-      const { errors = 0, total: calls = 0 } = sums.get(name) ?? {}
-      return { calls, errors }
-    }
-    return { former: countsOf(former), next: countsOf(next) }
-  })
+  const numbersOf = (release: RolloutState.RolloutState) => Reconcile.numbersOf(figures, release)
 
   const observe = Effect.fnUntraced(function*(name: string, release: RolloutState.RolloutState) {
     const record = Option.getOrUndefined(yield* catalog.describe(name))
@@ -132,17 +124,17 @@ const make = Effect.gen(function*() {
   )
 
   /** Takes the steps that can be taken now. */
-  const drive = Effect.fnUntraced(function*(name: Manifest.FunctionName) {
-    for (let steps = 0; steps < maxSteps; steps++) {
+  const drive = (name: Manifest.FunctionName) =>
+    Reconcile.run(Effect.gen(function*() {
       const release = Option.getOrUndefined(yield* catalog.value(RolloutRecord.kind, name))
-      if (release === undefined || RolloutState.isOver(release)) return
+      if (release === undefined || RolloutState.isOver(release)) return false
       const { move, observed } = yield* observe(name, release)
       const action = RolloutState.step(release, observed, yield* Clock.currentTimeMillis)
-      if (action._tag === "Wait") return
+      if (action._tag === "Wait") return false
       if (action._tag === "Serve") yield* serve(name, release, action.version, move)
       else yield* Effect.andThen(write(name, release, action.release), report(name, action.release))
-    }
-  })
+      return true
+    }))
 
   const seen = (release: RolloutState.RolloutState): Effect.Effect<Seen> =>
     Effect.map(numbersOf(release), (numbers) => ({ release, numbers }))
@@ -156,7 +148,7 @@ const make = Effect.gen(function*() {
 
   const check = Effect.fnUntraced(function*(name: string) {
     const old = (yield* cluster.view).members.filter(({ meta, status }) =>
-      (status === "alive" || status === "suspect") && meta !== undefined && meta.files !== true
+      Member.isActive(status) && meta !== undefined && meta.files !== true
     ).map(({ id }): string => id)
     if (old.length > 0) {
       const detail = `${

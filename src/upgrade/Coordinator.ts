@@ -8,6 +8,7 @@ import * as Random from "effect/Random"
 import * as Result from "effect/Result"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
+import * as Reconcile from "../rollout/Reconcile.ts"
 import type * as RolloutState from "../rollout/RolloutState.ts"
 import * as Member from "../swim/Member.ts"
 import * as Commands from "./Commands.ts"
@@ -26,8 +27,6 @@ export interface Settings {
 
 /** While a release is under way, and otherwise. */
 const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
-/** Steps in a row; what follows them waits for the next look. */
-const maxSteps = 8
 /** Nodes that can be started in one step. */
 const maxIds = 8
 
@@ -83,8 +82,7 @@ export const orders = Effect.fnUntraced(function*(book: UpgradeStore) {
   })
 
   const turn = Effect.gen(function*() {
-    if ((yield* cluster.view).role !== "master") return
-    for (let steps = 0; steps < maxSteps; steps++) if (!(yield* step)) return
+    if ((yield* cluster.view).role === "master") yield* Reconcile.run(step)
   }).pipe(
     Effect.catch((error) =>
       Effect.annotateLogs(Effect.logDebug("a release of Shoal could not take its next step"), {

@@ -2,8 +2,10 @@
  *
  * Boundary: nothing is decided here. A node that is started is followed until it serves or was given up. */
 import * as Clock from "effect/Clock"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
+import * as Schedule from "effect/Schedule"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Commands from "./Commands.ts"
 import { Infrastructure, type InfrastructureError } from "./Infrastructure.ts"
@@ -18,9 +20,15 @@ import * as Upkeep from "./Upkeep.ts"
 const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
 /** Between two looks at a node that was started. */
 const followEvery = "1 second"
-/** After which a program that could not be fetched is asked for again; each time twice as long. */
-const fetchAgainMs = 1000
-const maxFetches = 7
+/** Exponential backoff that also honors the source's `Retry-After`, up to one minute. */
+const fetchBackoff = Schedule.exponential("1 second").pipe(
+  Schedule.setInputType<SourceError>(),
+  Schedule.modifyDelay(({ duration, input }) =>
+    Effect.succeed(Duration.max(duration, Duration.millis(Math.min(input.waitMs ?? 0, 60_000))))
+  )
+)
+
+const isTransient = ({ reason }: SourceError): boolean => reason === "unreachable" || reason === "rate-limited"
 
 /** Brings the program here: a source that is out of reach for a moment is asked again. */
 const fetched = Effect.gen(function*() {
@@ -36,16 +44,11 @@ const fetched = Effect.gen(function*() {
         })
       )
     }
-    const attempt = (failures: number): ReturnType<typeof source.install> =>
-      Effect.catch(source.install(program), (error) => {
-        const isPassing = error.reason === "unreachable" || error.reason === "rate-limited"
-        if (!isPassing || failures >= maxFetches) return Effect.fail(error)
-        const pause = Math.max(fetchAgainMs * 2 ** failures, Math.min(error.waitMs ?? 0, 60_000))
-        return Effect.andThen(Effect.sleep(pause), Effect.suspend(() => attempt(failures + 1)))
-      })
+    const install = Effect.suspend(() => source.install(program))
     // A machine added later may have this version installed, while the source no longer offers it.
-    const isInstalledHere = own.installed.program.version === program.version
-    return isInstalledHere ? Effect.orElseSucceed(source.install(program), () => own.installed) : attempt(0)
+    return own.installed.program.version === program.version
+      ? Effect.orElseSucceed(install, () => own.installed)
+      : Effect.retry(install, { schedule: fetchBackoff, times: 7, while: isTransient })
   }
 })
 
@@ -60,10 +63,10 @@ const tell = (book: UpgradeStore, id: string, state: Upgrade.Launch["state"], de
 
 /** Until it is written down: whoever reads that it is asked for begins again. */
 const tellFailure = (book: UpgradeStore, id: string, detail: string): Effect.Effect<void> =>
-  Effect.catch(Effect.asVoid(tell(book, id, "failed", detail)), (error) =>
-    error === "known"
-      ? Effect.void
-      : Effect.andThen(Effect.sleep(followEvery), Effect.suspend(() => tellFailure(book, id, detail))))
+  tell(book, id, "failed", detail).pipe(
+    Effect.retry({ schedule: Schedule.spaced(followEvery), while: (error) => error !== "known" }),
+    Effect.ignore
+  )
 
 /** Starts a node and follows it. */
 const starts = Effect.fnUntraced(function*(book: UpgradeStore) {

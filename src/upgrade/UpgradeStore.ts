@@ -10,7 +10,8 @@ import * as Result from "effect/Result"
 import { Catalog } from "../catalog/Catalog.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
-import * as RolloutRecord from "../rollout/RolloutRecord.ts"
+import * as Reconcile from "../rollout/Reconcile.ts"
+import * as Member from "../swim/Member.ts"
 import { Figures } from "../telemetry/stats/CallStats.ts"
 import { LocalNode } from "./LocalNode.ts"
 import * as Metrics from "./Metrics.ts"
@@ -80,7 +81,7 @@ export const make = Effect.gen(function*() {
       cluster.view,
       ({ members }) =>
         members.flatMap(({ bootId, id, meta, status }): ReadonlyArray<Replacement.Node> =>
-          meta === undefined || (status !== "alive" && status !== "suspect") ? [] : [{
+          meta === undefined || !Member.isActive(status) ? [] : [{
             name: id,
             run: bootId,
             version: meta.release,
@@ -90,16 +91,8 @@ export const make = Effect.gen(function*() {
         )
     ),
     /** Calls and errors on the present share. */
-    numbersOf: Effect.fnUntraced(function*({ upgrade }: UpgradeRecord.UpgradeRecord) {
-      if (upgrade === undefined) return CanaryAnalysis.none
-      const [former, next] = RolloutRecord.countsOf(RolloutRecord.stageOf(upgrade.release))
-      const sums = yield* figures.of([former, next])
-      const countsOf = (name: string): CanaryAnalysis.Counts => {
-        const { errors = 0, total: calls = 0 } = sums.get(name) ?? {}
-        return { calls, errors }
-      }
-      return { former: countsOf(former), next: countsOf(next) }
-    }),
+    numbersOf: ({ upgrade }: UpgradeRecord.UpgradeRecord) =>
+      upgrade === undefined ? Effect.succeed(CanaryAnalysis.none) : Reconcile.numbersOf(figures, upgrade.release),
     /** Whether a node of this version answers at this moment. */
     answers: Effect.fnUntraced(function*(version: string) {
       const { members, self } = yield* cluster.view

@@ -2,12 +2,14 @@
  *
  * Job: bounded in size and time; what does not answer, or asks to be left alone for a moment, is asked again after a pause that grows.
  * Boundary: what an answer means is for each infrastructure. Each request here may be repeated. */
+import * as NodeStream from "@effect/platform-node/NodeStream"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import type * as Http from "node:http"
 import * as Https from "node:https"
+import * as HttpBody from "../../os/HttpBody.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import { InfrastructureError } from "../Infrastructure.ts"
@@ -47,7 +49,7 @@ const exchange = async (
   { headers, isSecure, options }: Server,
   { body, headers: more, method, path, type = "application/json" }: Request,
   signal: AbortSignal
-): Promise<Answer> => {
+): Promise<Http.IncomingMessage> => {
   const content = body === undefined ? undefined : JSON.stringify(body)
   const all = {
     ...await headers(),
@@ -56,19 +58,8 @@ const exchange = async (
   }
   return new Promise((resolve, reject) => {
     const module = isSecure ? Https : NodeHttp
-    const asked = module.request({ ...options, path, method, headers: all, signal, agent: false }, (response) => {
-      const parts: Array<Buffer> = []
-      let size = 0
-      response.on("data", (part: Buffer) => {
-        size += part.length
-        parts.push(part)
-        if (size > maxBytes) response.destroy(new Error(`it sends more than ${maxBytes / 1024 / 1024} MB`))
-      })
-      response.on("error", reject)
-      response.on("end", () => resolve({ status: response.statusCode ?? 0, bytes: Buffer.concat(parts) }))
-    })
-    asked.on("error", reject)
-    asked.end(content)
+    module.request({ ...options, path, method, headers: all, signal, agent: false }, resolve)
+      .on("error", reject).end(content)
   })
 }
 
@@ -86,12 +77,15 @@ export const make = (server: Server): Ask => {
   const { name, remedy } = server
   const unreachable = (why: string) =>
     new InfrastructureError({ reason: "unreachable", message: `${name} ${why}: ${remedy}` })
+  const failed = (cause: unknown) =>
+    unreachable(`cannot be reached (${SystemError.codeOf(cause) ?? (cause instanceof Error ? cause.message : "")})`)
+  const tooLarge = () => unreachable(`sent more than ${maxBytes / 1024 / 1024} MB`)
   const once = (request: Request) => {
     const within = request.within ?? "30 seconds"
-    return Effect.tryPromise({
-      try: (signal) => exchange(server, request, signal),
-      catch: (cause) =>
-        unreachable(`cannot be reached (${SystemError.codeOf(cause) ?? (cause instanceof Error ? cause.message : "")})`)
+    return Effect.gen(function*() {
+      const response = yield* Effect.tryPromise({ try: (signal) => exchange(server, request, signal), catch: failed })
+      const body = NodeStream.fromReadable({ evaluate: () => response, onError: failed })
+      return { status: response.statusCode ?? 0, bytes: yield* HttpBody.read(body, { maxBytes, tooLarge }) }
     }).pipe(
       Effect.filterOrFail(
         ({ status }) => status !== 429 && status < 500,
