@@ -130,7 +130,7 @@ const promote = Effect.fnUntraced(function*({ ledger, peers }: Parts, change: Ca
   }
   const { reign } = yield* peers.view
   if (reign !== undefined && isUnderWay(stamp, reign)) return false
-  yield* Effect.logInfo("a change of an earlier reign takes effect").pipe(
+  yield* Effect.logInfo("committing a change prepared by a previous master").pipe(
     Effect.annotateLogs({ function: change.name, epoch: stamp.epoch, sequence: stamp.sequence, master: stamp.master })
   )
   yield* Metric.update(CatalogMetrics.promoted, 1)
@@ -297,13 +297,13 @@ export const make = (parts: Parts): AntiEntropy => {
     // A new node that can see its cluster must not pass for a replacement before it has the data.
     while (!compared && parts.repair.isNew && CatalogPeers.others(yield* peers.view).length > 0) yield* pause
     if (compared) return
-    yield* Effect.logWarning("no other member has answered; serving the functions that this node has")
+    yield* Effect.logWarning("no other member responded; serving functions from the local catalog")
     ledger.feed.complete()
   })
   const supervised = <A>(name: string, loop: Effect.Effect<A>): Effect.Effect<never> =>
     loop.pipe(
       Effect.tapCause((cause) =>
-        Effect.logError("a loop of the catalog failed", cause).pipe(Effect.annotateLogs({ name }))
+        Effect.logError("catalog background task failed", cause).pipe(Effect.annotateLogs({ name }))
       ),
       Effect.ignoreCause,
       Effect.andThen(Effect.sleep(intervalMs)),

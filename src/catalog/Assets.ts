@@ -41,8 +41,8 @@ const maxLaidOut = 8 * 1024 * 1024 * 1024
  * release. State: unchanged. Retry: when that is done. */
 export class OldNodes extends Schema.TaggedError<OldNodes>()("OldNodes", { nodes: Schema.Array(Schema.String) }) {
   override get message(): string {
-    return `${this.nodes.join(", ")} cannot run functions with files beside their code: ` +
-      "install the release of the other nodes there, then deploy again"
+    return `${this.nodes.join(", ")} cannot run functions that have assets: ` +
+      "upgrade Shoal there to match the other nodes, then deploy again"
   }
 }
 
@@ -125,13 +125,13 @@ const platformProblem = ({ folders }: Parts, { platforms }: AssetIndex.Index, no
   platforms === undefined || folders === undefined || platforms.includes(folders.platform)
     ? undefined
     : `the function has native add-ons for ${
-      platforms.join(", ") || "no machine"
+      platforms.join(", ") || "no common platform"
     }, and ${node} is ${folders.platform}: ` +
-      "install its packages for that machine (npm install --os --cpu --libc), then deploy again"
+      "install its packages for that platform (npm install --os --cpu --libc), then deploy again"
 
 const admit = Effect.fnUntraced(function*(parts: Parts, name: string, bundle: Uint8Array) {
   const index = AssetIndex.decode(bundle)
-  if (Result.isFailure(index)) return yield* new Invalid({ detail: `the files of ${name}: ${index.failure}` })
+  if (Result.isFailure(index)) return yield* new Invalid({ detail: `invalid assets for ${name}: ${index.failure}` })
   if (index.success === undefined) return
   yield* Effect.mapError(ready(parts), ({ message }) => new Invalid({ detail: message }))
   const { self } = yield* parts.peers.view
@@ -142,7 +142,9 @@ const admit = Effect.fnUntraced(function*(parts: Parts, name: string, bundle: Ui
     concurrency: breadth,
     discard: true
   })
-    .pipe(Effect.mapError(() => new Invalid({ detail: `send the files of ${name} first: PUT /system/files/SHA256` })))
+    .pipe(
+      Effect.mapError(() => new Invalid({ detail: `upload the assets of ${name} first: PUT /system/files/SHA256` }))
+    )
   yield* replicate(parts, name, digests)
 })
 
@@ -164,14 +166,14 @@ class LaidOut {
     // it was damaged, and is set aside now
     yield* bundles.parts.ensure(digest)
     const again = yield* bundles.parts.shelf.read(digest)
-    return Option.isSome(again) ? again.value : yield* new NoCopy({ detail: "a part of the files cannot be read" })
+    return Option.isSome(again) ? again.value : yield* new NoCopy({ detail: "cannot read an asset part" })
   })
 
   readonly open = Effect.fnUntraced({ self: this }, function*(this: LaidOut, bundle: string) {
     const { bundles, folders, peers } = this.parts
     const index = yield* bundles.index(bundle)
     if (index === undefined) return undefined
-    if (folders === undefined) return yield* new NoCopy({ detail: "this node has no folder for files of functions" })
+    if (folders === undefined) return yield* new NoCopy({ detail: "this node has no directory for function assets" })
     const problem = platformProblem(this.parts, index, (yield* peers.view).self)
     if (problem !== undefined) return yield* new NoCopy({ detail: problem })
     yield* this.one.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
@@ -182,7 +184,7 @@ class LaidOut {
       if (this.bytes + bytes > maxLaidOut) yield* this.clear(now)
       if (this.bytes + bytes > maxLaidOut) {
         return yield* new NoCopy({
-          detail: `the files of running functions have ${maxLaidOut} bytes, the most there can be`
+          detail: `the assets of running functions would exceed this node's limit of ${maxLaidOut} bytes`
         })
       }
       yield* Effect.catchTag(
@@ -201,7 +203,7 @@ class LaidOut {
     if (folders === undefined || index === undefined || !this.used.has(bundle)) return false
     return yield* this.one.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
       if (yield* folders.isWhole(bundle, index, this.read)) return false
-      yield* Effect.logWarning("the files of a function were changed; laying them out anew").pipe(
+      yield* Effect.logWarning("function assets were modified on disk; extracting them again").pipe(
         Effect.annotateLogs({ folder: folders.location(bundle, "") })
       )
       yield* this.remove(bundle)
@@ -260,7 +262,8 @@ export const make = (parts: Parts): Assets => {
       digests.every((digest) => shelf.seen.has(digest)) || waiting(parts) < maxWaiting
         ? Effect.void
         : new NoCopy({
-          detail: `${maxWaiting} files wait for a deploy, the most there can be; they go after 10 minutes`
+          detail:
+            `too many uploads are waiting for a deploy (limit ${maxWaiting}); unused uploads expire after 10 minutes`
         })
     )
   return {

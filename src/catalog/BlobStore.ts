@@ -72,10 +72,10 @@ const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {
     ))
   const bytes = join(pieces)
   if ((yield* digests.digestHex(Digest.sha256, bytes)) === digest) return bytes
-  yield* Effect.logWarning("a peer sent other bytes than the bundle asked for").pipe(
+  yield* Effect.logWarning("bundle from a peer failed its checksum").pipe(
     Effect.annotateLogs({ peer: id, digest })
   )
-  return yield* new NoCopy({ detail: `${id} sent other bytes` })
+  return yield* new NoCopy({ detail: `${id} sent a corrupt bundle` })
 })
 
 /** Asks one node after another. */
@@ -98,7 +98,9 @@ const fetch = Effect.fnUntraced(function*(digest: string, holder: string | undef
     return yield* new NoCopy({ detail: `cannot fetch the bundle from ${silent.join(", ")}`, transient: true })
   }
   return yield* new NoCopy({
-    detail: asked.length === 0 ? "no other node to ask for the bundle" : `none of ${asked.join(", ")} has the bundle`
+    detail: asked.length === 0
+      ? "there is no other node to fetch the bundle from"
+      : `none of ${asked.join(", ")} has the bundle`
   })
 })
 
@@ -192,11 +194,11 @@ export class BlobStore {
       const isNews = this.seen.delete(digest) || (Result.isFailure(read) && !this.lost.has(digest))
       if (isNews || Option.isSome(bytes)) this.lost.add(digest)
       this.spared.delete(digest)
-      if (Option.isSome(bytes)) yield* setAside(home, path, "not what its name says")
+      if (Option.isSome(bytes)) yield* setAside(home, path, "checksum mismatch")
       else if (isNews) {
-        yield* Effect.logWarning("a file of a function cannot be read").pipe(Effect.annotateLogs({
+        yield* Effect.logWarning("cannot read a bundle or asset file").pipe(Effect.annotateLogs({
           file: home.location(path),
-          cause: Result.isFailure(read) ? read.failure.message : "the file is gone"
+          cause: Result.isFailure(read) ? read.failure.message : "the file is missing"
         }))
       }
       return Option.none()
@@ -362,7 +364,7 @@ export const stock = Effect.fnUntraced(function*(shelf: BlobStore) {
     timeToLive: (exit) => Exit.isSuccess(exit) ? 0 : "200 millis"
   })
   const ensure: Stock["ensure"] = Effect.fnUntraced(function*(digest, holder) {
-    if (!isDigest(digest)) return yield* new NoCopy({ detail: "not a digest" })
+    if (!isDigest(digest)) return yield* new NoCopy({ detail: "invalid SHA-256 digest" })
     const now = yield* monotonicTime
     shelf.use(digest)
     const isKnown = holder === undefined

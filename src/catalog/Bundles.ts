@@ -73,7 +73,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
   })
   const read = Effect.fnUntraced(function*(digest: string) {
     const bytes = yield* (seen.has(digest) ? whole : parts).shelf.read(digest)
-    return Option.isSome(bytes) ? bytes.value : yield* new NoCopy({ detail: "no such bundle here" })
+    return Option.isSome(bytes) ? bytes.value : yield* new NoCopy({ detail: "this node does not have the bundle" })
   })
   const bundles: Bundles = {
     holds: (digest) => whole.shelf.holds(digest) && partsOf(digest).every((part) => parts.shelf.holds(part)),

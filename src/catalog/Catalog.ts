@@ -330,7 +330,7 @@ const update = Effect.fnUntraced(function*<A, E>(
     const value = valueIn(kind, record)
     if (!("changed" in written) && Option.isSome(value)) return value.value
   }
-  return yield* new NotDurable({ name, copies: 0, needed: 1, detail: "others change it all the time" })
+  return yield* new NotDurable({ name, copies: 0, needed: 1, detail: "too many concurrent updates; try again" })
 })
 
 const stage = Effect.fnUntraced(function*(
@@ -343,7 +343,9 @@ const stage = Effect.fnUntraced(function*(
     Effect.mapError((error) => new Invalid({ detail: error.message }))
   )
   if (bundle.length === 0 || bundle.length > Manifest.maxBundleBytes) {
-    return yield* new Invalid({ detail: `the bundle has ${bundle.length} bytes, not 1 to ${Manifest.maxBundleBytes}` })
+    return yield* new Invalid({
+      detail: `the bundle must be 1 to ${Manifest.maxBundleBytes} bytes, but is ${bundle.length}`
+    })
   }
   const digest = yield* Effect.mapError(
     node.bundles.put(bundle),

@@ -4,11 +4,11 @@
 import * as Metric from "effect/Metric"
 
 export const functions = Metric.gauge("shoal_catalog_functions", {
-  description: "Functions that can be called, as this node knows them"
+  description: "Callable functions in this node's catalog"
 })
 
 export const prepared = Metric.gauge("shoal_catalog_prepared", {
-  description: "Changes on this node's disk whose end is not known"
+  description: "Prepared catalog changes on this node that are waiting to be committed or aborted"
 })
 
 export const underReplicated = Metric.gauge("shoal_catalog_under_replicated_versions", {
@@ -21,7 +21,7 @@ export const unavailable = Metric.gauge("shoal_catalog_unavailable_versions", {
 
 /** Changes this node wrote as master, by outcome: durable, not-durable. */
 export const writes = Metric.counter("shoal_catalog_writes_total", {
-  description: "Changes of the catalog this node wrote as master",
+  description: "Catalog writes by this node as master",
   incremental: true
 })
 
@@ -31,30 +31,30 @@ export const conflicts = Metric.counter("shoal_catalog_conflicts_total", {
 })
 
 export const promoted = Metric.counter("shoal_catalog_promoted_total", {
-  description: "Changes of an earlier reign that this node took to their end",
+  description: "Changes prepared by a previous master and committed by this node",
   incremental: true
 })
 
 /** Records that came by comparing digests, not by a push. */
 export const pulled = Metric.counter("shoal_catalog_pulled_total", {
-  description: "Records pulled because a digest differed",
+  description: "Catalog records pulled from peers during anti-entropy",
   incremental: true
 })
 
 /** Bundles fetched from peers, by outcome: ok, failed. */
 export const fetches = Metric.counter("shoal_catalog_fetches_total", {
-  description: "Bundles asked of a peer",
+  description: "Attempts to fetch a bundle from a peer",
   incremental: true
 })
 
 export const setAside = Metric.counter("shoal_catalog_set_aside_total", {
-  description: "Files found torn or altered",
+  description: "Corrupt catalog files detected",
   incremental: true
 })
 
 /** By whoever sent them; they would win over every later write. */
 export const refused = Metric.counter("shoal_catalog_refused_total", {
-  description: "Records refused because a stamp in them is out of range",
+  description: "Catalog records rejected because of an out-of-range stamp",
   incremental: true
 })
 

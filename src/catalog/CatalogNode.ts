@@ -57,7 +57,7 @@ const open = Effect.gen(function*() {
   const ledger = yield* RecordStore.open(store, new Map((yield* Kinds).map((kind) => [kind.name, kind])))
   const bundles = yield* Bundles.make(store, yield* Spare)
   yield* cluster.observeEpoch(ledger.epoch)
-  yield* Effect.logInfo("the catalog was opened").pipe(
+  yield* Effect.logInfo("catalog loaded").pipe(
     Effect.annotateLogs({ functions: ledger.state.visible, prepared: ledger.pending.length })
   )
   const repair = new Repair({ peers, ledger, bundles })

@@ -82,13 +82,13 @@ export const layer: Layer.Layer<CatalogPeers, never, ClusterManager | Peers.Peer
       const unreachable = (detail: string) => new Unreachable({ id, detail })
       const asked = Effect.gen(function*() {
         const peer = peerOf(yield* cluster.view, id)
-        if (peer === undefined) return yield* unreachable("not a member with an address")
+        if (peer === undefined) return yield* unreachable("not a cluster member, or has no RPC address")
         const client = yield* Effect.mapError(clients(peer), (error) => unreachable(error.detail))
         return yield* use(client)
       })
       return asked.pipe(
         Effect.scoped,
-        Effect.timeoutOrElse({ duration: within, orElse: () => unreachable("no answer in time") }),
+        Effect.timeoutOrElse({ duration: within, orElse: () => unreachable("the request timed out") }),
         Effect.catchCause((cause): Effect.Effect<never, Exclude<E, RpcClientError> | Unreachable> => {
           const error = Cause.findErrorOption(cause)
           if (Option.isNone(error)) return unreachable(Cause.pretty(cause).slice(0, 200))

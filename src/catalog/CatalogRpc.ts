@@ -36,7 +36,7 @@ export class NotDurable extends Schema.TaggedError<NotDurable>()("NotDurable", {
   detail: Schema.String
 }) {
   override get message(): string {
-    return `${this.name} is on ${this.copies} of the ${this.needed} disks it needs: ${this.detail}`
+    return `${this.name} was stored on only ${this.copies} of the ${this.needed} required disks: ${this.detail}`
   }
 }
 

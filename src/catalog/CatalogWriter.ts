@@ -168,7 +168,7 @@ const replicate = Effect.fnUntraced(function*(parts: Parts, change: Change, miss
 
 const detailOf = (error: { readonly _tag: string; readonly detail?: string }): string => {
   if (error.detail !== undefined) return error.detail
-  return error._tag === "LowerReign" ? "obeys a higher reign" : error._tag
+  return error._tag === "LowerReign" ? "follows a newer master" : error._tag
 }
 
 /** Marks the change as failed, on disk before the caller hears of it, and tells the others. A caller whose master lost
@@ -181,7 +181,7 @@ const abort = Effect.fnUntraced(function*(parts: Parts, { record, reign }: Chang
     yield* parts.ledger.merge(mark)
     yield* Effect.forkIn(parts.sync.spread([mark]), parts.scope)
   }
-  yield* Effect.logWarning("a change of the catalog was not durable").pipe(
+  yield* Effect.logWarning("catalog write failed to reach enough disks").pipe(
     Effect.annotateLogs({
       function: record.name,
       copies: failure.copies,
@@ -219,7 +219,7 @@ const write = Effect.fnUntraced(function*(parts: Parts, change: Change) {
           : new GivesWay({ to, id: CatalogState.idOf(record), failure: error })
     )
   }
-  if (!prepared.success) return yield* abort(parts, change, failure(made, "too many changes are under way"))
+  if (!prepared.success) return yield* abort(parts, change, failure(made, "too many writes are in progress"))
   if (made + 1 < needed) return yield* abort(parts, change, failure(made + 1, reasons.join("; ") || "too few nodes"))
   const still = yield* cluster.mastership
   if (!Reign.equals(still, reign)) return yield* new NotMaster({ reign: still })
@@ -268,7 +268,9 @@ const checkRoom = ({ ledger }: Parts, name: string): Effect.Effect<void, Invalid
   const record = ledger.get(name)
   return (record !== undefined && CatalogState.isVisible(record)) || ledger.state.visible < maxFunctions
     ? Effect.void
-    : Effect.fail(new Invalid({ detail: `the catalog has ${maxFunctions} functions, the most it can have` }))
+    : Effect.fail(
+      new Invalid({ detail: `the cluster has reached its limit of ${maxFunctions} functions: remove one first` })
+    )
 }
 
 const manifestOf = Effect.fnUntraced(function*({ digests, ledger }: Parts, draft: Manifest.Draft) {
@@ -286,11 +288,13 @@ const deploy = Effect.fnUntraced(function*(parts: Parts, options: Parameters<Cat
   yield* checkRoom(parts, draft.name)
   const last = CatalogState.current(before, alias)?.stamp
   if (options.over !== undefined && (last === undefined || !Stamp.isSameWrite(last, options.over))) {
-    return yield* new Invalid({ detail: `${draft.name}:${alias} points to another version meanwhile` })
+    return yield* new Invalid({ detail: `${draft.name}:${alias} was moved to another version by a concurrent write` })
   }
   const aliases = Object.keys(before.aliases)
   if (!aliases.includes(alias) && aliases.length >= CatalogState.maxAliases) {
-    return yield* new Invalid({ detail: `${draft.name} has ${CatalogState.maxAliases} aliases, the most it can have` })
+    return yield* new Invalid({
+      detail: `${draft.name} has reached its limit of ${CatalogState.maxAliases} aliases: reuse an existing one`
+    })
   }
   const { self } = yield* parts.peers.view
   const kept = yield* Effect.result(bundles.ensure(draft.bundle, holder))
@@ -369,7 +373,7 @@ const givingWay = ({ cluster, ledger, peers, sync }: Parts) => {
   const one = Semaphore.makeUnsafe(1)
   const handOver = Effect.fnUntraced(function*({ failure, id, to }: GivesWay) {
     if (Result.isSuccess(yield* Effect.result(cluster.mastership))) {
-      yield* Effect.logWarning("disk refuses writes; handing over to a master that has room").pipe(
+      yield* Effect.logWarning("cannot write to disk; handing over the master role to another node").pipe(
         Effect.annotateLogs({ to, cause: failure.detail })
       )
       // The next master would finish what it holds prepared, unless it knows that this has failed.

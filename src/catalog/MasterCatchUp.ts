@@ -133,7 +133,7 @@ export const make = <E>(options: Options<E>): MasterCatchUp => {
   const run = (round: Round) =>
     gather(options, round).pipe(
       Effect.tap(({ asked, heard }) =>
-        Effect.logInfo("the catalog is complete for this reign").pipe(
+        Effect.logInfo("new master finished syncing the catalog").pipe(
           Effect.annotateLogs({ epoch: round.reign.epoch, asked, answered: heard.size })
         )
       ),

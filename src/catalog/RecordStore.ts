@@ -46,7 +46,7 @@ const isRecord = Schema.is(CatalogState.CatalogRecord)
 
 const toFile = (record: CatalogState.CatalogRecord): Uint8Array => {
   const exit = encode(record)
-  if (Exit.isFailure(exit)) throw new TypeError("a record of the catalog has no text")
+  if (Exit.isFailure(exit)) throw new TypeError("cannot encode a catalog record")
   return seal(new TextEncoder().encode(exit.value))
 }
 
@@ -70,10 +70,10 @@ export const setAside = Effect.fnUntraced(function*(store: Store["Service"], pat
   const moved = yield* Effect.result(store.move(path, to))
   yield* Metric.update(CatalogMetrics.setAside, 1)
   yield* Result.isSuccess(moved)
-    ? Effect.logWarning("a file of the catalog was set aside").pipe(
+    ? Effect.logWarning("corrupt catalog file was set aside").pipe(
       Effect.annotateLogs({ file: store.location(path), aside: store.location(to), reason })
     )
-    : Effect.logError("a file of the catalog is damaged and could not be set aside").pipe(
+    : Effect.logError("cannot set aside a corrupt catalog file").pipe(
       Effect.annotateLogs({ file: store.location(path), reason, cause: moved.failure.message })
     )
 })
@@ -148,7 +148,7 @@ export class RecordStore {
       if (Result.isFailure(read)) return read.failure
       const record = Option.isNone(read.success) ? undefined : fromFile(read.success.value)
       if (record === undefined || !CatalogState.isValid(record)) {
-        return setAside(this.store, path, record === undefined ? "torn or altered" : "a stamp is out of range")
+        return setAside(this.store, path, record === undefined ? "truncated or modified" : "a stamp is out of range")
       }
       use(record, path)
       return Effect.void

@@ -26,11 +26,11 @@ export class NoVersion extends Schema.TaggedError<NoVersion>()("NoVersion", {
   fitting: Schema.Finite
 }) {
   override get message(): string {
-    const list = `\`shoal versions ${this.name}\` lists what is kept`
-    if (this.wanted === undefined) return `${this.name} has no version before this one: name one, ${list}`
+    const list = `\`shoal versions ${this.name}\` lists the retained versions`
+    if (this.wanted === undefined) return `${this.name} has no previous version, so specify one: ${list}`
     return this.fitting === 0
       ? `${this.name} has no version ${this.wanted}: ${list}`
-      : `${this.fitting} versions of ${this.name} begin with ${this.wanted}: give more of it, ${list}`
+      : `${this.fitting} versions of ${this.name} start with ${this.wanted}, so use a longer prefix: ${list}`
   }
 }
 
@@ -100,7 +100,7 @@ export const rollback = Effect.fn("Rollback.rollback")(function*(options: {
         () => publish
       )
     )
-    yield* Effect.logInfo("a function returned to an earlier version").pipe(
+    yield* Effect.logInfo("a function was rolled back").pipe(
       Effect.annotateLogs({ function: name, version: manifest.version, former })
     )
   }

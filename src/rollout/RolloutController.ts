@@ -66,7 +66,7 @@ const isName = Schema.is(Manifest.FunctionName)
 const noRollout = (name: string): RolloutRefused =>
   new RolloutRefused({
     reason: "no-rollout",
-    detail: `${name.slice(0, 100)} is not being released in steps: begin with \`shoal deploy --share 10%\``
+    detail: `${name.slice(0, 100)} has no rollout in progress: start one with \`shoal deploy --share 10%\``
   })
 
 /** Records an abort in the rollout alias, where it cancels an automatic promotion on the other side of a partition. */
@@ -111,7 +111,7 @@ const make = Effect.gen(function*() {
     catalog.update(RolloutRecord.kind, name, (now) =>
       now?.serial === before.serial && now.revision === before.revision
         ? Result.succeed(after)
-        : Result.fail(new RolloutRefused({ reason: "decided", detail: "somebody else has changed the rollout" })))
+        : Result.fail(new RolloutRefused({ reason: "decided", detail: "the rollout was modified concurrently" })))
 
   /** Unless the live version was moved by somebody else than `over` meanwhile: who returns to the former version has the last word. */
   const serve = Effect.fnUntraced(
@@ -153,7 +153,7 @@ const make = Effect.gen(function*() {
     if (old.length > 0) {
       const detail = `${
         old.sort().join(", ")
-      } cannot divide calls between versions: install the release of the others there`
+      } cannot split traffic between versions: upgrade Shoal there to match the other nodes`
       return yield* new RolloutRefused({ reason: "not-ready", detail })
     }
     yield* catalog.refresh
@@ -170,12 +170,12 @@ const make = Effect.gen(function*() {
       running,
       ([name]) =>
         Effect.catch(drive(name), (error) =>
-          Effect.logDebug("a rollout could not take its next step").pipe(
+          Effect.logDebug("rollout step failed; retrying").pipe(
             Effect.annotateLogs({ function: name, cause: error.message })
           )),
       { concurrency: breadth, discard: true }
     )
-  }).pipe(Effect.catchCause((cause) => Effect.logError("looking at the rollouts failed", cause)))
+  }).pipe(Effect.catchCause((cause) => Effect.logError("failed to reconcile rollouts", cause)))
   yield* Effect.forkScoped(Effect.forever(Effect.andThen(Effect.sleep(tickEvery), master)))
 
   return RolloutController.of({
@@ -237,7 +237,8 @@ const make = Effect.gen(function*() {
 const isRunning = (name: string): RolloutRefused =>
   new RolloutRefused({
     reason: "running",
-    detail: `${name} is being released already: end that with \`shoal rollout ${name} promote\` or \`abort\` first`
+    detail:
+      `${name} already has a rollout in progress: finish it with \`shoal rollout ${name} promote\` or \`abort\` first`
   })
 
 /** One line for each step. */

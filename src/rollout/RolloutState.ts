@@ -23,7 +23,9 @@ const Share = Schema.Finite.check(
 
 const Millis = Schema.Finite.check(
   Schema.makeFilter((ms: number) =>
-    Number.isSafeInteger(ms) && ms >= 0 && ms <= 31 * 86_400_000 ? undefined : "expected milliseconds, 31 days at most"
+    Number.isSafeInteger(ms) && ms >= 0 && ms <= 31 * 86_400_000
+      ? undefined
+      : "expected a duration of at most 31 days, in milliseconds"
   )
 )
 
@@ -35,7 +37,7 @@ export const Plan = Schema.Struct({
       shares.length > 0 && shares.length <= maxShares &&
         shares.every((share, i) => i === 0 || share > (shares[i - 1] ?? 0))
         ? undefined
-        : `expected 1 to ${maxShares} shares, each above the one before`
+        : `expected 1 to ${maxShares} shares in increasing order`
     )
   ),
   /** the least time on each share */
@@ -214,7 +216,7 @@ const toShare = (release: RolloutState, share: number, now: number): Result.Resu
   const { plan, stage } = release
   const present = shareOf(release)
   if (share <= present) {
-    return Result.fail(`it has ${present / 100}% already: a share only grows, or is given up by abort`)
+    return Result.fail(`the canary already receives ${present / 100}% of calls: choose a higher share, or abort`)
   }
   const shares = [
     ...plan.shares.slice(0, stage + 1),
@@ -222,7 +224,7 @@ const toShare = (release: RolloutState, share: number, now: number): Result.Resu
     ...plan.shares.slice(stage + 1).filter((one) => one > share)
   ]
   return shares.length > maxShares
-    ? Result.fail(`it has had ${maxShares} shares, the most there can be`)
+    ? Result.fail(`a rollout can have at most ${maxShares} steps`)
     : Result.succeed({ phase: "growing", plan: { ...plan, shares }, stage: stage + 1, since: now })
 }
 
@@ -243,7 +245,7 @@ const commanded = (
     case "resume":
       return phase === "paused"
         ? Result.succeed({ phase: "growing", since: now, ...more })
-        : Result.fail("it is not paused")
+        : Result.fail("cannot resume because it is not paused")
     case "promote": {
       const verdict: Verdict = { outcome: "promoted", reason: "by-hand", at: now, numbers }
       const { share } = command
@@ -263,7 +265,7 @@ export const tell = (
 ): Result.Result<RolloutState, string> => {
   const { phase, verdict } = release
   if (phase !== "growing" && phase !== "paused") {
-    return Result.fail(`it is decided already: ${verdict?.outcome ?? phase}`)
+    return Result.fail(`the outcome is already decided: ${verdict?.outcome ?? phase}`)
   }
   return Result.map(commanded(release, command, now, numbers), (change) => changed(release, change))
 }

@@ -50,7 +50,7 @@ const refused = (reason: Refused["reason"], detail: string): Result.Result<never
 export const isRunning = ({ upgrade }: UpgradeRecord.UpgradeRecord): boolean =>
   upgrade !== undefined && !RolloutState.isOver(upgrade.release)
 
-const nothing = "no release of Shoal is under way or was found"
+const nothing = "no upgrade is in progress"
 
 const maxEarlier = 16
 
@@ -74,7 +74,7 @@ export const begin = (
     steps: [],
     final: false
   }
-  return { ...rest, upgrade: Upgrade.noted(upgrade, at, `release of ${program.version} begins, from ${running}`) }
+  return { ...rest, upgrade: Upgrade.noted(upgrade, at, `upgrading from ${running} to ${program.version}`) }
 }
 
 /** For one node to be replaced, beside what the plan allows. */
@@ -119,9 +119,11 @@ const reversed = (
     steps,
     final: false
   }
-  const text = failure === undefined ? `back to ${from}, as a person asked` : `back to ${from}: ${failure}`
+  const text = failure === undefined
+    ? `rolling back to ${from} at an operator's request`
+    : `rolling back to ${from}: ${failure}`
   const after = { ...platform, upgrade: Upgrade.noted(next, at, text) }
-  return given(after, program, at, failure ?? "a person asked for the way back")
+  return given(after, program, at, failure ?? "an operator requested a rollback")
 }
 
 /** Rolls back a promoted release that kept crashing on a node. Fails with `settled` if there is nothing to roll back, and with `unknown`
@@ -142,9 +144,9 @@ export const fallBack = (
 
 const apply = (platform: UpgradeRecord.UpgradeRecord, version: string | undefined, now: Now): Changed => {
   const { failed, found, upgrade } = platform
-  if (isRunning(platform)) return refused("running", `${upgrade?.program.version} is being released already`)
+  if (isRunning(platform)) return refused("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
   if (found === undefined) {
-    return refused("no-release", `the source has no release ${version ?? `above ${now.running}`}`)
+    return refused("no-release", `the source has no release ${version ?? `newer than ${now.running}`}`)
   }
   if (version !== undefined && version !== found.version) {
     return refused("no-release", `the source offers ${found.version}, not ${version}`)
@@ -152,7 +154,10 @@ const apply = (platform: UpgradeRecord.UpgradeRecord, version: string | undefine
   const failure = failed.find(({ digest }) => digest === found.digest)
   return failure === undefined
     ? Result.succeed(begin(platform, found, now))
-    : refused("decided", `${found.version} was given up: ${failure.reason}; \`shoal release retry\` tries it again`)
+    : refused(
+      "decided",
+      `${found.version} was rolled back: ${failure.reason}; run \`shoal upgrade retry\` to try again`
+    )
 }
 
 /** The release goes on where it was over: what was decided stays, and there is time again to replace nodes. */
@@ -175,13 +180,13 @@ const retry = (platform: UpgradeRecord.UpgradeRecord, now: Now): Changed => {
     const again = reopened(upgrade, now.at)
     return Result.succeed({
       ...platform,
-      upgrade: Upgrade.noted(again, now.at, "tries again to replace the other nodes")
+      upgrade: Upgrade.noted(again, now.at, "retrying the remaining nodes")
     })
   }
-  if (isRunning(platform)) return refused("running", `${upgrade?.program.version} is being released`)
+  if (isRunning(platform)) return refused("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
   const last = failed.at(-1)
   const program = [found, upgrade?.program, upgrade?.former].find((one) => one?.digest === last?.digest)
-  if (last === undefined || program === undefined) return refused("no-release", "no release has failed")
+  if (last === undefined || program === undefined) return refused("no-release", "there is no failed upgrade to retry")
   const open = { ...platform, failed: failed.filter(({ digest }) => digest !== program.digest) }
   return Result.succeed(begin(open, program, now))
 }
@@ -189,9 +194,9 @@ const retry = (platform: UpgradeRecord.UpgradeRecord, now: Now): Changed => {
 const abort = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: Now): Changed => {
   const { final, release } = upgrade
   if (release.phase === "returning" || release.verdict?.outcome === "returned") {
-    return refused("decided", `${release.to} is given up already`)
+    return refused("decided", `the upgrade to ${release.to} was already aborted`)
   }
-  if (final) return refused("decided", `${release.to} is final: there is no way back to ${release.from}`)
+  if (final) return refused("decided", `${release.to} is finalized and can no longer be rolled back to ${release.from}`)
   const isDecided = release.verdict !== undefined
   return isDecided || !now.canReturn
     ? Result.succeed(reversed(platform, upgrade, now))
@@ -210,18 +215,18 @@ const told = (
       const next = Upgrade.noted(
         { ...upgrade, release: timed(release, at, upgrade.size) },
         at,
-        `${command._tag}, as a person asked`
+        `${command._tag} requested by an operator`
       )
       const after = { ...platform, upgrade: next }
-      return command._tag === "abort" ? given(after, upgrade.program, at, "a person asked for the way back") : after
+      return command._tag === "abort" ? given(after, upgrade.program, at, "an operator requested a rollback") : after
     }
   })
 
 const finalize = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: Now): Changed => {
-  if (isRunning(platform)) return refused("running", `${upgrade.program.version} is still being released`)
+  if (isRunning(platform)) return refused("running", `the upgrade to ${upgrade.program.version} is still in progress`)
   return Result.succeed({
     ...platform,
-    upgrade: upgrade.final ? upgrade : Upgrade.noted({ ...upgrade, final: true }, now.at, "final, as a person asked")
+    upgrade: upgrade.final ? upgrade : Upgrade.noted({ ...upgrade, final: true }, now.at, "finalized by an operator")
   })
 }
 

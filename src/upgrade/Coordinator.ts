@@ -85,11 +85,11 @@ export const orders = Effect.fnUntraced(function*(book: UpgradeStore) {
     if ((yield* cluster.view).role === "master") yield* Reconcile.run(step)
   }).pipe(
     Effect.catch((error) =>
-      Effect.annotateLogs(Effect.logDebug("a release of Shoal could not take its next step"), {
+      Effect.annotateLogs(Effect.logDebug("upgrade step failed; retrying"), {
         cause: typeof error === "string" ? error : error.message
       })
     ),
-    Effect.catchCause((cause) => Effect.logError("looking at the release of Shoal failed", cause))
+    Effect.catchCause((cause) => Effect.logError("failed to reconcile the upgrade", cause))
   )
   return yield* Effect.forever(Effect.gen(function*() {
     yield* turn
@@ -128,7 +128,7 @@ export const looks = Effect.fnUntraced(function*(book: UpgradeStore, settings: S
       before = undefined
       const { message } = answer.failure
       if (failures === 1) {
-        yield* Effect.annotateLogs(Effect.logWarning("cannot read the source of releases"), {
+        yield* Effect.annotateLogs(Effect.logWarning("cannot read the release source"), {
           source: source.name,
           cause: message
         })

@@ -2,11 +2,11 @@
 import * as Metric from "effect/Metric"
 
 export const steps = Metric.counter("shoal_release_steps_total", {
-  description: "Steps of releases of Shoal that this node has written down",
+  description: "Upgrade steps recorded by this node",
   incremental: true
 })
 
 export const failures = Metric.counter("shoal_release_failures_total", {
-  description: "Releases of Shoal that this node has given up as master",
+  description: "Aborted upgrades recorded by this node",
   incremental: true
 })

@@ -80,7 +80,7 @@ const starts = Effect.fnUntraced(function*(book: UpgradeStore) {
     if (launch === undefined || launch.state === "serving" || launch.state === "failed") return true
     const found = (yield* infrastructure.list).find((one) => one.id === id)
     if (found?.state !== "ended") return false
-    yield* tellFailure(book, id, found.detail ?? "it ended without a word")
+    yield* tellFailure(book, id, found.detail ?? "it exited with no output")
     return true
   })
 
@@ -136,7 +136,7 @@ export const duties = Effect.fnUntraced(function*(book: UpgradeStore) {
         memory = { ...memory, hasAddress: true }
         return yield* Effect.ignore(tell(book, duty.id, "serving"))
       case "Leave":
-        yield* Effect.annotateLogs(Effect.logInfo("leaving for a release of Shoal"), { why: duty.why })
+        yield* Effect.annotateLogs(Effect.logInfo("leaving the cluster as part of an upgrade"), { why: duty.why })
         return yield* Effect.andThen(own.leave, Effect.never)
     }
   })
@@ -158,9 +158,7 @@ export const duties = Effect.fnUntraced(function*(book: UpgradeStore) {
     if (isServing) yield* cleanUp(platform)
     return Commands.isRunning(platform) || !isServing
   }).pipe(
-    Effect.catchCause((cause) =>
-      Effect.as(Effect.logError("doing this node's part of a release of Shoal failed", cause), false)
-    )
+    Effect.catchCause((cause) => Effect.as(Effect.logError("failed to run this node's upgrade tasks", cause), false))
   )
   yield* Effect.ignore(book.refresh)
   yield* Upkeep.reportCrashLoop(book)

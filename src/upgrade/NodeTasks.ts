@@ -87,15 +87,17 @@ export const isEligible = (platform: UpgradeRecord.UpgradeRecord, own: Own, at: 
 const leaving = (platform: UpgradeRecord.UpgradeRecord, own: Own, { at, nodes }: Seen): string | undefined => {
   const { upgrade } = platform
   if (upgrade?.leaving.some(({ name, run }) => name === own.name && run === own.run) === true) {
-    return "another node serves in its place"
+    return "a replacement is serving"
   }
   if (own.launch === undefined || own.isInPlace) return undefined
   const launch = launchOf(platform, own)
   if (launch === undefined) {
-    return !own.hasAddress && at - own.unnamedSince >= namedWithinMs ? "no release names it" : undefined
+    return !own.hasAddress && at - own.unnamedSince >= namedWithinMs
+      ? "this node is not part of any upgrade"
+      : undefined
   }
   const isNeeded = own.hasAddress && !nodes.some(({ name }) => name === launch.replaces)
-  return launch.state === "failed" && !isNeeded ? "it was given up" : undefined
+  return launch.state === "failed" && !isNeeded ? "this node's launch was canceled" : undefined
 }
 
 const launches = ({ upgrade }: UpgradeRecord.UpgradeRecord, own: Own, { at, by, nodes }: Seen): ReadonlyArray<Duty> => {
@@ -146,9 +148,9 @@ export const told = (
     return Result.fail("known")
   }
   const texts = {
-    asked: "is to start",
+    asked: "is starting",
     ready: "is ready",
-    serving: launch.name === launch.replaces ? "serves again" : `serves at the address of ${launch.replaces}`,
+    serving: launch.name === launch.replaces ? "is serving again" : `is serving at the address of ${launch.replaces}`,
     failed: `failed: ${news.detail}`
   }
   const next = { ...upgrade, launches: upgrade.launches.map((one) => one === launch ? { ...one, ...news } : one) }

@@ -65,10 +65,10 @@ const failureOf = (launch: Upgrade.Launch, seen: At): string | undefined => {
   const { name, replaces, state, version } = launch
   const age = at - launch.at
   const isThere = nodes.some((node) => node.name === name && node.version === version)
-  if (state === "ready" || state === "serving") return isThere || age < seenWithinMs ? undefined : "it ended"
+  if (state === "ready" || state === "serving") return isThere || age < seenWithinMs ? undefined : "it exited"
   if (age >= startWithinMs) return `it was not ready within ${startWithinMs / 1000} s`
   const isAlone = !isThere && name !== replaces && !nodes.some((node) => node.name === replaces)
-  return isAlone && age >= seenWithinMs ? `${replaces} ended before it was there` : undefined
+  return isAlone && age >= seenWithinMs ? `${replaces} exited before its replacement joined` : undefined
 }
 
 /** Nothing more is to be done for it. */
@@ -121,7 +121,7 @@ const tidied = (upgrade: Upgrade.Upgrade, seen: At): Action | undefined => {
     if (!isFinished(launch, seen)) return [launch]
     finished.add(launch.replaces)
     const { name, replaces, version } = launch
-    texts.push(name === replaces ? `${name} runs ${version} now` : `${name} has taken the place of ${replaces}`)
+    texts.push(name === replaces ? `${name} now runs ${version}` : `${name} has replaced ${replaces}`)
     return []
   })
   const failed = launches.filter(({ state }) => state === "failed")
@@ -149,8 +149,8 @@ const asText = (nodes: ReadonlyArray<Replacement.Node>): string => nodes.map(({ 
 
 const startText = (seen: At, version: string, nodes: ReadonlyArray<Replacement.Node>): string =>
   nodes.some(({ name }) => Replacement.isInPlace(seen, name))
-    ? `${asText(nodes)} restarts with ${version}`
-    : `${version} starts beside ${asText(nodes)}`
+    ? `restarting ${asText(nodes)} with ${version}`
+    : `starting ${version} alongside ${asText(nodes)}`
 
 const percent = (release: RolloutState.RolloutState): string => `${RolloutState.shareOf(release) / 100}%`
 
@@ -164,19 +164,19 @@ const decided = (seen: At, upgrade: Upgrade.Upgrade, release: RolloutState.Rollo
     return write(
       seen,
       { ...upgrade, release: Commands.timed(release, at, upgrade.size) },
-      `${to} ${numbers.next.calls === 0 ? "is ready" : `does as well as ${from}`}: it takes the place of every node`
+      `${to} ${numbers.next.calls === 0 ? "is ready" : `is as healthy as ${from}`}: upgrading every node`
     )
   }
   if (phase === "returning") {
     const reason = why ?? (release.verdict?.reason === "deadline"
       ? "it was not promoted by the deadline"
-      : `${countsText(numbers.next)}, with ${from} ${countsText(numbers.former)}`)
+      : `${countsText(numbers.next)}; on ${from}, ${countsText(numbers.former)}`)
     const given = Commands.given(platform, upgrade.program, at, reason)
-    return write({ ...seen, platform: given }, { ...upgrade, release }, `${to} is given up: ${reason}`)
+    return write({ ...seen, platform: given }, { ...upgrade, release }, `upgrade to ${to} aborted: ${reason}`)
   }
   const texts = {
-    "no-traffic": "paused: too few calls to judge it by",
-    "cannot-roll-back": `paused: it does worse, but no node of ${from} answers (cannot-roll-back)`,
+    "no-traffic": "paused: too few calls to evaluate the canary",
+    "cannot-roll-back": `paused: the canary failed, but no node running ${from} is responding (cannot-roll-back)`,
     "by-hand": "paused"
   }
   const text = paused === undefined ? `${percent(release)} of the calls go to ${to}` : texts[paused]
@@ -249,7 +249,7 @@ const settled = (
   const skipped = seen.nodes.filter((node) => node.version !== version).map((node) => `${node.name} (${node.version})`)
   const text = others.length === 0
     ? `every node runs ${version}${skipped.length === 0 ? "" : `, except ${skipped.join(", ")}`}`
-    : `${asText(others)} could not be replaced: \`shoal release retry\` tries again`
+    : `${asText(others)} could not be replaced: run \`shoal upgrade retry\` to try again`
   return write(seen, { ...upgrade, launches, release, settledAt, final, left: others.length }, text)
 }
 
@@ -266,7 +266,7 @@ const replace = (seen: At, upgrade: Upgrade.Upgrade, version: string, until: num
   const { launch, leave } = Replacement.next(version, upgrade, seen)
   if (leave.length > 0) {
     const leaving = [...upgrade.leaving, ...leave.map(({ name, run }) => ({ name, run }))]
-    return write(seen, { ...upgrade, leaving }, `${asText(leave)} may leave: another node serves in its place`)
+    return write(seen, { ...upgrade, leaving }, `${asText(leave)} may leave: a replacement is serving`)
   }
   return launch.length === 0
     ? wait
@@ -285,10 +285,16 @@ const rest = (seen: At, upgrade: Upgrade.Upgrade): Action => {
   const { final, left = 0, release, settledAt = release.since } = upgrade
   const others = Replacement.othersThan(Upgrade.wantedBy(upgrade) ?? release.from, upgrade, seen)
     .filter((node) => !isLateCanary(node, upgrade, seen)).length
-  if (others > left) return write(seen, Commands.reopened(upgrade, seen.at), "a node of the other version is there")
+  if (others > left) {
+    return write(seen, Commands.reopened(upgrade, seen.at), "resuming because a node joined with a different version")
+  }
   if (others < left) return write(seen, { ...upgrade, left: others })
   if (final || seen.at - settledAt < soakMs) return wait
-  return write(seen, { ...upgrade, final: true }, `${release.to} is final: there is no way back to ${release.from}`)
+  return write(
+    seen,
+    { ...upgrade, final: true },
+    `${release.to} is finalized and can no longer be rolled back to ${release.from}`
+  )
 }
 
 /** What to do next. */

@@ -32,7 +32,7 @@ export const make = Effect.gen(function*() {
       added,
       (step) =>
         Effect.andThen(
-          Effect.annotateLogs(Effect.logInfo("release of Shoal continued"), { step: step.text, version }),
+          Effect.annotateLogs(Effect.logInfo("upgrade progressed"), { step: step.text, version }),
           own.announce({ ...step, version })
         ),
       { discard: true }
@@ -43,7 +43,7 @@ export const make = Effect.gen(function*() {
     const warnings = Effect.forEach(
       given,
       ({ reason, version }) =>
-        Effect.annotateLogs(Effect.logWarning("gave up a release of Shoal; the nodes before it serve on"), {
+        Effect.annotateLogs(Effect.logWarning("upgrade aborted; rolling back to the previous version"), {
           version,
           reason
         }),

@@ -30,7 +30,7 @@ describe(path, () => {
       startedAt: "2026-01-31T12:01:00.000Z",
       deadline: "2026-01-31T13:01:00.000Z",
       verdict: null,
-      steps: [{ at: "2026-01-31T12:01:00.000Z", text: "release of 0.3.0 begins, from 0.2.0" }]
+      steps: [{ at: "2026-01-31T12:01:00.000Z", text: "upgrading from 0.2.0 to 0.3.0" }]
     })
     const aborted = ask("a", "POST", path, { action: "abort" }).body as { readonly release: unknown }
     assert.deepInclude(aborted.release, { phase: "returning", share: 0 })

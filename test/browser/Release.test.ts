@@ -32,7 +32,7 @@ it("shows the nodes of both releases, the share of the calls and every step, and
   await save(page, "found")
   await page.click("Apply")
   await page.shows("Shoal 0.2.0 → 0.3.0")
-  await page.shows(/release of 0\.3\.0 begins, from 0\.2\.0/)
+  await page.shows(/upgrading from 0\.2\.0 to 0\.3\.0/)
   node.change(() => ({ launches: [{ ...launch, state: "asked" }] }))
   await page.shows("n4.b")
   node.joins("n4.b", "0.3.0")

@@ -107,12 +107,12 @@ describe("Assets", () => {
   it("refuses, and names the reason: an old node, parts that were not sent, another machine, a broken index", () => {
     const cluster = start(5, ["a", "b", "c"], ["b"])
     const parcel = parcelOf("hello")
-    assert.match(cluster.error(upload(cluster, "a", parcel)).message, /^b cannot run functions with files/)
+    assert.match(cluster.error(upload(cluster, "a", parcel)).message, /^b cannot run functions that have assets/)
     const deploy = (bundle: Uint8Array) => cluster.error(cluster.catalog("a").deploy({ name: "hello", bundle })).message
-    assert.match(deploy(parcel.bundle), /^b cannot run functions with files/)
+    assert.match(deploy(parcel.bundle), /^b cannot run functions that have assets/)
     cluster.old.clear()
     cluster.tellMembers()
-    assert.match(deploy(parcel.bundle), /send the files of hello first/)
+    assert.match(deploy(parcel.bundle), /upload the assets of hello first/)
     assert.match(
       deploy(parcelOf("x", { platforms: ["darwin-arm64"] }).bundle),
       /add-ons for darwin-arm64, and a is test-machine/
@@ -131,7 +131,7 @@ describe("Assets", () => {
     for (let i = 0; i < 512; i++) cluster.get(cluster.catalog("a").receivePart(digestOf(part(i)), part(i)))
     assert.match(
       cluster.error(cluster.catalog("a").receivePart(digestOf(part(512)), part(512))).message,
-      /512 files wait for a deploy/
+      /waiting for a deploy \(limit 512\)/
     )
     cluster.world.runFor(15 * 60_000)
     cluster.get(cluster.catalog("a").receivePart(digestOf(part(512)), part(512)))

@@ -432,7 +432,7 @@ describe("records and bundles", () => {
     const cluster = started(three)
     const error = cluster.error(cluster.catalog("b").bundlePath("0".repeat(64)))
     assert.match(error.detail, /none of a, c has the bundle/)
-    assert.strictEqual(cluster.error(cluster.catalog("b").bundlePath("../../x")).detail, "not a digest")
+    assert.strictEqual(cluster.error(cluster.catalog("b").bundlePath("../../x")).detail, "invalid SHA-256 digest")
   })
 
   it("are swept from the disk when no version has needed them for a while", () => {

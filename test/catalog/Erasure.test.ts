@@ -80,7 +80,7 @@ describe("erasing a version", () => {
         )
       )
     upgrade("0.2.0", false)
-    assert.include(cluster.error(erase(version)).message, "shoal release finalize")
+    assert.include(cluster.error(erase(version)).message, "shoal upgrade finalize")
     upgrade("0.2.0", true)
     assert.strictEqual(cluster.get(erase(version)), version)
     upgrade("0.10.0", false)

@@ -38,7 +38,7 @@ const steps = {
     release?.nodes.some(({ state }) => state === "ready") === true,
   "when the next release begins to replace every node": ({ release }: ReleaseStatus) => release?.phase === "promoting",
   "when some nodes are replaced": ({ release }: ReleaseStatus) =>
-    release?.phase === "promoting" && release.steps.some(({ text }) => text.includes("has taken the place"))
+    release?.phase === "promoting" && release.steps.some(({ text }) => text.includes("has replaced"))
 }
 
 const canaryOf = ({ release }: ReleaseStatus): string | undefined =>

@@ -57,7 +57,7 @@ export const all: ReadonlyArray<Mutant> = [
   {
     name: "promotion-overrides-deploy",
     file: "src/rollout/RolloutController.ts",
-    original: "over, asOf: Rollout.rankOf(record, release)",
+    original: "over, asOf: RolloutRecord.rankOf(record, release)",
     replacement: "over",
     violates: "converged",
     args: ["--seeds=100"]

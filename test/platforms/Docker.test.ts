@@ -104,6 +104,6 @@ describe("nodes in containers", () => {
       const { message } = yield* Effect.flip(
         launch(launching("/data/programs/9.9.9/cli/shoal.js")("0".repeat(16), "a"))
       )
-      assert.match(message, /^release 9\.9\.9 is no image/)
+      assert.match(message, /^release 9\.9\.9 is not a container image/)
     }).pipe(Effect.provide(Docker.layer(own))))
 })

@@ -65,7 +65,7 @@ describe("releases in Debian's docker-registry", () => {
     const wrong = Option.getOrThrow(await Effect.runPromise(source.newest("1.0.0")))
     assert.match(
       await Effect.runPromise(Sources.troubleOf(source.install(wrong))),
-      /offered as release 1\.10\.0 is 1\.2\.0/
+      /listed as release 1\.10\.0 contains version 1\.2\.0/
     )
   })
 })

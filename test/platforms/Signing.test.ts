@@ -40,7 +40,7 @@ describe("a release that is signed as the docs say", () => {
       const url = `${server.origin}/release.json`
       assert.strictEqual(Sources.versionIn(yield* newest(url, key)), "0.3.0")
       server.answer = () => list("0.4.0")
-      assert.match(yield* Sources.troubleOf(newest(url, key)), /^signature: .* does not fit its version and digest/)
+      assert.match(yield* Sources.troubleOf(newest(url, key)), /^signature: .* does not match its version and digest/)
 
       const other = yield* sh("openssl genpkey -algorithm ed25519 | openssl pkey -pubout")
       assert.match(yield* Sources.troubleOf(newest(file, other)), /^signature: .* or was made with another key/)

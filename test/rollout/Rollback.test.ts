@@ -89,7 +89,7 @@ describe("a rollback", () => {
     assert.strictEqual(cluster.get(back("a")).manifest.version, second)
     assert.strictEqual(cluster.get(back("b")).manifest.version, first)
     const error = cluster.error(back("c"))
-    assert.match(String(error.message), /no version before this one: name one, `shoal versions hello`/)
+    assert.match(String(error.message), /no previous version, so specify one: `shoal versions hello`/)
     assert.strictEqual(cluster.live("a", "hello"), first)
     const fourth = deploy("4")
     assert.strictEqual(cluster.get(back("c")).former, fourth)
@@ -105,7 +105,7 @@ describe("a rollback", () => {
     cluster.get(back("a", { version: second }))
     assert.strictEqual(cluster.get(back("a", { version: second })).former, second)
     for (const wanted of ["", "xyz", "0".repeat(64)]) {
-      assert.match(String(cluster.error(back("a", { version: wanted })).message), /no version|begin with/)
+      assert.match(String(cluster.error(back("a", { version: wanted })).message), /no version|start with/)
     }
   })
 

@@ -132,7 +132,7 @@ describe("a rollout", () => {
     const { cluster, next, of } = started()
     cluster.old.add("d")
     cluster.tellMembers()
-    assert.match(cluster.error(of("a").begin({ name, to: next, plan })).message, /^d cannot divide calls/)
+    assert.match(cluster.error(of("a").begin({ name, to: next, plan })).message, /^d cannot split traffic/)
   })
 })
 

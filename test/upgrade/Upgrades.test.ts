@@ -37,7 +37,7 @@ describe("a release of the platform", () => {
     assert.strictEqual(upgrade?.release.phase, "returning")
     assert.match(cluster.refused("b", { _tag: "promote" }).message, /decided already: returned/)
     cluster.runFor(5000)
-    assert.match(cluster.refused("b", { _tag: "apply" }).message, /a person asked for the way back.*retry/)
+    assert.match(cluster.refused("b", { _tag: "apply" }).message, /an operator requested a rollback.*retry/)
     assert.strictEqual(cluster.tell("b", { _tag: "retry" }).upgrade?.release.phase, "growing")
   })
 

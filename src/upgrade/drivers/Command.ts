@@ -75,11 +75,11 @@ const run = async (
       child.once("error", reject)
       child.once("exit", resolve)
     }).finally(() => signal.removeEventListener("abort", stop))
-    if ((await Fs.stat(output)).size > maxOutput) throw refuse(`\`${command} ${verb}\` writes more than 1 MB`)
+    if ((await Fs.stat(output)).size > maxOutput) throw refuse(`\`${command} ${verb}\` printed more than 1 MB`)
     const text = await Fs.readFile(output, "utf8")
     if (code === 0) return text
-    const words = lastLine(await Fs.readFile(errors, "utf8")) || lastLine(text) || "it gives no reason"
-    throw refuse(`\`${command} ${verb}\` ended with ${code ?? "a signal"}: ${words}`)
+    const words = lastLine(await Fs.readFile(errors, "utf8")) || lastLine(text) || "no output"
+    throw refuse(`\`${command} ${verb}\` exited with ${code ?? "a signal"}: ${words}`)
   } finally {
     for (const file of files) await file.close()
     await Fs.rm(own, { recursive: true, force: true })
@@ -93,7 +93,7 @@ const read = (text: string, command: string): ReadonlyArray<Launched> =>
     if (id === undefined || (state !== "running" && state !== "ended")) {
       throw new InfrastructureError({
         reason: "malformed",
-        message: `\`${command} list\` writes ${
+        message: `\`${command} list\` printed ${
           JSON.stringify(line.slice(0, 80))
         } instead of \`ID running\` or \`ID ended REASON\``
       })
@@ -107,7 +107,7 @@ const make = (own: Own): Infrastructure["Service"] => {
   const ask = (verb: Verb, variables: Readonly<Record<string, string>> = {}) =>
     Effect.timeoutOrElse(attempt((signal) => run({ command, verb, variables, folder }, signal), folder), {
       duration: within[verb],
-      orElse: () => Effect.fail(refuse(`\`${command} ${verb}\` took longer than ${within[verb]} and was ended`))
+      orElse: () => Effect.fail(refuse(`\`${command} ${verb}\` timed out after ${within[verb]} and was killed`))
     })
   const list = Effect.flatMap(ask("list"), (text) => attempt(async () => read(text, command)))
   const launch = (launch: Launch) =>

@@ -68,7 +68,7 @@ const Message = Schema.fromJsonString(Schema.Struct({ message: Schema.String }))
 /** What the server says of a refusal. */
 const wordsOf = ({ bytes, status }: Answer): string => {
   const found = Schema.decodeExit(Message)(Buffer.from(bytes).toString())
-  return `${found._tag === "Success" ? found.value.message.trim().slice(0, 200) : "no reason"} (${status})`
+  return `${found._tag === "Success" ? found.value.message.trim().slice(0, 200) : "no error message"} (${status})`
 }
 
 export type Ask = (request: Request) => Effect.Effect<Answer, InfrastructureError>
@@ -89,12 +89,12 @@ export const make = (server: Server): Ask => {
     }).pipe(
       Effect.filterOrFail(
         ({ status }) => status !== 429 && status < 500,
-        (answer) => unreachable(`could not do it: ${wordsOf(answer)}`)
+        (answer) => unreachable(`returned an error: ${wordsOf(answer)}`)
       ),
       Effect.timeoutOrElse({
         duration: within,
         orElse: () =>
-          Effect.fail(unreachable(`does not answer within ${Duration.format(Duration.fromInputUnsafe(within))}`))
+          Effect.fail(unreachable(`did not respond within ${Duration.format(Duration.fromInputUnsafe(within))}`))
       })
     )
   }
@@ -116,8 +116,8 @@ export const read = <A>(
 export const misunderstood = ({ name }: Pick<Server, "name">): InfrastructureError =>
   new InfrastructureError({
     reason: "malformed",
-    message: `${name} answers something that Shoal does not understand: check that it is what the settings name`
+    message: `${name} sent an unexpected response: check that the configured address is correct`
   })
 
 export const refusal = ({ name }: Pick<Server, "name">, answer: Answer): InfrastructureError =>
-  new InfrastructureError({ reason: "refused", message: `${name} refuses: ${wordsOf(answer)}` })
+  new InfrastructureError({ reason: "refused", message: `${name} rejected the request: ${wordsOf(answer)}` })

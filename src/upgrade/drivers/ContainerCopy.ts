@@ -92,8 +92,8 @@ export const obstacle = ({ HostConfig, Name }: Container): string | undefined =>
   if (!isPublished && HostConfig["NetworkMode"] !== "host") return undefined
   return `the container ${
     Name.replace(/^\//, "")
-  } has ports of its machine to itself, which two cannot have at once: reach nodes through ` +
-    "a proxy in their network, or use --infrastructure in-place"
+  } binds host ports, which its replacement cannot share: put the nodes behind ` +
+    "a proxy on the container network, or use --infrastructure in-place"
 }
 
 export interface Next {

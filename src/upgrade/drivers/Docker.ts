@@ -36,7 +36,7 @@ const nameOf = (id: string): string => `shoal-launch-${id}`
 
 const server = ({ socket }: Pick<Own, "socket">): ContainerApi.Server => ({
   name: `the container engine at ${socket}`,
-  remedy: "mount its socket into the container, and let the user of the node write to it",
+  remedy: "mount its socket into the container, and give the node's user write access",
   options: { socketPath: socket, headers: { host: "localhost" } },
   isSecure: false,
   headers: () => Promise.resolve({ host: "localhost" })

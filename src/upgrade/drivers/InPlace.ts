@@ -75,7 +75,7 @@ const listIn = (root: string, { launch, successor }: Own): ReadonlyArray<Found> 
   return all.slice(0, remembered).map(({ id }) =>
     id === launch || id === successor.next?.id
       ? { id, state: "running" }
-      : { id, state: "ended", detail: LaunchInfo.wordsOf(Path.join(root, id)) ?? "its process ended" }
+      : { id, state: "ended", detail: LaunchInfo.wordsOf(Path.join(root, id)) ?? "its process exited" }
   )
 }
 
@@ -91,7 +91,7 @@ export const layer = (own: Own): Layer.Layer<Infrastructure> =>
         attempt(async () => {
           const folder = Path.join(root, id)
           if (successor.next !== undefined || Fs.existsSync(folder)) return
-          if (process.execve === undefined) throw refuse("this system cannot replace the program of a process")
+          if (process.execve === undefined) throw refuse("this platform does not support restarting in place")
           const complaint = await Preflight.of(entry)
           if (complaint !== undefined) throw refuse(complaint)
           await DataDirectory.make(folder)

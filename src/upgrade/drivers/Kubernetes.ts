@@ -45,8 +45,8 @@ export const here = (env: typeof process.env): Effect.Effect<Place, Infrastructu
         ca: await text("ca.crt")
       }
       const server: ContainerApi.Server = {
-        name: "the API of Kubernetes",
-        remedy: "see whether the pods may reach it",
+        name: "the Kubernetes API",
+        remedy: "check that the pods are allowed to reach it",
         options,
         isSecure: true,
         headers: async () => ({ authorization: `Bearer ${(await text("token")).trim()}` })
@@ -56,7 +56,7 @@ export const here = (env: typeof process.env): Effect.Effect<Place, Infrastructu
     catch: () =>
       new InfrastructureError({
         reason: "unsupported",
-        message: "this is no pod with a service account: give it one, as examples/kubernetes/releases.yaml does"
+        message: "no Kubernetes service account found: add one to the pod, as in examples/kubernetes/releases.yaml"
       })
   })
 
@@ -116,7 +116,10 @@ const written =
 const repeated = <A>(change: Effect.Effect<A, Changed | InfrastructureError>): Effect.Effect<A, InfrastructureError> =>
   change.pipe(
     Effect.retry({ schedule: again, while: (error) => error._tag === "Changed" }),
-    Effect.catchTag("Changed", () => Effect.fail(refuse("others change the Deployments of Shoal all the time")))
+    Effect.catchTag(
+      "Changed",
+      () => Effect.fail(refuse("cannot update Shoal's Deployments because another client keeps modifying them"))
+    )
   )
 
 const unknownContainer = ({ metadata }: Objects.Deployment): InfrastructureError =>
@@ -151,7 +154,9 @@ const make = (own: LaunchEnv.Own, place: Place): Infrastructure["Service"] => {
       }
       if (next === undefined) return yield* Effect.flatMap(api.create(Objects.create(deployment, image, entry)), done)
       if ((next.spec.replicas ?? 1) > 0) {
-        return yield* refuse(`the Deployment ${next.metadata.name} still has pods of another release: scale it to 0`)
+        return yield* refuse(
+          `the Deployment ${next.metadata.name} still has pods running another release: scale it to 0`
+        )
       }
       yield* Effect.flatMap(api.change(next.metadata.name, Objects.refill(next, deployment, image, entry)), done)
     }))
@@ -209,7 +214,7 @@ const parts = (place: Place) => {
     const name = Objects.deploymentOf(pod)
     const deployment = name === undefined ? undefined : yield* api.deployment(name)
     return deployment === undefined
-      ? yield* refuse(`the pod ${place.pod} belongs to no Deployment`)
+      ? yield* refuse(`the pod ${place.pod} is not managed by a Deployment`)
       : { pod, deployment }
   })
   /** One pod less: this one, if it is there. What a release has made goes with its last pod. */

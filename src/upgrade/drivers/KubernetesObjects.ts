@@ -216,7 +216,7 @@ const lastLine = (message = ""): string =>
 
 /** Why the pod's node is not running, if it is not. Sidecars are ignored. */
 export const problemOf = ({ metadata, status }: Pod, deployment: Deployment, now: number): string | undefined => {
-  if (metadata.deletionTimestamp !== undefined) return "its pod ends"
+  if (metadata.deletionTimestamp !== undefined) return "its pod is terminating"
   const pending = status?.conditions?.find(({ reason }) => reason === "Unschedulable")
   const since = decodeTime(pending?.lastTransitionTime)
   if (Option.exists(since, (time) => now - time.getTime() >= scheduleWithinMs)) {

@@ -78,7 +78,7 @@ export const imageOf = (
     new InfrastructureError({
       reason: "unsupported",
       message:
-        `release ${program.version} is no image, which ${kind} needs: name an OCI registry with images in --releases`
+        `release ${program.version} is not a container image, which ${kind} requires: point --releases to an OCI image repository`
     })
   )
 }

@@ -93,10 +93,10 @@ const start = async (
   if (await markIn(folder) !== undefined) return
   const { entry } = launch.installed
   if (Buffer.byteLength(launch.name) > longestName) {
-    throw refuse(`the name ${launch.name} is too long: two nodes take turns, and the longer name has at most 63 bytes`)
+    throw refuse(`the name ${launch.name} is too long: the limit is 63 bytes, including the suffix that upgrades add`)
   }
   await Fs.access(entry).catch(() => {
-    throw refuse(`the program ${entry} is not there`)
+    throw refuse(`the entry point ${entry} does not exist`)
   })
   const settings = await settingsOf(own, launch.name)
   await DataDirectory.make(folder)
@@ -119,7 +119,7 @@ const settingsOf = async (own: Own, name: string): Promise<Readonly<Record<strin
   if (home.ports === undefined && name === home.name) return settings
   if (advertise !== undefined && advertise.port !== bind.port) {
     throw refuse(
-      "--advertise names another port than --bind: only one node can be reached there; use --infrastructure in-place"
+      "--advertise and --bind use different ports, so a second node would be unreachable: use --infrastructure in-place"
     )
   }
   const ports = await Ports.choose(home.ports ?? { bind: bind.port, rpc: rpc.port, data: data.port }, own.config)

@@ -84,6 +84,6 @@ export const hold = (descriptor: number, tried = 0): () => Promise<boolean> => {
 
 /** Ends this program. Throws where the system has no such call, or refuses it. */
 export const become = ({ args, entry, env }: Next): never => {
-  if (process.execve === undefined) throw new Error("this system cannot replace the program of a process")
+  if (process.execve === undefined) throw new Error("this platform does not support restarting in place")
   return process.execve(process.execPath, [process.execPath, ...process.execArgv, entry, ...args], env)
 }

@@ -11,7 +11,7 @@ const differs = ({ digest, version }: Release, place: string, found: string) =>
   new SourceError({
     reason: "digest",
     message:
-      `${place} has the digest ${found}, and release ${version} has ${digest}: bring the same file to every machine`
+      `${place} has the digest ${found}, but release ${version} should have ${digest}: copy the same file to every machine`
   })
 
 const inspect = (
@@ -48,6 +48,6 @@ export const fetch = (
     inspect(program, access),
     (found) =>
       "image" in found || found.version === program.version ? Effect.void : Effect.fail(Package.malformed(
-        `what is offered as release ${program.version} is ${found.version} inside: correct the version where it is listed`
+        `the package listed as release ${program.version} contains version ${found.version}: correct the listing`
       ))
   )

@@ -61,14 +61,12 @@ const codeOf = (cause: unknown, depth = 0): string | undefined =>
 
 const remedyOf = (code: string | undefined): string => {
   if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
-    return "its host name is not known here: check it, and the name server"
+    return "the DNS lookup failed: check the host name and your DNS settings"
   }
   if (code !== undefined && /CERT|SIGNED|SIGNATURE|ISSUER|TLS|SSL/.test(code)) {
-    return `its certificate is not accepted (${code}): name its authority in NODE_EXTRA_CA_CERTS`
+    return `its certificate was rejected (${code}): add its CA certificate to NODE_EXTRA_CA_CERTS`
   }
-  return `no connection${
-    code === undefined ? "" : ` (${code})`
-  }: check the address, and whether this machine may reach it`
+  return `the connection failed${code === undefined ? "" : ` (${code})`}: check the address and your firewall`
 }
 
 /** Older versions of Node ignore `proxyEnv`. */
@@ -89,7 +87,7 @@ const proxyHint = ({ network, url }: Request): string => {
 const explain = (request: Request) => (error: HttpClientError.HttpClientError | SourceError): SourceError =>
   error._tag === "SourceError"
     ? error
-    : unreachable(request.url, `cannot be reached, ${remedyOf(codeOf(error.reason))}; ${proxyHint(request)}`)
+    : unreachable(request.url, `cannot be reached because ${remedyOf(codeOf(error.reason))}; ${proxyHint(request)}`)
 
 /** Uses `node:http` because `fetch` takes no proxy or CA per request, and always decodes the body. */
 const clientFor = Effect.fnUntraced(function*({ ca, proxyEnv }: Network, within: Duration.Input) {
@@ -109,7 +107,7 @@ const bodyOf = Effect.fnUntraced(function*(
   { isArchive = false, maxBytes, url }: Request
 ): Effect.fn.Return<Uint8Array<ArrayBuffer>, HttpClientError.HttpClientError | SourceError> {
   const malformed = (why: string) => new SourceError({ reason: "malformed", message: `${placeOf(url)} ${why}` })
-  const tooLarge = () => malformed(`sends more than ${Math.ceil(maxBytes / 1024 / 1024)} MB: check what it is`)
+  const tooLarge = () => malformed(`sent more than ${Math.ceil(maxBytes / 1024 / 1024)} MB: check the URL`)
   if (Number(response.headers["content-length"]) > maxBytes) return yield* tooLarge()
   const body = yield* HttpBody.read(response.stream, { maxBytes, tooLarge })
   const encoding = response.headers["content-encoding"] ?? ""
@@ -118,7 +116,7 @@ const bodyOf = Effect.fnUntraced(function*(
     catch: (cause) =>
       cause instanceof RangeError
         ? tooLarge()
-        : malformed(`sends a body that does not match its Content-Encoding, ${encoding}: check the server's settings`)
+        : malformed(`sent a body that does not match its Content-Encoding, ${encoding}: check the server's settings`)
   })
 })
 
@@ -151,10 +149,16 @@ export const ask = (request: Request): Effect.Effect<Answer, SourceError> => {
     const response = yield* send(request)
     const last = response.request.url
     if (response.status >= 300 && response.status < 400 && response.status !== 304) {
-      return yield* unreachable(url, `redirects more than ${redirects} times, or to no URL: name the last one instead`)
+      return yield* unreachable(
+        url,
+        `redirects more than ${redirects} times, or to an invalid location: use the final URL instead`
+      )
     }
     if (url.startsWith("https:") && !last.startsWith("https:")) {
-      return yield* unreachable(url, `redirects to ${placeOf(last)} without encryption: name a server that does not`)
+      return yield* unreachable(
+        url,
+        `redirects to ${placeOf(last)} without encryption: use a server that stays on HTTPS`
+      )
     }
     const bytes = method === "HEAD" ? new Uint8Array() : yield* bodyOf(response, request)
     return {
@@ -168,7 +172,7 @@ export const ask = (request: Request): Effect.Effect<Answer, SourceError> => {
     Effect.timeoutOrElse({
       duration: within,
       orElse: () =>
-        Effect.fail(unreachable(url, `does not answer within ${Duration.format(Duration.fromInputUnsafe(within))}`))
+        Effect.fail(unreachable(url, `did not respond within ${Duration.format(Duration.fromInputUnsafe(within))}`))
     }),
     Effect.mapError(explain(request)),
     Effect.withTracerEnabled(false)
@@ -193,14 +197,14 @@ export const accept = (answer: Answer, remedy: string): Effect.Effect<Answer, So
     if (status === 401 || status === 403 && !isRateLimited) {
       return yield* new SourceError({
         reason: "unauthorized",
-        message: `${place} refuses access (${status}): ${remedy}`,
+        message: `${place} denied access (${status}): ${remedy}`,
         ...wait
       })
     }
     if (isRateLimited) {
       return yield* new SourceError({
         reason: "rate-limited",
-        message: `${place} has had too many requests from here (${status}) and is left alone for a while`,
+        message: `${place} is rate limiting requests (${status}); Shoal will retry later`,
         ...wait
       })
     }
@@ -213,7 +217,7 @@ export const accept = (answer: Answer, remedy: string): Effect.Effect<Answer, So
     }
     return yield* new SourceError({
       reason: "unreachable",
-      message: `${place} answers with status ${status}: ask whoever runs it, it is tried again`,
+      message: `${place} responded with status ${status}; Shoal will retry later`,
       ...wait
     })
   })

@@ -26,9 +26,7 @@ const packageFolders = ["", "package", "node_modules/shoal"]
 const unreadable = (path: string) => (cause: unknown): SourceError =>
   new SourceError({
     reason: SystemError.codeOf(cause) === "ENOENT" ? "not-found" : "unreachable",
-    message: `${
-      SystemError.ofReading(cause, "the source of releases", path)
-    }: name a folder or a .tgz file that is there`
+    message: `${SystemError.ofReading(cause, "the release source", path)}: specify an existing directory or .tgz file`
   })
 
 const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, SourceError> =>
@@ -127,7 +125,7 @@ export const make = (source: string): List => {
     if (own !== undefined) return { offers: [own], problems }
     const paths = yield* places
     if (paths.length > most) {
-      return yield* Package.malformed(`${source} has more than ${most} entries: keep releases in a folder of their own`)
+      return yield* Package.malformed(`${source} has more than ${most} entries: keep releases in a dedicated directory`)
     }
     for (const path of paths) {
       const stat = yield* Effect.promise(() => Fs.stat(path).catch(() => undefined))

@@ -15,11 +15,11 @@ const maxBytes = 4 * 1024 * 1024
 
 const read = (bytes: Uint8Array, url: string): Result.Result<ReadonlyArray<ReleaseList.Entry>, string> => {
   const text = TextFile.decode(bytes)
-  if (text === undefined) return Result.fail("is no text: save it as UTF-8")
+  if (text === undefined) return Result.fail("is not a text file: save it as UTF-8")
   const mistake = JsonText.mistake(text)
   return mistake === undefined
     ? ReleaseList.read(JSON.parse(text), url)
-    : Result.fail(`is no JSON, line ${mistake.line}: ${mistake.cause}`)
+    : Result.fail(`is not valid JSON at line ${mistake.line}: ${mistake.cause}`)
 }
 
 /** Relative URLs resolve against the configured URL first, because hosts such as GitHub redirect each file to a signed URL that has no
@@ -43,7 +43,8 @@ export const make = (url: string, network: Network): List => {
   return Effect.gen(function*() {
     const answer = yield* Effect.flatMap(
       ask({ url, network, maxBytes, within: "30 seconds" }),
-      (answer) => Http.accept(answer, "let this machine read it without a login, and sign releases instead")
+      (answer) =>
+        Http.accept(answer, "allow anonymous access from this machine, and use signatures to protect releases")
     )
     const releases = yield* Effect.fromResult(
       Result.mapError(read(answer.bytes, url), (why) => malformed(`${Http.placeOf(url)} ${why}`))

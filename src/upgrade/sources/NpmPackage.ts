@@ -28,7 +28,7 @@ const hasLatest = Schema.is(Schema.Struct({ "dist-tags": Schema.Struct({ latest:
 /** Lists the versions that have a tarball and are not deprecated. */
 export const read = (json: unknown): Result.Result<ReadonlyArray<Published>, string> => {
   const document = Schema.decodeUnknownResult(Document)(json)
-  if (document._tag === "Failure") return Result.fail("is no package of an npm registry")
+  if (document._tag === "Failure") return Result.fail("did not return npm package metadata")
   const latest = hasLatest(json) ? Policy.versionOf(json["dist-tags"].latest) : Option.none()
   return Result.succeed(
     Object.entries(document.success.versions).flatMap(([version, found]) => {

@@ -24,7 +24,7 @@ import * as Package from "./Package.ts"
 const maxBytes = 32 * 1024 * 1024
 const remembered = 20
 
-const login = "log in with `npm login`, or put a token for it into .npmrc"
+const login = "log in with `npm login`, or add a token to .npmrc"
 
 export interface Access {
   readonly environment: NpmConfig.Environment
@@ -98,7 +98,9 @@ const programOf = (
     if (createHash(expected.algorithm).update(bytes).digest("base64") !== expected.base64) {
       return yield* new SourceError({
         reason: "digest",
-        message: `${name} is not what the registry says it is: check ${Http.placeOf(tarball)}, or a proxy before it`
+        message: `${name} does not match the registry's integrity hash: check ${
+          Http.placeOf(tarball)
+        } and any proxy in front of it`
       })
     }
     return { version, digest: yield* Package.digestOf(bytes), location: tarball }
@@ -114,8 +116,7 @@ export const make = (name: string, environment: NpmConfig.Environment): List => 
     if (registry === undefined) {
       return yield* new SourceError({
         reason: "not-found",
-        message:
-          `npm's configuration names no registry for ${name}: write \`registry=URL\` into the .npmrc of the node's user`
+        message: `no npm registry is configured for ${name}: add \`registry=URL\` to the .npmrc of the node's user`
       })
     }
     const url = `${NpmConfig.withoutLogin(registry)}${name.replace("/", "%2f")}`
@@ -130,7 +131,10 @@ export const make = (name: string, environment: NpmConfig.Environment): List => 
     )
     const published = yield* Effect.fromResult(Result.mapError(
       Result.flatMap(
-        Result.try({ try: (): unknown => JSON.parse(Buffer.from(answer.bytes).toString()), catch: () => "is no JSON" }),
+        Result.try({
+          try: (): unknown => JSON.parse(Buffer.from(answer.bytes).toString()),
+          catch: () => "is not valid JSON"
+        }),
         NpmPackage.read
       ),
       (why) => Package.malformed(`${Http.placeOf(url)} ${why}: check the registry in .npmrc`)

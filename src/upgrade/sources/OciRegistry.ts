@@ -87,7 +87,9 @@ export const make = ({ environment, host, repository }: Place): Registry => {
       const url = URL.parse(realm)
       if (url === null || url.protocol !== "https:" && !isLoopback(url.hostname)) {
         return yield* malformed(
-          `${origin} names no safe server for tokens, "${realm.slice(0, 100)}": ask whoever runs it`
+          `${origin} specifies an invalid or insecure token server, "${
+            realm.slice(0, 100)
+          }": contact the registry's administrator`
         )
       }
       const request = tokenRequest(url, service === undefined ? { scope } : { service, scope }, credentials)
@@ -98,7 +100,9 @@ export const make = ({ environment, host, repository }: Place): Registry => {
       const found = Schema.decodeExit(Token)(Buffer.from(answer.bytes).toString())
       const text = found._tag === "Success" ? found.value.token ?? found.value.access_token : undefined
       if (found._tag === "Failure" || text === undefined) {
-        return yield* malformed(`${Http.placeOf(url.href)} answers without a token: ask whoever runs it`)
+        return yield* malformed(
+          `${Http.placeOf(url.href)} did not return a token: contact the registry's administrator`
+        )
       }
       const forMs = Math.max(
         found.value.expires_in === undefined ? tokenForMs : found.value.expires_in * 1000,

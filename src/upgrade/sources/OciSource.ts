@@ -63,7 +63,7 @@ export const make = (place: OciRegistry.Place): List => {
       const answer = yield* registry.ask({ path, maxBytes: maxDocument })
       const read = Schema.decodeExit(Tags)(Buffer.from(answer.bytes).toString())
       if (read._tag === "Failure") {
-        return yield* Package.malformed(`${host} answers without a list of tags: check that it is an OCI registry`)
+        return yield* Package.malformed(`${host} did not return a list of tags: check that it is an OCI registry`)
       }
       const tags = read.value.tags ?? []
       const last = tags.at(-1) ?? ""
@@ -76,7 +76,7 @@ export const make = (place: OciRegistry.Place): List => {
       path = next === null ? `${firstPage}&last=${encodeURIComponent(last)}` : `${next.pathname}${next.search}`
     }
     return yield* Package.malformed(
-      `${host}/${repository} has more than ${maxTags} tags, or pages without end: remove old ones`
+      `${host}/${repository} has more than ${maxTags} tags, or its tag list never ends: remove old tags`
     )
   })
   return Effect.map(tags, (all) => ({
@@ -100,7 +100,7 @@ const checked = (bytes: Uint8Array<ArrayBuffer>, digest: string, host: string) =
     found === digest ? Effect.succeed(bytes) : Effect.fail(
       new SourceError({
         reason: "digest",
-        message: `${host} sends something else for ${digest}: check the registry, or a proxy before it`
+        message: `${host} sent content that does not match ${digest}: check the registry and any proxy in front of it`
       })
     ))
 
@@ -117,14 +117,16 @@ export const fetchArchive = (
     const manifest = Schema.decodeExit(Manifest)(Buffer.from(bytes).toString())
     if (manifest._tag === "Failure") {
       return yield* Package.malformed(
-        `${host}/${repository} has no manifest that can be read behind ${digest}: push it again`
+        `${host}/${repository} has an invalid manifest at ${digest}: push it again`
       )
     }
     const { config, layers = [], manifests } = manifest.value
     if (manifests !== undefined || /\.(?:image|container\.image)\./.test(config?.mediaType ?? "")) return undefined
     const [layer] = layers
     if (layer === undefined || layers.length > 1 || !isDigest(layer.digest)) {
-      return yield* Package.malformed(`${host}/${repository} has neither an image nor one .tgz file: push one of them`)
+      return yield* Package.malformed(
+        `${host}/${repository} has neither an image nor a single .tgz file: push one of them`
+      )
     }
     if (layer.size > Package.maxArchive) return yield* Package.tooLarge(`${host}/${repository}`)
     const blob = yield* registry.ask({

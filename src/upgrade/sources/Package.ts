@@ -100,7 +100,7 @@ const packageOf = (files: ReadonlyArray<File>, name: string): Effect.Effect<Pack
     .toSorted((a, b) => depth(a.path) - depth(b.path))
   const described = manifest === undefined ? undefined : describe(manifest.bytes)
   if (manifest === undefined || described === undefined) {
-    return Effect.fail(malformed(`${name} is no release of Shoal: pack one with \`npm pack\``))
+    return Effect.fail(malformed(`${name} is not a Shoal release: create one with \`npm pack\``))
   }
   const root = manifest.path.slice(0, -"package.json".length)
   const own = files.filter(({ path }) => path.startsWith(root))
@@ -108,24 +108,26 @@ const packageOf = (files: ReadonlyArray<File>, name: string): Effect.Effect<Pack
   const outside = own.find(({ path }) => !isInside(path))
   if (outside !== undefined) {
     return Effect.fail(
-      malformed(`${name} has a file outside of its folder, ${JSON.stringify(outside.path)}: do not use it`)
+      malformed(`${name} contains a path outside the package directory, ${JSON.stringify(outside.path)}: do not use it`)
     )
   }
   if (!own.some(({ path }) => path === described.entry)) {
-    return Effect.fail(malformed(`${name} has no ${described.entry}, its command: build it before it is packed`))
+    return Effect.fail(
+      malformed(`${name} is missing its entry point, ${described.entry}: build the package before packing it`)
+    )
   }
   return fits(described.node) ? Effect.succeed({ ...described, files: own }) : Effect.fail(
     new SourceError({
       reason: "unsupported",
       message:
-        `${name} needs Node ${described.node}, and this machine runs ${process.versions.node}: update Node here first`
+        `${name} needs Node ${described.node}, but this machine runs ${process.versions.node}: upgrade Node first`
     })
   )
 }
 
 type Chunks = () => Iterable<Uint8Array> | AsyncIterable<Uint8Array>
 
-const incomplete = (name: string): SourceError => malformed(`${name} is no complete .tgz archive: copy it again`)
+const incomplete = (name: string): SourceError => malformed(`${name} is not a complete .tgz archive: copy it again`)
 
 /** Counts all output, including headers and padding, which belong to no file. */
 const gunzip = (chunks: Chunks, name: string): Stream.Stream<Uint8Array, SourceError> =>
@@ -155,7 +157,9 @@ const readArchive = Effect.fnUntraced(function*(
       if (++count > maxFiles || size > maxUnpacked) return Effect.fail(tooLarge(name))
       if (header.type === "Directory") return Effect.void
       if (header.type !== "File") {
-        return Effect.fail(malformed(`${name} has a link, ${JSON.stringify(header.path)}: pack it with \`npm pack\``))
+        return Effect.fail(
+          malformed(`${name} contains a link, ${JSON.stringify(header.path)}: pack it with \`npm pack\``)
+        )
       }
       const bytes = new Uint8Array(keep(header) ? header.size : 0)
       files.push({ path: header.path.replace(/^(?:\.\/)+/, ""), bytes })
@@ -194,7 +198,7 @@ const filesIn = async (folder: string): Promise<ReadonlyArray<File>> => {
       if (found.isDirectory()) await walk(path)
       else if (found.isFile()) {
         size += found.size
-        if (size > maxUnpacked || files.length >= maxFiles) throw new RangeError("too much")
+        if (size > maxUnpacked || files.length >= maxFiles) throw new RangeError("the package is too large")
         files.push({ path, bytes: await Fs.readFile(Path.join(folder, path)) })
       }
     }
@@ -212,7 +216,7 @@ export const readFolder = (folder: string): Effect.Effect<Package, SourceError> 
         cause instanceof RangeError
           ? `${folder} has more than ${
             maxUnpacked / 1024 / 1024
-          } MB or ${maxFiles} files: name the folder of the package alone`
+          } MB or ${maxFiles} files: specify a directory that contains only the package`
           : `${folder} could not be read: ${cause instanceof Error ? cause.message : String(cause)}`
       )
   }).pipe(Effect.flatMap((files) => packageOf(files, folder)))

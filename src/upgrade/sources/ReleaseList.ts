@@ -28,24 +28,28 @@ const entry = (value: unknown, place: string, at: string): Result.Result<Entry, 
   const fail = (why: string) => Result.fail(`${place} ${why}`)
   if (!isRecord(value)) return fail(`is ${shown(value)} instead of { "version", "url", "sha256" }`)
   const unknown = Object.keys(value).find((name) => !names.includes(name))
-  if (unknown !== undefined) return fail(`has the unknown field ${shown(unknown)}: there are ${names.join(", ")}`)
+  if (unknown !== undefined) {
+    return fail(`has the unknown field ${shown(unknown)}: valid fields are ${names.join(", ")}`)
+  }
   const { sha256, signature, url, version } = value
   const full = typeof version === "string" ? Policy.textOf(version) : Option.none()
   if (Option.isNone(full)) {
-    return fail(`has the version ${shown(version)}: write a full one such as "1.2.3"`)
+    return fail(`has the invalid version ${shown(version)}: use a full version such as "1.2.3"`)
   }
   const absolute = typeof url === "string" ? URL.parse(url.trim(), at) : null
   if (absolute === null || !["http:", "https:", "oci:"].includes(absolute.protocol) || absolute.href.length > 900) {
-    return fail(`has the url ${shown(url)}: name the .tgz file, relative to this list or with https://`)
+    return fail(`has the invalid url ${shown(url)}: use a relative or https:// URL of the .tgz file`)
   }
   if (absolute.username !== "" || absolute.password !== "") {
-    return fail("has a url with user name or password, which every node and log line would show: leave them out")
+    return fail(
+      "has a url with a user name or password, which would appear in logs on every node: remove the credentials"
+    )
   }
   const hex = typeof sha256 === "string" ? /^(?:sha256:)?([0-9a-f]{64})$/i.exec(sha256.trim())?.[1] : undefined
   if (hex === undefined) {
-    return fail(`has the sha256 ${shown(sha256)}: write the 64 digits that \`sha256sum FILE\` prints`)
+    return fail(`has the invalid sha256 ${shown(sha256)}: use the 64 hex digits that \`sha256sum FILE\` prints`)
   }
-  if (signature !== undefined && typeof signature !== "string") return fail("has a signature that is no text")
+  if (signature !== undefined && typeof signature !== "string") return fail("has a signature that is not a string")
   const digest = `sha256:${hex.toLowerCase()}`
   return Result.succeed({
     version: full.value,
@@ -60,7 +64,7 @@ export const read = (json: unknown, at: string): Result.Result<ReadonlyArray<Ent
   const releases = isRecord(json) ? json["releases"] : undefined
   if (!isRecord(json) || !Array.isArray(releases)) return Result.fail("has no \"releases\": [...]")
   const unknown = Object.keys(json).find((name) => name !== "releases" && name !== "$schema")
-  if (unknown !== undefined) return Result.fail(`has the unknown field ${shown(unknown)} beside "releases"`)
+  if (unknown !== undefined) return Result.fail(`has the unknown field ${shown(unknown)} next to "releases"`)
   if (releases.length > most) return Result.fail(`has more than ${most} releases: remove old ones`)
   return Result.all(releases.map((value, index) => entry(value, `release ${index + 1}`, at)))
 }

@@ -42,7 +42,7 @@ const tries = 5
 const keyOf = (text: string): Effect.Effect<KeyObject, SourceError> => {
   const key = Signature.keyOf(text)
   return key === undefined
-    ? Effect.fail(new SourceError({ reason: "signature", message: "the key for releases is no Ed25519 public key" }))
+    ? Effect.fail(new SourceError({ reason: "signature", message: "the release key is not an Ed25519 public key" }))
     : Effect.succeed(key)
 }
 

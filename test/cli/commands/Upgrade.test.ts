@@ -79,7 +79,7 @@ describe("shoal release", () => {
         "b.b   b         0.3.0    ready   2026-01-31 12:00:00Z",
         "c.b   b         0.3.0    failed  2026-01-31 12:00:00Z  x",
         "",
-        "2026-01-31 12:01:00Z  release of 0.3.0 begins, from 0.2.0",
+        "2026-01-31 12:01:00Z  upgrading from 0.2.0 to 0.3.0",
         ""
       ])
       assert.strictEqual(JSON.parse(yield* run("status", { json: true })).release.to, "0.3.0")
@@ -91,7 +91,7 @@ describe("shoal release", () => {
       const over = () => memory.change(({ release }) => ({ release: { ...release, phase: "over" } }))
       events = [() => {}, () => {}, over]
       assert.deepStrictEqual((yield* run("pause", { follow: true })).split("\n"), [
-        "2026-01-31 12:02:00Z  pause, as a person asked",
+        "2026-01-31 12:02:00Z  pause requested by an operator",
         "0.3.0 keeps 10% of the calls: paused by a person; next: back to 0.2.0 at 2026-01-31 13:01:00Z",
         "  `shoal release resume` continues",
         "  `shoal release promote` gives 0.3.0 all nodes",
@@ -115,7 +115,7 @@ describe("shoal release", () => {
       events = [() => {}, over]
       const { error, stdout } = yield* Effect.flip(run("status", { follow: true }))
       assert.deepStrictEqual(stdout.split("\n"), [
-        "2026-01-31 12:01:00Z  release of 0.3.0 begins, from 0.2.0",
+        "2026-01-31 12:01:00Z  upgrading from 0.2.0 to 0.3.0",
         "the first nodes of 0.3.0 are starting; next: all nodes after 100 calls that go as well as on 0.2.0; back to " +
         "0.2.0 at 2026-01-31 13:01:00Z otherwise",
         "2026-01-31 12:02:00Z  0.3.0 was given up",
@@ -133,7 +133,7 @@ describe("shoal release", () => {
         Effect.map(Effect.flip(run(action, more)), ({ error }) => [Failure.exitCode(error), Failure.render(error)])
       assert.deepStrictEqual(yield* failure("pause"), [
         1,
-        "shoal: no release of Shoal is under way or was found (admin: no-release, call id 1)"
+        "shoal: no upgrade is in progress (admin: no-release, call id 1)"
       ])
       events = [() => assert.fail("the node was asked")]
       assert.match(String(yield* failure("undo")), /^2,shoal: "undo" is not one of status, apply/)

@@ -97,10 +97,10 @@ describe("nodes that a command starts", () => {
   })
 
   const failures: ReadonlyArray<readonly [string, string, RegExp]> = [
-    ["refuses", "echo no room >&2; exit 3 #", /^refused: .* ended with 3: no room$/],
-    ["is not there", "/none/nodes.sh", /^refused: .* ended with 127: .*not found$/],
-    ["writes something else", "echo all is well #", /^malformed: .* writes "all is well" instead of/],
-    ["writes without end", "head -c 2000000 /dev/zero #", /^refused: .* writes more than 1 MB$/]
+    ["refuses", "echo no room >&2; exit 3 #", /^refused: .* exited with 3: no room$/],
+    ["is not there", "/none/nodes.sh", /^refused: .* exited with 127: .*not found$/],
+    ["writes something else", "echo all is well #", /^malformed: .* printed "all is well" instead of/],
+    ["writes without end", "head -c 2000000 /dev/zero #", /^refused: .* printed more than 1 MB$/]
   ]
   for (const [what, command, expected] of failures) {
     it.live(`are refused with the reason when it ${what}`, () =>

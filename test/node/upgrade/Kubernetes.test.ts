@@ -127,7 +127,7 @@ describe("nodes in pods of Kubernetes", () => {
       "forbids it",
       403,
       { kind: "Status", message: "pods is forbidden" },
-      /^refused: .* refuses: pods is forbidden \(403\)$/
+      /^refused: .* rejected the request: pods is forbidden \(403\)$/
     ],
     [
       "has too much to do",
@@ -135,7 +135,7 @@ describe("nodes in pods of Kubernetes", () => {
       { message: "try again later" },
       /^unreachable: .* try again later \(429\): see whether/
     ],
-    ["answers something else", 200, "<html>", /^malformed: .* something that Shoal does not understand/],
+    ["answers something else", 200, "<html>", /^malformed: .* sent an unexpected response/],
     ["answers with another object", 200, { kind: "Pod" }, /^malformed: /]
   ]
   for (const [what, status, body, expected] of failures) {

@@ -74,10 +74,10 @@ describe("requests to release servers", () => {
     Effect.gen(function*() {
       const { install, pages, server } = yield* started
       pages["/a.tgz"] = { body: Server.silent(), headers: { "content-length": "100000000" } }
-      assert.include(yield* Sources.troubleOf(install()), "sends more than 64 MB")
+      assert.include(yield* Sources.troubleOf(install()), "sent more than 64 MB")
       const headers = { "content-encoding": "gzip" }
       pages["/release.json"] = { body: Zlib.gzipSync(Buffer.alloc(5e6)), headers }
-      assert.include(yield* Sources.troubleOf(install()), "sends more than 4 MB")
+      assert.include(yield* Sources.troubleOf(install()), "sent more than 4 MB")
       pages["/release.json"] = { body: "plain", headers }
       assert.include(yield* Sources.troubleOf(install()), "does not match its Content-Encoding, gzip")
       pages["/release.json"] = { status: 302, headers: { location: `ftp://${server.host}/` } }
@@ -87,7 +87,7 @@ describe("requests to release servers", () => {
   it.live("trust the CA in .npmrc", () =>
     Effect.gen(function*() {
       const { list } = yield* privateRegistry
-      assert.include(yield* Sources.troubleOf(list()), "certificate is not accepted")
+      assert.include(yield* Sources.troubleOf(list()), "certificate was rejected")
       assert.strictEqual(yield* list(`cafile=${TlsServer.certFile}`), "none")
       assert.strictEqual(yield* list(`ca[]=${JSON.stringify(Fs.readFileSync(TlsServer.certFile, "utf8"))}`), "none")
     }))

@@ -40,7 +40,7 @@ describe("releases on this machine", () => {
       Fs.writeFileSync(file, yield* Packed.pack(Packed.filesOf("1.1.0", { description: "another one" })))
       assert.match(
         yield* Sources.troubleOf(source.install(program)),
-        /^digest: .*bring the same file to every machine$/
+        /^digest: .*copy the same file to every machine$/
       )
       assert.deepStrictEqual(Fs.readdirSync(root), ["new.tgz"])
     }))
@@ -53,7 +53,7 @@ describe("releases on this machine", () => {
       const source = yield* Sources.of(root, root)
       assert.match(
         yield* Sources.troubleOf(source.newest("1.0.0")),
-        /^malformed: .*half\.tgz is no complete \.tgz archive/
+        /^malformed: .*half\.tgz is not a complete \.tgz archive/
       )
       Fs.writeFileSync(Path.join(root, "whole.tgz"), whole)
       assert.strictEqual(Sources.versionIn(yield* source.newest("1.0.0")), "1.1.0")
@@ -64,10 +64,10 @@ describe("releases on this machine", () => {
       const root = yield* Packed.folder
       const files = Object.entries(Packed.filesOf("1.1.0")).map(([path, text]) => Tar.file(`package/${path}`, text))
       const cases = [
-        [[...files, Tar.file("package/../../escaped", "")], /outside of its folder/],
-        [[...files, Tar.symlink("package/link", "/etc")], /has a link/],
-        [files.slice(1), /has no cli\/shoal\.js/],
-        [[...files.slice(0, 1), Tar.file("package/package.json", "{}")], /is no release of Shoal/]
+        [[...files, Tar.file("package/../../escaped", "")], /outside the package directory/],
+        [[...files, Tar.symlink("package/link", "/etc")], /contains a link/],
+        [files.slice(1), /missing its entry point, cli\/shoal\.js/],
+        [[...files.slice(0, 1), Tar.file("package/package.json", "{}")], /is not a Shoal release/]
       ] as const
       const file = Path.join(root, "bad.tgz")
       const source = yield* Sources.of(file, root)
@@ -97,6 +97,9 @@ describe("releases on this machine", () => {
     Effect.gen(function*() {
       const root = yield* Packed.folder
       const source = yield* Sources.of(Path.join(root, "none"), root)
-      assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /^not-found: .* does not exist: name a folder/)
+      assert.match(
+        yield* Sources.troubleOf(source.newest("1.0.0")),
+        /^not-found: .* does not exist: specify an existing directory/
+      )
     }))
 })

@@ -54,17 +54,17 @@ describe("a list of releases on a web server", () => {
       const { entry, list, pages, source } = yield* started
       const { sha256: _, ...without } = entry
       const cases: ReadonlyArray<readonly [string, RegExp]> = [
-        ["{ \"releases\": [,] }", /release\.json is no JSON, line 1: /],
-        ["<html>", /is no JSON/],
+        ["{ \"releases\": [,] }", /release\.json is not valid JSON at line 1: /],
+        ["<html>", /is not valid JSON/],
         ["[]", /has no "releases"/],
         [
           list([entry, { ...entry, sha265: "" }]),
-          /release 2 has the unknown field "sha265": there are version, url, sha256, signature/
+          /release 2 has the unknown field "sha265": valid fields are version, url, sha256, signature/
         ],
-        [list([without]), /release 1 has the sha256 nothing: write the 64 digits/],
-        [list([{ ...entry, version: "1.1" }]), /has the version "1\.1": write a full one/],
-        [list([{ ...entry, url: "file:///etc/passwd" }]), /has the url "file:/],
-        [list([{ ...entry, url: "http://me:secret@127.0.0.1/x.tgz" }]), /leave them out/]
+        [list([without]), /release 1 has the invalid sha256 nothing: use the 64 hex digits/],
+        [list([{ ...entry, version: "1.1" }]), /has the invalid version "1\.1": use a full version/],
+        [list([{ ...entry, url: "file:///etc/passwd" }]), /has the invalid url "file:/],
+        [list([{ ...entry, url: "http://me:secret@127.0.0.1/x.tgz" }]), /remove the credentials/]
       ]
       for (const [body, expected] of cases) {
         pages["/a/release.json"] = { body }
@@ -84,7 +84,10 @@ describe("a list of releases on a web server", () => {
       pages["/a/files/new.tgz"] = { body: archive }
       pages["/a/release.json"] = { body: list([{ ...entry, version: "1.2.0" }]) }
       const other = Option.getOrThrow(yield* source.newest("1.0.0"))
-      assert.match(yield* Sources.troubleOf(source.install(other)), /offered as release 1\.2\.0 is 1\.1\.0 inside/)
+      assert.match(
+        yield* Sources.troubleOf(source.install(other)),
+        /listed as release 1\.2\.0 contains version 1\.1\.0/
+      )
       assert.deepStrictEqual(Fs.readdirSync(root), [])
     }))
 
@@ -92,7 +95,7 @@ describe("a list of releases on a web server", () => {
     Effect.gen(function*() {
       const { server, source } = yield* started
       const cases: ReadonlyArray<readonly [Server.Answer, RegExp, number | undefined]> = [
-        [{ status: 401 }, /^unauthorized: .* refuses access \(401\): /, undefined],
+        [{ status: 401 }, /^unauthorized: .* denied access \(401\): /, undefined],
         [{ status: 404 }, /^not-found: .* check the address/, undefined],
         [{ status: 429 }, /^rate-limited: /, undefined],
         [{ status: 429, headers: { "retry-after": "120" } }, /^rate-limited: /, 120_000],
@@ -124,7 +127,7 @@ describe("a list of releases on a web server", () => {
     Effect.gen(function*() {
       const { server, source } = yield* started
       server.answer = () => ({ body: " ".repeat(5 * 1024 * 1024) })
-      assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /^malformed: .* sends more than 4 MB/)
+      assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /^malformed: .* sent more than 4 MB/)
     }))
 
   it.live("without a server is a problem with a remedy, and without the secrets of its address", () =>
@@ -135,7 +138,7 @@ describe("a list of releases on a web server", () => {
       const trouble = yield* Sources.troubleOf(source.newest("1.0.0"))
       assert.match(
         trouble,
-        /^unreachable: .*release\.json cannot be reached, no connection \(ECONNREFUSED\): check the address/
+        /^unreachable: .*release\.json cannot be reached because the connection failed \(ECONNREFUSED\): check the address/
       )
       assert.notInclude(trouble + source.name, "secret")
     }))
@@ -152,6 +155,6 @@ describe("a list of releases on a web server", () => {
       const trouble = yield* Effect.forkChild(Sources.troubleOf(source.newest("1.0.0")))
       yield* Effect.promise(() => isAsked)
       yield* TestClock.adjust("30 seconds")
-      assert.match(yield* Fiber.join(trouble), /^unreachable: .* does not answer within 30s/)
+      assert.match(yield* Fiber.join(trouble), /^unreachable: .* did not respond within 30s/)
     }))
 })

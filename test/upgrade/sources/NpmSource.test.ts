@@ -54,7 +54,10 @@ describe("releases in the registry of npm's configuration", () => {
     Effect.gen(function*() {
       const { pages, source, versions } = yield* started
       pages["/npm/shoal/-/shoal.tgz"] = () => ({ body: "another one" })
-      assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /^digest: .* is not what the registry says/)
+      assert.match(
+        yield* Sources.troubleOf(source.newest("1.0.0")),
+        /^digest: .* does not match the registry's integrity hash/
+      )
       versions["1.12.0"] = { dist: { tarball: "http://127.0.0.1/", integrity: "sha1-AAAA" } }
       delete versions["1.10.0"]
       delete versions["1.9.0"]

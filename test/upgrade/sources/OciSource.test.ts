@@ -83,9 +83,9 @@ describe("releases in an OCI registry", () => {
       const { root, source, state } = yield* started
       const program = Option.getOrThrow(yield* source.newest("1.0.0"))
       state.archive = yield* Packed.pack(Packed.filesOf("1.10.0", { description: "another one" }))
-      assert.match(yield* Sources.troubleOf(source.install(program)), /^digest: .* sends something else/)
+      assert.match(yield* Sources.troubleOf(source.install(program)), /^digest: .* sent content that does not match/)
       state.manifest = bytesOf({})
-      assert.match(yield* Sources.troubleOf(source.install(program)), /^digest: .* sends something else/)
+      assert.match(yield* Sources.troubleOf(source.install(program)), /^digest: .* sent content that does not match/)
       assert.deepStrictEqual(Fs.readdirSync(root), [])
     }))
 
@@ -136,7 +136,7 @@ describe("releases in an OCI registry", () => {
       Fs.writeFileSync(Path.join(root, "config.json"), JSON.stringify({ auths }))
       const challenge = "Bearer realm=\"http://tokens.example/token\""
       server.answer = () => ({ status: 401, headers: { "www-authenticate": challenge } })
-      assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /names no safe server for tokens/)
+      assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /insecure token server/)
     }))
 
   it.live("are not looked for without end", () =>
@@ -146,7 +146,7 @@ describe("releases in an OCI registry", () => {
       server.answer = ({ url }) => ({ body: JSON.stringify({ tags }), headers: { link: `<${url}>; rel="next"` } })
       assert.match(
         yield* Sources.troubleOf(source.newest("1.0.0")),
-        /^malformed: .* pages without end: remove old ones/
+        /^malformed: .* tag list never ends: remove old tags/
       )
       assert.strictEqual(server.asked.length, 2)
     }))

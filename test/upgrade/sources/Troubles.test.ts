@@ -43,23 +43,27 @@ const started = (kind: keyof typeof kinds) =>
   })
 
 const troubles: ReadonlyArray<readonly [string, () => Server.Answer, RegExp, least?: number]> = [
-  ["refuses access", () => ({ status: 401 }), /refuses access \(401\): /],
-  ["has had enough", () => ({ status: 429 }), /too many requests from here \(429\)/],
+  ["refuses access", () => ({ status: 401 }), /denied access \(401\): /],
+  ["has had enough", () => ({ status: 429 }), /rate limiting requests \(429\)/],
   [
     "names its own time",
     () => ({ status: 429, headers: { "retry-after": "7200" } }),
-    /too many requests from here \(429\)/,
+    /rate limiting requests \(429\)/,
     7_200_000
   ],
   [
     "limits the rate with 403",
     () => ({ status: 403, headers: { "retry-after": "7200" } }),
-    /too many requests/,
+    /rate limiting requests/,
     7_200_000
   ],
-  ["is broken", () => ({ status: 500 }), /answers with status 500: /],
-  ["answers something else", () => ({ body: "<html>Welcome</html>" }), /is no JSON|without a list of tags/],
-  ["never ends its answer", () => ({ body: Server.endless() }), /sends more than \d+ MB: /]
+  ["is broken", () => ({ status: 500 }), /responded with status 500: /],
+  [
+    "answers something else",
+    () => ({ body: "<html>Welcome</html>" }),
+    /is not valid JSON|did not return a list of tags/
+  ],
+  ["never ends its answer", () => ({ body: Server.endless() }), /sent more than \d+ MB: /]
 ]
 
 for (const kind of Object.keys(kinds) as ReadonlyArray<keyof typeof kinds>) {
@@ -96,7 +100,7 @@ for (const kind of Object.keys(kinds) as ReadonlyArray<keyof typeof kinds>) {
         const trouble = yield* Effect.forkChild(Sources.troubleOf(source.newest("1.0.0")))
         yield* Effect.promise(() => isAsked)
         yield* TestClock.adjust("30 seconds")
-        assert.match(yield* Fiber.join(trouble), /^unreachable: .* does not answer within 30s/)
+        assert.match(yield* Fiber.join(trouble), /^unreachable: .* did not respond within 30s/)
       }))
   })
 }
