@@ -7,7 +7,7 @@
  * Invariants: F2 (a busy gateway has no share in the event loop that gossips). */
 import type { Worker } from "node:worker_threads"
 import type * as Executor from "../functions/protocol/Executor.ts"
-import type * as Link from "../functions/protocol/Link.ts"
+import * as Link from "../functions/protocol/Link.ts"
 import type { Ring } from "../membership/Keyring.ts"
 import type * as Tcp from "../os/Tcp.ts"
 import type * as Gateway from "./Gateway.ts"
@@ -18,7 +18,7 @@ import type { FromGatewayThread, Settings, ToGatewayThread } from "./ThreadServe
 
 export interface Options extends Omit<Settings, "keys"> {
   readonly ring: Ring | undefined
-  readonly link: Link.GatewayPort
+  readonly link?: Link.GatewayPort
   readonly onSaid: Gateway.Log
   /** A line that a function wrote. */
   readonly onWritten: (line: Executor.Log) => void
@@ -26,6 +26,12 @@ export interface Options extends Omit<Settings, "keys"> {
 }
 
 export class GatewayThread {
+  readonly #inbox = Link.makeInbox<Link.ToControl>()
+  /** The control plane's end of the link. It shares the worker's port, so link messages stay in order with all others. */
+  readonly link: Link.ControlPort = {
+    post: (message) => this.#post({ _tag: "Link", message }),
+    onMessage: this.#inbox.onMessage
+  }
   readonly #worker: Worker
   readonly #ended = Promise.withResolvers<string>()
   readonly #exited = Promise.withResolvers<void>()
@@ -92,7 +98,7 @@ export class GatewayThread {
         case "Failed":
           return opened.reject(new Error(message.message))
         case "Link":
-          return link.post(message.message)
+          return (link ?? this.#inbox).post(message.message)
         case "Said":
           return onSaid(message.line)
         case "Written":
@@ -109,7 +115,7 @@ export class GatewayThread {
     this.#post({ _tag: "Open", settings: { ...settings, keys } })
     const unfollow = ring?.onChanged(() => this.#post({ _tag: "Keys", keys: KeyringMirror.of(ring) }))
     void this.#exited.promise.then(unfollow)
-    link.onMessage((message) => this.#post({ _tag: "Link", message }))
+    link?.onMessage(this.link.post)
     return opened.promise
   }
 

@@ -69,7 +69,7 @@ export const serve = (port: MessagePort): void => {
 
 class Room {
   readonly #say: (message: FromGatewayThread) => void
-  readonly #link = Link.pair()
+  readonly #inbox = Link.makeInbox<Link.ToGateway>()
   #keys: KeyringMirror | undefined
   #executor: ExecutorPool.ExecutorPool | undefined
   #gateway: Gateway.Gateway | undefined
@@ -77,7 +77,6 @@ class Room {
 
   constructor(say: (message: FromGatewayThread) => void) {
     this.#say = say
-    this.#link.control.onMessage((message) => say({ _tag: "Link", message }))
   }
 
   receive(message: ToGatewayThread): void {
@@ -89,7 +88,7 @@ class Room {
       case "Keys":
         return this.#keys?.become(message.keys)
       case "Link":
-        return this.#link.control.post(message.message)
+        return this.#inbox.post(message.message)
       case "Drain":
         return void this.#drain(message.lingerMs)
       case "TakeAddress":
@@ -126,7 +125,7 @@ class Room {
         self,
         clients,
         executor: this.#executor,
-        link: this.#link.gateway,
+        link: { post: (message) => this.#say({ _tag: "Link", message }), onMessage: this.#inbox.onMessage },
         log: (line) => this.#say({ _tag: "Said", line }),
         telemetry: this.#telemetry,
         keyTokens: ring === undefined ? undefined : () => ring.tokens(),

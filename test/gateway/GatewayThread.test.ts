@@ -25,13 +25,14 @@ const start = async (options: Partial<GatewayThread.Options> & { readonly entry?
   const written: Array<Executor.Log> = []
   const refused: Array<Tcp.Refused> = []
   const thread = new GatewayThread.GatewayThread(GatewayWorker.start(entry))
+  thread.link.onMessage(control.gateway.post)
+  control.gateway.onMessage(thread.link.post)
   const gateway = await thread.open({
     http: free,
     data: free,
     self: { id: "a", bootId: 1, label: "test" },
     spares: 1,
     ring: undefined,
-    link: control.gateway,
     onSaid: () => {},
     onWritten: (line) => written.push(line),
     onRefused: (refusal) => refused.push(refusal),

@@ -194,7 +194,8 @@ export type ControlPort = Port<ToGateway, ToControl>
 /** Messages a port keeps for a receiver that is not there yet; beyond it the oldest go. */
 export const maxHeld = 4096
 
-const half = <A>(): { readonly post: (message: A) => void; readonly onMessage: Port<never, A>["onMessage"] } => {
+/** Creates a one-way channel that buffers messages until a receiver is set. */
+export const makeInbox = <A>(): Port<A, A> => {
   let receiver: ((message: A) => void) | undefined
   let held: Array<A> = []
   return {
@@ -214,8 +215,8 @@ const half = <A>(): { readonly post: (message: A) => void; readonly onMessage: P
 
 /** Two ends of a link in one thread; a message arrives during its `post`. */
 export const pair = (): { readonly gateway: GatewayPort; readonly control: ControlPort } => {
-  const up = half<ToControl>()
-  const down = half<ToGateway>()
+  const up = makeInbox<ToControl>()
+  const down = makeInbox<ToGateway>()
   return {
     gateway: { post: up.post, onMessage: down.onMessage },
     control: { post: down.post, onMessage: up.onMessage }
