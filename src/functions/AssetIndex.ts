@@ -1,22 +1,19 @@
-/** The files that belong to a function beside its code: their index, which takes the place of the bundle. PURE.
+/** The index that is stored in place of the bundle when a function has assets. PURE.
  *
- * A function with files is stored as an index, a small ECMAScript module, and the parts it names by SHA-256. Each file is a
- * row of slices of parts. The manifest, and with it the version, covers the index and thereby everything; no field is
- * new, so that nodes of release 0.1.0 keep such versions whole. One of them that is asked to run it runs the index, which
- * throws what is wrong.
- * Boundary: where parts are kept is the catalog's business, how files lie on a disk that of `Folders`. Indexes come from
- * outside: decoding is total and says what is wrong. */
+ * The index is a small ES module that lists parts by SHA-256 and describes each file as slices of those parts. The
+ * version hash covers the index, and therefore every asset. The manifest needs no new field, so 0.1.0 nodes store
+ * such versions intact. If they run one, the module throws an explanatory error. Indexes are untrusted, and
+ * decoding never throws. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { Digest } from "./Manifest.ts"
 
-/** The largest part, bytes. */
 export const maxPartBytes = 4 * 1024 * 1024
-/** All parts of one function, bytes. */
+/** Maximum combined size of a function's parts. */
 export const maxBytes = 256 * 1024 * 1024
 export const maxFiles = 10_000
 export const maxParts = 256
-/** The index itself, which is read at once. */
+/** The index is parsed in one piece, so its size is limited too. */
 export const maxIndexBytes = 2 * 1024 * 1024
 const maxPathLength = 1000
 
@@ -24,7 +21,7 @@ const Bytes = Schema.Finite.check(
   Schema.makeFilter((value: number) => Number.isSafeInteger(value) && value >= 0 ? undefined : "expected bytes")
 )
 
-/** Relative, below the folder, with `/`; names as file systems take them. */
+/** Accepts only relative, slash-separated paths that stay inside the function's directory. */
 const isPath = (path: string): boolean =>
   path.length > 0 && path.length <= maxPathLength && !/[\0\\]/.test(path) &&
   path.split("/").every((name) => name !== "" && name !== "." && name !== ".." && name.length <= 255)
@@ -33,23 +30,21 @@ const Path = Schema.String.check(
   Schema.makeFilter((path: string) => isPath(path) ? undefined : "expected a relative path without . and ..")
 )
 
-/** Bytes of one part: its place in the list, where they begin, how many. */
+/** A byte range, as `[part index, offset, length]`. */
 export const Slice = Schema.Tuple([Bytes, Bytes, Bytes])
 
 export const File = Schema.Struct({
   path: Path,
   slices: Schema.Array(Slice),
-  /** may be started as a program */
   executable: Schema.optionalKey(Schema.Boolean)
 })
 export type File = typeof File.Type
 
 export const Index = Schema.Struct({
-  /** the file that the function starts from */
   entry: Path,
   parts: Schema.Array(Schema.Struct({ digest: Digest, size: Bytes })).check(Schema.isMaxLength(maxParts)),
   files: Schema.Array(File).check(Schema.isMaxLength(maxFiles)),
-  /** the machines that its native add-ons are for (`linux-x64-glibc`); without it, any */
+  /** Platforms that the native add-ons support, such as `linux-x64-glibc`. Absent if the function runs anywhere. */
   platforms: Schema.optionalKey(Schema.Array(Schema.String).check(Schema.isMaxLength(64)))
 })
 export type Index = typeof Index.Type
@@ -62,11 +57,10 @@ const Json = Schema.fromJsonString(Index)
 const decodeJson = Schema.decodeUnknownResult(Json)
 const encodeJson = Schema.encodeUnknownResult(Json)
 
-/** The module that stands for the function. */
 export const encode = (index: Index): Uint8Array =>
   new TextEncoder().encode(`${head}${Result.getOrThrow(encodeJson(index))}\n`)
 
-/** What no schema of one field sees. */
+/** Checks the constraints that span several fields. */
 const problemOf = ({ entry, files, parts }: Index): string | undefined => {
   const paths = new Set(files.map(({ path }) => path))
   if (paths.size < files.length) return "two files have the same path"
@@ -89,7 +83,7 @@ const problemOf = ({ entry, files, parts }: Index): string | undefined => {
 
 const prefix = new TextEncoder().encode(head)
 
-/** Nothing for an ordinary bundle; a text for an index that is none. */
+/** Succeeds with undefined for an ordinary bundle, and fails with a message for an invalid index. */
 export const decode = (bundle: Uint8Array): Result.Result<Index | undefined, string> => {
   if (bundle.length < prefix.length || prefix.some((byte, i) => bundle[i] !== byte)) return Result.succeed(undefined)
   if (bundle.length > maxIndexBytes) {

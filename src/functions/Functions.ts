@@ -1,9 +1,8 @@
-/** Functions written and called with Effect: an `HttpApi` or an `RpcGroup` is the contract of both sides.
+/** Write and call functions with Effect, using an `HttpApi` or `RpcGroup` as the shared contract.
  *
- * Job: `serve` makes the default export of a function from a contract and its handlers; `client` gives callers a typed
- * client of it, in another function or in any program that reaches a node.
- * Boundary: functions bundle this module, so it imports nothing of the platform. Errors that the platform answers with are
- * told from those of the function: they arrive as `HttpClientError`, never as an error of the contract. */
+ * `serve` turns a contract and its handlers into a function, and `client` derives a typed client. Platform errors
+ * surface as `HttpClientError`, never as one of the contract's errors. This module is bundled into functions, so it
+ * imports nothing else from Shoal. */
 import * as Config from "effect/Config"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -31,32 +30,32 @@ import * as RpcServer from "effect/rpc/RpcServer"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 
-/** What the platform knows of the running call, as functions of other shapes get it as their third argument. */
+/** Metadata about the current call. Plain fetch handlers receive the same data as their third argument. */
 export class Call extends Context.Service<Call, {
   readonly callId: string
-  /** milliseconds since the epoch when the call is given up */
+  /** When the call times out, in milliseconds since the Unix epoch. */
   readonly deadline: number
-  /** the caller's path to the function, such as `/function/orders` */
+  /** The path prefix that the caller used, such as `/function/orders`. */
   readonly base: string
-  /** IP address of the caller */
+  /** The caller's IP address. */
   readonly client: string | undefined
 }>()("shoal/functions/Call") {}
 
-/** A function as its module exports it. */
+/** The default export of a function module. */
 export interface Served {
   readonly fetch: (request: Request, env?: unknown, call?: Call["Service"]) => Promise<Response>
 }
 
-/** What handlers may ask for without a layer of their own: the services of `HttpServer.layerServices`, the router, and `Call`. */
+/** Services that are always available to handlers: `HttpServer.layerServices`, the router and `Call`. */
 export type Provided =
   | Layer.Success<typeof HttpServer.layerServices>
   | HttpRouter.HttpRouter
   | HttpRouter.Request<"Requires", Call>
 
-/** Marks what each request brings along; there is no layer for it. */
+/** `Call` is provided per request rather than by a layer. */
 type OfRequest = HttpRouter.Request<"Requires", Call>
 
-/** Builds the routes once, for as long as the instance lives. */
+/** Builds the routes once for the lifetime of the instance. */
 const run = <E>(routes: Layer.Layer<never, E, HttpRouter.HttpRouter | OfRequest>): Promise<Served> =>
   Effect.runPromise(Effect.gen(function*() {
     // oxlint-disable-next-line effecttsgo/unsafe-effect-type-assertion -- what is narrowed comes with each request
@@ -71,9 +70,11 @@ const run = <E>(routes: Layer.Layer<never, E, HttpRouter.HttpRouter | OfRequest>
     }
   }))
 
-/** The default export of a function that implements a contract. Rejects when a layer of the handlers cannot be built, so
- * that the function does not start. The services of each call are those of `HttpServer.layerServices`, and `Call`.
+/** Creates a function's default export from a contract and its handlers. Handlers can use `Call` and
+ * `HttpServer.layerServices`. If the handlers' layer fails to build, the promise rejects and the function fails to
+ * start.
  *
+ * @example
  * ```ts
  * export default Functions.serve(OrdersApi, OrdersLive)
  * ```
@@ -94,7 +95,7 @@ export const serve: {
       RpcSerialization.layerNdjson
     )
     : HttpApiBuilder.layer(contract)
-  // The signatures above have seen that these are the handlers of the contract.
+  // The overloads guarantee that the handlers match the contract.
   const own = handlers as Layer.Layer<HttpApiGroup.Service<string, string> | Rpc.Handler<string>, E, Provided>
   return run(routes.pipe(Layer.provide(own), Layer.provide(HttpServer.layerServices)))
 }
@@ -103,19 +104,21 @@ type Contract = HttpApi.HttpApi<string, HttpApiGroup.Constraint> | RpcGroup.RpcG
 
 const isGroup = (contract: Contract): contract is RpcGroup.RpcGroup<Rpc.Any> => !HttpApi.isHttpApi(contract)
 
-/** How a client reaches its function. */
+/** Options for `client`. */
 export interface ClientOptions {
-  /** Address of a node. Default: `SHOAL_SERVER`, which every function has, else the node of this machine. */
+  /** The URL of any node. Defaults to `SHOAL_SERVER`, which is set inside every function, and then to
+   * `http://127.0.0.1:8080`. */
   readonly server?: string | undefined
-  /** Changes what is sent, such as headers, or how: retries, for instance. */
+  /** Customizes the HTTP client, for example to add headers or retries. */
   readonly transformClient?: ((client: HttpClient.HttpClient) => HttpClient.HttpClient) | undefined
 }
 
 const defaultServer = "http://127.0.0.1:8080"
 
-/** A typed client of a function, by its contract and its name, which may have an alias or a version as in URLs. Requests
- * go through the `HttpClient` of the context, or `fetch` without one.
+/** Creates a typed client for a deployed function. The name may end in `:alias` or `@version`. Requests use the
+ * `HttpClient` in the context, falling back to `fetch`.
  *
+ * @example
  * ```ts
  * const orders = yield* Functions.client(OrdersApi, "orders")
  * ```
@@ -159,7 +162,6 @@ const httpClient = Effect.fnUntraced(function*(name: string, { server, transform
   return transformClient === undefined ? client : transformClient(client)
 })
 
-/** What the platform answers instead of the function. */
 const PlatformError = Schema.Struct({
   component: Schema.String,
   reason: Schema.String,
@@ -167,7 +169,8 @@ const PlatformError = Schema.Struct({
   message: Schema.optionalKey(Schema.String)
 })
 
-/** Every answer of a function names its version. An error without one is the platform's: not one of the contract. */
+/** Converts platform errors to `HttpClientError`. Unlike a function's own responses, they have no `X-Shoal-Version`
+ * header. */
 const ownAnswer = (
   response: HttpClientResponse.HttpClientResponse
 ): Effect.Effect<HttpClientResponse.HttpClientResponse, HttpClientError.HttpClientError> => {

@@ -1,8 +1,7 @@
-/** What a function version is: its name, the digest of its bundle, its environment and its limits. PURE.
+/** Describes an immutable function version: its name, bundle digest, environment and limits. PURE.
  *
- * Boundary: a manifest never changes. Its `version` is the SHA-256 of `canonical`, which covers everything but the time
- * of the deploy, so that deploying the same thing twice gives the same version; who computes digests is the caller's
- * choice. Input from outside is checked here, field by field, with the bound in the message. */
+ * The version is the SHA-256 of `canonical`, which excludes the deploy time, so identical deploys produce the same
+ * version. */
 import * as Schema from "effect/Schema"
 
 const matching = (pattern: RegExp, expected: string) =>
@@ -15,47 +14,47 @@ const between = (least: number, most: number, unit: string) =>
       : `expected a whole number of ${unit} from ${least} to ${most}`
   )
 
-/** A label as host names have them, so that it fits paths, file names and other systems' rules. */
+/** A function name. It must be a DNS label, which makes it safe in URLs and file names. */
 export const FunctionName = Schema.String.check(
   matching(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, "a name of 1 to 63 lower-case letters, digits and inner hyphens")
 ).pipe(Schema.brand("FunctionName"))
 export type FunctionName = typeof FunctionName.Type
 
-/** SHA-256 in lower-case hex. */
+/** A SHA-256 digest in lowercase hex. */
 export const Digest = Schema.String.check(matching(/^[0-9a-f]{64}$/, "a SHA-256 in lower-case hex"))
 
-/** Points to one version of a function: 1 to 31 lower-case letters, digits and hyphens, a letter first. */
+/** A named pointer to a function version: 1 to 31 lowercase letters, digits and hyphens, starting with a letter. */
 export const Alias = Schema.String.check(
   matching(/^[a-z][a-z0-9-]{0,30}$/, "an alias of 1 to 31 lower-case letters, digits and hyphens, a letter first")
 )
 
-/** The alias of the version that is served when none is asked for. */
+/** The alias that is served when a call specifies no version. */
 export const live = "live"
 
-/** The largest bundle, bytes. */
+/** Maximum bundle size in bytes (16 MiB). */
 export const maxBundleBytes = 16 * 1024 * 1024
 
-/** However long a function asks for. */
+/** Maximum value of `timeoutMs` (one hour). */
 export const longestCallMs = 3_600_000
 
-/** What a function may use, on each node. */
+/** A function's resource limits. They apply per node. */
 export const Limits = Schema.Struct({
-  /** from the arrival of a call to the end of its answer, milliseconds */
+  /** Maximum time from a call's arrival to the end of its response, in milliseconds. */
   timeoutMs: Schema.Finite.check(between(10, longestCallMs, "milliseconds")),
-  /** heap of one instance, MiB */
+  /** Heap limit per instance, in MiB. */
   memoryMb: Schema.Finite.check(between(16, 16_384, "MiB")),
-  /** calls at once in one instance */
+  /** Maximum concurrent calls per instance. */
   concurrency: Schema.Finite.check(between(1, 10_000, "calls")),
-  /** instances on one node */
+  /** Maximum instances per node. */
   instances: Schema.Finite.check(between(1, 256, "instances")),
-  /** request body, bytes */
+  /** Maximum request body size, in bytes. */
   bodyBytes: Schema.Finite.check(between(0, 1024 * 1024 * 1024, "bytes")),
-  /** an instance without calls ends after, milliseconds */
+  /** How long an idle instance is kept, in milliseconds. */
   idleMs: Schema.Finite.check(between(1_000, 86_400_000, "milliseconds"))
 })
 export type Limits = typeof Limits.Type
 
-/** The limits of a function that is deployed without any. */
+/** Default values for limits that a deploy omits. */
 export const defaults: Limits = {
   timeoutMs: 30_000,
   memoryMb: 128,
@@ -65,7 +64,7 @@ export const defaults: Limits = {
   idleMs: 300_000
 }
 
-/** Some of the limits, as a deploy gives them; unknown fields are refused by `Input`. */
+/** The limits that a deploy overrides. */
 export const PartialLimits = Schema.Struct({
   timeoutMs: Schema.optionalKey(Limits.fields.timeoutMs),
   memoryMb: Schema.optionalKey(Limits.fields.memoryMb),
@@ -80,7 +79,7 @@ const maxEnvironment = 64
 const maxEnvironmentLength = 16 * 1024
 const variable = /^[A-Za-z_][A-Za-z0-9_]{0,127}$/
 
-/** The variables that a function gets as `env`: at most 64, and 16,384 characters in all. */
+/** A function's environment variables, limited to 64 variables and 16,384 characters in total. */
 export const Environment = Schema.Record(Schema.String, Schema.String).check(
   Schema.makeFilter((env: Readonly<Record<string, string>>) => {
     const entries = Object.entries(env)
@@ -97,26 +96,26 @@ export const Environment = Schema.Record(Schema.String, Schema.String).check(
 export const Manifest = Schema.Struct({
   name: FunctionName,
   version: Digest,
-  /** digest of the bundle */
+  /** The bundle's digest. */
   bundle: Digest,
-  /** of the bundle, bytes */
+  /** The bundle's size in bytes. */
   size: Schema.Finite.check(between(1, maxBundleBytes, "bytes")),
   limits: Limits,
   env: Environment,
-  /** when it was first deployed, milliseconds since the epoch */
+  /** When the version was first deployed, in milliseconds since the Unix epoch. */
   createdAt: Schema.Finite.check(between(0, Number.MAX_SAFE_INTEGER, "milliseconds"))
 })
 export type Manifest = typeof Manifest.Type
 
-/** What is known before the version is. */
+/** The manifest fields that determine the version hash. */
 export type Draft = Omit<Manifest, "version" | "createdAt">
 
 const sorted = <A>(record: Readonly<Record<string, A>>): ReadonlyArray<readonly [string, A]> =>
   Object.entries(record).sort(([a], [b]) => a < b ? -1 : 1)
 
-/** The text whose SHA-256 is the version. */
+/** Serializes a draft for hashing. The SHA-256 of the result is the version. */
 export const canonical = (draft: Draft): string =>
   JSON.stringify(["shoal-function/1", draft.name, draft.bundle, draft.size, sorted(draft.limits), sorted(draft.env)])
 
-/** Adds the defaults of the limits that are not given. */
+/** Fills in missing limits from `defaults`. */
 export const withDefaults = (limits: PartialLimits | undefined): Limits => ({ ...defaults, ...limits })

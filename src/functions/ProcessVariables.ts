@@ -1,8 +1,8 @@
-/** Variables that are read when a process starts, by Node or by the libraries below it. PURE.
+/** Identifies environment variables that Node.js or its native libraries read only at process startup. PURE.
  *
- * Instances of functions are threads of one process, in which such a variable would come too late. So a function that has
- * one runs in a process that was started with it, together with functions that have the same.
- * A value that cannot take effect is ignored with a warning; it never prevents a deploy or a start. */
+ * Instances are threads, so setting these per instance would have no effect. Instead, functions with the same
+ * values share a process that was started with them. An unusable value causes a warning but never blocks a deploy
+ * or a start. */
 
 type Environment = Readonly<Record<string, string>>
 
@@ -11,7 +11,7 @@ const names = new Set(
   NODE_DEBUG NODE_DEBUG_NATIVE NODE_EXTRA_CA_CERTS NODE_ICU_DATA NODE_NO_WARNINGS NODE_OPTIONS NODE_PENDING_DEPRECATION
   NODE_USE_ENV_PROXY NODE_USE_SYSTEM_CA`.split(/\s+/)
 )
-/** Those of the C library, the dynamic linker and libuv. */
+/** Prefixes used by the C library, the dynamic linker and libuv. */
 const families = /^(?:LC|LD|DYLD|GLIBC|MALLOC|UV)_/
 
 export const isProcessVariable = (name: string): boolean => names.has(name) || families.test(name)
@@ -27,7 +27,7 @@ export const of = (environment: Environment): Environment | undefined => {
   return entries.length === 0 ? undefined : Object.fromEntries(entries)
 }
 
-/** Files that these variables name, and that must be on each node. */
+/** Lists the files that the variables refer to. They must exist on every node. */
 export const files = ({ NODE_EXTRA_CA_CERTS, OPENSSL_CONF, SSL_CERT_FILE }: Environment): ReadonlyArray<
   readonly [name: string, path: string]
 > =>
@@ -35,7 +35,7 @@ export const files = ({ NODE_EXTRA_CA_CERTS, OPENSSL_CONF, SSL_CERT_FILE }: Envi
     path === undefined || path === "" ? [] : [[name, path] as const]
   )
 
-/** Options of Node that a function cannot have, and what does the same for it. */
+/** Unsupported Node.js options, each with a hint for the user. */
 const unsupported: ReadonlyArray<readonly [option: RegExp, remedy: string]> = [
   [/^(?:-r|--require|--import|--(?:experimental-)?loader)$/, "import that module in the function's code"],
   [/^--max-(?:old|semi|heap)\w*(?:-\w+)*$/, "the memory of a function is set by --memory"],
@@ -62,9 +62,9 @@ const ofOption = (option: string): string | undefined => {
   return remedy === undefined ? undefined : `NODE_OPTIONS: ${nameOf(option)} has no effect and is ignored; ${remedy}`
 }
 
-/** What Node would take for UTC without a word. */
+/** Warns about an invalid time zone, which Node.js would silently treat as UTC. */
 const ofZone = (zone: string): string | undefined => {
-  // Others are POSIX rules such as EST5EDT, or paths.
+  // Skip file paths and POSIX rules such as EST5EDT.
   if (!/^[A-Za-z][A-Za-z_]*(?:\/[A-Za-z_+-]+)*$/.test(zone)) return undefined
   try {
     const { timeZone } = new Intl.DateTimeFormat("en", { timeZone: zone }).resolvedOptions()

@@ -1,10 +1,9 @@
-/** Whether a version starts, found out before it becomes live.
+/** Checks that a version starts before it goes live.
  *
- * Job: asks the gateway through which a deploy came to start its version, and reports to it what became of the deploy: the
- * instance stays as the first warm one, or ends.
- * Boundary: the gateway bounds how many start at once. A client that goes away ends the wait for a start, but never a
- * deploy that has begun to take effect.
- * Invariants: M5 (a trial is open as long as its administration request, and those are bounded). */
+ * The local gateway starts an instance, which stays warm if the deploy succeeds. A client disconnect cancels the
+ * check, but never a deploy that is already being published.
+ *
+ * Invariants: M5 (each check belongs to an admin request, and those are bounded). */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -12,26 +11,26 @@ import * as Schema from "effect/Schema"
 import * as Manifest from "./Manifest.ts"
 import type * as Link from "./protocol/Link.ts"
 
-/** The version did not start. Fault: the function's, or with `capacity` and `closed` the node's. State: unchanged.
- * Retry: safe, and of use where it was the node's. */
+/** The version failed to start. Nothing was changed, so a retry is safe. It is likely to help only for `capacity`
+ * and `closed`, which are problems with the node rather than the function. */
 export class NotStarted extends Schema.TaggedError<NotStarted>()("NotStarted", {
   manifest: Manifest.Manifest,
-  /** as in `Executor.StartReason` */
+  /** An `Executor.StartReason`. */
   reason: Schema.String,
-  /** the error with its stack, as the function's process described it */
+  /** The error and stack trace from the function's process. */
   detail: Schema.String,
-  /** the last lines the function wrote, oldest first */
+  /** The function's last log lines, oldest first. */
   lines: Schema.Array(Schema.String),
   tookMs: Schema.Finite
 }) {}
 
-/** Starts the version, then makes it live by `publish`, which is given how long the start took, milliseconds. */
+/** Starts the version, then calls `publish` with the startup time to make it live. */
 export type Starter = <A, E, R>(
   manifest: Manifest.Manifest,
   publish: (tookMs: number) => Effect.Effect<A, E, R>
 ) => Effect.Effect<A, E | NotStarted, R>
 
-/** Longer than the executor gives a function to load; what a client waits for beside this is the master. */
+/** Longer than the executor's own startup timeout. */
 const patience = "18 seconds"
 
 const late: Link.Tried = {
@@ -42,7 +41,6 @@ const late: Link.Tried = {
   tookMs: 18_000
 }
 
-/** The trials of one gateway. */
 export class Trials {
   private readonly port: Link.ControlPort
   private readonly open = new Map<number, Deferred.Deferred<Link.Tried>>()
@@ -53,19 +51,19 @@ export class Trials {
     this.port = port
   }
 
-  /** What came of a start. */
+  /** Delivers the gateway's result to the waiting check. */
   tried({ outcome, trial }: Link.ToControl & { readonly _tag: "Tried" }): void {
     const waiting = this.open.get(trial)
     if (waiting !== undefined) Deferred.doneUnsafe(waiting, Exit.succeed(outcome))
   }
 
-  /** The client of an administration request has gone. */
+  /** Cancels the check of an admin request whose client has disconnected. */
   gone(question: number): void {
     const client = this.clients.get(question)
     if (client !== undefined) Deferred.doneUnsafe(client, Exit.succeed(abandoned))
   }
 
-  /** Runs an administration request, which may deploy one version. */
+  /** Runs an admin request, which may use the starter to deploy one version. */
   during<A, E, R>(question: number, request: (starter: Starter) => Effect.Effect<A, E, R>): Effect.Effect<A, E, R> {
     return Effect.suspend(() => {
       const gone = Deferred.makeUnsafe<Link.Tried>()

@@ -1,8 +1,7 @@
-/** The gateway's end of the link to its control plane: numbers its questions and delivers the answers, whole or in parts.
+/** Sends requests from the gateway to the control plane and matches responses to them. A request that times out
+ * completes with undefined, and its late response is dropped.
  *
- * Boundary: transport of plain messages; what is asked and what follows from an answer is decided by the callers.
- * A question that gets no answer in time is answered here with undefined, and a later answer is dropped.
- * Invariants: M5 (at most `maxOpen` questions; beyond it the answer is undefined at once). */
+ * Invariants: M5 (at most `maxOpen` requests are pending, and further ones fail immediately). */
 import type * as Link from "../functions/protocol/Link.ts"
 
 export const maxOpen = 8192
@@ -17,11 +16,11 @@ interface Open {
   readonly timer: NodeJS.Timeout
 }
 
-/** Takes the rest of an answer that continues. */
+/** Consumes a streaming response. */
 export interface Reader {
-  /** To be answered by `taken`, for only so much is sent ahead. */
+  /** Each chunk must be acknowledged, or the sender will stall. */
   readonly part: (body: Uint8Array) => void
-  /** `whole` false: it broke off. */
+  /** `whole` is false if the response was truncated. */
   readonly end: (whole: boolean) => void
 }
 
@@ -42,7 +41,7 @@ export class ControlLink {
     this.#port = port
   }
 
-  /** Begins to take messages; those that came before are delivered now. */
+  /** Starts receiving messages, beginning with any that were buffered. */
   receive(receiver: Receiver): void {
     this.#port.onMessage((message) => {
       switch (message._tag) {
@@ -69,7 +68,7 @@ export class ControlLink {
     this.#port.post(message)
   }
 
-  /** Asks; `done` gets the answer, or undefined after `withinMs`. The number of the question, for `gone`. */
+  /** Sends a request and returns its ID. `done` receives the response, or undefined after `withinMs`. */
   ask(question: WithoutId<Question>, withinMs: number, done: (answer: Answer | undefined) => void): number {
     const id = ++this.#lastId
     if (this.#open.size >= maxOpen) {
@@ -77,7 +76,7 @@ export class ControlLink {
       return id
     }
     const timer = setTimeout(() => {
-      // A busy loop runs timers before it reads: let an answer that is already here come first.
+      // Timers run before I/O, so give a response that has already arrived a chance to be read.
       setImmediate(() => this.#close(id, undefined))
     }, withinMs)
     this.#open.set(id, { done, timer })
@@ -85,17 +84,17 @@ export class ControlLink {
     return id
   }
 
-  /** To be called when an answer arrives that continues: who takes the rest. */
+  /** Registers the consumer of a streaming response. */
   follow(question: number, reader: Reader): void {
     this.#readers.set(question, reader)
   }
 
-  /** The client has taken so many bytes of an answer that continues. */
+  /** Acknowledges bytes of a streaming response that were written to the client. */
   taken(question: number, bytes: number): void {
     if (this.#readers.has(question)) this.#port.post({ _tag: "Taken", question, bytes })
   }
 
-  /** The client that wanted the answer, or the rest of it, has gone. */
+  /** Cancels a request whose client has disconnected. */
   gone(question: number): void {
     if (this.#readers.delete(question) || this.#open.has(question)) this.#port.post({ _tag: "Gone", question })
   }
@@ -107,7 +106,7 @@ export class ControlLink {
 
   #answered(answer: Answer): void {
     this.#close(answer.id, answer)
-    // Too late, or for a client that has gone.
+    // The request timed out or its client disconnected, so cancel the stream.
     if (answer._tag === "AdminReply" && answer.continues === true && !this.#readers.has(answer.id)) {
       this.#port.post({ _tag: "Gone", question: answer.id })
     }

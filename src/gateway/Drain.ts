@@ -1,10 +1,9 @@
-/** How a gateway ends without losing a call.
+/** Shuts a gateway down gracefully.
  *
- * The other gateways are asked to send no more; clients are served for another moment, each answer ending its connection, so
- * that load balancers and clients notice; then the listener closes and what was accepted is finished. Every call has its time
- * limit, so the longest of them bounds how long that takes.
- * Boundary: when a node leaves, and what comes before and after, is `Node`'s business.
- * Invariants: F3. */
+ * Peers are told to stop forwarding first. Clients are served a little longer, with `Connection: close`, so that
+ * load balancers notice. Then the listener closes and in-flight calls finish, bounded by their own timeouts.
+ *
+ * Invariants: F3 (no accepted call is lost). */
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 import type { Prewarm } from "./dispatch/Prewarm.ts"
 import type { PeerListener } from "./forward/PeerListener.ts"
@@ -14,16 +13,15 @@ import type { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { toldMs } from "./http/HttpServer.ts"
 import type { Listeners } from "./http/Listeners.ts"
 
-/** For all other nodes to confirm that they send no more calls, milliseconds. */
+/** How long to wait for peers to confirm that they have stopped forwarding. */
 export const goodbyeMs = 2000
-/** A client may be about to ask again on a connection that was not told to end: when its last answer began, the node served. */
+/** Grace period for idle connections that never received `Connection: close` and may be about to be reused. */
 const idleMs = 1000
-/** Where another process serves new clients there is no hurry: a client may take a connection for its next request that it has not used for
- * as long as it was told. */
+/** Grace period when another process has taken over the socket. It outlasts the advertised keep-alive timeout. */
 const restMs = 2 * toldMs
-/** For functions to become warm on the nodes that take this one's place, milliseconds. */
+/** How long to wait for replacement nodes to pre-warm this node's functions. */
 const warmMs = 5000
-/** For clients to take the rest of their answers, once no function runs. */
+/** How long clients have to read their responses after the last call ends. */
 export const answersMs = 30_000
 const pollMs = 20
 
@@ -45,17 +43,18 @@ export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
   await Promise.race([parts.warming.idle, pause(warmMs)])
   placement.draining = true
   await peers.takeLeave(goodbyeMs)
-  // From here on the idle ones are known.
+  // Closes nothing, but starts the idle clock of each connection.
   admission.closeIdle(Infinity)
   await linger(parts, lingerMs)
   listeners.stop()
   if (placement.calls.size > 0) tell(parts)
-  // What is not accepted here waits for the others that hold the socket, and need not notice that the node leaves.
+  // On a shared socket, new connections stay queued for the next process.
   const sharedMs = listeners.isYielded ? restMs : idleMs
   await finished(parts, listeners.isShared ? sharedMs : Math.min(lingerMs, idleMs))
 }
 
-/** Where another process serves new clients, only those that are here have to notice. */
+/** Keeps serving for `lingerMs`. If another process has taken over the socket, stops as soon as the last client
+ * disconnects. */
 const linger = async ({ admission, listeners, now }: Parts, lingerMs: number): Promise<void> => {
   if (!listeners.isYielded) return lingerMs > 0 ? pause(lingerMs) : undefined
   const until = now() + lingerMs
@@ -71,7 +70,7 @@ const tell = ({ log, now, placement }: Parts): void => {
   log({ level: "info", message: "accepting no more calls; finishing those in progress", fields })
 }
 
-/** When nothing is on its way to a client or to another node. */
+/** Resolves once all responses to clients and peers have been sent. */
 const finished = async ({ admission, listener, now, placement }: Parts, idle: number): Promise<void> => {
   let until = now() + answersMs
   for (;;) {

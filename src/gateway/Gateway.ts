@@ -1,7 +1,8 @@
-/** One node's gateway: its HTTP listener, its data listener, and the calls between them.
+/** Assembles a node's gateway from the HTTP listener, the data listener for peers, and the dispatcher.
  *
- * Boundary: plain Node, put together here; it knows the control plane only by the messages of `functions/Link.ts`, so
- * that it runs in a thread of its own (`GatewayRoom`). Decisions are in the pure `Invocation`, `RouteCache` and `AdminGuard`.
+ * The gateway is plain Node.js and reaches the control plane only through `Link` messages, so it can run in its own
+ * thread.
+ *
  * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Link from "../functions/protocol/Link.ts"
@@ -25,39 +26,39 @@ import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
 import * as Router from "./Router.ts"
 
-/** Times and sizes with their defaults; milliseconds where not said otherwise. */
+/** Internal timeouts and limits. See `tuning` for the defaults. */
 export interface Tuning {
-  /** how long the control plane may take to say where a version is warm; then it is run here (150). It gives up asking
-   * others after 50 by itself, so this is met only when it does not come to answer at all. */
+  /** Route lookup timeout, after which the call runs locally. The control plane gives up on its peers after 50 ms,
+   * so this fires only if the control plane itself is stalled. */
   readonly locateMs: number
-  /** a permission to start that took this long is asked for once more (30) */
+  /** A lookup that takes this long to grant a lease is repeated once. */
   readonly doubtMs: number
-  /** between two looks for a version that another node starts (15) */
+  /** Lookup interval while another node is starting the version. */
   readonly waitMs: number
-  /** how long another node's lease is believed in without hearing of it again (300) */
+  /** How long another node's lease is assumed to last without confirmation. */
   readonly leaseMs: number
   readonly resolveMs: number
   readonly bundleMs: number
   readonly adminMs: number
-  /** how long a node is skipped whose connection was refused or broke (1000) */
+  /** How long to skip a peer after a connection failure. */
   readonly skipMs: number
   readonly connectMs: number
-  /** an unused connection to a node is closed after (60,000) */
+  /** Idle timeout of peer connections. */
   readonly idleMs: number
-  /** when a release is given up, a node that had no call for so long has to answer before it gets one (1000) */
+  /** While an upgrade rolls back, a peer that has been idle this long is pinged before it receives a call. */
   readonly sureMs: number
-  /** a route is asked for anew, in the background, after (2000) */
+  /** Age at which a cached route is refreshed in the background. */
   readonly freshMs: number
-  /** how exact timeouts are (20); what is idle is looked at less often */
+  /** Sweep interval under load, which determines the precision of timeouts. */
   readonly sweepMs: number
-  /** versions in the route cache (10,000) */
+  /** Maximum number of versions in the route cache. */
   readonly routes: number
-  /** calls at once (20,000) */
+  /** Maximum number of calls in flight. */
   readonly calls: number
 }
 
-/** How long calls on a socket that was open before its node wait for that to be ready: longer than it looks for its cluster, which
- * may have newer versions. */
+/** How long calls on an inherited socket wait for the node to become ready. This outlasts the join, because the
+ * cluster may have newer function versions. */
 const holdMs = 30_000
 
 export const tuning: Tuning = {
@@ -94,34 +95,33 @@ export interface Options {
   readonly tuning?: Partial<Tuning>
   /** Returns the admin tokens of the cluster keys, primary first. Undefined without a key. */
   readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
-  /** What an operator may set about clients. */
   readonly clients?: Router.Settings | undefined
-  /** How data connections are made; default: in clear. */
+  /** Transport for data connections. Defaults to unencrypted TCP. */
   readonly tcp?: Tcp.Tcp | undefined
-  /** Default: nothing is exported. */
   readonly telemetry?: Telemetry | undefined
 }
 
 export interface Gateway {
-  /** Where it listens, with the ports it got. */
+  /** The bound addresses, including any ports that the OS assigned. */
   readonly addresses: { readonly http: Address; readonly data: Address }
-  /** Where clients reach the node: the address that it took last, else its own. By the descriptor a child process can be given that
-   * socket; there is none on Windows. */
+  /** Returns the address that clients use, which `takeAddress` changes. Its descriptor can be passed to a child
+   * process, except on Windows. */
   readonly served: () => Listener
-  /** Serves clients at the address of a socket that listens already, beside the process that it came from; functions are told that address
-   * from now on. Again: nothing. Rejects with an error whose message says what the matter is. */
+  /** Starts accepting on a listening socket shared by another process, and gives that address to new instances.
+   * Idempotent. Rejects if the socket cannot be used. */
   takeAddress(descriptor: number): Promise<Listener>
-  /** Leaves new clients to the process that accepts on the same socket. To be called before the node leaves: until then clients would
-   * meet a node that is not ready. */
+  /** Leaves new connections to the other process on the shared socket. Call this before leaving, so that new clients
+   * never reach a draining node. */
   yieldAddress(): void
-  /** From now on `/readyz` is 503, answers close their connection, and other nodes send no more calls. After `lingerMs` (default
-   * 0) of further service nothing new is accepted. Resolves when every accepted call has been answered; may be called again. */
+  /** Shuts down gracefully: `/readyz` returns 503, responses close their connections, and peers stop forwarding. The
+   * listener closes after `lingerMs` (default 0). Resolves when all accepted calls have finished. Safe to call more
+   * than once. */
   drain(lingerMs?: number): Promise<void>
-  /** Ends everything at once. Instances are the executor's to stop. */
+  /** Fails all calls and closes all connections immediately. The executor must be closed separately. */
   close(): Promise<void>
 }
 
-/** Opens both listeners. Rejects with `ListenError`; nothing is left open then. */
+/** Opens both listeners. On failure, closes them and rejects with `ListenError`. */
 export const makeGateway = async (options: Options): Promise<Gateway> => {
   const bound = new Set([options.http.host])
   const parts = assemble(options, bound)
@@ -204,7 +204,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
   return { front, admission, metrics, listener, listeners, placement, peers, link, begin, now, log, sweeper, warming }
 }
 
-/** What this gateway says to others, and how it reaches them. */
+/** Creates the peer pool and the handshake that identifies this gateway. */
 const others = (
   { log, self, tcp = Tcp.plain }: Options,
   { known, metrics, now, onSilent, tuned }: {
@@ -242,13 +242,13 @@ const others = (
   return { hello, peers, warn }
 }
 
-/** What has come from the control plane. */
+/** The latest state received from the control plane. */
 interface Known {
   view: boolean
   catalog: boolean
   /** Why the catalog is not ready. */
   delayedBy?: string | undefined
-  /** functions have started here */
+  /** Whether the executor has ever started a worker. */
   executor: boolean
   epoch: number
   members: ReadonlyArray<Link.Member>
@@ -304,7 +304,7 @@ const receiver = ({ front, known, link, peers, placement, warming }: {
   }
 }
 
-/** Why the node cannot take calls yet, or no longer. */
+/** Explains why the node is not ready, or returns undefined if it is. */
 const missing = (
   known: Known,
   executor: Executor.Executor,
@@ -321,7 +321,7 @@ const missing = (
 
 type Parts = ReturnType<typeof assemble>
 
-/** Between two reports of what was called. */
+/** How often call statistics are sent to the control plane. */
 const reportMs = 1000
 
 const sweeperOf = (
@@ -419,7 +419,7 @@ const running = (parts: Parts, { bound, data, http }: Opened): Gateway => {
   }
 }
 
-/** How a function of this node reaches its gateway. */
+/** Returns the URL that local functions use to reach the gateway. */
 const urlOf = ({ host, port }: Address): string => {
   const to = host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host
   return `http://${to.includes(":") ? `[${to}]` : to}:${port}`

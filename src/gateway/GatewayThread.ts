@@ -1,10 +1,8 @@
-/** The agent's side of its gateway: a thread of its own with HTTP listener, route cache, forwarding and executor.
+/** Controls the gateway thread from the main thread. `ThreadServer` is the other end.
  *
- * Job: starts the thread, which loads while the agent does; opens the gateway in it and offers it as if it were here;
- * carries the messages of the link, and every change of the ring.
- * Boundary: what the thread does is `GatewayRoom`'s business. A thread that ends by itself is told by `ended`; what it had
- * started ends with it, for the executor's processes end with their channel. Secrets go by message only.
- * Invariants: F2 (a busy gateway has no share in the event loop that gossips). */
+ * Function processes exit with the thread, because their IPC channels close. Secrets are passed only in messages.
+ *
+ * Invariants: F2 (gateway load never blocks the event loop that runs gossip). */
 import type { Worker } from "node:worker_threads"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Link from "../functions/protocol/Link.ts"
@@ -20,7 +18,7 @@ export interface Options extends Omit<Settings, "keys"> {
   readonly ring: Ring | undefined
   readonly link?: Link.GatewayPort
   readonly onSaid: Gateway.Log
-  /** A line that a function wrote. */
+  /** Receives log lines from functions. */
   readonly onWritten: (line: Executor.Log) => void
   readonly onRefused: (refused: Tcp.Refused) => void
 }
@@ -35,11 +33,10 @@ export class GatewayThread {
   readonly #worker: Worker
   readonly #ended = Promise.withResolvers<string>()
   readonly #exited = Promise.withResolvers<void>()
-  /** It has been asked for something. */
+  /** Whether the thread may hold resources and so needs a clean shutdown. */
   #opened = false
   #closing = false
 
-  /** Takes a thread that loads already, or begins to load one. */
   constructor(worker: Worker = GatewayWorker.start()) {
     this.#worker = worker
     let cause = "without a word"
@@ -52,18 +49,18 @@ export class GatewayThread {
     })
   }
 
-  /** Resolves with the cause when the thread ends and nobody has closed it. */
+  /** Resolves with the cause if the thread exits unexpectedly. */
   get ended(): Promise<string> {
     return this.#ended.promise
   }
 
-  /** Has it start the processes of functions before it is opened. */
+  /** Starts the executor ahead of `open` to speed up startup. */
   prepare(): void {
     this.#opened = true
     this.#post({ _tag: "Prepare" })
   }
 
-  /** Opens the gateway; once. Rejects with an error whose message says what the matter is. */
+  /** Opens the gateway, or rejects with a descriptive error. Call it only once. */
   open({ link, onRefused, onSaid, onWritten, ring, ...settings }: Options): Promise<Gateway.Gateway> {
     const opened = Promise.withResolvers<Gateway.Gateway>()
     const drained = Promise.withResolvers<void>()
@@ -119,7 +116,7 @@ export class GatewayThread {
     return opened.promise
   }
 
-  /** Ends the gateway with all it has started, then the thread. */
+  /** Stops the gateway, the executor and the thread. */
   close(): Promise<void> {
     this.#closing = true
     if (this.#opened) this.#post({ _tag: "Close" })
@@ -127,7 +124,7 @@ export class GatewayThread {
     return this.#exited.promise
   }
 
-  /** To a thread that has ended: goes nowhere. */
+  /** Does nothing if the thread has exited. */
   #post(message: ToGatewayThread): void {
     this.#worker.postMessage(message)
   }

@@ -1,9 +1,10 @@
-/** Starts the gateway's thread. This imports next to nothing, so that a node can do it before all else. */
+/** Spawns the gateway thread. Imports are kept minimal so that a node can do this first at startup. */
 import { SHARE_ENV, Worker } from "node:worker_threads"
 import * as PackageFile from "../os/PackageFile.ts"
 
 const main = () => new URL("./GatewayMain.ts", import.meta.url)
 
-/** The environment stays the agent's: what is deleted there is gone in the thread. `entry`: another one that serves a `GatewayRoom`. */
+/** The environment is shared, so variables deleted on the main thread disappear in the worker too. Tests can
+ * override `entry`. */
 export const start = (entry?: URL): Worker =>
   new Worker(entry ?? PackageFile.find("gateway/GatewayMain", main), { name: "gateway", env: SHARE_ENV })

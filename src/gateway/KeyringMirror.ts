@@ -1,19 +1,17 @@
-/** The ring of a node as its gateway's thread has it: copies of what connections and the administration need, renewed
- * with every change.
- *
- * Boundary: rules and files of the ring are `Keyring`'s, which stays in the agent. Keys come only by message. */
+/** The gateway thread's copy of the keyring. The main thread owns the `Keyring` and sends an update after every
+ * change. */
 import * as Redacted from "effect/Redacted"
 import type { Ring } from "../membership/Keyring.ts"
 import type * as Tcp from "../os/Tcp.ts"
 
-/** What is derived from one key of the ring, in clear. Secret. */
+/** Unredacted secrets derived from one cluster key. */
 export interface KeyCopy {
   readonly id: string
   readonly psk: Uint8Array
   readonly token: string
 }
 
-/** The keys of a ring, the one that is used first. */
+/** Copies the keys of a keyring, primary first. */
 export const of = (ring: Ring): ReadonlyArray<KeyCopy> => {
   const primary = ring.primary()
   return [primary, ...ring.keys().filter((key) => key !== primary)].map(({ id, psk, token }) => ({

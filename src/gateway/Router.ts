@@ -1,7 +1,6 @@
-/** What requests of clients want: functions, administration, and the probes of load balancers and monitors.
+/** Routes HTTP requests to functions, the admin API, the dashboard, health checks and metrics. A request body is not
+ * read until its route is known.
  *
- * Boundary: `Clients` listens and refuses what has not the form of a request; calls go to `Placement`, the rest to
- * `Administration`. Nothing is read of a body before it is known who takes it.
  * Invariants: F1. */
 import * as Target from "../functions/protocol/Target.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
@@ -22,13 +21,14 @@ import * as TrustedProxies from "./http/TrustedProxies.ts"
 import type { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Tracing } from "./metrics/Telemetry.ts"
 
-/** What an operator may set about clients. */
+/** Operator settings for the HTTP listener. */
 export interface Settings extends AdminAccess.Settings {
-  /** How long an idle connection is kept, milliseconds; default 620,000. */
+  /** Idle connection timeout. Defaults to 620,000 ms. */
   readonly keepAliveMs?: number | undefined
-  /** Whether plain calls are answered without `node:http`; default: true. */
+  /** Whether simple calls bypass `node:http`. Defaults to true. */
   readonly fastHttp?: boolean | undefined
-  /** Whose word about a caller counts; default: proxies on this machine, without the host they name. */
+  /** Proxies whose forwarding headers are trusted. By default, loopback proxies are trusted for everything except
+   * the host. */
   readonly trustProxy?: TrustedProxies.Trusted | undefined
 }
 
@@ -38,18 +38,17 @@ export interface Options extends Settings, Omit<Administered, "server"> {
   readonly placement: Dispatcher
   readonly tracing?: Tracing | undefined
   readonly gauges: () => Parameters<GatewayMetrics["text"]>[0]
-  /** Why the node cannot take calls yet, or no longer; undefined when it can. */
+  /** Explains why the node is not ready, or returns undefined if it is. */
   readonly missing: () => string | undefined
-  /** Another process serves new clients at this address. */
+  /** Whether another process has taken over the listening socket. */
   readonly isYielded: () => boolean
-  /** Until then calls wait for the node to be ready; default: they do not wait. */
+  /** If set, calls are queued until the node is ready or this time is reached. */
   readonly holdUntil?: number | undefined
   readonly resolveMs: number
-  /** Reads plain calls; for tests. */
+  /** Overrides the fast path parser in tests. */
   readonly read?: HttpServer.Options["read"]
 }
 
-/** Between two looks whether the node is ready, milliseconds. */
 const lookMs = 20
 
 export class Router {
@@ -59,7 +58,7 @@ export class Router {
   readonly #trust: Caller.Trust
   readonly #grants = Cors.make()
   readonly #administration: AdminRelay
-  /** Calls that came before the node was ready; undefined when they need not wait. */
+  /** Calls waiting for the node to become ready. Undefined when calls are dispatched immediately. */
   #held: Array<Exchange.Exchange<Exchange.Answer>> | undefined
 
   constructor(options: Options) {
@@ -84,7 +83,7 @@ export class Router {
     if (options.holdUntil !== undefined) this.#hold(options.holdUntil)
   }
 
-  /** Keeps calls until the node is ready, leaves, or has had its time. */
+  /** Queues calls until the node is ready, starts draining, or reaches the deadline. */
   #hold(until: number): void {
     const { missing, placement } = this.#options
     const held = this.#held = new Array<Exchange.Exchange<Exchange.Answer>>()
@@ -138,7 +137,6 @@ export class Router {
     exchange.answer(200, "application/json", "{\"status\":\"ready\"}")
   }
 
-  // --- functions
 
   #invoke(exchange: Exchange.Exchange<Exchange.Answer>, url: string): void {
     const arrivedAt = this.#options.placement.now()
@@ -266,7 +264,7 @@ export class Router {
     exchange.error(...error)
   }
 
-  /** The headers for the function, and who calls it under which address. */
+  /** Builds the headers passed to the function and identifies the caller. */
   #from({ authority, connection, request }: Exchange.Exchange<Exchange.Answer>) {
     const { headers, socket } = request
     const peer = connection?.peer ?? ""
@@ -288,7 +286,7 @@ export class Router {
 
 const none: ReadonlyArray<string> = []
 
-/** Calls with the same key get the same version, of a function and of Shoal. */
+/** Returns the affinity key. Calls with the same key reach the same function version and Shoal release. */
 const keyOf = (headers: Exchange.Exchange["request"]["headers"]): string | undefined => {
   const key = headers["x-shoal-version-key"] ?? headers["x-call-id"]
   return typeof key === "string" && key !== "" ? key : undefined

@@ -1,8 +1,7 @@
-/** The inside of the gateway's thread: gateway and executor, and what the agent says to them.
+/** Runs the gateway and executor inside the gateway thread, as directed by `GatewayThread`.
  *
- * Boundary: takes orders from one port and passes on what the gateway says to the agent; `GatewayThread` is the other end.
- * The thread lets the control plane go first: it lowers its own priority a little, and loads nothing of Effect's runtime
- * unless traces or metrics are exported, so that it is there early. */
+ * The thread runs at a lower priority than the control plane. To start quickly, it loads the Effect runtime only if
+ * telemetry is exported. */
 import * as Os from "node:os"
 import process from "node:process"
 import type { MessagePort } from "node:worker_threads"
@@ -21,33 +20,30 @@ import { type KeyCopy, KeyringMirror } from "./KeyringMirror.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
 
 export interface Settings extends Pick<Gateway.Options, "http" | "data" | "self" | "clients"> {
-  /** Function workers kept warm; default: that of `ExecutorPool`. */
+  /** Number of pre-warmed workers. `ExecutorPool` supplies the default. */
   readonly spares: number | undefined
-  /** The ring, the key that is used first; undefined in a cluster without keys. Secret. */
+  /** Secret cluster keys, primary first. Undefined in an unencrypted cluster. */
   readonly keys: ReadonlyArray<KeyCopy> | undefined
-  /** Undefined: nothing is exported. */
   readonly telemetry?: Otel.Settings | undefined
 }
 
 export type ToGatewayThread =
-  /** May come before all others: the executor can start. */
+  /** Starts the executor early. Optional. */
   | { readonly _tag: "Prepare" }
-  /** Comes once, before everything else but `Prepare` and `Close`. Answered by `Opened` or `Failed`. */
+  /** Sent once. The response is `Opened` or `Failed`. */
   | { readonly _tag: "Open"; readonly settings: Settings }
-  /** The ring has changed. */
   | { readonly _tag: "Keys"; readonly keys: ReadonlyArray<KeyCopy> }
   | { readonly _tag: "Link"; readonly message: Link.ToGateway }
-  /** Answered by `Drained`. */
+  /** The response is `Drained`. */
   | { readonly _tag: "Drain"; readonly lingerMs: number }
-  /** Answered by `Served`. */
+  /** The response is `Served`. */
   | { readonly _tag: "TakeAddress"; readonly descriptor: number }
   | { readonly _tag: "YieldAddress" }
-  /** End everything, then the thread. */
   | { readonly _tag: "Close" }
 
 export type FromGatewayThread =
   | { readonly _tag: "Opened"; readonly addresses: Gateway.Gateway["addresses"]; readonly served: Listener }
-  /** In the order of the questions; `failed` says why the address could not be taken. */
+  /** Responses to `TakeAddress` are sent in request order. `failed` holds the error message, if any. */
   | { readonly _tag: "Served"; readonly served: Listener; readonly failed: string | undefined }
   | { readonly _tag: "Failed"; readonly message: string }
   | { readonly _tag: "Link"; readonly message: Link.ToControl }
@@ -56,11 +52,11 @@ export type FromGatewayThread =
   | { readonly _tag: "Refused"; readonly refused: Tcp.Refused }
   | { readonly _tag: "Drained" }
 
-/** How far it goes below the control plane; functions are at 10. */
+/** Niceness relative to the control plane. Functions run at 10. */
 const niceness = 3
 
 export const serve = (port: MessagePort): void => {
-  // Elsewhere the priority is that of the whole process.
+  // Only Linux sets priority per thread.
   if (process.platform === "linux") Os.setPriority(0, Math.min(19, Os.getPriority(0) + niceness))
   IdleHeap.shrink()
   const room = new Room((message) => port.postMessage(message))
@@ -109,7 +105,7 @@ class Room {
     try {
       this.#executor = this.#execute(undefined)
     } catch (error) {
-      if (!(error instanceof NoSocketFolder)) throw error // to open it says so
+      if (!(error instanceof NoSocketFolder)) throw error // `#open` will report this error.
     }
   }
 
@@ -135,13 +131,13 @@ class Room {
       })
       this.#say({ _tag: "Opened", addresses: this.#gateway.addresses, served: this.#gateway.served() })
     } catch (error) {
-      // Anything else ends the thread, which the agent reports.
+      // Unexpected errors crash the thread, and the main thread reports them.
       if (!(error instanceof ListenError || error instanceof NoSocketFolder)) throw error
       this.#say({ _tag: "Failed", message: error.message })
     }
   }
 
-  /** This loads Effect's runtime into the thread, which nothing else here needs. */
+  /** The exporters are imported lazily because they pull in the Effect runtime. */
   async #export(settings: Otel.Settings): Promise<Telemetry | undefined> {
     const { open } = await import("./metrics/GatewayTelemetry.ts")
     return open(settings, (message, fields) => this.#say({ _tag: "Said", line: { level: "warn", message, fields } }))
@@ -163,6 +159,6 @@ class Room {
     await this.#gateway?.close()
     await this.#executor?.close()
     await this.#telemetry?.close()
-    process.exit(0) // in a worker: of this thread
+    process.exit(0) // In a worker, this exits only the thread.
   }
 }

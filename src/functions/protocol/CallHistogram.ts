@@ -1,20 +1,18 @@
-/** How often functions were called and how long that took, as counters that can be added up. PURE.
+/** Mergeable histograms of call latency per function. Bucket bounds grow by 25%, from 0.1 ms to over an hour. PURE.
  *
- * Times are counted in classes, each a quarter wider than the one before, from 0.1 ms to more than an hour.
- * Invariants: M5 (`maxFunctions` in a `Tallies`; beyond it the one goes that was called the longest ago). */
+ * Invariants: M5 (at most `maxFunctions` are tracked, and the least recently called is evicted). */
 const shortest = 0.1
 const widening = Math.log2(1.25)
 const classes = 80
 
 export const maxFunctions = 10_000
 
-/** The calls of one function. */
 export interface CallHistogram {
   readonly name: string
   readonly errors: number
-  /** the class of the first of `counts` */
+  /** The bucket index of `counts[0]`. */
   readonly first: number
-  /** calls by the class of their time */
+  /** Number of calls in each latency bucket. */
   readonly counts: ReadonlyArray<number>
 }
 
@@ -33,7 +31,7 @@ interface Counted {
 const classOf = (ms: number): number =>
   ms <= shortest ? 0 : Math.min(classes - 1, Math.ceil(Math.log2(ms / shortest) / widening))
 
-/** Rounded to three digits, as no class is more exact. */
+/** Returns a bucket's upper bound, rounded to three significant digits. */
 const boundOf = (at: number): number => Number((shortest * 2 ** (at * widening)).toPrecision(3))
 
 export class Tallies {
@@ -43,7 +41,7 @@ export class Tallies {
     return this.#all.size
   }
 
-  /** One call that is over. */
+  /** Records a completed call. */
   count(name: string, ms: number, isError: boolean): void {
     const counted = this.#all.get(name) ?? this.#begin(name)
     const at = classOf(ms)
@@ -53,7 +51,7 @@ export class Tallies {
 
   add({ counts, errors, first, name }: CallHistogram): void {
     const counted = this.#all.get(name) ?? this.#begin(name)
-    // behind all others: it was called now
+    // Reinsert the entry to mark it as most recently used.
     this.#all.delete(name)
     this.#all.set(name, counted)
     counted.errors += errors
@@ -63,7 +61,6 @@ export class Tallies {
     })
   }
 
-  /** Of these functions, or of all. */
   read(names: Iterable<string> = this.#all.keys()): ReadonlyArray<CallHistogram> {
     const tallies: Array<CallHistogram> = []
     for (const name of names) {
@@ -90,7 +87,7 @@ export class Tallies {
   }
 }
 
-/** Within which time this share of the calls ended; null without any. */
+/** Returns the latency at a quantile between 0 and 1, or null if there were no calls. */
 const within = ({ counts, first }: CallHistogram, total: number, share: number): number | null => {
   let left = total * share
   for (const [at, count] of counts.entries()) {

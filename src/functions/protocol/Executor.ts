@@ -1,14 +1,14 @@
-/** Where user functions run, as the gateway sees it: instances of function versions, and calls to them. PURE.
+/** The interface between the gateway and the executor, which runs user code outside the node's process. PURE.
  *
- * Boundary: types only; the one executor there is lives in `src/executor` and keeps user code out of the agent
- * process. Choosing an instance, counting concurrency and timing calls out is the gateway's work; so is killing an
- * instance whose loop no longer answers `ping`.
- * Invariants: F1 (every stream of a call ends, also when its instance or the whole host dies), F2. */
+ * The gateway is responsible for choosing instances, enforcing concurrency and timeouts, and killing unresponsive
+ * instances.
+ *
+ * Invariants: F1 (every call's stream ends, even if its instance or host process dies), F2. */
 import type * as Mux from "./Mux.ts"
 
-/** Why an instance could not be had. `import-failed`: the bundle does not load; `no-handler`: it has no default export
- * that is a function or has `fetch`; `init-timeout`: loading took too long; `capacity`: too many instances or starts;
- * `closed`: the executor is closing. The others are ends of the instance while it loaded, as in `ExitReason`. */
+/** Why an instance failed to start. `import-failed`: the bundle failed to load. `no-handler`: it exports no handler.
+ * `init-timeout`: loading timed out. `capacity`: too many instances are running or starting. `closed`: the executor
+ * is shutting down. The rest mean that the instance exited while loading (see `ExitReason`). */
 const startReasons = [
   "import-failed",
   "no-handler",
@@ -22,8 +22,8 @@ const startReasons = [
 ] as const
 export type StartReason = typeof startReasons[number]
 
-/** No instance. Fault: the function's, except for `capacity`, `closed` and `host-crash`. State: unchanged. Retry: safe.
- * `message` names the cause and, where there is one, the place in the bundle. */
+/** An instance failed to start. Nothing was changed, so a retry is safe. The function is at fault unless the reason
+ * is `capacity`, `closed` or `host-crash`. The message includes the source location if it is known. */
 // oxlint-disable-next-line effecttsgo/extends-native-error -- the gateway's thread loads as little as it can
 export class StartError extends Error {
   readonly _tag = "StartError"
@@ -35,64 +35,63 @@ export class StartError extends Error {
   }
 }
 
-/** The part of a function's limits an executor enforces. */
+/** The limits that the executor enforces. */
 export interface Limits {
-  /** Heap and buffers of one instance, in MiB. */
+  /** Limit on an instance's heap and buffers combined, in MiB. */
   readonly memoryMb: number
 }
 
 export interface StartSpec {
   readonly version: string
   readonly name: string
-  /** A local file: one ECMAScript module, whatever its extension. */
+  /** Path of a local file, which is loaded as an ES module regardless of its extension. */
   readonly bundlePath: string
-  /** All the function sees as environment. */
+  /** The function's entire environment. */
   readonly env: Readonly<Record<string, string>>
   readonly limits: Limits
-  /** Receives the lines of this instance, beside the listener of the executor. After a failed start no more come. */
+  /** An additional listener for this instance's log lines. It is not called again after a failed start. */
   readonly onLog?: ((log: Log) => void) | undefined
-  /** Ends the start with `stopped`: nothing waits for it any more. */
+  /** Aborts the start, which then fails with `stopped`. */
   readonly signal?: AbortSignal | undefined
 }
 
-/** The head of a call. */
 export interface CallHead {
   readonly callId: string
   readonly method: string
-  /** Path and query below the function, beginning with `/`. */
+  /** Path and query relative to the function, starting with `/`. */
   readonly url: string
   readonly headers: ReadonlyArray<readonly [name: string, value: string]>
   readonly timeoutMs: number
-  /** How deep this call is nested in calls of other functions. */
+  /** Nesting depth when functions call other functions. */
   readonly depth: number
-  /** Scheme and host under which the caller asked, such as `https://shop.example`; nodes of release 0.1.0 leave it out. */
+  /** The scheme and host that the caller used, such as `https://shop.example`. Not sent by 0.1.0 nodes. */
   readonly origin?: string | undefined
-  /** The caller's path to the function, such as `/function/hello`: what relative links need in front. Likewise. */
+  /** The path prefix that the caller used, such as `/function/hello`. Not sent by 0.1.0 nodes. */
   readonly base?: string | undefined
-  /** IP address of the caller. Likewise. */
+  /** The caller's IP address. Not sent by 0.1.0 nodes. */
   readonly client?: string | undefined
-  /** False: nothing follows this head. */
   readonly hasBody?: boolean | undefined
 }
 
-/** The head of a reply. Then comes the body, then a `ReplyTrailer`; or an error: `handler-error` when the function
- * threw, rejected or returned no `Response`, else the kind of the instance's end. */
+/** The head of a response, followed by the body and a `ReplyTrailer`. If the function throws or returns no
+ * `Response`, the stream fails with `handler-error`. If the instance exits, it fails with the exit kind. */
 export interface ReplyHead {
   readonly status: number
   readonly headers: ReadonlyArray<readonly [name: string, value: string]>
 }
 
 export interface ReplyTrailer {
-  /** Milliseconds from the call's arrival at the worker until its reply was complete. */
+  /** Time from the call's arrival at the worker to the end of its response. */
   readonly execMs: number
 }
 
-/** `stopped`: by `stop` or `close`; `crashed`: it exited, or an exception was caught by nothing; `out-of-memory`: over its
- * own limit; `host-crash`: its host process died, perhaps by another function. */
+/** Why an instance exited. `stopped`: `stop` or `close` was called. `crashed`: it exited by itself or threw an
+ * uncaught exception. `out-of-memory`: it exceeded its memory limit. `host-crash`: its process died, possibly
+ * because of another function. */
 export interface ExitReason {
   readonly kind: "stopped" | "crashed" | "out-of-memory" | "host-crash"
   readonly message: string
-  /** The system had no room for its process just then: neither a function nor the installation is to blame. */
+  /** True if the OS temporarily lacked the resources to spawn the process. */
   readonly lacksRoom?: boolean
 }
 
@@ -100,21 +99,19 @@ export interface Instance {
   readonly id: string
   readonly version: string
   readonly start: "prewarmed" | "cold"
-  /** Milliseconds from `start` to ready. */
+  /** How long the instance took to start. */
   readonly initMs: number
-  /** Calls running now. */
   readonly inflight: number
-  /** Never throws: on an instance that has ended the stream reports the end by `onError`. */
+  /** Never throws. If the instance has exited, the stream reports that through `onError`. */
   call(head: CallHead): Mux.MuxStream
-  /** Does the instance's loop still turn? False when it has ended, or did not answer within the time, if one is given.
-   * What was sent after a question without an answer was not looked at. */
+  /** Checks that the instance's event loop is responsive. Resolves to false on exit or timeout. Calls sent after an
+   * unanswered ping are guaranteed not to have been read. */
   ping(timeoutMs?: number): Promise<boolean>
-  /** Nothing of it runs: neither a call, nor work that it gave to `waitUntil`. False also when it does not answer in time. */
+  /** Checks that no call or `waitUntil` task is running. Resolves to false on timeout. */
   isIdle(withinMs: number): Promise<boolean>
-  /** Ends it at once, whatever it does, with its calls; resolves when it is gone. */
+  /** Terminates the instance and its calls immediately. Resolves once it has exited. */
   stop(reason: string): Promise<void>
-  /** It has ended; or, after an exception that nothing caught, it takes no new calls and ends when those it has are
-   * finished. */
+  /** Resolves when the instance exits, or when an uncaught exception makes it stop accepting calls and drain. */
   readonly exited: Promise<ExitReason>
 }
 
@@ -123,33 +120,33 @@ export interface Executor {
   start(spec: StartSpec): Promise<Instance>
   /** Pre-warmed workers ready to become an instance. */
   readonly spares: number
-  /** Workers come up here: false until the first one has, and while one attempt after another fails. */
+  /** Whether workers can be started. False before the first one starts and during repeated failures. */
   readonly isAble: boolean
-  /** As many instances run or start as may: one has to end before the next. */
+  /** Whether the instance limit has been reached, counting instances that are still starting. */
   readonly isFull: boolean
-  /** Stops every instance and host; nothing of them is left behind. */
+  /** Stops all instances and host processes and cleans up after them. */
   close(): Promise<void>
 }
 
-/** A line a function wrote. */
+/** A log line written by a function. */
 export interface Log {
   readonly instance: string
   readonly name: string
   readonly version: string
-  /** The call during which it was written, where known. */
+  /** The call that wrote the line, if known. */
   readonly callId: string | undefined
   readonly level: "debug" | "info" | "warn" | "error"
   readonly text: string
-  /** Milliseconds since the epoch, by the worker's clock. */
+  /** Milliseconds since the Unix epoch, from the worker's clock. */
   readonly at: number
-  /** Lines lost before this one because they came too fast. */
+  /** Number of preceding lines that were dropped by rate limiting. */
   readonly dropped: number
 }
 
-/** A line that only carries the number of those `dropped` before it. */
+/** A placeholder line that exists only to report a `dropped` count. */
 export const loss = { level: "warn", text: "" } as const
 
-/** What the log of a node says of a function: it wrote this `text`; it failed for this `cause`. */
+/** The log messages under which a node records function output and function errors. */
 export const logged = { line: "a function wrote a line", failure: "a function failed" } as const
 
 export const isStartReason = (value: unknown): value is StartReason => startReasons.some((reason) => reason === value)

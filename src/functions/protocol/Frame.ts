@@ -1,17 +1,17 @@
-/** Frames of a multiplexed byte connection: twelve bytes of header, then a bounded payload.
+/** Encodes and decodes the frames of a `Mux` connection. The decoder accepts chunks of any size and never throws.
+ * PURE.
  *
- * PURE. Layout, big endian: version u8, type u8, stream id u48, payload length u32, payload.
- * Boundary: what a frame means for its stream is decided by `Mux`. This module lays frames out and takes them apart,
- * in chunks of any size; it neither buffers more than one frame nor throws on junk.
- * Invariants: M5 (a frame is at most `MaxPayload` bytes, so a decoder holds at most that). */
+ * Layout, big-endian: version u8, type u8, stream ID u48, payload length u32, payload.
+ *
+ * Invariants: M5 (a decoder buffers at most one frame of `MaxPayload` bytes). */
 
-/** The version every frame carries; another one ends the connection. */
+/** A frame with any other version closes the connection. */
 export const Version = 1
 export const HeaderBytes = 12
-/** The largest payload of any frame, in bytes. Data is cut into frames of `DataBytes`. */
+/** Maximum payload size in bytes. Bodies are split into smaller frames of `DataBytes`. */
 export const MaxPayload = 128 * 1024
 export const DataBytes = 64 * 1024
-/** The largest stream id: 48 bits, so a connection never runs out of them. */
+/** Stream IDs have 48 bits, so a connection never runs out of them. */
 export const MaxStream = 2 ** 48 - 1
 
 export const Head = 1
@@ -22,7 +22,8 @@ export const Error = 5
 export const Credit = 6
 export const Ping = 7
 export const Pong = 8
-/** Head, data and end of one side together. Only a gateway and its own workers, which are of one version, send it. */
+/** Head, data and end in a single frame. Used only between a gateway and its own workers, which run the same
+ * release. */
 export const Whole = 9
 
 export type Type =
@@ -36,7 +37,7 @@ export type Type =
   | typeof Pong
   | typeof Whole
 
-/** Takes one frame. `payload` is a view into the received chunk where the frame lay in one chunk. */
+/** Receives a frame. `payload` is a view into the input unless the frame spanned several chunks. */
 export type OnFrame = (type: Type, stream: number, payload: Uint8Array) => void
 
 const high = 2 ** 32
@@ -55,7 +56,7 @@ export const writeU32 = (into: Uint8Array, offset: number, value: number): void 
   into[offset + 3] = value
 }
 
-/** Writes a header at `offset`; the caller made room for `HeaderBytes`. */
+/** Writes a header at `offset`. The buffer must have room for `HeaderBytes`. */
 export const writeHeader = (into: Uint8Array, offset: number, header: Header): void => {
   const { length, stream, type } = header
   const top = Math.floor(stream / high)
@@ -67,7 +68,7 @@ export const writeHeader = (into: Uint8Array, offset: number, header: Header): v
   writeU32(into, offset + 8, length)
 }
 
-/** One whole frame in a buffer of its own. */
+/** Encodes a frame into a new buffer. */
 export const encode = (type: Type, stream: number, payload: Uint8Array = nothing): Uint8Array => {
   const bytes = new Uint8Array(HeaderBytes + payload.length)
   writeHeader(bytes, 0, { type, stream, length: payload.length })
@@ -82,14 +83,14 @@ export const readU32 = (bytes: Uint8Array, offset: number): number =>
 export const encodeU32 = (value: number): Uint8Array =>
   Uint8Array.of(value >>> 24, (value >>> 16) & 255, (value >>> 8) & 255, value & 255)
 
-/** Parts of a `Whole`. */
+/** The contents of a `Whole` frame. */
 export interface Parts {
   readonly head: Uint8Array
   readonly trailer: Uint8Array
   readonly data: Uint8Array
 }
 
-/** Bytes of a `Whole` in front of its parts: the lengths of head and trailer. */
+/** Size of a `Whole` frame's prefix, which holds the head and trailer lengths. */
 export const PartsBytes = 8
 
 export const readParts = (payload: Uint8Array): Parts | undefined => {
@@ -103,10 +104,10 @@ export const readParts = (payload: Uint8Array): Parts | undefined => {
   }
 }
 
-/** Why a connection cannot be read further. */
+/** A fatal decoding error. */
 export type Broken = "frame-version" | "frame-type" | "frame-size"
 
-/** Incremental decoder of one direction of one connection. After it returned a reason it must not be used again. */
+/** An incremental frame decoder. It must not be reused after returning an error. */
 export class Decoder {
   readonly #header = new Uint8Array(HeaderBytes)
   #headerFill = 0
@@ -117,12 +118,12 @@ export class Decoder {
   #length = 0
   #stopped = false
 
-  /** Ignores the rest of the chunk being read, and everything after it. */
+  /** Discards all further input, including the rest of the current chunk. */
   stop(): void {
     this.#stopped = true
   }
 
-  /** Feeds bytes; calls `onFrame` for every frame completed by them. */
+  /** Consumes a chunk and calls `onFrame` for each complete frame. */
   push(chunk: Uint8Array, onFrame: OnFrame): Broken | undefined {
     let offset = 0
     while (offset < chunk.length && !this.#stopped) {

@@ -1,26 +1,22 @@
-/** The messages between a gateway and the control plane of its node. PURE.
+/** The messages between a node's gateway and its control plane (`LinkServer`). PURE.
  *
- * Boundary: this file defines the messages, nothing more. `LinkServer` answers for the control plane, `src/gateway`
- * sends for the gateway. Every message is plain data that `structuredClone` accepts, so that a gateway can live in a
- * thread of its own; no message carries a secret, a callback or a class instance. A receiver never changes a message.
- * Requests carry an `id` chosen by the gateway, unique per link; each is answered at most once by the reply of the same
- * `id`, and an answer that comes too late is dropped by the gateway.
- * Invariants: M5 (a port holds messages only until its receiver is set, at most `maxHeld`). */
+ * Messages cross threads, so they are plain, immutable data that `structuredClone` accepts. They never carry
+ * secrets. Each request has a unique `id` and receives at most one response with that `id`.
+ *
+ * Invariants: M5 (a port buffers at most `maxHeld` messages until its receiver is set). */
 import type * as Manifest from "../Manifest.ts"
 import type { CallHistogram } from "./CallHistogram.ts"
 import type * as Executor from "./Executor.ts"
 
-/** A function version as the gateway needs it: limits, environment and the digest of its bundle. */
 export type Version = Manifest.Manifest
 
-/** A node that has a version warm, by its name and the run of its process. */
+/** Identifies a node that has a warm instance of a version. */
 export interface Warm {
   readonly id: string
   readonly bootId: number
 }
 
-/** A member as the gateway sees it. `data` is `host:port` of its data listener, undefined while it is unknown; `release` is the version of
- * Shoal that it runs. */
+/** A cluster member. `data` is the `host:port` of its data listener, if known, and `release` is its Shoal version. */
 export interface Member {
   readonly id: string
   readonly bootId: number
@@ -29,18 +25,18 @@ export interface Member {
   readonly release?: string | undefined
 }
 
-/** A part of the calls that ask for no certain version goes to another one than the live one. */
+/** A rollout's traffic split. It applies only to calls that specify no version. */
 export interface Split {
-  /** for these calls only; while another version is live it has no effect */
+  /** The baseline version. The split is ignored unless this version is live. */
   readonly from: string
   readonly to: string
-  /** ten-thousandths of the calls */
+  /** The canary's share of calls, in basis points. */
   readonly share: number
-  /** what is counted together: another one begins at zero */
+  /** The key for this step's call statistics. A new key restarts the counts. */
   readonly stage: string
 }
 
-/** A function with the versions its aliases name (alias -> version); `manifests` holds every version that is kept. */
+/** A deployed function. `aliases` maps aliases to versions, and `manifests` lists all retained versions. */
 export interface Function {
   readonly name: string
   readonly aliases: Readonly<Record<string, string>>
@@ -48,40 +44,40 @@ export interface Function {
   readonly split?: Split | undefined
 }
 
-/** Nodes of another release of Shoal, which run a part of all calls. */
+/** The nodes that receive a share of all calls on a different Shoal release during an upgrade. */
 export interface Canaries {
-  /** the names of those that are ready */
+  /** Names of the canary nodes that are ready. */
   readonly nodes: ReadonlyArray<string>
-  /** ten-thousandths of the calls; with all of them, no call goes anywhere else */
+  /** The canaries' share of calls, in basis points. At 10,000, no other node receives calls. */
   readonly share: number
-  /** the version of that release: while its share grows, whoever got there stays there */
+  /** The canaries' Shoal version. It seeds the affinity hash, so a key stays on the canaries as their share grows. */
   readonly release: string
-  /** what is counted together: another one begins at zero. Without it nothing is compared. */
+  /** The key for this step's call statistics. If absent, canary and baseline are not compared. */
   readonly stage?: string | undefined
-  /** All nodes are to have this release: those that have it are ready, functions begin there, and the others leave one by one. */
+  /** True once the release is promoted. All nodes that run it then count as ready and receive new instances, while
+   * the others leave. */
   readonly isPromoted: boolean
 }
 
-/** Functions that are new or have changed, and the names of those that are gone. */
+/** A catalog update: added or changed functions, and the names of removed ones. */
 export interface Functions {
   readonly functions: ReadonlyArray<Function>
   readonly removed: ReadonlyArray<string>
-  /** With this the receiver knows all that there is. */
+  /** True if the gateway has the complete catalog after this update. */
   readonly whole: boolean
   /** Why a starting node is not ready, for `/readyz`. */
   readonly delayedBy?: string | undefined
-  /** As they are now; absent when no other release gets calls. */
+  /** The current canary nodes, if any. */
   readonly canaries?: Canaries | undefined
-  /** Its number, to be answered by `Follows`. */
+  /** A sequence number that the gateway acknowledges with `Follows`. */
   readonly piece?: number | undefined
 }
 
-/** May the asking node start the version itself? `granted`: yes, it holds the start lease (or no node could answer);
- * `wait`: another node is starting it, ask again; `none`: it is warm on `nodes`. */
+/** Whether the requesting node may start a version. `granted`: it holds the lease, or no node responded. `wait`:
+ * another node is starting the version, so retry shortly. `none`: the version is already warm on `nodes`. */
 export type Lease = "granted" | "wait" | "none"
 
-/** What came of starting a version before it is live. `tookMs` is the time until it was loaded, or had failed; `lines` are
- * the last ones it wrote. */
+/** The result of a startup check. `lines` holds the function's last log lines. */
 export type Tried =
   | { readonly _tag: "Started"; readonly tookMs: number }
   | {
@@ -92,25 +88,24 @@ export type Tried =
     readonly tookMs: number
   }
 
-/** From a gateway to its control plane. */
 export type ToControl =
-  /** Where is this version warm? Answered by `Located`. `lease` false: only look, ask for no permission to start. */
+  /** Looks up where a version is warm and, if `lease` is set, requests a start lease. The response is `Located`. */
   | { readonly _tag: "Locate"; readonly id: number; readonly version: string; readonly lease: boolean }
-  /** Which version is this? `ref` is an alias, `@` and a version (or a prefix of it), or undefined for the live one. */
+  /** Resolves a function reference. `ref` is an alias, `@` plus a version prefix, or undefined for the live version. */
   | { readonly _tag: "Resolve"; readonly id: number; readonly name: string; readonly ref: string | undefined }
-  /** Where on this machine's disk is this bundle (fetched from a peer if need be)? Answered by `Bundled`. */
+  /** Requests a bundle's local path, fetching it from a peer if necessary. The response is `Bundled`. */
   | { readonly _tag: "Bundle"; readonly id: number; readonly digest: string }
-  /** A function did not start from this bundle: is its file damaged? Answered by `Repaired`. */
+  /** Verifies a bundle after a failed start and refetches it if it is corrupt. The response is `Repaired`. */
   | { readonly _tag: "Repair"; readonly id: number; readonly digest: string }
-  /** This node has the version warm: register it, end its start lease. */
+  /** Registers this node as warm for the version and releases the start lease. */
   | { readonly _tag: "Started"; readonly version: string }
-  /** This node no longer has an instance of it: take the entry back. */
+  /** Removes this node's route after the version's last instance stops. */
   | { readonly _tag: "Stopped"; readonly version: string }
-  /** The start continues: keep the lease. Sent every 100 ms by the starter. */
+  /** Extends the lease. Sent every 100 ms during a start. */
   | { readonly _tag: "LeaseRenew"; readonly version: string }
-  /** The start failed or was given up: another node may try. */
+  /** Releases the lease after a failed or canceled start. */
   | { readonly _tag: "LeaseEnd"; readonly version: string }
-  /** An administration request, guards passed. `path` has no query; `query` comes without `?`. Answered by `AdminReply`. */
+  /** An authorized admin request. `query` excludes the leading `?`. The response is `AdminReply`. */
   | {
     readonly _tag: "Admin"
     readonly id: number
@@ -118,25 +113,25 @@ export type ToControl =
     readonly path: string
     readonly query: string
     readonly body: Uint8Array | undefined
-    /** Repeated in errors. */
+    /** Included in error responses. */
     readonly callId: string
   }
-  /** The client has taken so many bytes of the answer to this `Admin` question, which continues. */
+  /** Acknowledges bytes of a streaming admin response. */
   | { readonly _tag: "Taken"; readonly question: number; readonly bytes: number }
-  /** The client of this `Admin` question has gone: what has not begun to take effect may be left. */
+  /** The client of an admin request has disconnected, so work that has had no effect yet may be canceled. */
   | { readonly _tag: "Gone"; readonly question: number }
-  /** This gateway serves by the piece of the catalog of this number, and by those before it. */
+  /** Acknowledges all catalog updates up to and including `piece`. */
   | { readonly _tag: "Follows"; readonly piece: number }
-  /** What came of the `Try` of this number. */
+  /** The response to `Try`. */
   | { readonly _tag: "Tried"; readonly trial: number; readonly outcome: Tried }
-  /** Calls of clients that have ended since the last of these. */
+  /** Statistics for client calls completed since the previous report. */
   | { readonly _tag: "Counted"; readonly tallies: ReadonlyArray<CallHistogram> }
-  /** The gateway has finished every call it had accepted and takes no more. */
+  /** The gateway has stopped accepting calls and finished those in flight. */
   | { readonly _tag: "Drained" }
 
-/** From the control plane to a gateway. */
 export type ToGateway =
-  /** The members, whole, at the start and after every change. `epoch` is that of the obeyed reign, 0 without one. */
+  /** The full member list, sent at startup and after every change. `epoch` is the current master's epoch, or 0 if
+   * there is no master. */
   | {
     readonly _tag: "View"
     readonly self: string
@@ -145,19 +140,20 @@ export type ToGateway =
     readonly epoch: number
     readonly members: ReadonlyArray<Member>
   }
-  /** At the start all functions, in pieces, then what has changed. */
+  /** The whole catalog is sent in batches at startup, followed by incremental updates. */
   | { readonly _tag: "Catalog" } & Functions
   | { readonly _tag: "Located"; readonly id: number; readonly nodes: ReadonlyArray<Warm>; readonly lease: Lease }
-  /** `manifest` undefined: no such function or version. `unavailable`: no node could be asked, so it is not known. */
+  /** `manifest` is undefined if nothing matched. If `unavailable` is set, no node could be reached, so the function
+   * may still exist. */
   | {
     readonly _tag: "Resolved"
     readonly id: number
     readonly manifest: Version | undefined
     readonly unavailable: boolean
   }
-  /** `path` undefined: it could not be had, `message` says why. */
+  /** On failure, `path` is undefined and `message` gives the cause. */
   | { readonly _tag: "Bundled"; readonly id: number; readonly path: string | undefined; readonly message: string }
-  /** `repaired`: the file was damaged or gone, and is here again; otherwise the bundle is not to blame, or not to be had. */
+  /** `repaired` is true only if the file was corrupt or missing and has been restored. */
   | { readonly _tag: "Repaired"; readonly id: number; readonly repaired: boolean }
   | {
     readonly _tag: "AdminReply"
@@ -165,24 +161,23 @@ export type ToGateway =
     readonly status: number
     readonly contentType: string
     readonly body: Uint8Array
-    /** Further headers of the answer. */
     readonly headers?: Readonly<Record<string, string>> | undefined
-    /** The methods there are, when it was asked with another one. */
+    /** The allowed methods, for a 405 response. */
     readonly allow?: ReadonlyArray<string> | undefined
-    /** More of the body comes in `AdminPart`s, until `AdminEnd`. */
+    /** Marks a streaming response, whose body follows in `AdminPart` messages until `AdminEnd`. */
     readonly continues?: true
   }
   | { readonly _tag: "AdminPart"; readonly id: number; readonly body: Uint8Array }
-  /** `whole` false: the answer broke off. */
+  /** `whole` is false if the response was truncated. */
   | { readonly _tag: "AdminEnd"; readonly id: number; readonly whole: boolean }
-  /** A deploy asks whether this version starts: start it, and keep the instance until `TryEnd`. Answered by `Tried`. */
+  /** Starts a version for a startup check and keeps the instance until `TryEnd`. The response is `Tried`. */
   | { readonly _tag: "Try"; readonly trial: number; readonly manifest: Version }
-  /** That deploy is over. `live`: calls will come, the instance is the first warm one; otherwise it is not needed. */
+  /** Ends a startup check. The instance stays warm if the version went live. */
   | { readonly _tag: "TryEnd"; readonly trial: number; readonly live: boolean }
-  /** The node leaves: answer `/readyz` with 503, close connections after their answer, finish what runs. */
+  /** The node is leaving: fail `/readyz`, close connections after their responses, and finish in-flight calls. */
   | { readonly _tag: "Draining" }
 
-/** One end of a link. `post` never blocks and never throws; messages arrive in the order of their posting. */
+/** One end of a link. `post` never blocks or throws, and messages arrive in order. */
 export interface Port<Out, In> {
   readonly post: (message: Out) => void
   readonly onMessage: (receiver: (message: In) => void) => void
@@ -191,7 +186,7 @@ export interface Port<Out, In> {
 export type GatewayPort = Port<ToControl, ToGateway>
 export type ControlPort = Port<ToGateway, ToControl>
 
-/** Messages a port keeps for a receiver that is not there yet; beyond it the oldest go. */
+/** Maximum number of messages buffered before a receiver is set. The oldest are dropped first. */
 export const maxHeld = 4096
 
 /** Creates a one-way channel that buffers messages until a receiver is set. */
@@ -213,7 +208,7 @@ export const makeInbox = <A>(): Port<A, A> => {
   }
 }
 
-/** Two ends of a link in one thread; a message arrives during its `post`. */
+/** Creates both ends of an in-memory link with synchronous delivery. */
 export const pair = (): { readonly gateway: GatewayPort; readonly control: ControlPort } => {
   const up = makeInbox<ToControl>()
   const down = makeInbox<ToGateway>()

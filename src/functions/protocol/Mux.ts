@@ -1,25 +1,25 @@
-/** Many streams over one byte connection: agent and function worker, and node and node.
+/** Multiplexes streams over one connection, either between nodes or between a gateway and a worker. PURE.
  *
- * PURE. The side that dialled is the client and opens streams; the other side is the server and answers them. A stream
- * is: head, data, end from the client; head, data, end with a trailer from the server. The server's end finishes the
- * stream, also when the client was still sending; an error or a cancel of either side finishes it at once.
- * Flow control is per stream and direction: a sender may have `Window` bytes unconsumed at the receiver, who returns
- * them with `consumed`. So a stream nobody reads stops its writer and holds at most one window here.
- * Boundary: bytes come in by `receive` and leave by `write`; sockets, time and the meaning of heads are the owner's.
- * The callbacks of a stream must not throw; they are assigned in `onOpen`, or right after `open`.
- * Invariants: M5 (streams, windows and frames are bounded; a broken frame ends the connection with a reason), F1 (every
- * stream ends exactly once for each side: end, error or cancel). */
+ * The client opens a stream and sends a head, data and an end. The server responds in the same way, adding a
+ * trailer. The stream finishes when the server ends it, even if the client is still sending, or when either side
+ * fails or cancels it.
+ *
+ * Flow control is per stream and direction: a sender may have `Window` bytes outstanding until the receiver calls
+ * `consumed`. The owner handles sockets and timeouts. Stream callbacks must not throw, and must be assigned in
+ * `onOpen` or right after `open`.
+ *
+ * Invariants: M5 (streams, windows and frames are bounded), F1 (every stream finishes exactly once on each side). */
 import * as Frame from "./Frame.ts"
 import { StreamTable } from "./StreamTable.ts"
 
-/** Bytes a sender may have on the way per stream and direction. */
+/** Maximum unacknowledged bytes per stream and direction. */
 export const Window = 256 * 1024
-/** Streams open at once on one connection, unless an option says otherwise. */
+/** Default limit on concurrent streams per connection. */
 export const MaxStreams = 1024
 
 export type Role = "client" | "server"
 
-/** Why a connection was given up: the peer broke a rule of the frames or of the streams. */
+/** A protocol violation by the peer. */
 export type Broken =
   | Frame.Broken
   | "frame-parts"
@@ -31,19 +31,19 @@ export type Broken =
 
 export interface Options {
   readonly role: Role
-  /** Takes bytes in order. The chunks must not be changed afterwards. */
+  /** Writes chunks to the connection in order. They must not be modified. */
   readonly write: (chunks: ReadonlyArray<Uint8Array>) => void
-  /** A client opened a stream. Assign the stream's callbacks here. */
+  /** Called when the client opens a stream. Assign the stream's callbacks here. */
   readonly onOpen?: (stream: MuxStream, head: Uint8Array) => void
-  /** The peer broke the protocol; all streams have been given the error `broken`. Close the connection. */
+  /** Called after a protocol violation has failed all streams with `broken`. The owner should close the connection. */
   readonly onBroken: (reason: Broken) => void
-  /** Called when the first byte is waiting: call `flush` a little later, for instance in a microtask; or now, if a stream has said all
-   * (`isWhole`). Without it bytes leave at once, or at the end of the `receive` that caused them. */
+  /** Called when output is first buffered, so that the owner can schedule `flush`. `isWhole` means that the output
+   * is a complete message. If omitted, output is flushed immediately, or at the end of the current `receive`. */
   readonly onPending?: (isWhole: boolean) => void
   readonly maxStreams?: number
 }
 
-/** All that one side says, as text. */
+/** A complete request or response as text. */
 export interface Said {
   readonly head: string
   readonly trailer: string
@@ -52,20 +52,20 @@ export interface Said {
 
 export interface MuxStream {
   readonly id: number
-  /** Server: the head of the reply, once, before any data. */
+  /** Sends the response head. Only the server calls this, once, before any data. */
   head(bytes: Uint8Array): void
-  /** Sends data. False: the window is used up; the data is queued, wait for `onWritable` before writing more. */
+  /** Sends or queues data. Returns false if the window is exhausted, in which case wait for `onWritable`. */
   write(chunk: Uint8Array): boolean
   end(trailer?: Uint8Array): void
-  /** Server: the whole reply, in one frame if it is short. Only for a client of the same version. */
+  /** Sends a complete response, in one frame if it is short. The client must run the same release. */
   answer(reply: Said): void
   error(code: string, message: string): void
   cancel(): void
-  /** Returns credit for data given to `onData`. Without it the peer stops after one window. */
+  /** Returns credit for data passed to `onData`. Without credit, the peer stalls after one window. */
   consumed(bytes: number): void
-  /** True once no callback will be called any more and writes are dropped. */
+  /** Once true, callbacks no longer fire and writes are dropped. */
   readonly finished: boolean
-  /** All of the other side has come: what was not given to a callback follows at once. */
+  /** True if the peer's message arrived in one frame, so the remaining callbacks fire synchronously. */
   readonly isWhole: boolean
   onHead: ((head: Uint8Array) => void) | undefined
   onData: ((chunk: Uint8Array) => void) | undefined
@@ -75,7 +75,7 @@ export interface MuxStream {
   onWritable: (() => void) | undefined
 }
 
-/** A stream without a connection, which takes everything and says nothing. */
+/** Creates a stream that discards writes and never responds. */
 export const silent = (): MuxStream => ({
   id: 0,
   finished: false,
@@ -98,15 +98,15 @@ export const silent = (): MuxStream => ({
 const nothing = new Uint8Array(0)
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
-/** Payloads up to this size are copied beside their header; larger ones travel as chunks of their own. */
+/** Payloads up to this size are copied next to their header. Larger ones are written as separate chunks. */
 const CopyBytes = 4096
 const ArenaBytes = 64 * 1024
-/** What one side says leaves in one frame up to so many characters. */
+/** Maximum length of a message sent as a single `Whole` frame. */
 const WholeChars = 4096
-/** Bytes waiting for `flush` before they are written anyway. */
+/** Buffered output is flushed automatically at this size. */
 const PendingBytes = 128 * 1024
 const MaxErrorText = 4096
-/** Credit is returned in steps of this size, so that small bodies cost no credit frames. */
+/** Credit is returned in batches, so small bodies need no credit frames. */
 const CreditStep = Window / 4
 
 export class Mux {
@@ -117,7 +117,7 @@ export class Mux {
   readonly #onFrame: Frame.OnFrame
   readonly #pongs: Array<{ readonly token: number; readonly done: () => void }> = []
   #lastId = 0
-  /** Streams up to this one have been given to `write`. */
+  /** The highest stream ID that has been flushed. */
   #sentId = 0
   #pingToken = 0
   #pongDue: number | undefined
@@ -137,12 +137,12 @@ export class Mux {
     this.#onFrame = (type, id, payload) => this.#frame(type, id, payload)
   }
 
-  /** Streams open now. */
+  /** Number of open streams. */
   get inflight(): number {
     return this.#streams.size
   }
 
-  /** Frames that arrived for streams already finished; normal around cancels and early replies. */
+  /** Number of frames received for finished streams. These are expected after a cancellation or an early response. */
   get late(): number {
     return this.#late
   }
@@ -151,8 +151,8 @@ export class Mux {
     return this.#closed
   }
 
-  /** Opens a stream. Undefined: closed, too many streams, or a head above `Frame.MaxPayload`. `isWhole`: nothing follows the head, and the
-   * server is of the same version. */
+  /** Opens a stream. Returns undefined if the connection is closed or full, or the head is too large. Set `isWhole`
+   * only if there is no body and the server runs the same release. */
   open(head: Uint8Array | string, isWhole = false): MuxStream | undefined {
     if (this.#closed || this.#streams.size >= this.#maxStreams || this.#lastId >= Frame.MaxStream) return undefined
     if (isWhole && typeof head === "string" && head.length <= WholeChars) {
@@ -173,7 +173,7 @@ export class Mux {
     return stream
   }
 
-  /** Asks the peer's loop for a sign of life. False: closed, or 64 questions are open already. */
+  /** Pings the peer. Returns false if the connection is closed or 64 pings are already pending. */
   ping(onPong: () => void): boolean {
     if (this.#closed || this.#pongs.length >= 64) return false
     this.#pingToken = (this.#pingToken + 1) >>> 0
@@ -196,7 +196,6 @@ export class Mux {
     if (this.#pending > 0 && this.#options.onPending === undefined) this.flush()
   }
 
-  /** Gives all waiting bytes to `write`. */
   flush(): void {
     if (this.#pending === 0 || this.#closed) return
     this.#sentId = this.#lastId
@@ -207,11 +206,11 @@ export class Mux {
     this.#options.write(chunks)
   }
 
-  /** Ends every stream with this error, and those of which nothing has left with the code `unsent`; takes nothing more in or out. The
-   * connection is the owner's to close. */
+  /** Fails every stream with `code`, or with `unsent` if it was never flushed, and stops all I/O. The owner must
+   * close the socket. */
   closeAll(code: string, message: string = code, unsent: string = code): void {
     if (this.#closed) return
-    // Without its streams, what a client has to say is of no use.
+    // Buffered responses are still useful to the peer, but buffered requests are not.
     if (this.#options.role === "server") this.flush()
     this.#closed = true
     this.#decoder.stop()
@@ -219,7 +218,7 @@ export class Mux {
     for (const stream of this.#streams.takeAll()) stream.fail(stream.id > this.#sentId ? unsent : code, message)
   }
 
-  /** For streams: queues one frame. */
+  /** Queues one frame on behalf of a stream. */
   send(type: Frame.Type, id: number, payload: Uint8Array): void {
     if (this.#closed) return
     const copied = payload.length <= CopyBytes
@@ -236,7 +235,7 @@ export class Mux {
     this.#queued(Frame.HeaderBytes + payload.length, false)
   }
 
-  /** For streams: queues all that one side says, at most `WholeChars`, as one frame. */
+  /** Queues a complete message of at most `WholeChars` as one frame. */
   sendWhole(id: number, { data, head, trailer }: Said): void {
     if (this.#closed) return
     const text = head + trailer + data
@@ -252,7 +251,7 @@ export class Mux {
     this.#queued(Frame.HeaderBytes + length, true)
   }
 
-  /** Where so many bytes fit in one piece. */
+  /** Ensures that the arena has enough contiguous space and returns its offset. */
   #room(bytes: number): number {
     if (this.#arenaEnd + bytes > this.#arena.length) {
       this.#sealArena()
@@ -272,7 +271,6 @@ export class Mux {
     } else if (!this.#receiving) this.flush()
   }
 
-  /** For streams: forgets a finished one. */
   forget(stream: Stream): void {
     this.#streams.remove(stream)
   }
@@ -324,9 +322,9 @@ export class Mux {
     else this.#accept(id, parts.head, parts)
   }
 
-  /** The first answer leaves before anything behind the question is looked at, which may keep this loop from turning:
-   * a peer without an answer knows that nothing was. A second one goes at the end of the chunk, to the newest question: a
-   * flood of pings cannot fill our write queue. */
+  /** Responds to the first ping in a chunk immediately, because later frames may block the event loop. A missing
+   * pong therefore proves that they were not read. Further pings in the chunk share one pong, so a flood cannot
+   * fill the write queue. */
   #pinged(token: Uint8Array): void {
     if (this.#answeredPing) {
       this.#pongDue = Frame.readU32(token, 0)
@@ -420,7 +418,7 @@ class Stream implements MuxStream {
     this.end(encoder.encode(reply.trailer))
   }
 
-  /** For the connection: the client has nothing more to say. */
+  /** Sends a request that has no body. */
   ask(head: string): void {
     this.#ended = this.#endSent = true
     this.#mux.sendWhole(this.id, { head, trailer: "", data: "" })
@@ -443,7 +441,7 @@ class Stream implements MuxStream {
     if (this.#finished || this.#endReceived) return
     this.#owed += bytes
     if (this.#owed < CreditStep) return
-    // Never more than was taken: a caller that counts wrongly must not make us break the peer's window.
+    // Cap the credit at the bytes received, so that a miscounting caller cannot overflow the peer's window.
     const grant = Math.min(this.#owed, Window - this.#allowance)
     this.#owed = 0
     if (grant <= 0) return
@@ -451,7 +449,7 @@ class Stream implements MuxStream {
     this.#mux.send(Frame.Credit, this.id, Frame.encodeU32(grant))
   }
 
-  /** For the connection: one frame of this stream. */
+  /** Handles an incoming frame. */
   accept(type: Frame.Type, payload: Uint8Array): Broken | undefined {
     switch (type) {
       case Frame.Head:
@@ -493,7 +491,7 @@ class Stream implements MuxStream {
     }
   }
 
-  /** For the connection: what follows the head came with it. */
+  /** Delivers the body and trailer of a `Whole` frame. */
   complete({ data, trailer }: Frame.Parts): void {
     if (data.length > 0 && !this.#finished) this.onData?.(data)
     if (!this.#finished) this.#end(trailer)
@@ -505,7 +503,7 @@ class Stream implements MuxStream {
     this.onEnd?.(trailer)
   }
 
-  /** For the connection: it is gone. */
+  /** Fails the stream when its connection closes. */
   fail(code: string, message: string): void {
     if (this.#finished) return
     this.#finish()
@@ -576,7 +574,7 @@ const readError = (payload: Uint8Array): { readonly code: string; readonly messa
       return { code: String(value.code), message: String(value.message) }
     }
   } catch {
-    // Junk instead of an error is still an error.
+    // Fall through to the generic error.
   }
   return { code: "unknown", message: "the peer sent an error that cannot be read" }
 }

@@ -1,12 +1,12 @@
-/** The open streams of a connection by their number, while many come and go. PURE.
+/** A hash table of open streams, keyed by ID. PURE.
  *
- * It is not a `Map` because of the garbage collector: a `Map` replaces its table again and again, each old table points to the next,
- * and one that was promoted keeps all later ones with everything that hangs on their streams, until the next full collection. Here what was removed
- * points to nothing. */
+ * A `Map` performs poorly under this much churn. V8 links each discarded backing table to its successor, so one
+ * table promoted to the old generation keeps all later ones, and their streams, alive until the next full garbage
+ * collection. */
 
 export interface Numbered<A> {
   readonly id: number
-  /** Another one in the same place. */
+  /** The next entry in the same bucket. */
   beside: A | undefined
 }
 
@@ -26,7 +26,7 @@ export class StreamTable<A extends Numbered<A>> {
     return found
   }
 
-  /** Its number must be new. */
+  /** The stream's ID must not be in the table yet. */
   add(stream: A): void {
     const place = stream.id % places
     stream.beside = this.#places[place]
@@ -49,7 +49,7 @@ export class StreamTable<A extends Numbered<A>> {
     this.#size--
   }
 
-  /** All of them, in the order in which they were opened; none is left here. */
+  /** Removes and returns all streams, oldest first. */
   takeAll(): ReadonlyArray<A> {
     const all: Array<A> = []
     for (const first of this.#places) for (let one = first; one !== undefined; one = one.beside) all.push(one)

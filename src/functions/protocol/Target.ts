@@ -1,26 +1,24 @@
-/** Which function a URL names: `/function/NAME[:alias|@version]/*path`. PURE.
- *
- * Boundary: only the text; whether the function exists is the catalog's business. A URL is taken apart by position, so
- * path and query below the function reach it byte for byte. */
+/** Parses `/function/NAME[:alias|@version]/*path`. Nothing is decoded, so the function receives its path and query
+ * unchanged. PURE. */
 
 export interface Target {
   readonly name: string
-  /** An alias, or `@` and a version or a prefix of it; undefined for the live version. */
+  /** An alias, `@` plus a version prefix, or undefined for the live version. */
   readonly ref: string | undefined
-  /** Path and query below the function, starting with `/`. */
+  /** Path and query relative to the function, starting with `/`. */
   readonly url: string
-  /** The part of the URL before that: what relative links of the function need in front. */
+  /** The path prefix that identifies the function, such as `/function/hello`. */
   readonly base: string
 }
 
 export const prefix = "/function/"
 
-/** The longest name, alias or version in a URL. */
+/** Maximum length of a name, alias or version. */
 const longest = 128
 const nameOf = /^[A-Za-z0-9][A-Za-z0-9._-]*$/
 const refOf = /^@?[A-Za-z0-9][A-Za-z0-9._-]*$/
 
-/** Undefined when it names no function in the right form. `url` starts with `prefix`. */
+/** Parses a URL that starts with `prefix`. Returns undefined if the name or reference is malformed. */
 export const parse = (url: string): Target | undefined => {
   let end = prefix.length
   let split = 0

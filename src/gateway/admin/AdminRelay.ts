@@ -1,8 +1,7 @@
-/** Requests below `/system` and for `/metrics`: guarded and bounded here, answered by the control plane.
+/** Relays `/system/*` and `/metrics` requests to the control plane. `AdminAccess` authenticates admin requests
+ * first.
  *
- * Boundary: `AdminAccess` decides who may ask, the control plane what is answered. An answer that continues is sent as fast as its
- * client takes it.
- * Invariants: M5 (bodies, their number and their time are bounded, and so are answers that continue). */
+ * Invariants: M5 (body size, upload time, concurrent requests and streaming responses are all bounded). */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { ControlLink } from "../ControlLink.ts"
 import * as DispatchState from "../dispatch/DispatchState.ts"
@@ -11,19 +10,19 @@ import { AdminAccess, type Options as AccessOptions } from "./AdminAccess.ts"
 import * as DashboardAccess from "./DashboardAccess.ts"
 import * as DashboardCall from "./DashboardCall.ts"
 
-/** A deployed bundle as base64 inside JSON. */
+/** Large enough for a base64-encoded bundle inside JSON. */
 const maxBytes = 24 * 1024 * 1024
 const maxRequests = 16
-/** Answers that continue, at once: logs that are followed, for instance. */
+/** Maximum concurrent streaming responses, such as log tails. */
 export const maxStreams = 128
-/** For a body to arrive. */
+/** Timeout for receiving a request body. */
 const bodyMs = 300_000
 const metricsMs = 1000
 
 export interface Options extends AccessOptions {
   readonly link: ControlLink
   readonly adminMs: number
-  /** Where this node answers clients. */
+  /** Returns this node's base URL. */
   readonly server: () => string
 }
 
@@ -41,7 +40,6 @@ export class AdminRelay {
     this.#access = new AdminAccess(options)
   }
 
-  /** Answers that continue, now. */
   get streams(): number {
     return this.#streams
   }
@@ -69,7 +67,7 @@ export class AdminRelay {
     })
   }
 
-  /** Counts the request until the result is called, or its client has gone. */
+  /** Counts the request as active until the returned function is called or the response closes. */
   #begin({ response }: Exchange.Exchange): () => void {
     let open = true
     const done = () => {
@@ -108,14 +106,14 @@ export class AdminRelay {
     return true
   }
 
-  /** A function may answer for as long as it likes. */
+  /** Dashboard calls count as streams, because a function's response can be long-lived. */
   #call(exchange: Exchange.Exchange, body: Uint8Array | undefined, done: () => void): void {
     if (exchange.request.method !== "POST") return exchange.error("method-not-allowed", {}, ["Allow", "POST"])
     done()
     if (this.#admitStream(exchange)) DashboardCall.run(exchange, body, this.#options.server())
   }
 
-  /** What is not followed here ends at its source. */
+  /** Relays a streaming response. If this returns early, `ControlLink` cancels the stream. */
   #stream(exchange: Exchange.Exchange, answer: Reply): void {
     const { link } = this.#options
     const { request, response } = exchange
@@ -134,7 +132,7 @@ export class AdminRelay {
     })
   }
 
-  /** The control plane's as text; nothing when it does not answer in time. */
+  /** Fetches the control plane's metrics as text, which is empty on timeout. */
   measure(exchange: Exchange.Exchange, use: (text: string) => void): void {
     const question = {
       _tag: "Admin",

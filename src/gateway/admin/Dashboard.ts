@@ -1,16 +1,15 @@
-/** The page at `/ui`: the same for everybody, for it holds no data and no secret.
+/** Serves the dashboard at `/ui`. The page is public because it contains no data or secrets.
  *
- * Boundary: `src/dashboard` is the page; here are its way to the browser and what keeps functions out of it, whose own pages have
- * the same origin. `sandbox` gives the page an origin of its own that nothing shares: no window, frame, storage or service worker of
- * a function reaches it, and its requests carry `Origin: null`. That excludes `Cross-Origin-Opener-Policy`, with which browsers
- * refuse a sandboxed document; without a shared origin an opener reads nothing either. */
+ * Functions serve pages from the same origin, so the CSP `sandbox` directive gives the dashboard an opaque origin
+ * that their windows, storage and service workers cannot reach. `Cross-Origin-Opener-Policy` is omitted: browsers
+ * reject it on sandboxed documents, and the opaque origin already blocks openers. */
 import * as Crypto from "node:crypto"
 import { fileURLToPath } from "node:url"
 import type * as Exchange from "../http/Exchange.ts"
 
 const main = new URL("../../dashboard/DashboardMain.ts", import.meta.url)
 
-/** The whole page. In a checkout it is made of the sources, anew after a change of them. */
+/** Loads the dashboard's HTML. In a source checkout, it is rebuilt whenever the sources change. */
 const load = async (): Promise<string> => {
   if (main.pathname.endsWith(".ts")) {
     return (await import("./DashboardBuild.ts")).current(fileURLToPath(new URL(".", main)))

@@ -1,6 +1,5 @@
-/** Makes one file of the sources of the page: its script and style go into `Page.html`.
- *
- * Boundary: the project's build writes the result into the package; a node that runs in a checkout makes it when it is asked for. */
+/** Builds the dashboard into one HTML file with its script and styles inlined. This runs at package build time, or
+ * on demand in a source checkout. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 
@@ -19,11 +18,10 @@ const bundle = async (folder: string): Promise<string> => {
   }
 }
 
-/** Enough for a style sheet without texts that contain spaces in a row. */
+/** A naive CSS minifier that does not preserve whitespace inside strings. */
 const squeezed = (css: string): string =>
   css.replace(/\/\*[^]*?\*\//g, "").replace(/\s+/g, " ").replace(/ ?([{};,]) ?/g, "$1").replace(/: /g, ":").trim()
 
-/** The page as one file. */
 export const make = async (folder: string): Promise<string> => {
   const script = (await bundle(folder)).replaceAll("</script", "<\\/script").replaceAll("<!--", "<\\!--")
   const style = squeezed(Fs.readFileSync(Path.join(folder, "Page.css"), "utf8"))
@@ -40,7 +38,7 @@ const stateOf = (folder: string): string =>
 
 let made: { readonly state: string; readonly html: Promise<string> } | undefined
 
-/** The page as the sources are at this moment. */
+/** Returns the cached build, rebuilding it if a source file has changed. */
 export const current = (folder: string): Promise<string> => {
   const state = stateOf(folder)
   if (made?.state !== state) made = { state, html: make(folder) }

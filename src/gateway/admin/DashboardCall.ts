@@ -1,8 +1,8 @@
-/** Calls a function for the page at `/ui`, which has no access to answers of functions.
+/** Calls a function on behalf of the sandboxed dashboard, which cannot read function responses directly.
  *
- * Job: the node sends the request to itself, as any client would, and hands on what came: one line of JSON with status and headers,
- * then the body as it arrives. As data they cannot make the page's browser do anything, such as follow a redirection with its token.
- * Boundary: who may ask was decided before; the function sees neither the token nor the page. */
+ * The node sends the request to itself, then returns the status and headers as one line of JSON, followed by the
+ * body. Wrapping the response stops the browser from acting on it, for example by following a redirect with the
+ * token. The function never sees the token. */
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import type * as Exchange from "../http/Exchange.ts"
 
@@ -19,11 +19,11 @@ const isText = (value: unknown): value is string => typeof value === "string"
 
 const methods = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
 
-/** `..` in a path can lead elsewhere. */
+/** Also checks the normalized path, because `..` could escape `/function/`. */
 const isOfFunction = (path: string): boolean =>
   /^\/function\/[!-~]*$/.test(path) && new URL(path, "http://node").pathname.startsWith("/function/")
 
-/** What a body asks for, or what is wrong with it. */
+/** Parses the request body, or returns an error message. */
 const parse = (body: Uint8Array | undefined): Asked | string => {
   let value: unknown
   try {
@@ -61,7 +61,7 @@ const parse = (body: Uint8Array | undefined): Asked | string => {
 const pairsOf = (raw: ReadonlyArray<string>): ReadonlyArray<readonly [string, string]> =>
   raw.flatMap((name, at) => at % 2 === 0 ? [[name, raw[at + 1] ?? ""] as const] : [])
 
-/** `server`: the address of this node. */
+/** `server` is this node's base URL. */
 export const run = (exchange: Exchange.Exchange, body: Uint8Array | undefined, server: string): void => {
   const asked = parse(body)
   if (isText(asked)) return exchange.error("bad-request", { message: asked })

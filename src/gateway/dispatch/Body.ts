@@ -1,13 +1,11 @@
-/** The request body of one call on its way to whoever runs it, kept at first so that it can be sent once more.
+/** Streams a request body with backpressure, and buffers small bodies so that the call can be retried.
  *
- * Boundary: bytes only. The source pushes and is told to pause; the stream that takes them says when it is full.
- * Invariants: M5 (at most one window here before a stream is there, `replayBytes` kept afterwards). */
+ * Invariants: M5 (buffers at most one window before a stream is attached, and `replayBytes` afterward). */
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import * as DispatchState from "./DispatchState.ts"
 
-/** Where a body comes from. */
 export interface Source {
-  /** So many bytes have gone on: more may come. */
+  /** Acknowledges bytes that were passed on, so that the source can send more. */
   readonly took: (bytes: number) => void
   readonly pause: () => void
   readonly resume: () => void
@@ -31,18 +29,17 @@ export class Body {
     this.#announced = length.announced
   }
 
-  /** It is, or may become, more than can be sent twice. */
+  /** Whether the body may be too large to replay. */
   get large(): boolean {
     if (this.#ended) return this.#received > DispatchState.replayBytes
     return this.#announced === undefined || this.#announced > DispatchState.replayBytes
   }
 
-  /** It can still be sent from its beginning. */
   get replayable(): boolean {
     return this.#kept !== undefined
   }
 
-  /** Takes a chunk. False: the body is over its limit. */
+  /** Appends a chunk. Returns false if the body exceeds its size limit. */
   push(chunk: Uint8Array): boolean {
     this.#received += chunk.length
     if (this.#received > this.#limit) return false
@@ -68,7 +65,7 @@ export class Body {
     this.#stream?.end()
   }
 
-  /** Sends what is here, and from now on everything, to this stream. Only while it is replayable. */
+  /** Sends the buffered chunks and all future ones to a stream. The body must still be replayable. */
   attach(stream: Mux.MuxStream): void {
     this.#stream = stream
     stream.onWritable = () => this.#resume()
@@ -79,7 +76,6 @@ export class Body {
     else if (writable) this.#resume()
   }
 
-  /** The stream is gone; wait for the next one, or for the end of the call. */
   detach(): void {
     if (this.#stream !== undefined) this.#stream.onWritable = undefined
     this.#stream = undefined

@@ -1,8 +1,6 @@
-/** One call while it is in this gateway: what was asked, where it runs, and what has come back.
+/** The state of one in-flight call. `HttpCall` and `PeerCall` extend it to respond to a client or a peer.
  *
- * Boundary: `Placement` moves it, `Pool` queues it; the two kinds of call, from a client and from another node, know how
- * to answer. A call is finished exactly once, by `Placement.settle`.
- * Invariants: F1. */
+ * Invariants: F1 (`Dispatcher.settle` finishes each call exactly once). */
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import type * as Hop from "../forward/Hop.ts"
 import type * as Headers from "../http/Headers.ts"
@@ -21,24 +19,24 @@ export interface Asked {
   readonly depth: number
   readonly hops: number
   readonly path: ReadonlyArray<string>
-  /** It came from outside, not from another node. */
+  /** True if the call came directly from a client rather than from a peer. */
   readonly entry: boolean
   /** The path and query as the client sent them. Set only on the entry node. */
   readonly requestUrl?: string | undefined
-  /** As in `Executor.CallHead`. */
+  /** See `Executor.CallHead`. */
   readonly origin?: string | undefined
   readonly base?: string | undefined
   readonly client?: string | undefined
-  /** Under what it is counted beside its function, while two versions are compared. */
+  /** During a rollout, the statistics key of the baseline or canary version. */
   readonly counted?: string | undefined
-  /** As in `Hop.Request`. */
+  /** See `Hop.Request`. */
   readonly starts?: boolean | undefined
-  /** The nodes of another release that were tried when it came, and whether it is for them. */
+  /** The canary nodes when the call arrived. `isAhead` is true if the call was assigned to them. */
   readonly canaries?: Canaries | undefined
   readonly isAhead?: boolean | undefined
 }
 
-/** Lets go of a stream: what is left of it in the tables of its connection must not keep the call. */
+/** Clears a stream's callbacks so that the call can be garbage collected. */
 export const letGo = (stream: Mux.MuxStream): void => {
   stream.onHead = undefined
   stream.onData = undefined
@@ -55,23 +53,22 @@ export abstract class Call {
   readonly deadline: number
   readonly pool: InstancePool.InstancePool
   body: Body.Body | undefined
-  /** Its place in `Calls`. */
+  /** Position in `InFlightCalls`. */
   index = 0
   done = false
-  /** The reply's head was taken: what follows can only be cut off, not replaced. */
+  /** True once the response head has arrived. The call can no longer be retried. */
   replied = false
   start: Hop.Start = "warm"
   initMs = 0
-  /** When it was queued or run here, or sent to another node. */
+  /** When the call was queued, run or forwarded. */
   placedAt = 0
   startedAt = 0
   upstream: Mux.MuxStream | undefined
   slot: Slot | undefined
-  /** It was sent to a node without its body, which follows when that node has taken it. */
+  /** True if the body is withheld until the peer accepts the call. */
   offered = false
-  /** The node it was sent to. */
+  /** The peer that the call was forwarded to. */
   node: string | undefined
-  /** It was sent to, or runs on, a node of the release that is tried. */
   isOnCanary = false
   #owed = 0
 
@@ -87,7 +84,7 @@ export abstract class Call {
     this.invocation = DispatchState.make(asked)
   }
 
-  /** Of the answer, once it is known here. */
+  /** The response status, once known. */
   get status(): number | undefined {
     return undefined
   }
@@ -104,32 +101,32 @@ export abstract class Call {
     if (stream !== undefined) letGo(stream)
   }
 
-  /** It is given to an instance here: it will not be refused any more. */
+  /** Called when the call is assigned to a local instance. */
   accept(): void {}
 
-  /** Passes reply data on; the sender gets its credit back when the sink has room. */
+  /** Writes response data, and withholds flow control credit while the destination is full. */
   deliver(chunk: Uint8Array): void {
     if (this.done) return
     if (this.data(chunk)) this.upstream?.consumed(chunk.length)
     else this.#owed += chunk.length
   }
 
-  /** The sink has room again. */
+  /** Returns the withheld credit once the destination is writable again. */
   drained(): void {
     const owed = this.#owed
     this.#owed = 0
     if (owed > 0) this.upstream?.consumed(owed)
   }
 
-  /** The reply head of an instance here. False: it is not one. */
+  /** Handles a response head from a local instance. Returns false if it is invalid. */
   abstract localHead(raw: Uint8Array, told: Hop.Told): boolean
-  /** The reply head of another node. False: it is not one. */
+  /** Handles a response head from a peer. Returns false if it is invalid. */
   abstract remoteHead(raw: Uint8Array): boolean
-  /** False: no room, `drained` will be called. */
+  /** Returns false to signal backpressure, which lasts until `drained` is called. */
   protected abstract data(chunk: Uint8Array): boolean
   abstract finish(trailer: Uint8Array): void
-  /** Answers with an error of the platform, or cuts the reply off where it has begun. */
+  /** Responds with a platform error, or aborts the response if it has already started. */
   abstract fail(reason: CallError.Reason, detail: CallError.Detail): void
-  /** Gives the call back to the node it came from. */
+  /** Returns the call to its entry node without running it. */
   abstract refuse(refusal: DispatchState.Refusal): void
 }

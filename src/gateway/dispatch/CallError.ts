@@ -1,9 +1,7 @@
-/** Every error the platform itself answers a call with: its status, its JSON, and whether a second try can do harm. PURE.
+/** Defines the platform's error responses: their status codes, JSON bodies and whether a retry is safe. Clients see
+ * these messages, so they never include a handler's exception. PURE.
  *
- * Boundary: which error a call gets is decided elsewhere; a function's own answers, whatever their status, never pass
- * here. The message of a failed handler is for the log: `body` takes only what may be shown. `docs/errors.md` says of each
- * reason when it comes and what to do.
- * Invariants: F1 (an accepted call that gets no answer of its function gets one of these). */
+ * Invariants: F1 (every accepted call gets either the function's response or one of these errors). */
 
 export type Reason =
   | "bad-request"
@@ -30,13 +28,13 @@ export type Reason =
   | "timeout"
   | "loop"
 
-/** The part of the platform that gave up: the gateway, the routing below it, or the executor that ran the function. */
+/** The component that reported the error. */
 export type Component = "gateway" | "router" | "executor"
 
 interface Kind {
   readonly status: number
   readonly component: Component
-  /** The function was not run, and the condition passes: the same call may be sent again. */
+  /** True if the failure is temporary and the function did not run. */
   readonly retryable: boolean
 }
 
@@ -68,7 +66,7 @@ export const kinds: Readonly<Record<Reason, Kind>> = {
   loop: kind(508, "router", false)
 }
 
-/** What a reason means, unless there is something more exact to say. */
+/** Default messages, used when the caller supplies none. */
 const sentences: Readonly<Partial<Record<Reason, string>>> = {
   "request-timeout": "the request did not arrive completely in time",
   "body-too-large": "the request body exceeds the limit",
@@ -93,15 +91,14 @@ export const isReason = (text: string): text is Reason => Object.hasOwn(kinds, t
 
 export const status = (reason: Reason): number => kinds[reason].status
 
-/** What the caller is told beside the reason. */
 export interface Detail {
-  /** May be shown to anyone. */
+  /** Must be safe to show to any client. */
   readonly message?: string | undefined
-  /** The nodes a looping call passed. */
+  /** The nodes that a looping call passed through. */
   readonly path?: ReadonlyArray<string> | undefined
-  /** The method may be repeated without harm, so any failure may be tried again. */
+  /** True if the request method is safe to repeat. */
   readonly idempotent?: boolean | undefined
-  /** The function may have been run, though the reason alone does not tell. */
+  /** True if the function may have run, even though the reason normally implies that it did not. */
   readonly begun?: boolean | undefined
 }
 
@@ -110,7 +107,7 @@ const isRetryable = (reason: Reason, { begun = false, idempotent = false }: Deta
   return retryable ? !begun || idempotent : idempotent && (status === 502 || status === 504)
 }
 
-/** The JSON text of an error. */
+/** Builds the JSON body of an error response. */
 export const body = (reason: Reason, callId: string, detail: Detail = {}): string =>
   JSON.stringify({
     component: kinds[reason].component,
@@ -121,7 +118,7 @@ export const body = (reason: Reason, callId: string, detail: Detail = {}): strin
     path: detail.path
   })
 
-/** Seconds for `Retry-After`, for the errors that carry it. */
+/** Returns the `Retry-After` value in seconds, if the error has one. */
 export const retryAfter = (reason: Reason, detail: Detail = {}): number | undefined => {
   const { status } = kinds[reason]
   return (status === 429 || status === 503) && isRetryable(reason, detail) ? 1 : undefined

@@ -1,24 +1,22 @@
-/** Which calls run on the nodes of another release of Shoal, while a part of all calls tries that. PURE.
+/** Decides which calls go to canary nodes during a Shoal upgrade. PURE.
  *
- * Boundary: the cluster's record says which nodes those are and how many calls they get. Which of them can be used now, and how busy it is,
- * comes in with each question.
- * Invariants: D5 (a key that reached the next release stays there while the share grows). */
+ * Invariants: D5 (an affinity key that reached the canaries stays on them as their share grows). */
 import type * as Link from "../../functions/protocol/Link.ts"
 import { hash } from "../../swim/TextHash.ts"
 import type { Local } from "./DispatchState.ts"
 
 export interface Canaries {
   readonly told: Link.Canaries
-  /** Those that get calls. */
+  /** The canary nodes that receive calls. */
   readonly nodes: ReadonlySet<string>
-  /** This node has that release: calls that come here are not divided. */
+  /** True if this node is a canary, in which case it does not split its own traffic. */
   readonly isHere: boolean
-  /** Whether calls that are not for the other release keep away from a node. */
+  /** Whether normal routing must skip a node. */
   readonly avoids: (id: string) => boolean
-  /** under what the calls of both sides are counted */
+  /** Statistics keys for the baseline (`former`) and the canaries (`next`). */
   readonly former: string | undefined
   readonly next: string | undefined
-  /** ten-thousandths of a call that they are owed */
+  /** Accumulated share in basis points. The canaries get a call each time it reaches 10,000. */
   owed: number
 }
 
@@ -48,7 +46,8 @@ export const make = (
   }
 }
 
-/** Whether a call is for them. Where all nodes are to have their release, functions that would begin on another one begin there. */
+/** Decides whether a call goes to the canaries. After promotion, that includes every call that would start a new
+ * local instance. */
 export const takes = (self: Canaries, key: string | undefined, local: () => Local): boolean => {
   const { isPromoted, release, share } = self.told
   if (self.isHere) return false
@@ -65,8 +64,8 @@ const isOwed = (self: Canaries, share: number): boolean => {
   return true
 }
 
-/** The node for a call of a version: of the two that come first for it, the one with less to do, so that each function begins on few of
- * them. `load` is -1 for a node that cannot be used now. */
+/** Picks the less loaded of a version's top two canaries by rendezvous hash, which limits cold starts. `load`
+ * returns -1 for an unavailable node. */
 export const pick = (
   { nodes }: Canaries,
   version: string,

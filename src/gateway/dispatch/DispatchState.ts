@@ -1,59 +1,62 @@
-/** Where one call runs: the decisions of its way, from arrival until it is placed or given up. PURE.
+/** The state machine that decides where a call runs. `Dispatcher` carries out its actions. PURE.
  *
- * warm here? run -> a warm node of the route cache? forward -> ask the control plane -> forward, start it here, or wait
- * for the node that starts it. Where this node has no room, another one is asked to start it. A node that got the call
- * from another one runs it or refuses it at once, it never forwards: so a call makes one hop and the limit of two is only
- * ever met by a fault.
- * Boundary: the gateway carries out the actions and tells what came of them; instances, connections, bodies and the
- * deadline are its business. The state is one small object per call, the common actions are constants.
- * Retry: a call goes to another node only when it is known not to have started, or when its method is idempotent, and
- * in both cases only while its body can be sent again.
- * Invariants: F1 (every event leads to an action, and forwards and look-ups per call are bounded). */
+ * A call prefers a warm local instance, then a peer from the route cache. Otherwise a lookup decides whether to
+ * forward it, start the version locally, or wait for another node's start. A node at capacity asks a peer to start
+ * the version. Peers never forward a call again, so only a bug can reach the hop limit.
+ *
+ * A call is retried only if its body can be replayed and it is either idempotent or known not to have started.
+ *
+ * Invariants: F1 (every event produces an action, and forwards and lookups per call are bounded). */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as CallError from "./CallError.ts"
 
-/** Hops a call may have made when a node takes it. */
 export const maxHops = 2
-/** Calls of functions by functions, one inside the other. */
+/** Maximum nesting depth when functions call other functions. */
 export const maxDepth = 16
-/** Nodes a call is sent to at most. */
+/** Maximum forwarding attempts per call. */
 export const maxForwards = 4
-/** Nodes of another release it is sent to at most, before the others get it. */
+/** Maximum attempts on canary nodes before a call falls back to the baseline. */
 export const maxAhead = 2
-/** Times the control plane is asked for a call, not counting answers to wait for another node's start: while that node
- * holds the lease nobody else starts the version, and the call's deadline bounds the wait. */
+/** Maximum lookups per call. Polling while another node holds the lease does not count, since the call's deadline
+ * bounds it. */
 export const maxLookups = 3
-/** Instances a call may lose before it is given up. */
+/** Maximum retries per call after losing an instance. */
 export const maxLosses = 2
-/** Bytes of a request body kept so that it can be sent to another node. */
+/** Request bodies up to this size are buffered for retries. */
 export const replayBytes = 64 * 1024
 
-/** What this node can do with a version now. `ready`: an instance has a place; `starting`: the queue of a start has
- * one; `grow`: all instances are full but another may start; `full`: none may; `stuck`: none may, and those there are
- * compute without a break, but have places; `none`: not warm here; `failing`: its start failed a moment ago; `unable`: no function starts on this node just now. */
+/** The local capacity for a version.
+ * - `ready`: an instance can take the call now.
+ * - `starting`: an instance will be able to take it shortly.
+ * - `grow`: all instances are busy, but another may be started.
+ * - `full`: all instances are busy, and no more may be started.
+ * - `stuck`: no more may be started, and those with spare concurrency are blocked.
+ * - `none`: there is no instance.
+ * - `failing`: the version recently failed to start.
+ * - `unable`: the node cannot start any function right now. */
 export type Local = "ready" | "starting" | "grow" | "full" | "stuck" | "none" | "failing" | "unable"
 
 export interface DispatchState {
-  /** It arrived here from outside, not from another node. */
+  /** True if the call came directly from a client rather than from a peer. */
   readonly entry: boolean
   readonly idempotent: boolean
-  /** The node it came from has no room: it may be started here. */
+  /** True if the entry node allows a cold start here. */
   readonly starts: boolean
-  /** It is for a node of another release of Shoal, as long as one takes it. */
+  /** True while the call should go to a canary node. */
   isAhead: boolean
-  /** Such nodes it was sent to. */
+  /** Number of attempts on canary nodes. */
   ahead: number
-  /** Nodes it was sent to. */
+  /** Nodes to skip on the next attempt. */
   readonly tried: Array<string>
   forwards: number
   lookups: number
-  /** Instances it lost before they looked at it. */
+  /** Number of times the call's instance was lost. */
   losses: number
-  /** The node it was last sent to did not have it warm: look again before the next one. */
+  /** True if the last peer had no warm instance. */
   missed: boolean
-  /** As last heard, another node is starting the version. */
+  /** True if the last lookup showed that another node is starting the version. */
   awaiting: boolean
-  /** Other nodes are asked to start it. */
+  /** True once a peer has been asked to start the version because this node cannot. */
   lent: boolean
 }
 
@@ -81,46 +84,45 @@ export const isIdempotent = (method: string): boolean =>
   method === "GET" || method === "HEAD" || method === "PUT" || method === "DELETE" || method === "OPTIONS"
   || method === "TRACE"
 
-/** What is asked of the surroundings. */
+/** The state machine's view of local capacity and peers. */
 export interface Surroundings {
   readonly local: () => Local
-  /** A warm node to use, if one is known. */
+  /** Picks a peer that is known to be warm. */
   readonly pick: (tried: ReadonlyArray<string>) => Link.Warm | undefined
-  /** A node that takes calls, warm or not. */
+  /** Picks any available peer, warm or not. */
   readonly helper: (tried: ReadonlyArray<string>) => Link.Warm | undefined
-  /** A node of the release that is tried, warm or not. */
+  /** Picks a canary node, warm or not. */
   readonly canary: (tried: ReadonlyArray<string>) => Link.Warm | undefined
 }
 
 export type Refusal = "busy" | "not-warm" | "draining" | "failing"
 
 export type Action =
-  /** Run it on an instance here, now. */
+  /** Run the call on a local instance now. */
   | { readonly _tag: "Run" }
-  /** Queue it for an instance here, starting one if that helps. */
+  /** Queue the call locally, starting another instance if needed. */
   | { readonly _tag: "Join" }
-  /** Start the version here under the lease (or without, after refusals) and queue the call for it. */
+  /** Start the version locally and queue the call. After repeated refusals, this happens without a lease. */
   | { readonly _tag: "Start" }
-  /** Ask where it is warm; `lease`: and for permission to start it. */
+  /** Look up warm nodes and, if `lease` is set, request a start lease. */
   | { readonly _tag: "Locate"; readonly lease: boolean }
-  /** Another node starts it: look again in a moment. */
+  /** Repeat the lookup shortly, because another node is starting the version. */
   | { readonly _tag: "Wait" }
-  /** `starts`: the node is asked to start the version if it is not warm there. */
+  /** Send the call to a peer. `starts` allows a cold start there. */
   | { readonly _tag: "Forward"; readonly node: Link.Warm; readonly starts: boolean }
-  /** Send it back to the node it came from, which places it anew. */
+  /** Return the call to its entry node for a retry. */
   | { readonly _tag: "Refuse"; readonly refusal: Refusal }
   | { readonly _tag: "Fail"; readonly reason: CallError.Reason }
 
 export type Event =
   | { readonly _tag: "Begin"; readonly draining: boolean }
   | { readonly _tag: "Located"; readonly lease: Link.Lease }
-  /** The node did not take it. */
   | { readonly _tag: "Refused"; readonly node: string; readonly refusal: Refusal; readonly replayable: boolean }
-  /** The connection to the node could not be had, or broke. `sent`: the call had been sent on it. */
+  /** The peer connection failed. `sent` is true if the peer may have received the call. */
   | { readonly _tag: "PeerLost"; readonly node: string; readonly sent: boolean; readonly replayable: boolean }
-  /** The instance it was queued for is gone, or went before it looked at the call. */
+  /** The call's instance was blocked or killed before it responded. */
   | { readonly _tag: "InstanceLost"; readonly replayable: boolean }
-  /** The node had no room for the instance it was queued for. */
+  /** The node had no capacity to start an instance for the queued call. */
   | { readonly _tag: "NoRoom"; readonly replayable: boolean }
 
 const run: Action = { _tag: "Run" }
@@ -142,7 +144,7 @@ export const begin = (draining: boolean): Event => draining ? beginDraining : be
 const beginDraining: Event = { _tag: "Begin", draining: true }
 const beginServing: Event = { _tag: "Begin", draining: false }
 
-/** The rules every call must keep before it is placed; undefined when it does. */
+/** Returns `loop` if a call exceeds the hop or depth limit, or has already visited this node. */
 export const breach = (call: {
   readonly self: string
   readonly hops: number
@@ -173,7 +175,7 @@ export const step = (self: DispatchState, event: Event, around: Surroundings): A
   }
 }
 
-/** A call of another node: run it, queue it, or give it back. */
+/** Runs, queues or refuses a call forwarded by a peer. */
 const take = (self: DispatchState, local: Local, draining: boolean): Action => {
   switch (local) {
     case "ready":
@@ -194,7 +196,7 @@ const take = (self: DispatchState, local: Local, draining: boolean): Action => {
   }
 }
 
-/** To a node of the release that is tried, which starts it if need be. Without one it goes where all others go. */
+/** Forwards to a canary node, or returns undefined to fall back to normal routing. */
 const sendAhead = (self: DispatchState, around: Surroundings): Action | undefined => {
   const node = self.ahead < maxAhead ? around.canary(self.tried) : undefined
   self.isAhead = node !== undefined
@@ -203,7 +205,7 @@ const sendAhead = (self: DispatchState, around: Surroundings): Action | undefine
   return { _tag: "Forward", node, starts: true }
 }
 
-/** A call of our own: here if that is warm, else where it is warm. */
+/** Routes a client's call, preferring a local instance to a warm peer. */
 const place = (self: DispatchState, around: Surroundings): Action => {
   const ahead = self.isAhead ? sendAhead(self, around) : undefined
   if (ahead !== undefined) return ahead
@@ -219,7 +221,7 @@ const place = (self: DispatchState, around: Surroundings): Action => {
   return otherwise(self, local, around)
 }
 
-/** To a node that may have room to start it. */
+/** Asks a peer to start the version and run the call. */
 const lend = (self: DispatchState, around: Surroundings): Action => {
   const node = self.forwards < maxForwards ? around.helper(self.tried) : undefined
   if (node === undefined) return fail("no-capacity")
@@ -228,7 +230,7 @@ const lend = (self: DispatchState, around: Surroundings): Action => {
   return { _tag: "Forward", node, starts: true }
 }
 
-/** No other node has a place for it. */
+/** The fallback when no warm peer can take the call. */
 const otherwise = (self: DispatchState, local: Local, around: Surroundings): Action => {
   switch (local) {
     case "full":
@@ -272,7 +274,7 @@ const located = (self: DispatchState, lease: Link.Lease, around: Surroundings): 
   if (lease === "granted" && local === "none") return start
   self.awaiting = lease === "wait"
   if (self.awaiting) self.lookups = Math.max(0, self.lookups - 1)
-  // The node that starts it may not know of its lease yet: the call that reached it too early waits a moment.
+  // The lease holder may not know about its lease yet, so wait before trying it again.
   if (lease === "wait" && self.missed) {
     self.missed = false
     return wait
@@ -295,13 +297,13 @@ const refused = (self: DispatchState, event: Event & { readonly _tag: "Refused" 
   }
   if (event.refusal === "not-warm") {
     self.missed = true
-    // It came to the starter too early: that is no attempt.
+    // Reaching the lease holder too early does not count as an attempt.
     if (self.awaiting) self.forwards--
     return place(self, around)
   }
   self.tried.push(event.node)
   const action = place(self, around)
   if (action._tag !== "Locate" || event.refusal !== "busy") return action
-  // Every warm node we know is busy: the warm set is too small, so it grows here.
+  // All known warm peers are busy, so scale out to this node.
   return otherwise(self, around.local(), around)
 }

@@ -1,9 +1,9 @@
-/** Moves calls: carries out what `Invocation` decides, and tells it what came of it.
+/** Drives each call from arrival to completion. `DispatchState` picks the next action, and `LocalDispatch`,
+ * `RouteLookup` or `Forwarder` carries it out. The hot path uses plain callbacks, with no promise or fiber per
+ * call.
  *
- * Boundary: instances are `Pool`'s, connections `PeerPool`'s, answers the call's own. Everything here happens in
- * callbacks of the event loop, without a promise or fiber per call.
- * Invariants: F1 (a call in `calls` is settled exactly once: by an answer, an error, or its client going away), M5 (at
- * most `maxCalls` at once; deadlines of all are looked at every `sweepMs`). */
+ * Invariants: F1 (every call settles exactly once), M5 (at most `maxCalls` are in flight, and every sweep checks
+ * their deadlines). */
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
@@ -36,17 +36,17 @@ export interface Options {
   readonly waitMs: number
   readonly leaseMs: number
   readonly bundleMs: number
-  /** Comes after each call. */
+  /** Runs after each new call has been dispatched. */
   readonly onBegin?: () => void
   readonly maxCalls: number
   readonly routes: RouteCache.RouteCache
   readonly tracing?: Tracing | undefined
 }
 
-/** A bundle or an exit may be told a little later than the stream's error that it explains. */
+/** How long to wait after a stream error for the instance's exit reason. */
 const explainMs = 200
 
-/** A pause of our own loop from which on nobody's silence counts, milliseconds: timers run before what has come is read. */
+/** A longer gap between sweeps means that our own event loop stalled, so ping responses may be waiting unread. */
 const lateMs = 120
 
 export class Dispatcher implements InstancePool.Owner {
@@ -57,7 +57,7 @@ export class Dispatcher implements InstancePool.Owner {
   readonly pools = new Map<string, InstancePool.InstancePool>()
   draining = false
   env: Readonly<Record<string, string>> = {}
-  /** The nodes of another release that run a part of the calls; mostly there are none. */
+  /** Set only while an upgrade sends traffic to canary nodes. */
   canaries: Canaries.Canaries | undefined
   readonly #options: Options
   readonly #complaints = new LogThrottle()
@@ -77,7 +77,6 @@ export class Dispatcher implements InstancePool.Owner {
     return this.calls.size >= this.#options.maxCalls
   }
 
-  /** Functions started here, and do so no longer. */
   get isUnable(): boolean {
     this.#wasAble ||= this.executor.isAble
     return this.#wasAble && !this.executor.isAble
@@ -97,7 +96,7 @@ export class Dispatcher implements InstancePool.Owner {
     return pool
   }
 
-  /** Divides the next calls between two releases; `told` is undefined while there is one. */
+  /** Updates the traffic split between baseline and canary nodes. Pass undefined when no upgrade is in progress. */
   divide(told: Link.Canaries | undefined, members: ReadonlyArray<Link.Member>): void {
     const { peers, self } = this.#options
     const before = this.canaries
@@ -110,7 +109,7 @@ export class Dispatcher implements InstancePool.Owner {
     const { canaries } = this
     if (canaries === undefined) return undefined
     const { peers, routes } = this.#options
-    // where it is warm, a call does not wait for a start
+    // Prefer a warm canary to avoid a cold start.
     const warm = RouteCache.pick(routes, version, {
       load: (node) => canaries.nodes.has(node.id) ? peers.load(node) : -1,
       tried
@@ -124,7 +123,7 @@ export class Dispatcher implements InstancePool.Owner {
     return id === undefined ? undefined : peers.find(id)
   }
 
-  /** Something is under way whose time may run out. */
+  /** Whether any call or instance has a pending timeout. */
   get isBusy(): boolean {
     if (this.calls.size > 0) return true
     for (const pool of this.pools.values()) if (pool.isBusy) return true
@@ -135,11 +134,11 @@ export class Dispatcher implements InstancePool.Owner {
     this.calls.add(call)
     this.#options.tracing?.arrived(call)
     this.#step(call, DispatchState.begin(this.draining))
-    // A short call is on its way by now, and does not wait for this.
+    // Runs last so that it adds no latency to the call.
     this.#options.onBegin?.()
   }
 
-  /** Ends a call that has been answered (`ok`), failed or abandoned. */
+  /** Finishes a call and records its metrics. */
   settle(call: Call, outcome: string): void {
     if (call.done) return
     call.done = true
@@ -159,13 +158,12 @@ export class Dispatcher implements InstancePool.Owner {
     if (side !== undefined) metrics.functions.count(side, ms, isError)
   }
 
-  /** Places a call anew. What a node of the release that is tried could not do is an error of its side, though no client sees it. */
   #again(call: Call, event: DispatchState.Event, isFault: boolean): void {
     const { arrivedAt, asked: { canaries }, isOnCanary } = call
     this.#options.metrics.retried++
     this.#leave(call)
     this.#step(call, event)
-    // A call that ends with it is counted as such.
+    // If the retry ended the call, `settle` has already counted it.
     if (!isFault || !isOnCanary || canaries?.next === undefined || call.done) return
     this.#options.metrics.functions.count(canaries.next, this.now() - arrivedAt, true)
   }
@@ -178,11 +176,11 @@ export class Dispatcher implements InstancePool.Owner {
     this.settle(call, reason)
   }
 
-  /** Its client, or the node it came from, has gone. */
+  /** Cancels a call whose client or entry node has disconnected. */
   abandon(call: Call): void {
     if (call.done) return
     call.upstream?.cancel()
-    // It may still be running, for ever: look when its time is up.
+    // The handler may be stuck in a loop, so check the instance at the call's deadline.
     if (call.slot !== undefined) call.slot.checkAt = Math.min(call.slot.checkAt, call.deadline)
     this.settle(call, "aborted")
   }
@@ -202,12 +200,11 @@ export class Dispatcher implements InstancePool.Owner {
     }
   }
 
-  /** Versions that are no longer in the catalog end when their calls have. */
+  /** Marks versions that have left the catalog. Their instances stop once they are idle. */
   retire(kept: Pick<ReadonlySet<string>, "has">): void {
     for (const [version, pool] of this.pools) pool.retired = !kept.has(version)
   }
 
-  /** Ends the instance that has had nothing to do for the longest; false if there is none. */
   readonly makeRoom = async (): Promise<boolean> => {
     while (true) {
       let found: { readonly pool: InstancePool.InstancePool; readonly slot: Slot } | undefined
@@ -258,7 +255,6 @@ export class Dispatcher implements InstancePool.Owner {
     }
   }
 
-  /** Gives the call's slot back and forgets its stream. */
   #leave(call: Call, now?: number): void {
     const { pool, slot } = call
     call.detach()
@@ -269,7 +265,7 @@ export class Dispatcher implements InstancePool.Owner {
   }
 
   #refuse(call: Call, refusal: DispatchState.Refusal): void {
-    // It may have come ahead of the answer that lets us start: the look-up that is open decides.
+    // A forwarded call can arrive before our own lease does, so wait for the pending lookup.
     if (refusal === "not-warm" && call.pool.locating !== undefined) {
       call.pool.locating.push(call)
       return
@@ -279,7 +275,6 @@ export class Dispatcher implements InstancePool.Owner {
     this.settle(call, "refused")
   }
 
-  // --- on an instance here
 
   run(call: Call, slot: Slot): void {
     const now = this.now()
@@ -313,7 +308,8 @@ export class Dispatcher implements InstancePool.Owner {
     else call.body.attach(stream)
   }
 
-  /** Moves the calls that may be sent twice. The others wait until it goes on or is killed: if it goes on, it runs them. */
+  /** Retries the idempotent calls that a blocked instance has not read. Other calls wait until it recovers or is
+   * killed. */
   stuck(slot: Slot): void {
     this.calls.forEach((call) => {
       const { idempotent, losses } = call.invocation
@@ -390,7 +386,6 @@ export class Dispatcher implements InstancePool.Owner {
     this.fail(call, "start-failed", { message })
   }
 
-  // --- asking the control plane
 
   async bundle(manifest: Link.Version): Promise<string> {
     const { link, bundleMs } = this.#options
@@ -427,7 +422,7 @@ export class Dispatcher implements InstancePool.Owner {
         if (each.invocation.entry) this.#step(each, { _tag: "Located", lease: answer })
         else this.#step(each, DispatchState.begin(this.draining))
       }
-      // Everyone who wanted it has gone: another node may have the lease.
+      // No call needs the lease anymore, so release it for other nodes.
       if (granted && pool.isIdle) this.post({ _tag: "LeaseEnd", version: pool.manifest.version })
     })
   }
@@ -441,23 +436,24 @@ export class Dispatcher implements InstancePool.Owner {
       const now = this.now()
       if (answer?._tag !== "Located") {
         metrics.lookupsTimedOut++
-        // Nobody answers: run here, unless we know that another node has the lease.
+        // The lookup timed out. Start locally unless another node is known to hold the lease.
         return done(now < pool.leasedUntil ? "wait" : "granted")
       }
-      // A late permission is mostly that of a control plane that could ask nobody in time, as on the first look-ups of
-      // all nodes at once. Its connections are there by now: asking once more saves starting the version everywhere.
+      // A slow grant usually means that the control plane reached no peer in time, as when all nodes make their first
+      // lookup at once. It should be connected by now, and one retry avoids a cold start on every node.
       if (answer.lease === "granted" && lease && !again && now - askedAt >= doubtMs) {
         return this.#ask(pool, lease, done, true)
       }
       if (answer.lease === "wait") pool.leasedUntil = now + this.#options.leaseMs
       const nodes = answer.nodes.filter((node) => node.id !== self)
-      // In the background nothing is forgotten: nobody may have been there to answer, and a refusal tells for sure.
+      // An empty result may only mean that no replica responded, so keep the cached routes. Stale ones are evicted on
+      // refusal.
       if (lease || nodes.length > 0) RouteCache.set(routes, version, nodes, now)
       done(answer.lease)
     })
   }
 
-  /** Another node starts it: all calls that wait for it look again together. */
+  /** Parks a call while another node starts its version. Parked calls share the next lookup. */
   #wait(call: Call): void {
     const { pool } = call
     pool.waiting.push(call)
@@ -469,7 +465,6 @@ export class Dispatcher implements InstancePool.Owner {
     }, this.#options.waitMs)
   }
 
-  // --- on another node
 
   #forward(call: Call, node: Link.Warm, starts: boolean): void {
     const { metrics, peers, routes, self } = this.#options
@@ -527,7 +522,8 @@ export class Dispatcher implements InstancePool.Owner {
     else call.body.attach(stream)
   }
 
-  /** A large body is sent once the other node has taken the call; the reply's head then comes as data. */
+  /** Holds back a large body until the peer accepts the call. The response head then arrives at the start of the
+   * data. */
   #offer(call: Call, stream: Mux.MuxStream): void {
     const reader = new Hop.PrefixReader()
     stream.onHead = () => call.body?.attach(stream)
@@ -556,9 +552,9 @@ export class Dispatcher implements InstancePool.Owner {
       case "Lost":
         return this.#peerLost(call, node, { sent: error.code !== unsentCode })
       case "Failed":
-        // It closes while it runs our call: as if its connection had broken.
+        // The peer shut down during the call, which is equivalent to a lost connection.
         if (verdict.reason === "draining") return this.#peerLost(call, node, { sent: true })
-        // Nothing has run there: the function may start where it did before.
+        // The canary never ran the call, so it is safe to retry on another node.
         if (verdict.reason === "start-failed" && call.invocation.isAhead) return this.#refused(call, node, "failing")
         return this.fail(call, CallError.isReason(verdict.reason) ? verdict.reason : "peer-lost", {
           path: verdict.reason === "loop" ? error.message.split(" ").slice(0, 16) : undefined
@@ -574,14 +570,15 @@ export class Dispatcher implements InstancePool.Owner {
     this.#again(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
   }
 
-  /** Moves the calls that may be sent twice away from a node without a sign of life. The others are answered when it goes
-   * on, or fail when its connection ends. */
+  /** Retries idempotent calls that are waiting on an unresponsive peer. Other calls wait until it recovers or
+   * disconnects. */
   silent(node: string): void {
     this.calls.forEach((call) => {
       if (call.node !== node || call.upstream === undefined || call.replied) return
       if (!call.invocation.idempotent || !call.replayable) return
       call.upstream.cancel()
-      // A busy machine keeps a good release silent, too; one that has ended is found out otherwise.
+      // An overloaded machine is unresponsive too, so this does not count against a canary. Crashes are detected
+      // separately.
       this.#peerLost(call, { id: node }, { sent: true, isFault: false })
     })
   }

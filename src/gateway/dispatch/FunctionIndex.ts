@@ -1,26 +1,24 @@
-/** The functions a gateway knows, by name and reference, from the catalog told over the link. PURE.
- *
- * Boundary: the catalog decides what exists; this is its index for one look-up per call, changed in place by what has
- * changed. A reference that is not found here may still exist: the gateway asks before it answers 404. */
+/** The gateway's in-memory index of the catalog. It can lag behind, so the router checks with the control plane
+ * before returning 404. PURE. */
 import type * as Manifest from "../../functions/Manifest.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { hash } from "../../swim/TextHash.ts"
 
-/** Only the type comes from there: the gateway's thread loads as little as it can. */
+/** Duplicated so that the gateway thread does not have to load `Manifest`. */
 const live: typeof Manifest.live = "live"
 
 interface Entry {
   readonly live: Link.Version | undefined
-  /** where a part of the calls goes instead; undefined without a release in steps */
+  /** The canary version during a rollout. */
   readonly next: Link.Version | undefined
-  /** ten-thousandths of a call that the next version is owed */
+  /** Accumulated share in basis points. The canary gets a call each time it reaches 10,000. */
   owed: number
   readonly function: Link.Function
 }
 
 export interface FunctionIndex {
   readonly entries: Map<string, Entry>
-  /** the versions of all functions; each is of one function only */
+  /** The manifests of all functions, keyed by version. */
   readonly versions: Map<string, Link.Version>
 }
 
@@ -31,7 +29,6 @@ const forget = (self: FunctionIndex, name: string): void => {
   self.entries.delete(name)
 }
 
-/** Takes in what has changed. */
 export const update = (self: FunctionIndex, { functions, removed }: Omit<Link.Functions, "whole">): void => {
   for (const name of removed) forget(self, name)
   for (const each of functions) {
@@ -46,7 +43,7 @@ export const update = (self: FunctionIndex, { functions, removed }: Omit<Link.Fu
 const byVersion = (each: Link.Function, version: string | undefined): Link.Version | undefined =>
   version === undefined ? undefined : each.manifests.find((manifest) => manifest.version === version)
 
-/** A version, and under what its calls are counted while two are compared. */
+/** The selected version and, during a rollout, its statistics key. */
 export interface Chosen {
   readonly manifest: Link.Version
   readonly counted: string | undefined
@@ -54,8 +51,8 @@ export interface Chosen {
 
 const whole = 10_000
 
-/** The version for a call that asks for no certain one. Calls with the same key get the same one, and one that reached the next
- * version stays there while its share grows; of those without a key the next version has its share to a call. */
+/** Chooses between the live and canary versions. Calls with the same key get the same version and stay on the canary
+ * as its share grows. Calls without a key are split in exact proportion. */
 export const choose = (self: FunctionIndex, name: string, key: string | undefined): Chosen | undefined => {
   const entry = self.entries.get(name)
   if (entry?.live === undefined) return undefined
@@ -74,10 +71,10 @@ const isOwed = (entry: Entry, share: number): boolean => {
   return true
 }
 
-/** The shortest prefix of a version that may stand for it. */
+/** Minimum length of a version prefix. */
 const shortest = 6
 
-/** The version that a name and a reference (an alias, or `@` and a version or a prefix of one) mean. */
+/** Resolves a function name and a reference, which is an alias or `@` plus a unique version prefix. */
 export const resolve = (self: FunctionIndex, name: string, ref: string | undefined): Link.Version | undefined => {
   const entry = self.entries.get(name)
   if (entry === undefined || ref === undefined) return entry?.live

@@ -1,9 +1,7 @@
-/** The calls in flight: adding and removing at constant cost, in no order.
+/** An unordered collection of calls with constant-time insertion and removal.
  *
- * Boundary: a list, nothing more. It is an array and not a `Set` because of the garbage collector: a `Set` that sees
- * much coming and going replaces its table often, each old table points to the next, and one that was promoted keeps
- * all later ones, with their calls, requests and responses, until the next full collection (10 ms instead of 0.2 ms for
- * a young collection under load). */
+ * Under heavy churn, a `Set` keeps finished calls alive through its discarded backing tables (see `StreamTable`).
+ * That makes a minor garbage collection take 10 ms instead of 0.2 ms. */
 import type { Call } from "./Call.ts"
 
 export class InFlightCalls {

@@ -1,11 +1,10 @@
-/** The instances of one function version on this node, and the calls that wait for one.
+/** Manages the local instances of one function version and the calls queued for them.
  *
- * Boundary: starts, fills, checks and stops instances; where a call goes that finds no place here is decided by
- * `Invocation`, and `Placement` carries calls in and out. Starts of one version are single flight: as long as the queue
- * fits the instances that are on their way, no further one is started. An instance whose loop does not turn gets no more
- * calls: they wait a moment, then another one is started for them.
- * Invariants: M5 (queue and instances are bounded by the version's limits), F1 (a queued call is run, or handed back by
- * `lost` or `failed`). */
+ * A new instance starts only when the queue exceeds the capacity of those already starting. An instance with a
+ * blocked event loop receives no new calls, and another is started if it stays blocked.
+ *
+ * Invariants: M5 (the version's limits bound the queue and the instances), F1 (every queued call is run or returned
+ * to the owner). */
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
@@ -13,37 +12,37 @@ import type { Call } from "./Call.ts"
 import type * as DispatchState from "./DispatchState.ts"
 import { Slot } from "./Slot.ts"
 
-/** How often the lease of a start is renewed, milliseconds. */
+/** Lease renewal interval during a start. */
 const renewMs = 100
 const firstPauseMs = 200
-/** For the answer of an instance whether it has nothing to do. */
+/** Timeout for an instance's idle check. */
 const idleWithinMs = 100
-/** Until one that had is asked again. */
+/** Delay before repeating the idle check on a busy instance. */
 const workMs = 1000
 const longestPauseMs = 5000
 
-/** How a deploy follows the start of its version. */
+/** Lets a deploy observe and cancel a start. */
 export type Following = Pick<Executor.StartSpec, "onLog" | "signal">
 
 export interface Owner {
   readonly executor: Executor.Executor
-  /** No function starts here just now, through no fault of its own. */
+  /** True if the executor used to work but currently cannot start any function. */
   readonly isUnable: boolean
   readonly now: () => number
-  /** what every function sees in its environment beside its own */
+  /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
   readonly bundle: (manifest: Link.Version) => Promise<string>
-  /** Ends an instance that has nothing to do, of any function. False: there is none. */
+  /** Evicts the longest-idle instance of any function. Resolves to false if none is idle. */
   readonly makeRoom: () => Promise<boolean>
-  /** True if the bundle's file was damaged and is whole again. */
+  /** Resolves to true if the bundle was corrupt and has been restored. */
   readonly repair: (manifest: Link.Version) => Promise<boolean>
   readonly post: (message: Exclude<Link.ToControl, { readonly id: number }>) => void
   readonly run: (call: Call, slot: Slot) => void
-  /** It answers no more: calls it never looked at may go elsewhere. */
+  /** Called when an instance is blocked, so that its unread calls can be retried. */
   readonly stuck: (slot: Slot) => void
-  /** A start found no place. */
+  /** Called when a start fails because the node is at capacity. */
   readonly full: (error: Executor.StartError) => void
-  /** No instance could be started for the queued call. */
+  /** Called for each queued call when no instance could be started. */
   readonly failed: (call: Call, error: Executor.StartError) => void
   readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
 }
@@ -54,23 +53,23 @@ export class InstancePool {
   readonly slots: Array<Slot> = []
   readonly queue = new Set<Call>()
   readonly heads = new ResponseHeadCache()
-  /** Calls that wait for the answer of a look-up; undefined while none is open. */
+  /** Calls waiting for the pending lookup. Undefined if no lookup is pending. */
   locating: Array<Call> | undefined
-  /** Calls that wait for another node's start. */
+  /** Calls waiting for another node to start the version. */
   waiting: Array<Call> = []
-  /** Until when another node holds the start lease, as far as we heard. */
+  /** When another node's start lease is expected to expire. */
   leasedUntil = 0
-  /** It is no longer in the catalog. */
+  /** True if the version has left the catalog. */
   retired = false
   usedAt = 0
-  /** Until then its instances stay though no call comes: the version is being deployed. */
+  /** Idle instances are kept until this time because the version is being deployed. */
   heldUntil = 0
   readonly #owner: Owner
   #starting = 0
   #newest: Promise<Executor.Instance | Executor.StartError> | undefined
   #failures = 0
   #failedUntil = 0
-  /** Until then no further instance is tried for, as the node had no place. */
+  /** When the backoff after a capacity error ends. */
   #fullUntil = 0
 
   constructor(manifest: Link.Version, owner: Owner, others: Omit<DispatchState.Surroundings, "local">) {
@@ -84,7 +83,7 @@ export class InstancePool {
       && this.waiting.length === 0
   }
 
-  /** An instance starts, or has to be asked or judged soon. */
+  /** Whether a start, a queued call or a health check is pending. */
   get isBusy(): boolean {
     return this.#starting > 0 || this.queue.size > 0 ||
       this.slots.some(({ askedAt, checkAt }) => askedAt !== 0 || checkAt !== Infinity)
@@ -111,7 +110,7 @@ export class InstancePool {
     return failing || this.#fullUntil > now ? "full" : "grow"
   }
 
-  /** The instance with a place that has least to do. */
+  /** Returns the least loaded instance that can take a call. */
   place(): Slot | undefined {
     const { concurrency } = this.manifest.limits
     let best: Slot | undefined
@@ -122,20 +121,20 @@ export class InstancePool {
     return best
   }
 
-  /** Queues a call, and starts an instance when those on their way have no place for it. */
+  /** Queues a call and starts another instance if needed. */
   join(call: Call): void {
     this.queue.add(call)
     if (this.#isShort()) void this.#start()
   }
 
-  /** An instance that no call asks for: one that is here or on its way, else a new one, started with `following`. */
+  /** Returns a running or starting instance, or starts one if there is none. */
   async warm(following: Following): Promise<Executor.Instance | Executor.StartError> {
     const [slot] = this.slots
     if (slot !== undefined) return slot.instance
     return this.#starting > 0 && this.#newest !== undefined ? this.#newest : this.#start(following)
   }
 
-  /** The places of those on their way and of those whose answer is a little late. */
+  /** Counts the calls that could soon run on instances that are starting or have a ping pending. */
   #awaited(): number {
     const { concurrency } = this.manifest.limits
     let places = this.#starting * concurrency
@@ -145,7 +144,7 @@ export class InstancePool {
     return places
   }
 
-  /** More calls are queued than will find a place, and another instance may be started. */
+  /** Whether the queue needs another instance and the limit allows one. */
   #isShort(): boolean {
     const places = this.slots.length + this.#starting
     return this.queue.size > 0 && places < this.manifest.limits.instances && this.queue.size > this.#awaited()
@@ -157,8 +156,8 @@ export class InstancePool {
     if (this.queue.size > 0) this.#fill()
   }
 
-  /** Stops what has been idle for its time, asks those for a sign of life whose calls were given up, and goes around
-   * those that give none. `late`: our own loop has paused, so that answers may lie unread. */
+  /** Stops idle instances and detects blocked ones. `late` means that our own event loop stalled, so pongs may be
+   * waiting unread. */
   sweep(now: number, late: boolean): void {
     for (const slot of this.slots.slice()) {
       if (late) slot.pardon(now)
@@ -184,14 +183,13 @@ export class InstancePool {
     if (this.#isShort() && this.#failedUntil <= now && this.#fullUntil <= now) void this.#start()
   }
 
-  /** Ends an instance unless its loop turns. */
+  /** Marks an instance to be killed unless it responds to a ping. */
   check(slot: Slot): void {
     if (slot.ended !== undefined) return
     slot.doomed = true
     if (slot.askedAt === 0) void this.ask(slot, this.#owner.now())
   }
 
-  /** Asks for a sign of life. */
   async ask(slot: Slot, now: number): Promise<void> {
     slot.askedAt = now
     const alive = await slot.instance.ping()
@@ -201,15 +199,15 @@ export class InstancePool {
     this.heard(slot, this.#owner.now())
   }
 
-  /** It gave a sign of life. */
+  /** Records that an instance is responsive and resumes queued calls. */
   heard(slot: Slot, now: number): void {
     slot.heard(now)
     if (this.queue.size > 0) this.#fill()
   }
 
-  /** The instance that has had nothing to do for the longest, if one may end for others. */
+  /** Returns the longest-idle instance that may be evicted. */
   idlest(): Slot | undefined {
-    // One that is being tried for its deploy stays until that is decided.
+    // Never evict an instance during its startup check.
     if (this.queue.size > 0 || this.heldUntil === Infinity) return undefined
     const now = this.#owner.now()
     let best: Slot | undefined
@@ -220,12 +218,12 @@ export class InstancePool {
     return best
   }
 
-  /** Ends an instance without calls, unless it works on after its answers. */
+  /** Stops an idle instance unless it still has background work. */
   async dismiss(slot: Slot, reason: string): Promise<boolean> {
     slot.workingUntil = Infinity
     const idle = await slot.instance.isIdle(idleWithinMs)
     slot.workingUntil = this.#owner.now() + workMs
-    // Meanwhile a call may have come, or its end.
+    // The instance may have received a call or exited during the check.
     if (!idle || slot.inflight > 0 || !this.slots.includes(slot)) return false
     await this.stop(slot, reason)
     return true
@@ -281,7 +279,7 @@ export class InstancePool {
       return instance
     } catch (cause) {
       const error = asStartError(cause)
-      // Who deploys it gets the reason as an answer.
+      // A deploy reports the failure to its client, so a lower log level is enough.
       this.#failed(error, following === undefined ? "error" : "info")
       return error
     } finally {
@@ -289,7 +287,7 @@ export class InstancePool {
     }
   }
 
-  /** A start that fails may be the fault of a damaged file: once that is repaired, it is tried again. */
+  /** Fetches the bundle and starts an instance. Retries once if the bundle was corrupt and could be repaired. */
   async #instance(following: Following | undefined): Promise<Executor.Instance> {
     const { limits, name, version } = this.manifest
     const env = { ...this.#owner.env, ...this.manifest.env }
@@ -304,14 +302,14 @@ export class InstancePool {
     }
   }
 
-  /** Starts an instance; where every place is taken, one that has nothing to do makes room. */
+  /** Starts an instance, evicting an idle one if the node is at capacity. */
   async #place(spec: Executor.StartSpec): Promise<Executor.Instance> {
     const { executor, makeRoom } = this.#owner
     while (true) {
       try {
         return await executor.start(spec)
       } catch (error) {
-        // Another start may have been quicker to take the place.
+        // Keep trying, because a concurrent start may take the freed capacity.
         if (!isCapacity(error) || !executor.isFull || !await makeRoom()) throw error
       }
     }
@@ -324,7 +322,7 @@ export class InstancePool {
     this.slots.push(slot)
     void instance.exited.then((reason) => this.#exited(slot, reason))
     this.#owner.post({ _tag: "Started", version: this.manifest.version })
-    // The call that caused the start tells of it; whoever waited with it was served warm.
+    // Only the first queued call reports the cold start. The others count as warm.
     const [first] = this.queue
     if (first !== undefined) {
       first.start = instance.start
@@ -342,7 +340,7 @@ export class InstancePool {
     this.#refill()
   }
 
-  /** Calls are queued and what they waited for is gone. */
+  /** Starts a replacement if the last instance exited while calls were queued. */
   #refill(): void {
     if (this.slots.length === 0 && this.#isShort()) void this.#start()
   }
@@ -360,7 +358,7 @@ export class InstancePool {
     for (const call of queued) this.#owner.failed(call, error)
   }
 
-  /** The function does not start: the next attempt waits a little, ever longer. */
+  /** Logs a failed start and backs off exponentially. */
   #blame({ message, reason }: Executor.StartError, level: "info" | "error"): void {
     const { name, version } = this.manifest
     this.#failures++
@@ -372,7 +370,7 @@ export class InstancePool {
 const isCapacity = (error: unknown): error is Executor.StartError =>
   Executor.isStartError(error) && error.reason === "capacity"
 
-/** What a damaged bundle can look like. */
+/** Start failures that a corrupt bundle can cause. */
 const fileErrors: ReadonlySet<Executor.StartReason> = new Set([
   "import-failed",
   "no-handler",

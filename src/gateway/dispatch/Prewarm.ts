@@ -1,15 +1,14 @@
-/** Has the functions that are called here started on the nodes that take this one's place, before it leaves.
+/** Pre-warms this node's recently used functions on upgraded nodes once a release is promoted.
  *
- * Job: once another release was found good, each function with a warm instance here that was called of late is started on one of its
- * nodes: which one differs from node to node, so that what is warm on several is so again.
- * Boundary: who releases decides when a node leaves; `Drain` waits for this a moment.
- * Invariants: M5 (one start at a time, each version once for each node). */
+ * Each node hashes to its own target, so a function that was warm on several nodes tends to remain so.
+ *
+ * Invariants: M5 (one start at a time, and one per version and target). */
 import { hash } from "../../swim/TextHash.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
 
-/** Longer ago a function is not often called. */
+/** Only functions called within this period are pre-warmed. */
 const recentMs = 60_000
 
 export interface Options {
@@ -21,7 +20,7 @@ export interface Options {
 
 export class Prewarm {
   readonly #options: Options
-  /** Versions that were started, by the node that did. */
+  /** Maps each version to the node that was asked to start it. */
   #begun = new Map<string, string>()
   #last: Promise<void> = Promise.resolve()
 
@@ -29,12 +28,12 @@ export class Prewarm {
     this.#options = options
   }
 
-  /** Done when all that was begun is warm, or cannot be. */
+  /** Resolves when all requested starts have succeeded or failed. */
   get idle(): Promise<void> {
     return this.#last
   }
 
-  /** To be called when the nodes have changed. */
+  /** Call this whenever the members or canaries change. */
   follow(): void {
     const { now, placement } = this.#options
     const { canaries } = placement

@@ -1,19 +1,18 @@
-/** Which nodes have a function version warm, as this gateway last heard: a bounded LRU. PURE.
+/** An LRU cache of the nodes on which each function version is warm. PURE.
  *
- * Boundary: remembers answers and chooses among them. Whether a node can be used now (alive in the view, not skipped)
- * and how busy it is comes in with each question; asking the control plane is the gateway's business.
- * An entry is only a hint: a node that turns out not to be warm is taken out, and a hint older than `freshMs` is used
- * once more while a new one is fetched, so that the warm set is followed as it grows.
- * Invariants: M5 (at most `capacity` versions, `maxNodes` nodes each). */
+ * Entries are hints. A node is evicted when it turns out to be cold, and an entry older than `freshMs` stays in use
+ * while it is refreshed.
+ *
+ * Invariants: M5 (at most `capacity` versions with `maxNodes` nodes each). */
 import type * as Link from "../../functions/protocol/Link.ts"
 
 export const maxNodes = 64
 
 interface Route {
   readonly nodes: Array<Link.Warm>
-  /** When it was learned, in the time of `now`. */
+  /** When the entry was last refreshed. */
   at: number
-  /** Rotates the choice. */
+  /** Round-robin cursor. */
   turn: number
 }
 
@@ -31,7 +30,7 @@ export const make = (options: { readonly capacity: number; readonly freshMs: num
 
 export const size = (self: RouteCache): number => self.routes.size
 
-/** Replaces what is known of a version; no nodes: forgets it. */
+/** Replaces a version's nodes. An empty list deletes the entry. */
 export const set = (self: RouteCache, version: string, nodes: ReadonlyArray<Link.Warm>, now: number): void => {
   self.routes.delete(version)
   if (nodes.length === 0) return
@@ -42,7 +41,7 @@ export const set = (self: RouteCache, version: string, nodes: ReadonlyArray<Link
   self.routes.set(version, { nodes: nodes.slice(0, maxNodes), at: now, turn: 0 })
 }
 
-/** The node is not warm after all. */
+/** Removes a node that turned out to be cold. */
 export const forget = (self: RouteCache, version: string, id: string): void => {
   const route = self.routes.get(version)
   if (route === undefined) return
@@ -51,7 +50,7 @@ export const forget = (self: RouteCache, version: string, id: string): void => {
   if (route.nodes.length === 0) self.routes.delete(version)
 }
 
-/** True when the version is known but should be asked for anew; says so once per `freshMs`. */
+/** Whether an entry is due for a refresh. Returns true at most once per `freshMs`. */
 export const isStale = (self: RouteCache, version: string, now: number): boolean => {
   const route = self.routes.get(version)
   if (route === undefined || now - route.at < self.freshMs) return false
@@ -59,10 +58,10 @@ export const isStale = (self: RouteCache, version: string, now: number): boolean
   return true
 }
 
-/** A node's calls in flight from here, or -1 when it cannot be used now. */
+/** Returns the number of calls in flight to a node, or -1 if it is unavailable. */
 export type Load = (node: Link.Warm) => number
 
-/** A node to send a call to: of the next two usable ones the one with less in flight. `tried` are left out. */
+/** Picks the less loaded of the next two available nodes, skipping those in `tried`. */
 export const pick = (
   self: RouteCache,
   version: string,

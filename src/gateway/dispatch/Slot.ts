@@ -1,38 +1,37 @@
-/** One instance as its pool sees it: how much it has to do, and whether its loop turns.
+/** Tracks the load and responsiveness of one instance.
  *
- * Boundary: numbers and what follows from them; the pool sends the question for a sign of life and acts on the silence.
- * A function may compute for as long as its time allows, and meanwhile its thread reads nothing. So a question goes ahead
- * of calls that are sent while others run; what was sent after a question that is still open was never looked at.
- * Questions are only asked when there is something to send: an instance that waits for the network costs nothing. */
+ * A function may block its thread until it times out. To detect this, the pool pings a busy instance before sending
+ * it another call. While that ping is unanswered, later calls are known to be unread. No pings are sent in the
+ * background. */
 import type * as Executor from "../../functions/protocol/Executor.ts"
 
-/** A sign of life this old (milliseconds) no longer vouches for the next call. */
+/** A busy instance that has been silent this long is pinged before its next call. */
 export const quietMs = 10
-/** After so long without an answer no more calls are sent: they wait, and most of the time not for long. */
+/** When a ping is unanswered for this long, new calls are queued instead of sent. */
 export const doubtMs = 40
-/** After so long others are started in its place, and calls it never looked at are moved. */
+/** When a ping is unanswered for this long, another instance starts and unread calls are retried. */
 export const stuckMs = 250
-/** After so long it is ended, if one of its calls ran out of time. */
+/** When a ping is unanswered for this long and a call has timed out, the instance is killed. */
 export const deadMs = 1000
 
 export class Slot {
   readonly instance: Executor.Instance
   inflight = 0
   idleSince: number
-  /** When it last gave a sign of life. */
+  /** When the instance last responded. */
   heardAt: number
-  /** When the question for a sign of life was sent that is still open; 0 without one. */
+  /** When the pending ping was sent, or 0 if there is none. */
   askedAt = 0
-  /** Until then it is not asked again whether it has nothing to do. */
+  /** Earliest time for the next idle check. */
   workingUntil = 0
-  /** When to ask, because a call was abandoned that may still be running; Infinity without reason. */
+  /** When to check whether an abandoned call is still blocking the instance. Infinity if no check is due. */
   checkAt = Infinity
-  /** A call ran out of time: it lives only if it answers. */
+  /** True if a call timed out, so the instance must answer a ping or be killed. */
   doomed = false
   stuck = false
-  /** It has been stuck before: the log has its line. */
+  /** True once the blocked event loop has been logged. */
   noted = false
-  /** It was silent for too long and is being ended: calls sent after `askedAt` never reached it. */
+  /** True if the instance is being killed for not responding. */
   killed = false
   ended: Executor.ExitReason | undefined
 
@@ -41,12 +40,12 @@ export class Slot {
     this.idleSince = this.heardAt = now
   }
 
-  /** Calls may be sent to it. */
+  /** Whether the instance is responsive enough to receive calls. */
   takes(now: number): boolean {
     return this.askedAt === 0 || this.#silence(now) <= doubtMs
   }
 
-  /** The next call needs a question ahead of it. */
+  /** Whether a ping must precede the next call. */
   isQuiet(now: number): boolean {
     return this.inflight > 0 && this.askedAt === 0 && now - this.heardAt > quietMs
   }
@@ -59,12 +58,12 @@ export class Slot {
     return this.doomed && this.askedAt !== 0 && this.#silence(now) >= deadMs
   }
 
-  /** It had not looked at a call sent then. */
+  /** Whether a call sent at this time is known to be unread. */
   ignored(sentAt: number): boolean {
     return this.askedAt !== 0 && sentAt >= this.askedAt
   }
 
-  /** We were not there to hear its answer: what is silent is judged anew. */
+  /** Restarts the ping timeout after our own event loop stalled. */
   pardon(now: number): void {
     if (this.askedAt !== 0) this.heardAt = now
   }

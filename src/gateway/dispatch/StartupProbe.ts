@@ -1,10 +1,10 @@
-/** Starts versions that are being deployed, so that their deploy can report whether they start.
+/** The gateway's side of `StartupCheck`: starts a version that is being deployed and reports the result.
  *
- * Job: one start for all deploys of a version at a time, by the version's own pool: what starts is the first warm instance
- * of the version when it becomes live. An instance that ends as soon as its loop turns has not started.
- * Boundary: whether a version becomes live is decided by the control plane, which sends `TryEnd`.
- * Invariants: F2 and M5 (at most `atOnce` starts, so that functions that hang while they load leave room for the starts
- * that calls wait for; the control plane bounds how many wait, and how long; each keeps `maxLines` lines). */
+ * The instance belongs to the version's normal pool, so it is warm when the version goes live. Exiting right after
+ * loading counts as a failure.
+ *
+ * Invariants: F2, M5 (concurrent checks are limited so that hanging functions cannot starve cold starts, and each
+ * keeps `maxLines` log lines). */
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { ControlLink } from "../ControlLink.ts"
@@ -13,9 +13,9 @@ import type { Dispatcher } from "./Dispatcher.ts"
 const atOnce = 2
 const maxLines = 20
 const maxLine = 500
-/** For the sign of life of an instance that has loaded. */
+/** Ping timeout for a newly loaded instance. */
 const aliveMs = 500
-/** The catalog may know a version a little later than its deploy ends. */
+/** How long to keep the instance after a deploy, since the catalog update may arrive later. */
 const graceMs = 5000
 
 type Of<Tag extends Link.ToGateway["_tag"]> = Extract<Link.ToGateway, { readonly _tag: Tag }>
@@ -29,11 +29,11 @@ export interface Options {
 
 export class Trials {
   readonly #options: Options
-  /** The deploys under way, by number. */
+  /** Maps each pending check to its version. */
   readonly #open = new Map<number, string>()
-  /** Versions that are being started for a deploy, with what ends that. */
+  /** Starts in progress, keyed by version. */
   readonly #starts = new Map<string, AbortController>()
-  /** Deploys that wait for their turn, the first first. */
+  /** Checks waiting for a permit, in FIFO order. */
   readonly #waiting = new Map<number, (hasTurn: boolean) => void>()
   #running = 0
 
@@ -66,7 +66,7 @@ export class Trials {
     return [...this.#open.values()].includes(version)
   }
 
-  /** Waits for a turn. False: the deploy was given up before it came. */
+  /** Acquires a permit. Resolves to false if the deploy is canceled first. */
   #take(trial: number): Promise<boolean> {
     if (this.#running >= atOnce) return new Promise((done) => this.#waiting.set(trial, done))
     this.#running++
@@ -100,7 +100,8 @@ export class Trials {
       return { ...refused(reason, message), lines, tookMs: Math.round(placement.now() - began) }
     }
     let started = await pool.warm(following)
-    // Another function may have ended the process of both, or another deploy of the version was just given up.
+    // Retry once: another function may have crashed the shared process, or another deploy may have canceled the shared
+    // start.
     if (Executor.isStartError(started) && othersFault.has(started.reason)) started = await pool.warm(following)
     if (this.#starts.get(manifest.version) === ending) this.#starts.delete(manifest.version)
     if (Executor.isStartError(started)) return failed(started.reason, started.message)

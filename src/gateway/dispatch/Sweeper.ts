@@ -1,18 +1,15 @@
-/** Times the looks at deadlines and connections: often while anything is under way, rarely at rest.
- *
- * Boundary: what is looked at, and what counts as under way, is decided by `look`. What begins something wakes it first, so
- * that time is measured from there. */
+/** Schedules the sweeps that check deadlines and connections: frequently under load, and rarely when idle. */
 
-/** How many times longer the pause between two looks is at rest. */
+/** The sweep interval is multiplied by this factor when idle. */
 export const restFactor = 50
-/** So many looks find nothing under way before it rests: calls that come one after the other do not wake it each time. */
+/** Number of idle sweeps before slowing down, so that sequential calls do not reset the timer each time. */
 export const patience = 25
 
 export interface Options {
   readonly everyMs: number
-  /** Returns whether anything is under way that has to be looked at often. */
+  /** Runs one sweep and returns whether any work is in progress. */
   readonly look: () => boolean
-  /** Runs something later, unless what it returns is called before. Default: a timer. */
+  /** Schedules a callback and returns a function that cancels it. Defaults to `setTimeout`. */
   readonly after?: (millis: number, run: () => void) => () => void
 }
 
@@ -35,7 +32,7 @@ export class Sweeper {
     this.#next(this.#options.everyMs)
   }
 
-  /** Something begins. */
+  /** Switches back to frequent sweeps when new work arrives. */
   wake(): void {
     this.#idle = 0
     if (!this.#rests) return

@@ -1,47 +1,45 @@
-/** One TCP connection between two gateways: the hello of both sides, then multiplexed streams.
+/** A TCP connection between two gateways: a handshake followed by multiplexed streams. Invalid input closes the
+ * connection and never throws.
  *
- * Boundary: bytes in and out and when to give a connection up; which calls travel on it is the business of `PeerPool`
- * and `PeerListener`. Writes of one turn of the event loop leave together. Junk never throws: it ends the connection
- * with a reason.
- * Invariants: M5 (an unfinished hello is at most one read long and has its time limit), F1 (every stream of a
- * connection that ends is told). */
+ * Invariants: M5 (the handshake is bounded in size and time), F1 (every stream is notified when the connection
+ * closes). */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type * as Net from "node:net"
 import * as Mux from "../../functions/protocol/Mux.ts"
 import * as Hello from "../../peers/Hello.ts"
 
-/** Code of the error every open stream gets when its connection ends. */
+/** The error code for open streams when their connection closes. */
 export const lostCode = "lost"
-/** And one of which the other end has seen nothing. */
+/** The error code for streams that the peer never received. */
 export const unsentCode = "unsent"
 
-/** Characters of what a peer says that go on into the log. */
+/** Maximum length of peer-supplied text in the log. */
 const maxDetail = 200
 
 export interface Options {
   readonly socket: Net.Socket
   readonly role: Mux.Role
-  /** Our side of the hello, made when it is sent. */
+  /** Builds our handshake message at the time it is sent. */
   readonly hello: () => Hello.Hello
   readonly helloMs: number
   readonly onOpen?: (stream: Mux.MuxStream, head: Uint8Array, from: Hello.Hello) => void
-  /** Hellos are exchanged, streams may be opened. */
+  /** Called when the handshake is complete and streams may be opened. */
   readonly onReady: (from: Hello.Hello) => void
-  /** Bytes have come, of whatever kind; before they are read. */
+  /** Called whenever data arrives, before it is parsed. */
   readonly onHeard?: () => void
-  /** Once, at the end, after every stream was told. */
+  /** Called once, after all streams have been notified. */
   readonly onClosed: (end: End) => void
 }
 
 export interface End {
-  /** It had been ready. */
+  /** True if the handshake had completed. */
   readonly ready: boolean
-  /** We closed it without a fault of the peer. */
+  /** True if we closed the connection normally. */
   readonly local: boolean
-  /** Why the peer's bytes could not be read on; one of a few words. */
+  /** A short code for the peer's protocol error, if any. */
   readonly broken: string | undefined
-  /** The same for people, where there is more to say. */
+  /** A human-readable description of the error. */
   readonly detail: string | undefined
 }
 
@@ -71,7 +69,7 @@ export class DataSocket {
     this.#timer = setTimeout(() => this.close("hello-timeout"), options.helloMs)
     socket.on("data", (chunk: Uint8Array) => this.#received(chunk))
     socket.on("error", () => this.#end(false, undefined))
-    // The close follows some turns later, and what is sent until then is lost.
+    // Do not wait for `close`, which fires later. Anything written in between would be lost.
     socket.on("end", () => this.#end(false, undefined))
     socket.on("close", () => this.#end(false, undefined))
     if (options.role === "client") socket.write(Hello.toBytes(options.hello()))
@@ -81,7 +79,7 @@ export class DataSocket {
     return this.#from !== undefined && !this.#closed
   }
 
-  /** Ends it and tells every stream. With a reason the peer is at fault. */
+  /** Closes the connection and fails its streams. Pass `broken` if the peer is at fault. */
   close(broken?: string, detail?: string): void {
     this.#end(broken === undefined, broken, detail)
   }
@@ -126,7 +124,7 @@ export class DataSocket {
     if (rest.length > 0) this.mux.receive(rest)
   }
 
-  /** Bytes of many calls leave in one system call: after everything that can be read now was read. */
+  /** Defers the flush until pending input has been read, so that many calls share one write. */
   #pending(): void {
     if (this.#flushing) return
     this.#flushing = true

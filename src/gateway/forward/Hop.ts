@@ -1,9 +1,7 @@
-/** What one node says to another about a call it hands over, and about its answer, as the heads of a data stream. PURE.
+/** Encodes the JSON heads of forwarded calls and their responses. PURE.
  *
- * Boundary: `Mux` carries the bytes; these are JSON inside. Everything read here came from a peer: decoding is total,
- * checks every field it passes on, and answers undefined for junk.
- * The reply of the function is passed on as the bytes the instance sent, beside what the node has to say, so that only
- * the entry node takes it apart. Hops and path travel here and nowhere else. */
+ * Decoders validate every field and return undefined for invalid input. The function's response head is embedded
+ * verbatim, so only the entry node parses it. */
 import type * as Headers from "../http/Headers.ts"
 
 export interface Request {
@@ -12,26 +10,26 @@ export interface Request {
   readonly method: string
   readonly url: string
   readonly headers: Array<Headers.Pair>
-  /** Milliseconds left of its time when it was sent. */
+  /** Time remaining when the call was forwarded. */
   readonly timeoutMs: number
   readonly depth: number
   readonly hops: number
-  /** The nodes it passed, oldest first. */
+  /** The nodes that the call has passed through, in order. */
   readonly path: ReadonlyArray<string>
-  /** Its body is too large to be sent twice: it is held back until the call is accepted, by a head that says nothing
-   * else. The head of the reply then leads the reply's data, behind its length (u32, big endian). */
+  /** True if the body is too large to replay. The sender withholds it until it receives the `accepted` head. The
+   * real response head then starts the response data, prefixed with its length (u32, big-endian). */
   readonly large: boolean
-  /** Under which address the call was made, and by whom; nodes of release 0.1.0 leave them out. */
+  /** See `Executor.CallHead`. Not sent by 0.1.0 nodes. */
   readonly origin?: string | undefined
   readonly base?: string | undefined
   readonly client?: string | undefined
-  /** The sender has no room for it: the version may be started for this call. Nodes of release 0.1.0 refuse it then. */
+  /** Allows the receiver to cold start the version. 0.1.0 nodes ignore this and refuse the call. */
   readonly starts?: boolean | undefined
 }
 
 export type Start = "warm" | "prewarmed" | "cold"
 
-/** What the executing node tells of a call beside the function's answer; durations in milliseconds. */
+/** Execution details from the node that ran the call. Durations are in milliseconds. */
 export interface Told {
   readonly start: Start
   readonly node: string
@@ -40,7 +38,6 @@ export interface Told {
   readonly exec: number
 }
 
-/** A function's reply head, as an instance sends it. */
 export interface ReplyHead {
   readonly status: number
   readonly headers: Array<Headers.Pair>
@@ -48,16 +45,15 @@ export interface ReplyHead {
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
-/** More headers are not taken from another node. */
 export const maxHeaders = 512
 const maxPath = 16
 
-/** Heads are written here and copied by whoever sends them: a buffer of its own per head costs ten times as much. */
+/** A shared encoding buffer. Allocating one per head is ten times slower. */
 let scratch = new Uint8Array(16 * 1024)
 
-/** Writes text at `offset` of the scratch, growing it; answers the end. */
+/** Writes text to the scratch buffer, growing it if needed, and returns the end offset. */
 const write = (text: string, offset: number): number => {
-  // A character of a string has at most three bytes.
+  // A UTF-16 code unit takes at most three bytes in UTF-8.
   if (scratch.length - offset < text.length * 3) {
     const larger = new Uint8Array(offset + text.length * 3)
     larger.set(scratch.subarray(0, offset))
@@ -66,12 +62,12 @@ const write = (text: string, offset: number): number => {
   return offset + encoder.encodeInto(text, scratch.subarray(offset)).written
 }
 
-/** A head that is kept or sent without being copied needs bytes of its own. */
+/** `Mux` copies payloads only up to this size, so larger heads need their own buffer. */
 const copiedUpTo = 4096
 
 const written = (end: number): Uint8Array => end <= copiedUpTo ? scratch.subarray(0, end) : scratch.slice(0, end)
 
-/** The bytes of a request. Up to 4 KiB they are only valid until the next head is encoded: copy what is kept. */
+/** Encodes a request head. The next encode may overwrite the result, so copy it if you keep it. */
 export const encodeRequest = (request: Request): Uint8Array => written(write(JSON.stringify(request), 0))
 
 const parse = (bytes: Uint8Array): Readonly<Record<string, unknown>> | undefined => {
@@ -119,7 +115,7 @@ export const decodeRequest = (bytes: Uint8Array): Request | undefined => {
   return starts === true ? { ...common, starts } : common
 }
 
-/** The status and headers of an instance's reply; undefined when it is not one that can be sent to a client. */
+/** Decodes an instance's response head. Returns undefined if it is invalid. */
 export const decodeReplyHead = (bytes: Uint8Array): ReplyHead | undefined => readReplyHead(parse(bytes))
 
 const readReplyHead = (read: unknown): ReplyHead | undefined => {
@@ -129,7 +125,7 @@ const readReplyHead = (read: unknown): ReplyHead | undefined => {
   return isPairs(headers) ? { status, headers } : undefined
 }
 
-/** Wraps the reply head of an instance, unread, in what the node tells. Valid as long as that of `encodeRequest`. */
+/** Wraps an instance's raw response head with execution details. The next encode may overwrite the result. */
 export const encodeReply = (told: Told, replyHead: Uint8Array): Uint8Array => {
   const start = write(`{"told":${JSON.stringify(told)},"reply":`, 0)
   const end = start + replyHead.length
@@ -154,14 +150,14 @@ export const decodeReply = (bytes: Uint8Array): { readonly told: Told; readonly 
   return { told: { start, node, queue, init, exec }, head }
 }
 
-/** The head of a stream that is no call: the node that opens it leaves, and wants no more calls. The stream ends when none are
- * on their way to it; a node of release 0.1.0 answers with an error. */
+/** A control message announcing that the sender is leaving. The receiver ends the stream once no more calls are in
+ * transit to the sender. 0.1.0 nodes respond with an error. */
 export const leaving = encoder.encode("{\"leaving\":true}")
 
 export const isLeaving = (bytes: Uint8Array): boolean => parse(bytes)?.["leaving"] === true
 
-/** The head of another stream that is no call: the version is to be started, as it will be called there soon. The stream ends when it is
- * warm; a node of an earlier release answers with an error. */
+/** A control message asking a peer to pre-warm a version. The stream ends when the start finishes. Older nodes
+ * respond with an error. */
 export const warming = (version: string): Uint8Array => encoder.encode(JSON.stringify({ warm: version }))
 
 export const readWarming = (bytes: Uint8Array): string | undefined => {
@@ -169,10 +165,10 @@ export const readWarming = (bytes: Uint8Array): string | undefined => {
   return isText(version, 128) ? version : undefined
 }
 
-/** The head that accepts a large call. */
+/** Tells the sender of a large call to send its body. */
 export const accepted = encoder.encode("{\"accepted\":true}")
 
-/** A head as the first data of a reply. */
+/** Prefixes a head with its length so that it can be sent as data. */
 export const prefixed = (head: Uint8Array): Uint8Array => {
   const bytes = new Uint8Array(4 + head.length)
   new DataView(bytes.buffer).setUint32(0, head.length)
@@ -182,11 +178,11 @@ export const prefixed = (head: Uint8Array): Uint8Array => {
 
 const maxPrefixed = 256 * 1024
 
-/** Takes a prefixed head out of the first data of a reply. */
+/** Reads a length-prefixed head from the start of the response data. */
 export class PrefixReader {
   #bytes = new Uint8Array(0)
 
-  /** The head and the data after it once it is complete; `broken` when it cannot be one. */
+  /** Returns the head and the remaining data, `more` if the head is incomplete, or `broken` if it is too large. */
   push(chunk: Uint8Array): { readonly head: Uint8Array; readonly rest: Uint8Array } | "more" | "broken" {
     const bytes = new Uint8Array(this.#bytes.length + chunk.length)
     bytes.set(this.#bytes)
@@ -200,10 +196,9 @@ export class PrefixReader {
   }
 }
 
-/** What a trailer begins with that an instance wrote. */
 const usualTrailer = encoder.encode("{\"execMs\":")
 
-/** The number of a trailer that has nothing else and three decimals, which nearly all have; undefined for any other. */
+/** A fast path for the usual trailer, such as `{"execMs":1.234}`. Returns undefined for any other form. */
 const readTrailer = (bytes: Uint8Array): number | undefined => {
   const last = bytes.length - 1
   if (last > 24 || last < 15 || bytes[last] !== 0x7d || bytes[last - 4] !== 0x2e) return undefined
@@ -219,21 +214,22 @@ const readTrailer = (bytes: Uint8Array): number | undefined => {
   return thousandths / 1000
 }
 
-/** The `execMs` of a trailer, undefined when it carries none. */
+/** Returns a trailer's `execMs`, if present. */
 export const decodeTrailer = (bytes: Uint8Array): number | undefined => {
   if (bytes.length === 0 || bytes.length > 1024) return undefined
   const execMs = readTrailer(bytes) ?? parse(bytes)?.["execMs"]
   return isCount(execMs) ? execMs : undefined
 }
 
-/** Codes of stream errors between nodes: a refusal places the call anew, the others are the reason it failed. */
+/** Stream error codes between nodes. A refused call can be retried elsewhere, whereas a failure is reported to the
+ * client. */
 export const refusedCode = (refusal: string): string => `refused:${refusal}`
 export const failedCode = (reason: string): string => `failed:${reason}`
 
 export type Verdict =
   | { readonly _tag: "Refused"; readonly refusal: "busy" | "not-warm" | "draining" | "failing" }
   | { readonly _tag: "Failed"; readonly reason: string }
-  /** Not a verdict of the other gateway: the connection itself ended. */
+  /** The connection closed before the peer responded. */
   | { readonly _tag: "Lost" }
 
 const lost: Verdict = { _tag: "Lost" }

@@ -1,6 +1,5 @@
-/** A call handed over by another node: its body and its answer travel on the stream it came by.
- *
- * Boundary: it is run here or given back, never forwarded; the entry node takes the reply apart and writes the errors. */
+/** A call forwarded by a peer. It either runs locally or is refused, and is never forwarded again. The entry node
+ * builds the HTTP response. */
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import { Body } from "../dispatch/Body.ts"
 import { Call, letGo } from "../dispatch/Call.ts"

@@ -1,6 +1,5 @@
-/** Takes the data connections of other nodes and the calls on them.
+/** Accepts data connections from peers, validates their calls and passes them to the dispatcher.
  *
- * Boundary: checks hello and heads, refuses what breaks a rule and counts it; the rest is `Placement`'s.
  * Invariants: M5 (at most `maxConnections`), F1. */
 import type * as Net from "node:net"
 import type * as Link from "../../functions/protocol/Link.ts"
@@ -23,12 +22,12 @@ export interface Options {
   readonly hello: () => Hello.Hello
   readonly helloMs: number
   readonly placement: Dispatcher
-  /** A version in the catalog. */
+  /** Looks up a version in the catalog. */
   readonly versionOf: (version: string) => Link.Version | undefined
   readonly metrics: GatewayMetrics
-  /** The other node leaves: send it no more calls, and say when none are on their way. */
+  /** Called when a peer announces that it is leaving. Call `confirm` once no more calls are in transit to it. */
   readonly onLeaving?: (from: Link.Warm, confirm: () => void) => void
-  /** Tells of a peer whose bytes were refused, once per peer and minute. */
+  /** Reports invalid input, at most once a minute per peer. */
   readonly complain?: (reason: string, from: string) => void
 }
 
@@ -44,14 +43,14 @@ export class PeerListener {
     this.server.maxConnections = maxConnections
   }
 
-  /** Streams that have not ended: calls, and answers that are not sent to their end. */
+  /** Number of open streams, including responses that are still being sent. */
   get inflight(): number {
     let open = 0
     for (const { mux } of this.#connections) open += mux.inflight
     return open
   }
 
-  /** Ends what is left and stops listening. */
+  /** Stops listening and closes all connections. */
   close(): Promise<void> {
     return new Promise((done) => {
       this.server.close(() => done())
@@ -77,7 +76,7 @@ export class PeerListener {
     this.#connections.add(connection)
   }
 
-  /** Where there is no room for another instance, none has to end for one that nobody calls yet. */
+  /** Pre-warms a version, unless that would evict another instance. */
   async #warm(version: string): Promise<void> {
     const { placement, versionOf } = this.#options
     const manifest = versionOf(version)

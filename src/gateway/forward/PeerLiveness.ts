@@ -1,43 +1,41 @@
-/** Whether the node at the other end of a data connection still gives signs of life. PURE.
+/** Detects an unresponsive peer on a data connection. PURE.
  *
- * Anything received is a sign of life, so a slow function is no silence: the gateway of its node answers a question (`Ping`)
- * whatever its functions do. Questions are asked only while calls are on their way and nothing comes back, ever less often
- * when the answers come. A node that leaves one unanswered is held in doubt, then silent, until it is heard again. How
- * long that takes follows the answers it gave before: a distant or a busy node has more time.
- * Boundary: the owner sends the questions and moves the calls. Times are milliseconds of an `Attention`, which does not
- * count the pauses of the owner's own event loop. */
+ * Any received data proves liveness, and gateways answer pings even when their functions are slow. Pings are sent
+ * only while calls are in flight and the connection is quiet. A peer that misses one becomes doubtful and then
+ * silent, with timeouts that adapt to its round-trip time. Timestamps come from `ActiveClock`, which excludes local
+ * event loop stalls. */
 
-/** Nothing was heard for so long although calls are on their way: time for a question. */
+/** How long a connection with calls in flight may be quiet before it is pinged. */
 export const quietMs = 30
-/** Between questions about calls that take long, at most. */
+/** Maximum ping interval during long calls. */
 export const longestQuietMs = 1000
-/** Beyond the usual time of an answer: new calls wait for it, */
+/** When a pong is this overdue, new calls are queued. */
 export const doubtMs = 20
-/** and go elsewhere. */
+/** When a pong is this overdue, calls are sent to other nodes. */
 export const silentMs = 70
-/** The usual time of an answer before there was one: a connection is made in several round trips. */
+/** The expected response time before the first sample. It allows for the round trips of connecting. */
 export const firstMs = 230
-/** The longest time that counts as usual. */
+/** Upper bound on the expected response time. */
 export const slowestMs = 1000
-/** A connection that was silent for so long is given up: a firewall that forgot it lets nothing through again. */
+/** A connection that is silent this long is closed, since a firewall may have dropped its state. */
 export const lostMs = 10_000
 
 export interface PeerLiveness {
-  /** when something was last received */
+  /** When data was last received. */
   heardAt: number
-  /** when the first call was sent after that, or before it */
+  /** When the first call after `heardAt` was sent. Older than `heardAt` if there has been none. */
   calledAt: number
-  /** when the open question was asked */
+  /** When the pending ping was sent. */
   askedAt: number | undefined
-  /** how long to wait for a sign of life before the next question */
+  /** Quiet time before the next ping. */
   pause: number
   silent: boolean
-  /** round trip and its deviation, smoothed as for the timeouts of TCP (RFC 6298); undefined before the first */
+  /** Smoothed round-trip time, as in TCP (RFC 6298). Undefined before the first sample. */
   trip: number | undefined
   deviation: number
 }
 
-/** Of a node whose connection is being made: its greeting is the answer that is waited for. */
+/** Creates the state for a new connection. The handshake acts as the first ping. */
 export const make = (now: number): PeerLiveness => ({
   heardAt: now,
   calledAt: now,
@@ -48,22 +46,19 @@ export const make = (now: number): PeerLiveness => ({
   deviation: 0
 })
 
-/** A call is sent. */
 export const called = (self: PeerLiveness, now: number): void => {
   if (self.calledAt <= self.heardAt) self.calledAt = now
   self.pause = quietMs
 }
 
-/** Something was received. */
 export const heard = (self: PeerLiveness, now: number): void => {
   self.heardAt = now
   self.silent = false
 }
 
-/** The open question was answered. */
 export const answered = (self: PeerLiveness, now: number): void => {
   if (self.askedAt === undefined) return
-  // What came after a silence says how long that was, not how far away the node is.
+  // Cap the sample so that an outage does not inflate the round-trip estimate.
   const took = Math.min(now - self.askedAt, usual(self) + silentMs)
   if (self.trip === undefined) {
     self.trip = took
@@ -83,11 +78,11 @@ const usual = ({ deviation, trip }: PeerLiveness): number =>
 const overdue = (self: PeerLiveness, now: number): number =>
   self.askedAt === undefined ? -Infinity : now - Math.max(self.askedAt, self.heardAt) - usual(self)
 
-/** Its answer is late: a call that is sent now may be lost. */
+/** Whether a pong is overdue, in which case a call sent now might be lost. */
 export const isDoubtful = (self: PeerLiveness, now: number): boolean => overdue(self, now) >= doubtMs
 
-/** What to do at `now`, to be asked regularly: send a question; take the calls elsewhere, once per silence; or give the
- * connection up. `busy`: calls are on their way. */
+/** Returns the action that is due: send a ping (`ask`), reroute calls (`leave`, once per outage) or close the
+ * connection. Call it regularly, with `busy` set while calls are in flight. */
 export const check = (self: PeerLiveness, now: number, busy: boolean): "ask" | "leave" | "close" | undefined => {
   if (self.askedAt === undefined) {
     if (!busy || now - Math.max(self.heardAt, self.calledAt) < self.pause) return undefined
@@ -101,7 +96,7 @@ export const check = (self: PeerLiveness, now: number, busy: boolean): "ask" | "
   return "leave"
 }
 
-/** Time as far as its owner was there to listen: a pause of its event loop counts as one step of at most `mostMs`. */
+/** A clock that advances by at most `maxStepMs` per tick, so that local stalls are not blamed on peers. */
 export class Attention {
   #now = 0
   #seenAt: number | undefined
@@ -115,7 +110,7 @@ export class Attention {
     return this.#now
   }
 
-  /** Called regularly, with a monotonic time. */
+  /** Advances the clock. Call it regularly with a monotonic time. */
   pass(now: number): number {
     this.#now += this.#seenAt === undefined ? 0 : Math.min(this.#mostMs, Math.max(0, now - this.#seenAt))
     this.#seenAt = now

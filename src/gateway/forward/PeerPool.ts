@@ -1,10 +1,9 @@
-/** The other nodes as this gateway can use them: one data connection each, opened on demand.
+/** Maintains one data connection per peer, opened on demand and closed after `idleMs` without use.
  *
- * Boundary: knows who can be reached now and carries streams there; which node a call goes to is decided above it.
- * A connection that is refused or breaks makes its node be skipped for `skipMs`. One without streams is closed after
- * `idleMs`. A node that the view holds dead, or that came back as another run, loses its connection at once. One that
- * gives no sign of life (`Pulse`) gets no calls until it does; calls that could be lost wait until that is decided.
- * Invariants: M5 (one connection per member; at most `maxWaiting` calls wait for one to open or answer), F1. */
+ * A peer is skipped for `skipMs` after a connection failure, and disconnected as soon as it dies or restarts. An
+ * unresponsive peer (see `PeerLiveness`) receives no calls until it recovers.
+ *
+ * Invariants: M5 (one connection and at most `maxWaiting` queued calls per peer), F1. */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import { LogThrottle } from "../../membership/LogThrottle.ts"
@@ -16,9 +15,9 @@ import * as Hop from "./Hop.ts"
 import * as PeerLiveness from "./PeerLiveness.ts"
 
 export const maxWaiting = 1024
-/** Added to the load of a suspect, and of a node whose answer is late, so that it is chosen last. */
+/** A load penalty that makes suspect or slow peers the last choice. */
 const suspectLoad = 1e6
-/** A pause of our own loop counts as that much silence of the others, milliseconds: what they sent lies unread. */
+/** A local event loop stall counts as at most this much peer silence. */
 const pauseMs = 30
 
 export interface Options {
@@ -30,15 +29,15 @@ export interface Options {
   readonly skipMs: number
   readonly connectMs: number
   readonly idleMs: number
-  /** A node that got no call for so long has to answer before it gets one, while `isCareful`. */
+  /** While `isCareful` is set, a peer that has been idle this long is pinged before it receives a call. */
   readonly sureMs: number
-  /** Tells of a node whose connection ended with a fault, once per node and minute. */
+  /** Reports a connection error, at most once a minute per peer. */
   readonly complain?: (reason: string, node: string) => void
-  /** It no longer gives signs of life: what was sent there may go elsewhere. */
+  /** Called when a peer stops responding, so that its calls can be retried. */
   readonly onSilent?: (node: string) => void
 }
 
-/** Gets the stream to a node, or undefined when the node cannot be reached; the call was not sent then. */
+/** Receives the new stream, or undefined if the peer is unreachable and nothing was sent. */
 export type Opened = (stream: Mux.MuxStream | undefined) => void
 
 interface Waiting {
@@ -51,13 +50,13 @@ class Peer {
   skippedUntil = 0
   usedAt = 0
   connection: DataSocket.DataSocket | undefined
-  /** the key of the connection */
+  /** Identifies the cluster key that the connection uses. */
   identity = ""
-  /** connections of a key that is used no longer, until their calls have ended */
+  /** Connections that use an old key. They stay open until their calls finish. */
   readonly retired = new Set<DataSocket.DataSocket>()
   waiting: Array<Waiting> = []
   pulse: PeerLiveness.PeerLiveness
-  /** the run of it that wants no more calls */
+  /** The boot ID under which the peer announced that it is leaving. */
   leaving: number | undefined
 
   constructor(member: Link.Member, now: number) {
@@ -66,7 +65,7 @@ class Peer {
   }
 }
 
-/** `host:port` or `[v6]:port`. */
+/** Parses `host:port` or `[v6]:port`. */
 const parseAddress = (text: string): { readonly host: string; readonly port: number } | undefined => {
   const matched = /^(?:\[([0-9A-Fa-f:.]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text)
   const host = matched?.[1] ?? matched?.[2]
@@ -79,7 +78,7 @@ export class PeerPool {
   readonly #peers = new Map<string, Peer>()
   readonly #complaints = new LogThrottle()
   readonly #attention = new PeerLiveness.Attention(pauseMs)
-  /** No call may be lost by sending it to a node that was well a while ago. */
+  /** When set, idle peers are pinged before use, so that no call is sent to one that has just stopped. */
   isCareful = false
   #closed = false
 
@@ -93,7 +92,7 @@ export class PeerPool {
     return open
   }
 
-  /** Follows the view. */
+  /** Applies a new member list. */
   update(members: ReadonlyArray<Link.Member>): void {
     const seen = new Set<string>()
     for (const member of members) {
@@ -108,18 +107,18 @@ export class PeerPool {
       peer.member = member
       const moved = before.bootId !== member.bootId || before.data !== member.data
       if (moved) peer.skippedUntil = 0
-      // A node that left still finishes what it runs for us.
+      // Keep the connection to a node that has left, since it is still finishing our calls.
       if (moved || member.status === "dead") this.#drop(peer)
     }
     for (const [id, peer] of this.#peers) {
       if (seen.has(id)) continue
       this.#peers.delete(id)
-      // Forgotten after it left: what it still finishes for us ends with its process.
+      // A node that left gracefully closes the connection itself when it exits.
       if (peer.member.status !== "left") this.#drop(peer)
     }
   }
 
-  /** Calls on their way to a node, or -1 when it cannot be used now. */
+  /** Returns the number of calls in flight to a node, or -1 if it is unavailable. */
   readonly load = (node: Link.Warm): number => {
     const peer = this.#peers.get(node.id)
     if (peer === undefined || peer.member.bootId !== node.bootId || peer.member.data === undefined) return -1
@@ -132,13 +131,13 @@ export class PeerPool {
     return status === "suspect" || PeerLiveness.isDoubtful(peer.pulse, this.#attention.now) ? load + suspectLoad : load
   }
 
-  /** The run of a member that is there now. */
+  /** Looks up a member's current boot ID. */
   find(id: string): Link.Warm | undefined {
     const bootId = this.#peers.get(id)?.member.bootId
     return bootId === undefined ? undefined : { id, bootId }
   }
 
-  /** The node with the fewest calls on their way to it, of those that take any. */
+  /** Picks the least loaded available peer. */
   helper(tried: ReadonlyArray<string>): Link.Warm | undefined {
     let found: Link.Warm | undefined
     let least = Infinity
@@ -151,12 +150,13 @@ export class PeerPool {
     return found
   }
 
-  /** Some node takes calls. */
+  /** Whether any peer is available. */
   get isOpen(): boolean {
     return [...this.#peers.values()].some(({ member }) => this.load(member) !== -1)
   }
 
-  /** Opens a stream with this head; at once on an open connection, else when one opens or cannot. */
+  /** Opens a stream to a peer. `opened` runs immediately on a healthy connection, and otherwise once the peer
+   * responds or proves unreachable. */
   open(node: Link.Warm, head: Uint8Array, opened: Opened): void {
     const peer = this.#peers.get(node.id)
     if (peer === undefined || this.#closed) return opened(undefined)
@@ -176,18 +176,18 @@ export class PeerPool {
     else if (connection.ready && pulse.askedAt === undefined) this.#ask(peer, connection, at)
   }
 
-  /** The node leaves: it gets no more calls. `confirm` is called when those that were sent have arrived there. */
+  /** Stops sending calls to a leaving peer. `confirm` runs once it has received those already sent. */
   leave({ bootId, id }: Link.Warm, confirm: () => void): void {
     const peer = this.#peers.get(id)
     if (peer === undefined) return confirm()
     peer.leaving = bootId
     this.#refuse(peer)
-    // What answers this has read all that was sent before.
+    // A pong proves that the peer has read everything sent before the ping.
     if (peer.connection?.ready !== true || !peer.connection.mux.ping(confirm)) confirm()
   }
 
-  /** Tells every living node that this one leaves. Done when all have confirmed that they send no more calls, or cannot: they are
-   * gone, or of release 0.1.0; after `withinMs` at the latest. */
+  /** Announces to all active peers that this node is leaving. Resolves when each has confirmed or failed, or after
+   * `withinMs`. */
   takeLeave(withinMs: number): Promise<void> {
     const living = [...this.#peers.values()].filter(({ member: { data, status } }) =>
       data !== undefined && (status === "alive" || status === "suspect")
@@ -211,7 +211,7 @@ export class PeerPool {
     })
   }
 
-  /** To be called often while it returns true: calls are on their way, or an answer is waited for. */
+  /** Checks liveness and closes idle connections. Returns true while calls or pings are pending. */
   sweep(now: number): boolean {
     const at = this.#attention.pass(now)
     let isBusy = false
@@ -238,13 +238,12 @@ export class PeerPool {
     for (const retired of peer.retired) retired.close()
   }
 
-  /** Lets a connection finish what it carries, and take nothing new. */
+  /** Stops using a connection for new calls but lets its current ones finish. */
   #retire(peer: Peer): void {
     if (peer.connection !== undefined) peer.retired.add(peer.connection)
     peer.connection = undefined
   }
 
-  /** Asks for a sign of life where one is missing, and draws the consequences when none comes. */
   #listen(peer: Peer, connection: DataSocket.DataSocket, at: number): void {
     let inflight = connection.mux.inflight
     for (const retired of peer.retired) inflight += retired.mux.inflight
@@ -273,7 +272,7 @@ export class PeerPool {
     if (peer.waiting.length > 0 && peer.connection?.ready === true) this.#send(peer, peer.connection)
   }
 
-  /** Sends what has waited. */
+  /** Sends the queued calls. */
   #send(peer: Peer, { mux }: DataSocket.DataSocket): void {
     const waiting = peer.waiting
     peer.waiting = []
@@ -293,7 +292,7 @@ export class PeerPool {
       hello: this.#options.hello,
       helloMs: this.#options.connectMs,
       onReady: (from) => {
-        // Another process took over the address: the one we were sent to is gone.
+        // A different process now owns this address.
         if (from.id !== peer.member.id || from.bootId !== peer.member.bootId) return connection.close("wrong-peer")
         PeerLiveness.answered(peer.pulse, this.#attention.now)
         this.#send(peer, connection)
@@ -301,7 +300,7 @@ export class PeerPool {
       onHeard: () => this.#heard(peer),
       onClosed: ({ broken, detail, local }) => {
         if (broken !== undefined) this.#broken(peer, broken, detail ?? broken)
-        if (peer.retired.delete(connection)) return // the one that replaced it tells whether the node can be reached
+        if (peer.retired.delete(connection)) return // Only the current connection determines reachability.
         if (peer.connection === connection) peer.connection = undefined
         this.#unreachable(peer, local ? 0 : this.#options.skipMs)
       }
@@ -320,7 +319,7 @@ export class PeerPool {
     this.#refuse(peer)
   }
 
-  /** Those who wait hear that it cannot be reached; nothing was sent. */
+  /** Tells the queued calls, none of which was sent, that the peer is unreachable. */
   #refuse(peer: Peer): void {
     const waiting = peer.waiting
     peer.waiting = []

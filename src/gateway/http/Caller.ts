@@ -1,35 +1,34 @@
-/** Who calls, and under which address: as the connection and the `Host` tell it, or as a trusted proxy does. PURE.
+/** Determines a caller's IP address and origin from the connection or from trusted proxy headers. PURE.
  *
- * Boundary: which proxies are trusted is decided by whoever is asked through `Trust`. Of several proxies each adds the one
- * that called it, so the lists are read from their end, for as long as their authors are trusted. `X-Forwarded-*` goes
- * before `Forwarded` (RFC 7239): most proxies set the former and pass on whatever a caller wrote into the latter. */
+ * Each proxy appends its own client, so lists are read from right to left until an untrusted address appears.
+ * `X-Forwarded-*` takes precedence over `Forwarded` (RFC 7239), which most proxies pass through unchecked. */
 
 export interface Caller {
-  /** Scheme and host under which the caller asked, such as `https://shop.example`. */
+  /** The scheme and host that the caller used, such as `https://shop.example`. */
   readonly origin: string
-  /** IP address of the caller. */
+  /** The caller's IP address. */
   readonly client: string
 }
 
 export interface Trust {
-  /** Whether what this address says of its own caller is believed. */
+  /** Whether an address belongs to a trusted proxy. */
   readonly proxy: (address: string) => boolean
-  /** Whether the host that a proxy names is believed too. */
+  /** Whether the forwarded host is trusted too. */
   readonly host: boolean
 }
 
 export interface Asked {
   readonly headers: Readonly<Record<string, string | ReadonlyArray<string> | undefined>>
   readonly host: string
-  /** Address of the other end of the connection. */
+  /** The socket's remote address. */
   readonly peer: string
 }
 
-/** The last few origins by their hosts: nearly all calls come under the same ones. */
+/** Caches origins by host, since nearly all calls use the same few. */
 const origins = { http: new Map<string, string>(), https: new Map<string, string>() }
 const maxOrigins = 64
 
-/** The origin of a `Host` as it is in URLs; undefined when it is not a host. */
+/** Returns the normalized origin for a `Host` header, or undefined if the header is invalid. */
 export const originOf = (scheme: "http" | "https", host: string): string | undefined => {
   const known = origins[scheme].get(host)
   if (known !== undefined) return known
@@ -41,20 +40,20 @@ export const originOf = (scheme: "http" | "https", host: string): string | undef
   return origin
 }
 
-/** An address without port, brackets, quotes, or the prefix that IPv4 gets on an IPv6 socket. */
+/** Strips the port, brackets, quotes and IPv4-mapped prefix from an address. */
 export const addressOf = (text: string): string => {
   const bare = text.trim().replace(/^"(.*)"$/, "$1")
   const host = /^\[([^\]]*)\](?::\d+)?$/.exec(bare)?.[1] ?? /^([\d.]+):\d+$/.exec(bare)?.[1] ?? bare
   return host.replace(/^::ffff:(?=[\d.]+$)/i, "")
 }
 
-/** Address and port as a `Host` has them, for a request without one. */
+/** Builds a `Host` value for a request that has none. */
 export const hostOf = (address = "", port = 0): string => {
   const bare = addressOf(address)
   return `${bare.includes(":") ? `[${bare}]` : bare}:${port}`
 }
 
-/** A longer `Forwarded` is no work of proxies. */
+/** Longer `Forwarded` headers are ignored. */
 const maxForwarded = 1024
 
 type Field = "for" | "proto" | "host"
@@ -65,7 +64,7 @@ const textOf = (value: string | ReadonlyArray<string> | undefined): string | und
 const split = (text: string | undefined): ReadonlyArray<string> =>
   text === undefined ? [] : text.split(",").map((part) => part.trim())
 
-/** What proxies say, one element for each, the oldest first. */
+/** Reads the forwarding headers into lists with one element per proxy, outermost first. */
 const toldBy = ({ headers }: Asked): Readonly<Record<Field, ReadonlyArray<string>>> | undefined => {
   const addresses = headers["x-forwarded-for"]
   const schemes = headers["x-forwarded-proto"]
@@ -77,7 +76,7 @@ const toldBy = ({ headers }: Asked): Readonly<Record<Field, ReadonlyArray<string
   return forwarded === undefined || forwarded.length > maxForwarded ? undefined : parseForwarded(forwarded)
 }
 
-/** The elements of a `Forwarded` header; what an element does not say is empty. */
+/** Parses a `Forwarded` header. Missing parameters become empty strings. */
 export const parseForwarded = (text: string): Readonly<Record<Field, ReadonlyArray<string>>> => {
   const elements = text.match(/(?:"(?:\\.|[^"\\])*"|[^,])+/g) ?? []
   const read = (field: Field) => {
@@ -90,7 +89,7 @@ export const parseForwarded = (text: string): Readonly<Record<Field, ReadonlyArr
   return { for: read("for"), proto: read("proto"), host: read("host") }
 }
 
-/** Undefined when the host is not one. */
+/** Identifies the caller, or returns undefined if the host is invalid. */
 export const of = (asked: Asked, trust: Trust): Caller | undefined => {
   const told = toldBy(asked)
   if (told === undefined || !trust.proxy(asked.peer)) {
@@ -101,12 +100,12 @@ export const of = (asked: Asked, trust: Trust): Caller | undefined => {
   let proxies = 0
   while (proxies < told.for.length && trust.proxy(client)) {
     const named = addressOf(told.for[told.for.length - 1 - proxies] ?? "")
-    // A proxy may hide its caller (RFC 7239 6.3): what stands before it has no known author.
+    // A proxy may obfuscate its client (RFC 7239 6.3), in which case earlier entries cannot be trusted.
     if (!/^[\d.]+$|^[\dA-Fa-f:.%]*:[\dA-Fa-f:.%]*$/.test(named)) break
     client = named
     proxies++
   }
-  /** What the first trusted proxy said; one that replaces what was there leaves a shorter list. */
+  /** Picks the outermost trusted proxy's value. The list is shorter if a proxy overwrote the header. */
   const first = (values: ReadonlyArray<string>) => values[Math.max(0, values.length - Math.max(1, proxies))]
   const scheme = first(told.proto)?.toLowerCase() === "https" ? "https" : "http"
   const named = trust.host ? first(told.host) : undefined

@@ -1,28 +1,27 @@
-/** One connection of a client: what becomes of bytes that are no request, of bodies that nobody reads, and of a client
- * that has closed its sending side.
+/** Handles malformed requests, unread bodies and half-closes on a client connection.
  *
- * Boundary: `node:http` takes requests apart and sends the answers in their order. An answer is in danger whenever we close
- * a connection on which the client still sends: its system then discards what it has received. So our side is closed first,
- * and what comes is read and dropped within bounds (RFC 9112 9.6).
- * Invariants: F1, M5 (no connection stays open without a request in time, an answer on its way, or a running timer). */
+ * Closing a socket while the client is still sending causes a reset, which can discard the response. To avoid that,
+ * we close our side first and drain a bounded amount of input (RFC 9112 9.6).
+ *
+ * Invariants: F1, M5 (every open connection has either a response in progress or a timeout). */
 import type * as Net from "node:net"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import * as Caller from "./Caller.ts"
 import type { Answer, Exchange } from "./Exchange.ts"
 
-/** So much of a body that nobody reads is read to keep the connection, bytes and milliseconds. */
+/** Limits on draining an unread body to keep the connection alive. */
 export const restBytes = 1024 * 1024
 const restMs = 30_000
-/** After our side is closed the client may send so much, for so long, and pause for so long. */
+/** Limits on draining input after our side has closed: total size, total time and idle time. */
 const lingerBytes = 64 * 1024 * 1024
 const lingerMs = 30_000
 const pauseMs = 5000
 const lookMs = 1000
 
-/** When a client that closed its sending side is asked whether it is still there, milliseconds after the last time. */
+/** Delays between probes of a half-closed client. */
 const askMs = [100, 150, 750, 4000, 15_000, 60_000] as const
-/** HTTP/1.0 knows no sign that could be sent ahead of an answer: such a client is given up after this. */
+/** HTTP/1.0 has no interim responses to probe with, so a half-closed client is dropped after this long. */
 const patienceMs = 5000
 
 interface Refusal {
@@ -30,7 +29,7 @@ interface Refusal {
   readonly message?: string
 }
 
-/** What a client is told of bytes that the parser refused; undefined when there is nobody left to tell. */
+/** Maps a parser error to an error response. Returns undefined for socket errors. */
 const refusalOf = ({ code = "", message }: NodeJS.ErrnoException): Refusal | undefined => {
   switch (code) {
     case "HPE_HEADER_OVERFLOW":
@@ -54,7 +53,7 @@ const refusalOf = ({ code = "", message }: NodeJS.ErrnoException): Refusal | und
 export interface Options {
   readonly socket: Net.Socket
   readonly newCallId: () => string
-  /** Counts bytes that were no request. */
+  /** Called for each malformed request. */
   readonly onRefused: () => void
 }
 
@@ -64,19 +63,18 @@ interface Known extends Net.Socket {
 }
 
 export class Connection {
-  /** IP address of the other end. */
+  /** The remote IP address. */
   readonly peer: string
-  /** The newest answer on it, sent or not. */
+  /** The most recent response, which may still be in progress. */
   last: Answer | undefined
-  /** Of the request that `node:http` is about to read once more. */
+  /** The exchange being handed from the fast path to `node:http`. */
   moving: Exchange<Answer> | undefined
   readonly #options: Options
-  /** Something came that is no request: nothing after it can be understood. */
+  /** True after a parse error, which makes the remaining input unusable. */
   broken = false
-  /** There was no place for it: its first request is refused, and it closes. */
+  /** True if the connection exceeds the limit. It is closed after its first request is rejected. */
   surplus = false
   #lingering = false
-  /** Since when it was seen idle; Infinity when it has been asked something since. */
   #idleSince = Infinity
   #asking: NodeJS.Timeout | undefined
 
@@ -97,7 +95,7 @@ export class Connection {
     return known[key]
   }
 
-  /** Since when it has been seen idle; Infinity while a request or an answer is on its way. */
+  /** Returns when the connection was first seen idle, or Infinity while it is in use. */
   idleSince(now: number): number {
     const { last } = this
     if (this.#lingering || (last !== undefined && !(last.writableFinished && last.req.complete))) {
@@ -106,7 +104,6 @@ export class Connection {
     return this.#idleSince
   }
 
-  /** Ends it at once. */
   close(): void {
     this.#options.socket.destroy()
   }
@@ -117,24 +114,24 @@ export class Connection {
     this.#idleSince = Infinity
   }
 
-  /** An idle connection keeps nothing of the last request, a busy one nothing of those before. */
+  /** Drops references to a finished response so that it can be garbage collected. */
   forget(answer: Answer): void {
     answer.behind = undefined
     if (this.last === answer && answer.req.complete) this.last = undefined
   }
 
-  /** The parser or the connection failed. */
+  /** Handles a parser or socket error. */
   failed(error: NodeJS.ErrnoException): void {
     const { onRefused, socket } = this.#options
     const refusal = refusalOf(error)
-    // A connection that was only opened in advance is closed without a word: it would be taken for the next answer.
+    // Close unused connections silently, or the client would mistake the error for the response to its first request.
     if (refusal === undefined || socket.bytesRead === 0) return void socket.destroy()
     if (this.broken) return
     this.broken = true
     if (error.code !== "HPE_INVALID_EOF_STATE") onRefused()
     this.#close()
     const { last } = this
-    // Anything that is sent during an answer becomes a part of it, so the connection only ends with the last one.
+    // Writing an error now would corrupt any response in progress, so let that finish first.
     if (last === undefined || (last.writableFinished && last.req.complete)) this.refuse(refusal)
     else if (last.writableEnded || last.req.complete) this.#after(last, () => this.#linger())
     else last.exchange?.breakOff(refusal.reason, refusal.message)
@@ -145,12 +142,12 @@ export class Connection {
     else answer.once("finish", then)
   }
 
-  /** From now on the connection ends with its last answer, and slowly: Node would close both sides at once. */
+  /** Switches to a lingering close. By default, Node.js closes both directions at once. */
   #close(): void {
     this.#options.socket.destroySoon = () => this.#linger()
   }
 
-  /** Answers what is no request that could have an `Exchange`, and ends the connection. */
+  /** Writes an error directly to the socket and closes it, for input that has no `Exchange`. */
   refuse({ message, reason }: Refusal, headers = ""): void {
     const { newCallId, socket } = this.#options
     if (socket.writable) {
@@ -166,7 +163,7 @@ export class Connection {
     this.#linger()
   }
 
-  /** Sees to the part of a body that has not come when its answer begins. True: the connection ends with the answer. */
+  /** Discards the rest of the request body after an early response. Returns true if the connection must close. */
   leave(response: Answer, length: number | undefined): boolean {
     const { socket } = this.#options
     const closes = length === undefined || length > restBytes
@@ -182,7 +179,7 @@ export class Connection {
     return closes
   }
 
-  /** Closes our side, and the other one when the client has closed it or keeps sending. */
+  /** Closes our side, then drains input until the client disconnects or reaches a limit. */
   #linger(): void {
     const { socket } = this.#options
     if (this.#lingering) return
@@ -202,7 +199,7 @@ export class Connection {
     socket.once("close", () => clearInterval(timer))
   }
 
-  /** The client sends no more: it waits for its answer, or it has gone. */
+  /** Handles a FIN from the client, which may have disconnected or may still be waiting for its response. */
   #halfClosed(): void {
     const { last } = this
     if (this.#lingering || last === undefined || last.writableFinished || !last.req.complete) return
@@ -212,16 +209,17 @@ export class Connection {
     else this.#asking = setTimeout(() => this.#options.socket.destroy(), patienceMs)
   }
 
-  /** Sends what a client that is there ignores. The system of one that has gone refuses it, which the next try shows. */
+  /** Sends bytes that a live client ignores. A disconnected client responds with a reset, which fails the next
+   * write. */
   #ask(last: Answer, times: number): void {
     const { socket } = this.#options
     this.#asking = setTimeout(() => {
       let current = last
       while (current.socket === null && current.behind !== undefined) current = current.behind
-      // What is on its way asks by itself.
+      // Pending output already acts as a probe.
       if (socket.writableLength === 0) {
         if (!current.headersSent) current.writeContinue?.()
-        // The length of the next chunk may begin with zeros.
+        // Leading zeros are valid in a chunk size.
         else if (current.chunkedEncoding && times < askMs.length) socket.write("0")
       }
       this.#ask(last, times + 1)

@@ -1,10 +1,9 @@
-/** How many clients the gateway has at a time, so that the node keeps what it needs to work.
+/** Limits client connections so that file descriptors remain for peers, functions and storage.
  *
- * Every connection and file takes one of the descriptors that the system allows the process. Some are kept back: for
- * members, functions and disks. When clients have taken the rest, the connections that have been idle for the longest are
- * closed for new ones; where all are in use, a few more are taken to be answered with 503, and others are closed at once.
- * Boundary: what other connections and files there are is only counted.
- * Invariants: F2, M5 (at most `most` clients). */
+ * At the limit, the longest-idle connections are closed to make room. If none is idle, a few extra connections
+ * receive a 503 and the rest are dropped.
+ *
+ * Invariants: F2, M5 (the number of clients is bounded). */
 import type * as Net from "node:net"
 import * as OpenFiles from "../../os/OpenFiles.ts"
 import type { Log } from "../Gateway.ts"
@@ -12,28 +11,27 @@ import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import { Connection } from "./Connection.ts"
 import { keepAliveMs } from "./HttpServer.ts"
 
-/** However many files the process may have open. */
+/** Bounds on the connection limit, regardless of the open file limit. */
 export const most = 20_000
-/** However few. */
 export const least = 4
-/** A connection may be closed when it was idle for so long, milliseconds: its client may just be about to ask again. */
+/** Minimum idle time before eviction, since a recently used connection is likely to be reused. */
 const idleMs = 1000
 const everyMs = 1000
-/** Between two looks for idle ones when there were none. */
+/** Delay before scanning again after finding no idle connection. */
 const pauseMs = 50
-/** So long after the last client that was closed or refused all is well again. */
+/** Recovery is logged after this long without an eviction or rejection. */
 const calmMs = 60_000
-/** What a node has open while it works; an idle one has less, and needs the rest for its next calls. */
+/** Typical number of descriptors that a busy node uses. They are reserved even when it is idle. */
 const usual = 48
 
-/** Descriptors that clients leave free. */
+/** Returns the number of descriptors to keep free. */
 export const reserve = (limit: number): number => Math.max(12, Math.min(256, Math.floor(limit / 8)))
 
-/** Clients at a time; `others` is what is open beside them. */
+/** Computes the connection limit. `others` counts the descriptors used for anything but clients. */
 export const places = ({ limit, others }: { readonly limit: number; readonly others: number }): number =>
   Math.max(least, Math.min(most, limit - Math.max(usual, others) - reserve(limit)))
 
-/** Instances of functions at a time: each has a connection, and some have a process of their own. */
+/** Computes the instance limit. Each instance needs a socket, and some need their own process. */
 export const instances = (limit: number): number => Math.max(2, Math.min(64, Math.floor((limit - usual - 8) / 3)))
 
 export interface Options {
@@ -41,9 +39,9 @@ export interface Options {
   readonly metrics: GatewayMetrics
   readonly now: () => number
   readonly log: Log
-  /** How long an idle connection is kept, milliseconds; default: that of `Clients`. */
+  /** Idle connection timeout. Defaults to `HttpServer.keepAliveMs`. */
   readonly keepAliveMs?: number | undefined
-  /** Of the process; for tests. */
+  /** Overridden in tests. */
   readonly openFiles?: Pick<typeof OpenFiles, "limit" | "count">
 }
 
@@ -56,7 +54,7 @@ export class ConnectionLimit {
   readonly #clients = new Set<Connection>()
   readonly #servers: Array<Net.Server>
   #places: number
-  /** Those beyond its places hear that there is none, as long as they are few. */
+  /** The hard limit, which includes the few extra connections that receive a 503. */
   #most = Infinity
   #state: State = "free"
   #troubledAt = 0
@@ -74,7 +72,7 @@ export class ConnectionLimit {
     server.on("drop", () => this.#refused())
   }
 
-  /** Bounds a further listener, whose connections go to the same server. */
+  /** Applies the limit to an additional listener. */
   admit(listener: Net.Server): void {
     this.#servers.push(listener)
     listener.maxConnections = this.#most
@@ -85,7 +83,7 @@ export class ConnectionLimit {
     return this.#clients.size
   }
 
-  /** Closes the connections that have been seen idle for `forMs`. How many are left. */
+  /** Closes connections that have been idle for `forMs` and returns the number remaining. */
   closeIdle(forMs: number): number {
     const now = this.#options.now()
     for (const client of this.#clients) {
@@ -100,7 +98,7 @@ export class ConnectionLimit {
     for (const client of this.#clients) client.close()
   }
 
-  /** To be called often. */
+  /** Recounts descriptors and closes expired connections, at most once per second. */
   sweep(now: number): void {
     if (now - this.#countedAt < everyMs) return
     this.#countedAt = now
@@ -133,12 +131,12 @@ export class ConnectionLimit {
     if (this.clients > this.#places) this.#relieve()
     if (this.clients <= this.#places) return
     this.#refused()
-    // Each listener counts its own.
+    // `maxConnections` is per listener, so the total is enforced here.
     if (this.clients > this.#most) client.close()
     else client.surplus = true
   }
 
-  /** Closes those that were idle for the longest, a few more than needed: looking at all of them takes a while. */
+  /** Evicts the longest-idle connections, plus a few extra to amortize the scan. */
   #relieve(): void {
     const now = this.#options.now()
     if (now < this.#nextLookAt) return

@@ -1,11 +1,10 @@
-/** Lets web pages of other origins read the platform's errors of a function, as they read its answers. PURE.
+/** Adds CORS headers to platform errors on function routes, so that browsers show the real error instead of a CORS
+ * failure. PURE.
  *
- * A browser hides an answer without `Access-Control-Allow-Origin` from the page that asked, and reports any error as a
- * missing permission. An error of the platform tells nothing that depends on who asks, so every page may read it, without
- * credentials. A page that the function itself allows to send credentials gets its error under the same permission.
- * Boundary: only for functions, never for administration. Preflight requests are the function's to answer. */
+ * These errors contain nothing private, so any origin may read them without credentials. Credentials are allowed
+ * only for origins that the function itself has allowed. Functions handle their own preflight requests. */
 
-/** Permissions with credentials that functions gave, by function and origin, the least recently given first. */
+/** The function and origin pairs for which credentials are allowed, in LRU order. */
 export type Grants = Set<string>
 
 export const maxGrants = 1000
@@ -19,7 +18,7 @@ interface Asked {
 
 const keyOf = ({ name, origin }: Asked): string => `${name} ${origin}`
 
-/** Remembers what a function's answer allows; `headers` are names and values in turn, the names in lower case. */
+/** Records whether a response allows credentials. `headers` alternates lowercase names and values. */
 export const learn = (self: Grants, asked: Asked, headers: ReadonlyArray<string>): void => {
   let origin: string | undefined
   let credentials = false
@@ -37,7 +36,7 @@ export const learn = (self: Grants, asked: Asked, headers: ReadonlyArray<string>
 
 const exposed = ["Access-Control-Expose-Headers", "Retry-After, X-Call-Id", "Vary", "Origin"]
 
-/** The headers of an error. */
+/** Returns the CORS headers for an error response. */
 export const headers = (self: Grants, asked: Asked): ReadonlyArray<string> =>
   self.has(keyOf(asked))
     ? ["Access-Control-Allow-Origin", asked.origin, "Access-Control-Allow-Credentials", "true", ...exposed]

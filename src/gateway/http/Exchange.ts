@@ -1,6 +1,4 @@
-/** One HTTP request with its response, and the platform's own answers to it.
- *
- * Boundary: knows HTTP and the form of errors, nothing of functions. */
+/** Pairs an HTTP request with its response, and writes the responses that the platform generates itself. */
 import type * as Http from "node:http"
 import type * as Net from "node:net"
 import { NodeHttp } from "../../os/NodeHttp.ts"
@@ -8,10 +6,10 @@ import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import { Connection } from "./Connection.ts"
 
-/** A response that knows its call, so that events on it need no closure per request. */
+/** A response that references its call, so that event handlers need no per-request closure. */
 export class Response extends NodeHttp.ServerResponse {
   exchange: Exchange<Answer> | undefined
-  /** The answer that has to be sent before it, for pipelined requests. */
+  /** The preceding response on a pipelined connection. */
   behind: Answer | undefined
   call: Call | undefined
   driver: Driver | undefined
@@ -20,7 +18,7 @@ export class Response extends NodeHttp.ServerResponse {
     return this
   }
 
-  /** Node tells nobody when a connection ends with an answer that was still behind others. */
+  /** Node.js does not emit `close` for a pipelined response that is still queued. */
   override destroy(error?: Error): this {
     const queued = this.socket === null && !this.destroyed && !this.writableFinished
     super.destroy(error)
@@ -29,11 +27,11 @@ export class Response extends NodeHttp.ServerResponse {
   }
 }
 
-/** What is asked, whoever has read it from the connection. */
+/** A request parsed by either `node:http` or the fast path. */
 export interface Request
   extends Pick<Http.IncomingMessage, "method" | "url" | "headers" | "httpVersionMinor" | "complete" | "socket">
 {
-  /** Undefined while it comes in parts. */
+  /** The complete body, or undefined if it is streamed. */
   readonly body?: Uint8Array
   on(event: "data" | "end", listener: (chunk: Uint8Array) => void): unknown
   once(event: "close", listener: () => void): unknown
@@ -41,7 +39,7 @@ export interface Request
   resume(): unknown
 }
 
-/** What an answer is written to: that of `node:http`, or of `Lane`. */
+/** A response written by either `node:http` or the fast path. */
 export interface Answer {
   readonly req: Request
   readonly socket: Net.Socket | null
@@ -56,9 +54,9 @@ export interface Answer {
   readonly chunkedEncoding: boolean
   readonly shouldKeepAlive: boolean
   writeHead(status: number, fields: Array<string>): unknown
-  /** Of `node:http`: for signs that come before an answer. */
+  /** Not available on the fast path. */
   writeContinue?(): void
-  /** The answer as one that can be sent in parts; undefined when its connection has ended. */
+  /** Returns a response that supports streaming, or undefined if the connection has closed. */
   parts(): Response | undefined
   end(chunk?: Uint8Array): unknown
   end(text: string, encoding: "latin1"): unknown
@@ -67,7 +65,7 @@ export interface Answer {
   once(event: "close" | "finish", listener: () => void): unknown
 }
 
-/** Whom to tell when the client goes away before the call is done. */
+/** Notified when the client disconnects during a call. */
 export interface Driver {
   readonly abandon: (call: Call) => void
 }
@@ -81,16 +79,16 @@ export interface Options<A extends Answer> {
   readonly response: A
   readonly callId: string
   readonly state: State
-  /** What clients are told of how long an idle connection is kept. */
+  /** The value of the `Keep-Alive` response header. */
   readonly keepAlive: string
 }
 
-/** Scheme, authority and the rest of a request target in absolute form. */
+/** Captures the authority and path of an absolute-form request target. */
 const absolute = /^https?:\/\/([^/?#]*)([^#]*)/i
 
 const none: ReadonlyArray<string> = []
 
-/** Shared by all responses: the client has gone, or everything was sent. */
+/** The `close` handler shared by all responses. */
 export function closed(this: Answer): void {
   const { call, driver, exchange } = this
   exchange?.connection?.forget(this)
@@ -103,9 +101,9 @@ export class Exchange<A extends Answer = Response> {
   readonly callId: string
   /** Path and query. */
   readonly url: string
-  /** What the request target names as host, which then counts in place of the header (RFC 9112 3.2.2). */
+  /** The host of an absolute-form target, which overrides the `Host` header (RFC 9112 3.2.2). */
   readonly authority: string | undefined
-  /** Added to errors: lets the page that asked read them. */
+  /** CORS headers to add to error responses. */
   readable: ReadonlyArray<string> = none
   readonly connection: Connection | undefined
   readonly #state: State
@@ -139,7 +137,7 @@ export class Exchange<A extends Answer = Response> {
     if (this.#response instanceof Response) this.#response.on("close", closed)
   }
 
-  /** The same request was read once more, by `node:http`, which sends the answer. */
+  /** Switches from the fast path to the request and response objects of `node:http`. */
   move(request: Request, response: A): void {
     const { call, driver } = this.#response
     this.connection?.forget(this.#response)
@@ -148,7 +146,7 @@ export class Exchange<A extends Answer = Response> {
     response.call = call
     response.driver = driver
     this.#attach()
-    // A call has the body already.
+    // The call already has the body, so discard this copy.
     if (call !== undefined) request.resume()
   }
 
@@ -158,19 +156,19 @@ export class Exchange<A extends Answer = Response> {
     return headers["transfer-encoding"] !== undefined || (length !== undefined && length !== "0")
   }
 
-  /** Length of the body as announced; undefined for a chunked one. */
+  /** The declared `Content-Length`, if any. */
   get bodyLength(): number | undefined {
     const length = this.request.headers["content-length"]
     return length === undefined ? undefined : Number(length)
   }
 
-  /** A body is about to be read: a client that waits for that word sends it now. */
+  /** Sends `100 Continue` if the client is waiting for it. */
   wantBody(): void {
     const { request, response } = this
     if (request.headers.expect !== undefined && request.httpVersionMinor > 0) response.writeContinue?.()
   }
 
-  /** Reads the whole body, undefined for an empty one; refuses a longer one. */
+  /** Buffers the body and passes it to `then`, as undefined if it is empty. Responds with 413 if it exceeds `limit`. */
   takeBody(limit: number, then: (body: Uint8Array | undefined) => void): void {
     const { request } = this
     const chunks: Array<Uint8Array> = []
@@ -188,12 +186,13 @@ export class Exchange<A extends Answer = Response> {
     })
   }
 
-  /** Adds what an answer says of its connection, and sees to what of the body has not come. To be called once, last. */
+  /** Adds the connection headers and arranges to discard any unread body. Call it once, just before writing the
+   * head. */
   finishHead(headers: Array<string>): void {
     const { connection, request, response } = this
     const rest = !request.complete && this.hasBody
     const closes = rest && connection?.leave(response, this.bodyLength) === true
-    // Behind the answer that says so no other one could be sent.
+    // Only the last pipelined response may close the connection.
     const ends = connection?.last === response && (this.#state.draining || connection.broken || connection.surplus)
     if (closes || ends) headers.push("Connection", "close")
     else if (response.shouldKeepAlive && request.httpVersionMinor > 0) headers.push("Keep-Alive", this.#keepAlive)
@@ -222,7 +221,7 @@ export class Exchange<A extends Answer = Response> {
     response.end(bytes)
   }
 
-  /** Sends the head of an answer whose length is not known; its body is written to `response`. */
+  /** Starts a streaming response. Write the body to `response`. */
   begin(this: Exchange, status: number, contentType: string, extra: ReadonlyArray<string>): void {
     const headers = ["Content-Type", contentType, "X-Call-Id", this.callId, "Cache-Control", "no-store", ...extra]
     this.finishHead(headers)
@@ -230,7 +229,7 @@ export class Exchange<A extends Answer = Response> {
     this.response.flushHeaders()
   }
 
-  /** The rest of the request will never come, or cannot be understood. */
+  /** Aborts the exchange because the rest of the request is missing or malformed. */
   breakOff(reason: CallError.Reason, message: string | undefined): void {
     const { response } = this
     const { call, driver } = response

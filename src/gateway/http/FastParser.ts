@@ -1,29 +1,28 @@
-/** Reads requests of the strictest form, which nearly all clients send. PURE.
+/** Parses the strict subset of HTTP/1.1 that nearly all clients send. The input must be exactly one complete
+ * request. Anything else is left to `node:http`. PURE.
  *
- * Job: `node:http` has to understand many forms of a request; this understands one, and only a whole request that nothing follows. What is
- * found here is what `node:http` would find in the same bytes; for all else the answer is undefined, and `node:http` gets them.
- * Invariants: F4 (two readers never understand one request differently). */
+ * Invariants: F4 (the two parsers never interpret a request differently). */
 
-/** Longer heads, and requests with more headers, are left to `node:http`. */
+/** Requests beyond these limits are left to `node:http`. */
 export const maxHead = 8192
 const maxHeaders = 64
 
 export interface PlainRequest {
   readonly method: string
   readonly url: string
-  /** Names in lower case, as `node:http` has them. */
+  /** Names are lowercase, as in `node:http`. */
   readonly headers: Record<string, string>
-  /** Bytes of the head, with the empty line. */
+  /** Size of the head in bytes, including the blank line. */
   readonly head: number
   readonly bodyLength: number
 }
 
-/** Without `#`, which is no part of a target, and without what has to be percent-encoded. */
+/** Excludes fragments and characters that must be percent-encoded. */
 const firstLine = /^(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (\/function\/[\w!$%&'()*+,\-./:;=?@~]*) HTTP\/1\.1\r\n/
-/** Names begin with a letter: objects have numbers in front of all others. */
+/** Names must start with a letter, because objects reorder numeric keys. */
 const field = /([A-Za-z][A-Za-z0-9-]*):[ \t]*([!-~\x80-\xff](?:[\t -~\x80-\xff]*[!-~\x80-\xff])?)[ \t]*\r\n/y
 
-/** Headers that change how a request is read, or how a repeated one is joined. */
+/** Headers that affect framing or that `node:http` treats specially. */
 const special = new Set([
   "connection",
   "expect",
@@ -36,7 +35,7 @@ const special = new Set([
   "upgrade"
 ])
 
-/** `text`: the bytes as characters, of which those behind `maxHead` may be left out; `size`: how many bytes have come. */
+/** `text` is the input decoded as Latin-1 and may be truncated to `maxHead`. `size` is the full input length. */
 export const read = (text: string, size: number): PlainRequest | undefined => {
   const first = firstLine.exec(text)
   if (first === null) return undefined

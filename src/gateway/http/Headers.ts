@@ -1,8 +1,7 @@
-/** Headers on their way through the gateway: which of them are a connection's own, which are ours. PURE.
+/** Filters the headers that pass through the gateway. PURE.
  *
- * Boundary: names and values only; they are written and checked for forbidden characters by the HTTP server.
- * Headers that belong to one connection (RFC 9110 7.6.1) are passed in neither direction, and what the platform tells
- * about a call (`X-Shoal-*`, `X-Call-Id`) cannot be said by a function in its place. */
+ * Hop-by-hop headers (RFC 9110 7.6.1) are dropped in both directions, and functions cannot set `X-Shoal-*` or
+ * `X-Call-Id`. The HTTP server checks for invalid characters. */
 
 export type Pair = [name: string, value: string]
 
@@ -21,21 +20,21 @@ const hopByHop = new Set([
 const longestCallId = 128
 const callIdOf = /^[A-Za-z0-9._:+/=-]+$/
 
-/** The caller's call id if it is one we would print: visible, short, without surprises. */
+/** Returns the client's call ID if it is short and safe to log. */
 export const callId = (sent: string | undefined): string | undefined =>
   sent !== undefined && sent.length <= longestCallId && callIdOf.test(sent) ? sent : undefined
 
-/** How deep in calls of functions by functions a request is, as it says itself: it can only make itself deeper. */
+/** Parses the nesting depth header. If there are several values, the highest wins. */
 export const depth = (sent: string | undefined): number => {
   if (sent === undefined) return 0
-  // A function that sets the header too makes two values of it.
+  // There are two values if the function also sets the header.
   return sent.split(",", 8).reduce((deepest, text) => {
     const value = text.trim()
     return /^\d{1,4}$/.test(value) ? Math.max(deepest, Number(value)) : deepest
   }, 0)
 }
 
-/** Names listed in `Connection` belong to the connection too. */
+/** Headers listed in `Connection` are hop-by-hop too. */
 const listed = (connection: string | undefined): ReadonlySet<string> | undefined => {
   if (connection === undefined || connection.length > 1024) return undefined
   const lower = connection.toLowerCase()
@@ -46,19 +45,17 @@ const listed = (connection: string | undefined): ReadonlySet<string> | undefined
 const isOurs = (lower: string): boolean =>
   lower.charCodeAt(0) === 0x78 && (lower === "x-call-id" || lower.startsWith("x-shoal-"))
 
-/** Headers as the HTTP server has them: names in lower case, repeated ones joined. */
+/** Parsed request headers, with lowercase names and repeated values joined. */
 export type Received = Readonly<Record<string, string | ReadonlyArray<string> | undefined>>
 
-/** Whom the gateway was called by. */
 export interface Peer {
-  /** Address of the other end of the connection. */
+  /** The socket's remote address. */
   readonly address: string
-  /** It is a proxy that tells its caller itself. */
+  /** True for a trusted proxy, whose `X-Forwarded-For` is passed on unchanged. */
   readonly trusted: boolean
 }
 
-/** A request's headers as the function gets them. As any proxy does, the gateway adds to `X-Forwarded-For` whom it was
- * called by. */
+/** Builds the request headers for a function, adding the peer to `X-Forwarded-For`. */
 export const request = (received: Received, peer: Peer): Array<Pair> => {
   const { connection } = received
   const own = listed(typeof connection === "string" ? connection : undefined)
@@ -77,7 +74,7 @@ export const request = (received: Received, peer: Peer): Array<Pair> => {
   return pairs
 }
 
-/** How many fields of this name, in lower case, a request has. */
+/** Counts the occurrences of a header. `name` must be lowercase. */
 export const count = (raw: ReadonlyArray<string>, name: string): number => {
   let found = 0
   for (let at = 0; at < raw.length; at += 2) {
@@ -87,19 +84,18 @@ export const count = (raw: ReadonlyArray<string>, name: string): number => {
   return found
 }
 
-/** Whether a service worker of that scope stays among the pages of functions: in a wider one it could answer in the node's place. */
+/** Whether a service worker scope stays under `/function/`. A wider scope could intercept the node's own routes. */
 const isOwnScope = (scope: string): boolean => {
   const base = "http://node/function/name/"
   return URL.canParse(scope, base) && new URL(scope, base).pathname.startsWith("/function/")
 }
 
-/** What a function's answer says of its body, and whether its headers were usable at all. */
 export interface Reply {
-  /** As it declared it, undefined when it did not or not as a number. */
+  /** The declared `Content-Length`, or undefined if it is missing or invalid. */
   readonly length: number | undefined
 }
 
-/** Appends a function's reply headers to a flat list; `content-length` is left to the caller. */
+/** Appends a function's response headers to a flat list. `Content-Length` is returned separately. */
 export const reply = (pairs: ReadonlyArray<readonly [string, string]>, into: Array<string>): Reply => {
   let length: number | undefined
   const own = listed(pairs.find((pair) => pair[0] === "connection")?.[1])

@@ -1,8 +1,8 @@
-/** A call of a client: body from the request, answer into the response.
+/** A call from an HTTP client. Short responses are sent in a single write, and longer ones are streamed with
+ * backpressure.
  *
- * Boundary: HTTP/1.1 by `node:http`; what is said about the call in headers is composed here. A short answer that came
- * whole leaves in one write with its length; a longer one is streamed as far as the client reads.
- * Invariants: F1 (an answer, an error in JSON, or a closed connection when the answer had begun). */
+ * Invariants: F1 (the client gets a response, a JSON error, or a closed connection if the response had already
+ * started). */
 import { Body } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
@@ -30,14 +30,14 @@ export interface Options {
   readonly grants: Cors.Grants
 }
 
-/** Longer bodies are not worth being copied twice. */
+/** Bodies up to this size are concatenated with the head. For larger ones, copying costs more than it saves. */
 const joinedBytes = 8 * 1024
 
-/** Every byte is one character and the other way around. */
+/** Latin-1 maps bytes to characters one to one. */
 const latin1 = ({ buffer, byteLength, byteOffset }: Uint8Array): string =>
   Buffer.from(buffer, byteOffset, byteLength).toString("latin1")
 
-/** With two decimals, less the zeros at the end; whole numbers become text much faster than others. */
+/** Formats a duration with up to two decimals, using integers because they convert to strings much faster. */
 const text = (milliseconds: number): string => {
   const hundredths = Math.round(milliseconds * 100)
   const rest = hundredths % 100
@@ -46,7 +46,7 @@ const text = (milliseconds: number): string => {
   return rest % 10 === 0 ? `${whole}.${rest / 10}` : `${whole}.${rest < 10 ? "0" : ""}${rest}`
 }
 
-/** Shared by all responses. */
+/** The `drain` handler shared by all responses. */
 function drained(this: Exchange.Answer): void {
   this.call?.drained()
 }
@@ -60,9 +60,9 @@ export class HttpCall extends Call.Call {
   #told: Hop.Told | undefined
   #held: Array<Uint8Array> = []
   #sent = false
-  /** The answer, once it is sent in parts. */
+  /** Set once the response is streaming. */
   #parts: Exchange.Response | undefined
-  /** Bytes the reply may still have by its own `content-length`; undefined when it named none. */
+  /** Bytes remaining of the declared `Content-Length`, if there is one. */
   #left: number | undefined
 
   constructor(options: Options) {
@@ -114,7 +114,7 @@ export class HttpCall extends Call.Call {
     if (head === undefined || told === undefined || head.status < 200) return false
     this.#head = head
     this.#told = told
-    // What was sent together follows in the same turn of the loop: then one write will do.
+    // Wait one event loop iteration for the body, so that the response can go out in a single write.
     if (this.upstream?.isWhole !== true && begun.push(this) === 1) setImmediate(flush)
     return true
   }
@@ -136,12 +136,12 @@ export class HttpCall extends Call.Call {
     const length = whole?.length ?? 0
     if (!this.#sendHead(length, Hop.decodeTrailer(trailer))) return
     if (whole === undefined || length === 0) response.end()
-    // As text it leaves joined to the head, in one cheap write instead of one that gathers two pieces.
+    // A string is concatenated with the head, which is cheaper than a vectored write.
     else if (length <= joinedBytes) response.end(latin1(whole), "latin1")
     else response.end(whole)
   }
 
-  /** Sends what is held: the rest of the answer takes longer. */
+  /** Starts streaming a response that is not complete yet. */
   flush(): void {
     if (this.#sent || this.done || this.#head === undefined) return
     const response = this.#parts = this.#exchange.response.parts()
@@ -150,15 +150,15 @@ export class HttpCall extends Call.Call {
     this.#held = []
     if (!this.#sendHead(undefined, undefined)) return
     if (this.#isBodiless(this.#head.status)) {
-      // The answer is complete, whatever the function still has to say.
+      // This response cannot have a body, so discard any further output.
       response.end()
       this.upstream?.cancel()
       return this.#driver.settle(this, "ok")
     }
     response.on("drain", drained)
-    // Their credit was given when they were held: at most one window.
+    // These chunks were credited when they were buffered, and total at most one window.
     for (const chunk of held) this.#write(chunk)
-    // Bytes of the head are characters, as in every other write of one; `flushHeaders` would encode them as UTF-8.
+    // Flush the head as Latin-1, because `flushHeaders` would encode it as UTF-8.
     if (held.length === 0) response.write("", "latin1")
   }
 
@@ -171,7 +171,7 @@ export class HttpCall extends Call.Call {
     if (response === undefined) return true
     if (this.#left === undefined) return response.write(chunk)
     const fitting = chunk.length <= this.#left ? chunk : chunk.subarray(0, this.#left)
-    // More than it announced would be read as the next answer on this connection.
+    // The client would read bytes beyond `Content-Length` as the next response.
     if (fitting.length < chunk.length) {
       this.#driver.abandon(this)
       response.destroy()
@@ -181,7 +181,7 @@ export class HttpCall extends Call.Call {
     return response.write(fitting)
   }
 
-  /** False: the head cannot be sent, and an error was sent in its place. */
+  /** Writes the response head. If it is invalid, sends an error instead and returns false. */
   #sendHead(whole: number | undefined, execMs: number | undefined): boolean {
     const { request, response } = this.#exchange
     const { origin } = request.headers
@@ -215,7 +215,7 @@ export class HttpCall extends Call.Call {
     try {
       response.writeHead(head.status, flat)
     } catch {
-      // A name or value that HTTP forbids; nothing was written.
+      // A header name or value is invalid. Nothing has been written yet.
       this.replied = false
       this.#driver.fail(this, "bad-reply")
       return false
@@ -235,7 +235,7 @@ export class HttpCall extends Call.Call {
   }
 }
 
-/** Calls whose answers have begun in this turn of the loop. */
+/** Calls whose response heads arrived in this event loop iteration. */
 let begun: Array<HttpCall> = []
 
 const flush = (): void => {

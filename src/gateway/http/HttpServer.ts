@@ -1,8 +1,5 @@
-/** The HTTP server for clients: limits of time, size and number, and requests in their right form.
- *
- * Boundary: what a request wants is up to `Front`, how a connection ends up to `Connection`, how many there are to
- * `Admission`. Errors of the form of a request
- * are JSON like all others, so everything that `node:http` would answer by itself is answered here. */
+/** Creates the HTTP server for clients and rejects malformed requests. It replaces the built-in error responses of
+ * `node:http` so that all errors are JSON. */
 import type * as Http from "node:http"
 import * as Net from "node:net"
 import { NodeHttp } from "../../os/NodeHttp.ts"
@@ -12,17 +9,17 @@ import * as Exchange from "./Exchange.ts"
 import * as FastPath from "./FastPath.ts"
 import * as Headers from "./Headers.ts"
 
-/** For the head of a request. The time for its body is that of whoever takes it. */
+/** Timeout for the request head. Each route sets its own timeout for the body. */
 const headMs = 60_000
-/** How often the system looks whether the client of an idle connection still exists. */
+/** Idle time before TCP keepalive probes start. */
 const probeMs = 60_000
-/** Longer than common load balancers keep an idle connection: the end that sends requests has to close it. */
+/** Exceeds the idle timeout of common load balancers, so that they close the connection first. */
 export const keepAliveMs = 620_000
-/** What clients are told of that. Those that heed it stop using an idle connection before a node that leaves closes it, so that no request
- * meets its end. */
+/** The keep-alive timeout advertised to clients. It is short so that they stop reusing a connection before a
+ * draining node closes it. */
 export const toldMs = 5000
 
-/** What functions may be asked with. `TRACE` is not among them, as no `Request` can have it (Fetch standard). */
+/** The methods that functions accept. The Fetch standard forbids `TRACE`. */
 export const methods = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS"
 
 export interface Options {
@@ -31,9 +28,9 @@ export interface Options {
   readonly state: Exchange.State
   readonly keepAliveMs: number | undefined
   readonly accept: (exchange: Exchange.Exchange) => void
-  /** Gets the calls of functions that `Lane` has read; without it there are none. */
+  /** Receives calls from the fast path. Omit it to disable the fast path. */
   readonly acceptCall?: ((exchange: Exchange.Exchange<Exchange.Answer>) => void) | undefined
-  /** Default: `PlainRequest.read`. */
+  /** Defaults to `FastParser.read`. */
   readonly read?: FastPath.Options["read"]
 }
 
@@ -41,11 +38,11 @@ export type Server = Http.Server<typeof Http.IncomingMessage, typeof Exchange.Re
 
 const connections = { keepAlive: true, keepAliveInitialDelay: probeMs, noDelay: true }
 
-/** A listener whose clients this server serves too. */
+/** Creates an additional listener that passes its connections to `server`. */
 export const beside = (server: Server): Net.Server =>
   Net.createServer({ ...connections, allowHalfOpen: true }, (socket) => server.emit("connection", socket))
 
-/** Answers requests that the parser let through and that are not in their right form, or one too many. */
+/** Rejects a parsed request if it is invalid or over the connection limit, and returns whether it did. */
 const refuse = (exchange: Exchange.Exchange, request: Http.IncomingMessage): boolean => {
   if (exchange.connection?.surplus === true) {
     exchange.error("no-capacity", { message: "the node has as many clients as it can serve" })
@@ -87,13 +84,13 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
   const server: Server = NodeHttp.createServer<typeof Http.IncomingMessage, typeof Exchange.Response>({
     ServerResponse: Exchange.Response,
     ...connections,
-    // Two timers for each request: `Admission` closes idle connections.
+    // This would cost two timers per request. `ConnectionLimit` closes idle connections instead.
     keepAliveTimeout: 0,
     headersTimeout: headMs,
     requestTimeout: 0,
     requireHostHeader: false
   }, onRequest)
-  // A client that closes its sending side still gets its answer; `Connection` finds out whether it is there.
+  // A half-closed client still gets its response. `Connection` detects whether it has disconnected.
   Object.assign(server, { httpAllowHalfOpen: true })
   if (acceptCall !== undefined) {
     FastPath.install({
@@ -107,15 +104,15 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
   server.on("connection", (socket: Net.Socket) => {
     Connection.open({ socket, newCallId, onRefused: () => metrics.reject("http") })
   })
-  // 100 Continue is sent when the body is wanted.
+  // Defer `100 Continue` until the body is needed.
   server.on("checkContinue", onRequest)
   server.on("checkExpectation", (request, response) => exchangeOf(request, response).error("expectation-failed"))
   server.on("connect", ({ socket }) => {
-    socket.on("error", () => {}) // Node has let go of it
+    socket.on("error", () => {}) // Node.js has removed its own handler.
     Connection.of(socket)?.refuse({ reason: "method-not-allowed" }, `Allow: ${methods}\r\n`)
   })
   server.on("clientError", (error, socket) => {
-    // The type allows for any stream; here all are sockets.
+    // The type allows any duplex stream, but this server only has sockets.
     if ("remoteAddress" in socket) Connection.of(socket as Net.Socket)?.failed(error)
   })
   return server

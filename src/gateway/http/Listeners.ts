@@ -1,14 +1,13 @@
-/** The sockets on which clients reach this gateway: its own, and that of a node whose place it takes.
+/** Manages the gateway's listening sockets: its own, and one inherited from the process that it replaces.
  *
- * Job: two processes accept on one socket for a while. What waits in its queue belongs to both, so no connection is lost when the former
- * one stops accepting.
- * Boundary: what comes on any of them is the business of one HTTP server; when an address changes hands is decided by whoever releases. */
+ * During an upgrade, both processes share one accept queue, so no connection is lost when the old one stops
+ * accepting. */
 import * as Net from "node:net"
 import * as SystemError from "../../os/SystemError.ts"
 import * as HttpServer from "./HttpServer.ts"
 
-/** A listener could not be opened. Fault: the operator's (port, rights, address). State: nothing listens. Retry: after
- * the cause is gone. */
+/** A listener failed to open, usually because of its port, address or permissions. Nothing is left open, so fix the
+ * cause and retry. */
 export class ListenError extends Error {
   readonly reason: "port-in-use" | "not-permitted" | "no-such-address" | "failed"
   readonly listener: "http" | "data"
@@ -24,11 +23,11 @@ export class ListenError extends Error {
 
 export interface Address {
   readonly host: string
-  /** 0: any free port. */
+  /** Use 0 for any free port. */
   readonly port: number
 }
 
-/** Where to listen, or the descriptor of a socket that listens already. */
+/** An address to bind, or the descriptor of a socket that is already listening. */
 export interface Listener extends Address {
   readonly descriptor?: number | undefined
 }
@@ -39,10 +38,9 @@ const reasons: Readonly<Record<string, ListenError["reason"]>> = {
   EADDRNOTAVAIL: "no-such-address"
 }
 
-/** Connections that wait to be accepted. */
 const backlog = 1024
 
-/** Of a listening socket, by which a child process can be given it; undefined on Windows. */
+/** Returns the socket's file descriptor for passing to a child process. Undefined on Windows. */
 const descriptorOf = (server: Net.Server): number | undefined => {
   const handle: unknown = Reflect.get(server, "_handle")
   const fd = typeof handle === "object" && handle !== null && "fd" in handle ? handle.fd : undefined
@@ -81,7 +79,7 @@ export const listen = (
 
 export interface Options {
   readonly server: HttpServer.Server
-  /** Bounds and counts what comes on a further socket. */
+  /** Applies the connection limit to an additional listener. */
   readonly admit: (server: Net.Server) => void
 }
 
@@ -91,12 +89,12 @@ interface Taken {
 }
 
 export class Listeners {
-  /** Others hold the socket too: what is not accepted here waits for them. */
+  /** True if another process also holds the socket, so pending connections survive when we close it. */
   isShared = false
-  /** Another process serves clients at this address. */
+  /** True once another process has taken over the socket. */
   isYielded = false
   readonly #options: Options
-  /** What accepts where clients reach this node. */
+  /** The listener on the address that clients use. */
   #serving: Net.Server
   #taken: Taken | undefined
 
@@ -110,7 +108,7 @@ export class Listeners {
     return listen(this.#options.server, "http", http)
   }
 
-  /** Accepts on a socket that listens already, too, and serves clients there from now on. Again: nothing. Rejects with `ListenError`. */
+  /** Starts accepting on an inherited socket as well. Idempotent. Rejects with `ListenError`. */
   take(descriptor: number): Promise<Listener> {
     if (this.#taken?.descriptor !== descriptor) this.#taken = { descriptor, address: this.#take(descriptor) }
     return this.#taken.address
@@ -131,14 +129,14 @@ export class Listeners {
     }
   }
 
-  /** Leaves the clients that come from now on to another process, which accepts on the same socket. */
+  /** Leaves new connections to the other process on the shared socket. */
   yield(): void {
     this.isShared = this.isYielded = true
     this.stop()
   }
 
-  /** Accepts no more clients. Connections stay: `node:http` would close all idle ones, also those with a request on its way. At an
-   * address of its own beside one that was taken, the node still answers functions that run here. */
+  /** Stops accepting clients but keeps their connections. The `close` of `node:http` would drop idle ones even if a
+   * request is in transit. After `take`, the node's original listener stays open for local functions. */
   stop(): void {
     if (this.#serving.listening) Net.Server.prototype.close.call(this.#serving)
   }

@@ -1,7 +1,6 @@
-/** Heads of answers as clients get them, taken apart once: a function mostly says the same. PURE.
+/** Caches parsed response heads, since a function usually returns the same few. PURE.
  *
- * Boundary: `Hop` reads what an instance or a node sent, `Headers` knows what of it a client may see.
- * Invariants: M5 (at most `maxKnown` heads of `maxBytes`). */
+ * Invariants: M5 (at most `maxKnown` heads of `maxBytes` each). */
 import * as Hop from "../forward/Hop.ts"
 import * as Headers from "./Headers.ts"
 
@@ -10,9 +9,9 @@ export const maxBytes = 1024
 
 export interface Head {
   readonly status: number
-  /** Names and values in one list, without those that are ours to say. */
+  /** Alternating header names and values, excluding those reserved for the gateway. */
   readonly fields: ReadonlyArray<string>
-  /** Of the body, as the function declared it. */
+  /** The declared `Content-Length`. */
   readonly length: number | undefined
 }
 
@@ -37,7 +36,7 @@ export class ResponseHeadCache {
   readonly #known: Array<Known> = []
   #next = 0
 
-  /** The head that an instance sent; undefined when it is not one that can be sent to a client. */
+  /** Parses an instance's response head. Returns undefined if it is invalid. */
   read(bytes: Uint8Array): Head | undefined {
     for (const known of this.#known) if (isSame(known.bytes, bytes)) return known.head
     const read = Hop.decodeReplyHead(bytes)

@@ -1,4 +1,4 @@
-/** The proxies whose word about a caller counts, by their addresses. */
+/** Matches addresses against the list of trusted proxies. */
 import * as Net from "node:net"
 import { isLoopback } from "../../membership/Loopback.ts"
 import type * as Caller from "./Caller.ts"
@@ -6,12 +6,13 @@ import type * as Caller from "./Caller.ts"
 /** `loopback`, `none`, an address, or a network such as `10.0.0.0/8`. */
 export type Trusted = ReadonlyArray<string>
 
-/** Addresses whose answer is remembered: those of proxies come with every call. */
+/** Size of the result cache. The same proxy addresses recur on every call. */
 const maxKnown = 1000
 
 const familyOf = (address: string): "ipv4" | "ipv6" => address.includes(":") ? "ipv6" : "ipv4"
 
-/** Without a list, proxies on this machine are trusted, but not in the host they name: many pass on what a caller wrote. */
+/** By default, trusts loopback proxies but not their forwarded host, which many pass through from the client
+ * unchecked. */
 export const trust = (trusted: Trusted | undefined): Caller.Trust => {
   const list = new Net.BlockList()
   const trustsLoopback = trusted?.includes("loopback") ?? true

@@ -1,8 +1,5 @@
-/** Makes spans of calls: one for each node that a call comes to, and one for the function.
- *
- * Job: continues the caller's trace (`traceparent` of the W3C), or begins one; passes it on with the call, so that the next node,
- * the function, and what that calls belong to it.
- * Boundary: `Placement` says when something happens; Effect's tracer exports. */
+/** Records one span for each node that handles a call, and one for the function itself. Trace context is read from
+ * and propagated in the W3C `traceparent` header. */
 import * as Context from "effect/Context"
 import * as Exit from "effect/Exit"
 import * as Headers from "effect/http/Headers"
@@ -19,13 +16,13 @@ const longestPath = 1024
 const knownMethods = new Set(["CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "QUERY", "TRACE"])
 
 interface Spans {
-  /** From the arrival of the call here to its end. */
+  /** Covers the call's entire time on this node. */
   readonly whole: Tracer.Span
-  /** While it is on an instance here. */
+  /** Covers execution on a local instance. */
   function: Tracer.Span | undefined
 }
 
-/** Whether a trace is among those to be shown: the same wherever it is asked. */
+/** Samples by trace ID, so that every node makes the same decision. */
 const isChosen = (traceId: string, ratio: number): boolean =>
   Number.parseInt(traceId.slice(-13), 16) < ratio * 0x10_0000_0000_0000
 
@@ -45,7 +42,7 @@ export class CallTracing implements Tracing {
     const { callId, entry, headers, method, origin, requestUrl = "" } = call.asked
     const { name, version } = call.pool.manifest
     const parent = parentOf(headers.find(([name]) => name === parentHeader)?.[1])
-    // What other systems add to a trace belongs to theirs only.
+    // `tracestate` is meaningless without a valid parent.
     if (Option.isNone(parent)) drop(call, "tracestate")
     const whole = this.#begin({
       name: entry ? `${verbOf(method)} /function/${name}` : `run ${name}`,
@@ -117,7 +114,7 @@ export class CallTracing implements Tracing {
     this.#spans.delete(call)
   }
 
-  /** Calls of other nodes follow those, whatever the sampler says of callers. */
+  /** Forwarded calls always inherit the entry node's sampling decision. */
   #isSampled(parent: Option.Option<Tracer.AnySpan>, entry: boolean): boolean {
     const { followsCaller, ratio } = this.#sampling
     if (Option.isNone(parent)) return this.#chance() < ratio
@@ -139,10 +136,10 @@ export class CallTracing implements Tracing {
   }
 }
 
-/** A moment of `performance.now` since the epoch. */
+/** Converts a `performance.now()` timestamp to nanoseconds since the Unix epoch. */
 const nanos = (at: number): bigint => BigInt(Math.round((performance.timeOrigin + at) * 1e6))
 
-/** A caller that goes away and a node without room are no failures. */
+/** Client disconnects and peer refusals are not errors. */
 const usual = new Set(["aborted", "refused"])
 
 const end = (span: Tracer.Span, outcome: string): void => {
@@ -177,7 +174,7 @@ const drop = ({ asked: { headers } }: Call, header: string): void => {
   if (at !== -1) headers.splice(at, 1)
 }
 
-/** What receives the call next continues from this span. */
+/** Sets `traceparent` so that this span becomes the parent of the next hop. */
 const pass = ({ asked: { headers } }: Call, { sampled, spanId, traceId }: Tracer.Span): void => {
   const text = `00-${traceId}-${spanId}-${sampled ? "01" : "00"}`
   const pair = headers.find(([name]) => name === parentHeader)

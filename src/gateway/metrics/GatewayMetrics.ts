@@ -1,13 +1,11 @@
-/** What a gateway counts, and its text for Prometheus.
- *
- * Boundary: plain numbers, written on the hot path without an allocation; the control plane's metrics come as text over
- * the link and are appended by whoever serves `/metrics`. Labels come from fixed sets only. */
+/** Collects gateway metrics and renders them in the Prometheus text format. Updates do not allocate, and all labels
+ * come from fixed sets. */
 
 import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
 
 const bounds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30]
 
-/** Values read when the text is made. */
+/** Values sampled at scrape time. */
 export interface Gauges {
   readonly inflight: number
   readonly queued: number
@@ -19,11 +17,11 @@ export interface Gauges {
 }
 
 export class GatewayMetrics {
-  /** By outcome, then by start: a label made of both would have to be put together for every call. */
+  /** Keyed by outcome and then by start type, which avoids building a composite key per call. */
   readonly #calls = new Map<string, Map<string, number>>()
   readonly #rejected = new Map<string, number>()
   readonly #buckets = new Float64Array(bounds.length + 1)
-  /** Calls of clients by function, since they were reported. */
+  /** Per-function statistics for client calls since the last report. */
   readonly functions = new CallHistogram.Tallies()
   #seconds = 0
   #count = 0
@@ -39,7 +37,8 @@ export class GatewayMetrics {
   lookups = 0
   lookupsTimedOut = 0
 
-  /** One finished call. `outcome` is `ok`, `aborted` or the reason of its error, `start` how its instance was. */
+  /** Records a finished call. `outcome` is `ok`, `aborted` or an error reason, and `start` is `warm`, `prewarmed` or
+   * `cold`. */
   call(outcome: string, start: string, seconds: number): void {
     let starts = this.#calls.get(outcome)
     if (starts === undefined) this.#calls.set(outcome, starts = new Map())
@@ -53,7 +52,7 @@ export class GatewayMetrics {
     if (seconds > this.#longest) this.#longest = seconds
   }
 
-  /** Input of a peer or client that was refused; the connection it came on is closed. */
+  /** Counts rejected input from a peer or client. */
   reject(reason: string): void {
     if (this.#rejected.size >= 64 && !this.#rejected.has(reason)) return
     this.#rejected.set(reason, (this.#rejected.get(reason) ?? 0) + 1)
@@ -69,7 +68,7 @@ export class GatewayMetrics {
     return this.#count
   }
 
-  /** Everything, by name, as it is now. */
+  /** Returns a snapshot of all metrics. */
   families(gauges: Gauges): ReadonlyArray<Family> {
     const calls = [...this.#calls].flatMap(([outcome, starts]) =>
       [...starts].map(([start, value]) => ({ labels: { outcome, start }, value }))
@@ -123,18 +122,16 @@ export class GatewayMetrics {
   }
 }
 
-/** One value of a metric. */
 export interface Value {
   readonly labels: Readonly<Record<string, string>>
   readonly value: number
 }
 
-/** A metric with its values. */
 export type Family =
   & { readonly name: string; readonly help: string }
   & (
     | { readonly type: "counter" | "gauge"; readonly values: ReadonlyArray<Value> }
-    /** `counts` are those up to each bound, all smaller ones included. */
+    /** Bucket `counts` are cumulative. */
     | {
       readonly type: "histogram"
       readonly bounds: ReadonlyArray<number>

@@ -1,7 +1,4 @@
-/** Exports the calls and numbers of a gateway, in its thread.
- *
- * Boundary: `Exporters` sends; here calls become spans, and the numbers of `GatewayMetrics` metrics of Effect. What goes wrong is
- * said in the log and stops nothing. */
+/** Exports traces and metrics from the gateway thread. Export failures are logged and never affect calls. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -14,12 +11,12 @@ import { CallTracing } from "./CallTracing.ts"
 import type { Family } from "./GatewayMetrics.ts"
 import type { Telemetry } from "./Telemetry.ts"
 
-/** The numbers are read so often. */
+/** How often metrics are sampled. */
 const lookMs = 1000
-/** What is left must not hold up the end of the node. */
+/** Limits how long the final flush can delay shutdown. */
 const farewell = "1 second"
 
-/** Undefined when it cannot begin. */
+/** Starts the exporters. Resolves to undefined if they fail to start. */
 export const open = async (settings: Settings, log: Exporters.Log): Promise<Telemetry | undefined> => {
   const { metrics, sampling, traces } = settings
   const scope = Scope.makeUnsafe()
@@ -50,7 +47,7 @@ export const open = async (settings: Settings, log: Exporters.Log): Promise<Tele
   }
 }
 
-/** Makes every series known to Effect's registry, once. */
+/** Returns a function that samples the metrics and adds any new series to Effect's registry. */
 const registrar = (read: () => ReadonlyArray<Family>): () => void => {
   const context = Context.empty()
   const known = new Set<string>()

@@ -1,7 +1,4 @@
-/** What a gateway shows of its calls to a collector of traces, and of its numbers to one of metrics.
- *
- * Boundary: types only, so that the gateway loads nothing for it. Without a collector there is none of this, and a call pays one
- * comparison at each of these places. */
+/** The gateway's telemetry hooks. This module has only types, so nothing is loaded unless a collector is configured. */
 import type { Call } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type { Family } from "./GatewayMetrics.ts"
@@ -17,25 +14,24 @@ export interface Rejection {
   readonly traceparent: string | undefined
 }
 
-/** Follows calls. What it adds to a call's headers makes the next one part of its trace. */
+/** Hooks into the lifecycle of a call. They may modify its headers to propagate trace context. */
 export interface Tracing {
-  /** The call has arrived, from a client or another node. */
+  /** The call has arrived from a client or a peer. */
   readonly arrived: (call: Call) => void
   readonly rejected: (rejection: Rejection) => void
-  /** It is about to run on an instance here. */
+  /** The call is about to run on a local instance. */
   readonly runs: (call: Call) => void
-  /** It is about to be sent to another node. */
+  /** The call is about to be forwarded. */
   readonly leaves: (call: Call) => void
-  /** The instance is done with it, or lost it. */
+  /** The instance has finished the call or was lost. */
   readonly ran: (call: Call, outcome: string) => void
-  /** It has ended. */
   readonly ended: (call: Call, outcome: string) => void
 }
 
 export interface Telemetry {
   readonly tracing: Tracing | undefined
-  /** Reads the numbers again and again, until it is closed. */
+  /** Samples the metrics periodically until `close` is called. */
   readonly measure: (read: () => ReadonlyArray<Family>) => void
-  /** Sends what is left. */
+  /** Flushes pending data and stops the exporters. */
   readonly close: () => Promise<void>
 }
