@@ -45,7 +45,7 @@ describe("a node in trouble", () => {
           "--log-level",
           "error",
           "--key",
-          "00".repeat(16)
+          "00".repeat(32)
         ],
         ["members", "--server", "not a url"]
       ]
