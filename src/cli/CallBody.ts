@@ -65,11 +65,11 @@ export const read = Effect.fnUntraced(function*(data: string): Effect.fn.Return<
     catch: () => undefined
   }))
   if (Option.isNone(found)) {
-    if (looksLikePath(name)) return yield* new UsageError({ message: `--data: there is no file ${name}` })
-    yield* session.complain(`shoal: there is no file ${name}; sending the text ${data}\n`)
+    if (looksLikePath(name)) return yield* new UsageError({ message: `--data: no such file: ${name}` })
+    yield* session.complain(`shoal: no file named ${name}; sending ${data} as text\n`)
     return asText
   }
-  if (found.value.isDirectory()) return yield* new UsageError({ message: `--data: ${name} is a folder` })
+  if (found.value.isDirectory()) return yield* new UsageError({ message: `--data: ${name} is a directory` })
   const body = createReadStream(name)
   const contentType = typeOf(yield* peek(body))
   return { body, contentType, ...(found.value.isFile() ? { length: found.value.size } : {}) }

@@ -121,7 +121,9 @@ const describe = (error: CliError.NonShowHelpErrors, path: ReadonlyArray<string>
     case "MissingArgument":
       return `argument ${error.argument.toUpperCase()} is missing for "${command}"`
     case "UnexpectedArgument":
-      return `"${command}" takes no argument ${error.arguments.map((argument) => `"${argument}"`).join(", ")}`
+      return `"${command}" does not accept the argument ${
+        error.arguments.map((argument) => `"${argument}"`).join(", ")
+      }`
     case "InvalidValue":
       return error.value === "" && error.kind === "flag"
         ? `flag --${error.option} needs a value`

@@ -28,7 +28,9 @@ export const serverUrl = (
   const address = Result.isSuccess(Endpoint.parse(text)) ? `http://${text}` : text
   const url = URL.canParse(address) ? new URL(address) : undefined
   if (url === undefined || (url.protocol !== "http:" && url.protocol !== "https:")) {
-    return Effect.fail(new UsageError({ message: `${from}: "${text}" is not a URL, such as ${defaultServer}` }))
+    return Effect.fail(
+      new UsageError({ message: `${from}: "${text}" is not a URL; use an address such as ${defaultServer}` })
+    )
   }
   return Effect.succeed(url)
 }
@@ -98,7 +100,7 @@ export const forEachChunk = <R>(
     while (true) {
       const next = yield* Effect.tryPromise({
         try: () => chunks.next(),
-        catch: (cause) => new CommandError({ message: `the response broke off: ${messageOf(cause)}` })
+        catch: (cause) => new CommandError({ message: `the response was interrupted: ${messageOf(cause)}` })
       })
       if (next.done === true) return
       yield* use(next.value)
@@ -121,7 +123,7 @@ export const call = (
       if (size <= replyBytes) return Effect.void
       message.destroy()
       return Effect.fail(
-        new CommandError({ message: `the response of ${server.origin} is longer than ${replyBytes} bytes` })
+        new CommandError({ message: `the response from ${server.origin} exceeds ${replyBytes} bytes` })
       )
     })
     return { status: message.statusCode ?? 0, headers: message.headers, body: Buffer.concat(parts) }
@@ -132,8 +134,8 @@ export const call = (
         Effect.fail(
           new CommandError({
             reason: "no-answer",
-            message: `no answer from ${server.origin} to ${request.method} ${request.path} in time`,
-            remedy: "The node may be overloaded or suspended; ask another one with --server URL."
+            message: `timed out waiting for ${server.origin} to respond to ${request.method} ${request.path}`,
+            remedy: "The node may be overloaded or suspended; try another node with --server URL."
           })
         )
     })
@@ -166,7 +168,7 @@ export const platformError = (body: Uint8Array): Option.Option<PlatformError> =>
 
 /** Says in one line what a platform error means: first what happened, then its codes. */
 export const explain = ({ callId = "", component, message, reason }: PlatformError): string => {
-  const codes = `${component}: ${reason}${callId === "" ? "" : `, call id ${callId}`}`
+  const codes = `${component}: ${reason}${callId === "" ? "" : `, call ID ${callId}`}`
   return message === undefined ? codes : `${message} (${codes})`
 }
 
@@ -188,7 +190,7 @@ export const failure = (
   const remedy = ofFunction.has(error.reason) && error.callId !== undefined
     ? `\`shoal logs --call ${error.callId}\` shows the cause.`
     : error.retryable === true && error.reason !== "not-ready" // its message says what comes first
-    ? "It may be tried again, also through another node with --server URL."
+    ? "Try again, or use another node with --server URL."
     : remedies[error.reason]
   return new CommandError({
     message: `${prefix}${explain(error)}`,
@@ -205,9 +207,9 @@ const refused = (server: URL, request: Request, reply: Reply): CommandError => {
   const type = reply.headers["content-type"] ?? "no content type"
   return new CommandError({
     message:
-      `${server.origin} does not answer like a Shoal node: ${request.method} ${request.path} gave ${reply.status}, ` +
+      `${server.origin} does not appear to be a Shoal node: ${request.method} ${request.path} returned ${reply.status}, ` +
       type,
-    remedy: "Name the HTTP address of a node with --server URL or SHOAL_SERVER."
+    remedy: "Specify a node's HTTP address with --server URL or SHOAL_SERVER."
   })
 }
 
@@ -231,20 +233,20 @@ const unreachable = (server: URL, error: NodeJS.ErrnoException): Effect.Effect<n
       reason: "unreachable",
       message: `cannot reach ${server.origin}: ${reasonOf(error)}`,
       remedy: other === undefined
-        ? "Start a node with `shoal up` or `shoal dev`, or name another one with --server URL or SHOAL_SERVER."
-        : `A node answers at ${other}: name it with --server ${other}, or in SHOAL_SERVER.`
+        ? "Start a node with `shoal up` or `shoal dev`, or specify another node with --server URL or SHOAL_SERVER."
+        : `Another node is running on this machine; use --server ${other} or set SHOAL_SERVER.`
     })
   })
 
 const reasonOf = (error: NodeJS.ErrnoException): string => {
   switch (error.code) {
     case "ECONNREFUSED":
-      return "nothing listens there"
+      return "connection refused"
     case "ENOTFOUND":
     case "EAI_AGAIN":
-      return "the host name is not known"
+      return "host not found"
     case "ECONNRESET":
-      return "the connection was closed before an answer came"
+      return "the connection closed before a response arrived"
     default:
       return messageOf(error)
   }

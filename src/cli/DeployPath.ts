@@ -11,7 +11,7 @@ export const named = (
   remedy = "name it with --name NAME"
 ): Effect.Effect<string, UsageError> =>
   name !== "" ? Effect.succeed(name) : Effect.fail(
-    new UsageError({ message: `"${path}" has no letter a-z or digit to name the function after: ${remedy}` })
+    new UsageError({ message: `"${path}" has no letters (a-z) or digits to derive a function name from; ${remedy}` })
   )
 
 const packageOf = (message: string): string | undefined => /'((?:@[^/']+\/)?[^/']+)/.exec(message)?.[1]
@@ -22,8 +22,8 @@ const ownerOf = (file: string): string | undefined =>
 export const leftOut = (warnings: ReadonlyArray<{ readonly file: string; readonly message: string }>): string => {
   const packages = [...new Set(warnings.map(({ message }) => packageOf(message) ?? message))].sort()
   const owners = [...new Set(warnings.map(({ file }) => ownerOf(file) ?? file))].sort()
-  return `shoal: not installed and left out: ${packages.join(", ")} (only needed in some cases by ${
+  return `shoal: skipped packages that are not installed: ${packages.join(", ")} (imported conditionally by ${
     owners.join(", ")
   }; ` +
-    `--external NAME confirms that a package is not needed)\n`
+    `pass --external NAME to silence this warning)\n`
 }

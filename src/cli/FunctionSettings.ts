@@ -117,7 +117,7 @@ const checkNames = ({ fields }: Value, known: ReadonlyArray<string>): void => {
     const nearest = [...known].sort((a, b) => distance(name, a) - distance(name, b))[0] ?? ""
     const guess = distance(name, nearest) <= Math.max(2, name.length / 2)
       ? `did you mean "${nearest}"?`
-      : `known are ${known.join(", ")}`
+      : `expected one of ${known.join(", ")}`
     throw new Wrong(at, `unknown field "${name}": ${guess}`)
   }
 }

@@ -14,7 +14,7 @@ const Names = Schema.Array(Schema.Struct({ name: Schema.String }))
 const remedyOf = (names: ReadonlyArray<string>): string => {
   if (names.length === 0) return "Nothing is deployed yet; `shoal deploy FILE` deploys a function."
   const listed = names.slice(0, shown).join(", ")
-  return names.length > shown ? `Deployed are ${listed} and more, see \`shoal functions\`.` : `Deployed: ${listed}.`
+  return names.length > shown ? `Deployed: ${listed} and more; see \`shoal functions\`.` : `Deployed: ${listed}.`
 }
 
 const components = new Set<unknown>(["catalog", "router"])

@@ -53,7 +53,7 @@ const watch = (server: URL, silence: Duration.Input) => {
     const wasSilent = isSilent
     isSilent = true
     return wasSilent
-      ? Effect.fail(new CommandError({ message: `${server.origin} sends nothing any more` }))
+      ? Effect.fail(new CommandError({ message: `${server.origin} stopped sending logs` }))
       : Effect.void
   })
   const arrived = Effect.sync(() => {
@@ -133,7 +133,7 @@ export const read = (options: Options): Effect.Effect<void, CommandError> =>
       if (Option.isNone(next)) {
         return yield* Result.isFailure(ended)
           ? ended.failure
-          : new CommandError({ message: `${server.origin} ended the log, and no other node answers` })
+          : new CommandError({ message: `${server.origin} closed the log stream, and no other node is reachable` })
       }
       server = next.value
       yield* onMove(server)

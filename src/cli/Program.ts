@@ -88,7 +88,7 @@ export const run = (options: Options): void => {
     if (state.signals > 0 && now - state.firstAt < sameSignalMillis) return
     state.signals += 1
     state.firstAt = now
-    if (state.signals > 1) endNow("shoal: ended at once, on the second signal\n")
+    if (state.signals > 1) endNow("shoal: received a second signal; exiting immediately\n")
     fiber.interruptUnsafe()
   }
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, onSignal)
@@ -137,7 +137,7 @@ export const conclude = (
   const error = exit.cause.reasons.find(Cause.isFailReason)?.error
   if (error !== undefined && error instanceof Error) return { code: 1, line: `shoal: ${error.message}` }
   if (Cause.hasInterruptsOnly(exit.cause)) return { code: state.serving ? 0 : 1, line: "" }
-  return { code: 1, line: `shoal: internal error, this is a defect of shoal\n${Cause.pretty(exit.cause)}` }
+  return { code: 1, line: `shoal: internal error; this is a bug in Shoal\n${Cause.pretty(exit.cause)}` }
 }
 
 /** What went wrong, unless it is a defect. */
@@ -154,7 +154,7 @@ const expectedOf = (exit: Exit.Exit<void, unknown>): UsageError | CommandError |
     && reason.defect.syscall === "uv_cwd"
   )
   return isFolderGone
-    ? new CommandError({ message: "the current folder does not exist any more; change to another one" })
+    ? new CommandError({ message: "the working directory no longer exists; change to another directory" })
     : undefined
 }
 
@@ -167,7 +167,7 @@ const asJson = (exit: Exit.Exit<void, unknown>, args: ReadonlyArray<string>): st
   if (error?._tag === "CommandError" && error.printed === true) return ""
   const fields = error !== undefined
     ? toJson(error)
-    : { ...toJson(new CommandError({ message: "internal error, this is a defect of shoal" })), reason: "internal" }
+    : { ...toJson(new CommandError({ message: "internal error; this is a bug in Shoal" })), reason: "internal" }
   const isStream = streams.has(args.find((arg) => !arg.startsWith("-")) ?? "")
   return `${Formatter.formatJson(isStream ? { event: "failed", ...fields } : fields, isStream ? {} : { space: 2 })}\n`
 }

@@ -77,7 +77,7 @@ const missingCopies = ({ replication }: Status): ReadonlyArray<readonly [string,
 
 export const status = (value: Status, style: Table.Style): string => {
   const reign = value.reign?.master === undefined || value.reign.master === null
-    ? "no reign is known"
+    ? "no known master"
     : `${value.reign.master} is master, epoch ${value.reign.epoch}`
   const { alive, dead, left, suspect } = value.members
   const others = [[suspect, "suspect"], [dead, "failed"], [left, "left"]] as const
@@ -90,7 +90,7 @@ export const status = (value: Status, style: Table.Style): string => {
     ["members", counts.join(", ")],
     ["functions", `${value.functions}, warm in ${value.routes} ${value.routes === 1 ? "place" : "places"}`],
     ...missingCopies(value),
-    ...(steps.length === 0 ? [] : [["in steps", steps.join(", ")] as const])
+    ...(steps.length === 0 ? [] : [["rollouts", steps.join(", ")] as const])
   ]
   return lines.map(([name, text]) => `${Table.paint(name.padEnd(10), "dim", style)}${Table.clean(text)}`).join("\n")
 }

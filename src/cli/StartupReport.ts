@@ -59,13 +59,13 @@ export const describe = (start: Failed, code: ReadonlyArray<string>, isHeard = f
   const { error, lines, name, node, remedy, serving, source } = start
   const [first = "", ...more] = error.split("\n")
   return [
-    `${name} does not start on ${node}: ${first}`,
+    `${name} failed to start on ${node}: ${first}`,
     ...more,
     ...(source === null
       ? []
       : [`at ${source.file}:${source.line}:${source.column}`, ...code.map((text) => `  ${text}`)]),
     ...(remedy === null ? [] : [remedy]),
-    ...(lines.length === 0 || isHeard ? [] : ["It wrote:", ...lines.slice(-shownLines).map((text) => `  ${text}`)]),
-    serving === null ? `${name} was not deployed.` : `Version ${serving.slice(0, 12)} continues to serve.`
+    ...(lines.length === 0 || isHeard ? [] : ["Output:", ...lines.slice(-shownLines).map((text) => `  ${text}`)]),
+    serving === null ? `${name} was not deployed.` : `Version ${serving.slice(0, 12)} is still serving.`
   ]
 }

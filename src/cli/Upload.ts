@@ -36,8 +36,7 @@ export interface Parcel {
 const Missing = Schema.Struct({ missing: Schema.Array(Schema.String) })
 const Refused = Schema.Struct({ message: Schema.String })
 
-const noRoute =
-  "this node's release does not run functions with files beside their code: install a later one, then deploy again"
+const noRoute = "this node's version of Shoal does not support function assets; upgrade it and deploy again"
 
 /** Why the cluster takes no files; undefined if it does. */
 const refusal = (reply: Client.Reply): string | undefined => {
@@ -67,7 +66,7 @@ export const upload = Effect.fn("Upload.upload")(function*(server: URL, { code, 
     if (isNeeded !== false) return yield* new CommandError({ message: refused, retryable: true })
     const session = yield* Session
     yield* session.complain(
-      `shoal: deployed without ${parcel.files - 1} files that a package may ask for: ${refused}\n`
+      `shoal: deployed without ${parcel.files - 1} files that a package may need: ${refused}\n`
     )
     return code
   }

@@ -20,16 +20,16 @@ if (process.platform === "win32" && ["up", "dev"].includes(process.argv[2])) {
 
 if (major < 22 || (major === 22 && minor < 19)) {
   const remedy = isClone
-    ? "run `npm ci` in the clone, which brings one, and start the command there as `npx shoal`"
+    ? "run `npm ci` in the clone to install a supported version, then use `npx shoal`"
     : "install one from https://nodejs.org" + (process.platform === "linux"
       ? `, or add one to your project with \`npm install node-linux-${process.arch}@26\`: \`npx shoal\` uses it`
       : "")
-  fail(`Node ${process.versions.node} is too old, 22.19 or newer is needed; ${remedy}`)
+  fail(`Node ${process.versions.node} is too old: 22.19 or newer is needed; ${remedy}`)
 }
 
 if (isClone && import.meta.url.includes("/node_modules/")) {
   fail(
-    "this copy has only the sources, because npm was told not to run scripts when it installed the git URL; " +
+    "this copy was not built because it was installed from a git URL with scripts disabled; " +
       "install it again without --ignore-scripts, or install the built package"
   )
 }

@@ -20,7 +20,7 @@ export const read = (path: string | undefined): Effect.Effect<NodeSettings.File 
     })
     const text = TextFile.decode(bytes)
     if (text === undefined) {
-      return yield* new SettingsError({ reason: "usage", message: `${path} is not a text: save it as UTF-8` })
+      return yield* new SettingsError({ reason: "usage", message: `${path} is not UTF-8 text: save it as UTF-8` })
     }
     const file = NodeSettings.parseFile(path, text)
     return Result.isSuccess(file)

@@ -67,7 +67,7 @@ const limit = (given: Given | undefined): Result.Result<number, string> => {
   const duration = DurationText.parse(given.text)
   return Option.isSome(duration) && Duration.isLessThanOrEqualTo(duration.value, longestLimit)
     ? Result.succeed(Duration.toMillis(duration.value))
-    : Result.fail(`${given.from}: "${given.text}" is not a duration of up to a day, such as 30s or 10m`)
+    : Result.fail(`${given.from}: "${given.text}" must be a duration of up to a day, such as 30s or 10m`)
 }
 
 /** `EVENT[,EVENT]=COMMAND`; for Serf also a script alone, which runs at every event. */
@@ -97,7 +97,7 @@ const isMessage = (name: string): boolean => {
 }
 
 const refusal = (name: string): string => {
-  if (name === "user" || name === "user:") return `"${name}" needs the name of a message, such as user:deploy`
-  if (/^query(:|$)/.test(name)) return `"${name}": there are no queries; remove this handler`
-  return `there is no event "${name}"; use ${known}`
+  if (name === "user" || name === "user:") return `"${name}" requires a message name, such as user:deploy`
+  if (/^query(:|$)/.test(name)) return `"${name}": queries are not supported; remove this handler`
+  return `unknown event "${name}"; use ${known}`
 }

@@ -38,7 +38,7 @@ export const read = Effect.fn("KeySettings.read")(function*(
     if (lines.length === 0) {
       return yield* new SettingsError({
         reason: "usage",
-        message: `the key file ${path.text} is empty: write a key into it, see \`shoal key generate\``
+        message: `the key file ${path.text} is empty; create a key with \`shoal key generate\``
       })
     }
     for (const text of lines) texts.push({ text, from: path.text })
@@ -62,7 +62,7 @@ export const inspect = (flags: Flags, env: Env, file: File = {}): Effect.Effect<
     Effect.promise(() => stat(path.text).then(({ mode }) => mode & 0o004, () => 0)),
     (readable) =>
       readable === 0 || platform() === "win32" ? Effect.void : Effect.annotateLogs(
-        Effect.logWarning("every user of this machine can read the cluster's key; restrict its file"),
+        Effect.logWarning("the cluster key file is world-readable; restrict its permissions"),
         { run: `chmod 600 ${path.text}` }
       )
   )
@@ -92,14 +92,14 @@ export const readText = (path: string, from: string): Effect.Effect<string, Sett
     try: () =>
       readFile(path).then((bytes) => {
         const text = bytes.length > maxFileBytes ? undefined : TextFile.decode(bytes)
-        if (text === undefined) throw new RangeError("too long, or no text")
+        if (text === undefined) throw new RangeError("the file is too large or is not text")
         return text
       }),
     catch: (cause) =>
       SystemError.codeOf(cause) !== "EACCES" && mayBeKey(path)
         ? new SettingsError({
           reason: "usage",
-          message: `${from} must name a readable file that holds the key; the key itself is given with SHOAL_KEY`
+          message: `${from} must name a readable file that holds the key; to pass the key itself, use SHOAL_KEY`
         })
         : new SettingsError({ reason: "file", message: SystemError.ofReading(cause, "the key file", path) })
   })

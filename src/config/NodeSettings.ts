@@ -295,14 +295,14 @@ export const parseFile = (path: string, text: string): Result.Result<File, strin
     const wrong = notText(text)
     return Result.fail(
       wrong !== undefined ?
-        `${path}: the value of "${wrong}" must be a text in double quotes, or a list of them` :
-        `${path}: not a JSON object of settings, such as { "bind": "127.0.0.1:7946", "join": ["127.0.0.1:7947"] }`
+        `${path}: the value of "${wrong}" must be a string or an array of strings` :
+        `${path}: expected a JSON object of settings, such as { "bind": "127.0.0.1:7946", "join": ["127.0.0.1:7947"] }`
     )
   }
   for (const [name, value] of Object.entries(values.success)) {
     const setting: Setting | undefined = Object.values(settings).find(({ flag }) => flag === name)
     if (keySettings.has(name)) continue
-    if (setting === undefined) return Result.fail(`${path}: there is no setting "${name}"`)
+    if (setting === undefined) return Result.fail(`${path}: unknown setting "${name}"`)
     if (typeof value !== "string" && setting.repeated !== true) return Result.fail(`${path}: ${name} takes one value`)
   }
   return Result.succeed({ path, values: values.success })
@@ -334,7 +334,7 @@ const single = (input: Pick<Input, "flags" | "env" | "file">, key: Key): Given |
 const endpoint = (given: Given): Result.Result<Endpoint.Endpoint, string> =>
   Result.mapError(Endpoint.parse(given.text), (why) => {
     const isFolder = given.from === "--data" && given.text.includes("/")
-    return `${given.from}: ${why}${isFolder ? "; a folder is given by --data-dir" : ""}`
+    return `${given.from}: ${why}${isFolder ? "; did you mean --data-dir?" : ""}`
   })
 
 /** An address of this machine, which may be given by its interface or subnet. */
@@ -353,8 +353,8 @@ const listener = (input: Input, key: "bind" | "http" | "rpc" | "data", fallback:
   return Result.flatMap(own(input, given), (at): Result.Result<Endpoint.Endpoint, string> => {
     if (!Endpoint.isLoopback(at.host) && input.keyed !== true) {
       return Result.fail(
-        `${given.from}: ${at.host} can be reached from other machines; that needs a cluster key: make one with ` +
-          "`shoal key generate` and give it with --key-file or SHOAL_KEY, or use a loopback address such as " +
+        `${given.from}: ${at.host} is reachable from other machines, so the node needs a cluster key; create one with ` +
+          "`shoal key generate` and pass it with --key-file or SHOAL_KEY, or use a loopback address such as " +
           Endpoint.format({ ...at, host: "127.0.0.1" })
       )
     }
@@ -367,7 +367,7 @@ const connectable = (given: Given, parsed = endpoint(given)): Result.Result<Endp
     parsed,
     (at) =>
       at.port === 0
-        ? Result.fail(`${given.from}: "${given.text}" has port 0, which cannot be connected to`)
+        ? Result.fail(`${given.from}: "${given.text}" needs a port other than 0`)
         : Result.succeed(at)
   )
 
@@ -379,14 +379,14 @@ const target = (input: Input, bind: Endpoint.Endpoint): Result.Result<Endpoint.E
   const example = `such as eth0:${bind.port || 7946} or 10.0.0.0/8:${bind.port || 7946}`
   if (given === undefined) {
     return isUnspecified(bind)
-      ? Result.fail(`--advertise: give the address of this machine that other members reach, ${example}`)
+      ? Result.fail(`--advertise: specify the address at which other members can reach this machine, ${example}`)
       : Result.succeed(undefined)
   }
   return Result.flatMap(
     connectable(given, own(input, given)),
     (at) => {
       if (isUnspecified(at)) {
-        return Result.fail(`${given.from}: other members cannot reach ${at.host}; name one, ${example}`)
+        return Result.fail(`${given.from}: other members cannot reach ${at.host}; use a specific address, ${example}`)
       }
       return Endpoint.isIPv4(at.host) || Endpoint.isIPv6(at.host)
         ? Result.succeed(at)
@@ -397,7 +397,9 @@ const target = (input: Input, bind: Endpoint.Endpoint): Result.Result<Endpoint.E
 
 const seeds = (input: Input): Result.Result<ReadonlyArray<string>, string> => {
   const given = many(input, "join").filter(({ text }) => text !== "")
-  if (given.length > 64) return Result.fail(`${given[0]?.from}: ${given.length} addresses, at most 64 are allowed`)
+  if (given.length > 64) {
+    return Result.fail(`${given[0]?.from}: ${given.length} addresses given, but at most 64 are allowed`)
+  }
   return Result.all(given.map((seed) => Result.map(connectable(seed), Endpoint.format)))
 }
 
@@ -407,11 +409,11 @@ const nodeName = (input: Input, bind: Endpoint.Endpoint): Result.Result<string, 
   const given = single(input, "name")
   if (given !== undefined) {
     return namePattern.test(given.text) ? Result.succeed(given.text) : Result.fail(
-      `${given.from}: "${given.text}" is not a node name: 1 to 63 letters, digits, dots, dashes or underscores`
+      `${given.from}: "${given.text}" is not a valid node name; use 1 to 63 letters, digits, dots, dashes or underscores`
     )
   }
   if (bind.port === 0) {
-    return Result.fail("--name: a node on port 0 needs a name, since the default is made of host name and gossip port")
+    return Result.fail("--name: a node on port 0 needs a name, because the default name includes the gossip port")
   }
   const host = input.hostname.replace(/[^A-Za-z0-9._-]/g, "-").replace(/^[^A-Za-z0-9]+/, "").slice(0, 57)
   return Result.succeed(`${host === "" ? "node" : host}-${bind.port}`)
@@ -422,7 +424,7 @@ const folder = (input: Input, name: string): Result.Result<string, string> =>
     if (given !== undefined) return Result.succeed(given)
     return input.home === undefined
       ? Result.fail(
-        "--data-dir: name a folder for the data; this user has no home folder for the default, ~/.shoal/NAME"
+        "--data-dir: specify a data directory; the default, ~/.shoal/NAME, requires a home directory"
       )
       : Result.succeed(`${input.home}/.shoal/${name}`)
   })
@@ -430,7 +432,7 @@ const folder = (input: Input, name: string): Result.Result<string, string> =>
 const path = (input: Pick<Input, "flags" | "env" | "file">, key: Key): Result.Result<string | undefined, string> => {
   const given = single(input, key)
   if (given === undefined) return Result.succeed(undefined)
-  return given.text === "" ? Result.fail(`${given.from}: an empty path`) : Result.succeed(given.text)
+  return given.text === "" ? Result.fail(`${given.from}: the path must not be empty`) : Result.succeed(given.text)
 }
 
 const linger = (input: Input): Result.Result<number | undefined, string> => {
@@ -439,7 +441,7 @@ const linger = (input: Input): Result.Result<number | undefined, string> => {
   const duration = /^0(ms|s|m)?$/.test(given.text) ? Option.some(Duration.zero) : DurationText.parse(given.text)
   return Option.isSome(duration) && Duration.toMillis(duration.value) <= maxLingerMs
     ? Result.succeed(Duration.toMillis(duration.value))
-    : Result.fail(`${given.from}: "${given.text}" is not a duration of up to an hour, such as 0s, 500ms or 30s`)
+    : Result.fail(`${given.from}: "${given.text}" must be a duration of up to an hour, such as 0s, 500ms or 30s`)
 }
 
 const datagramSize = (input: Input): Result.Result<number | undefined, string> => {
@@ -448,7 +450,7 @@ const datagramSize = (input: Input): Result.Result<number | undefined, string> =
   const bytes = /^\d{4,5}$/.test(given.text) ? Number(given.text) : 0
   return bytes >= 1200 && bytes <= 65_507
     ? Result.succeed(bytes)
-    : Result.fail(`${given.from}: "${given.text}" is not a number of bytes from 1200 to 65507`)
+    : Result.fail(`${given.from}: "${given.text}" must be between 1200 and 65507 bytes`)
 }
 
 /** Whether a setting was given at all, in whatever way. */
@@ -460,7 +462,7 @@ const choice = <const A extends string>(input: Input, key: Key, options: Readonl
   if (given === undefined) return Result.succeed(fallback)
   const found = options.find((option) => option === given.text)
   return found === undefined
-    ? Result.fail(`${given.from}: "${given.text}" is none of ${options.join(", ")}`)
+    ? Result.fail(`${given.from}: "${given.text}" is not one of ${options.join(", ")}`)
     : Result.succeed(found)
 }
 
@@ -492,7 +494,7 @@ const keepAlive = (input: Input): Result.Result<number | undefined, string> => {
   const duration = DurationText.parse(given.text)
   return Option.isSome(duration) && Duration.isLessThanOrEqualTo(duration.value, longestKeepAlive)
     ? Result.succeed(Duration.toMillis(duration.value))
-    : Result.fail(`${given.from}: "${given.text}" is not a duration of up to a day, such as 75s or 10m`)
+    : Result.fail(`${given.from}: "${given.text}" must be a duration of up to a day, such as 75s or 10m`)
 }
 
 /** An address, or a network such as `10.0.0.0/8`. */
@@ -518,5 +520,5 @@ const word = (input: Input, key: "release" | "label", fallback: string): Result.
   if (given === undefined) return Result.succeed(fallback)
   return /^[\x21-\x7e]{1,64}$/.test(given.text)
     ? Result.succeed(given.text)
-    : Result.fail(`${given.from}: "${given.text}" is not 1 to 64 printable characters without spaces`)
+    : Result.fail(`${given.from}: "${given.text}" must be 1 to 64 printable characters without spaces`)
 }

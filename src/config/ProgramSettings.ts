@@ -58,10 +58,12 @@ export const secrets = (keys: ReadonlyArray<Key>): Result.Result<ReadonlyArray<C
 /** `~/.shoal/NAME`, as for the command. */
 const folder = (name: string): Result.Result<string, SettingsError> => {
   const home = homeOf()
-  if (home === "") return Result.fail(refused("dataDir", "name a folder; this user has no home folder for the default"))
+  if (home === "") return Result.fail(refused("dataDir", "specify a directory; the default requires a home directory"))
   return /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(name)
     ? Result.succeed(Path.join(home, ".shoal", name))
-    : Result.fail(refused("dataDir", `name a folder; "${name.slice(0, 128)}" cannot be the name of one`))
+    : Result.fail(
+      refused("dataDir", `specify a directory; the node name "${name.slice(0, 128)}" is not a valid directory name`)
+    )
 }
 
 const homeOf = (): string => {

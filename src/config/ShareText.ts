@@ -10,7 +10,9 @@ const percent = (text: string): number | undefined => {
 
 export const parse = (text: string): Result.Result<number, string> => {
   const share = percent(text)
-  return share === undefined ? Result.fail(`"${text}" is not a share of the calls, such as 10%`) : Result.succeed(share)
+  return share === undefined
+    ? Result.fail(`"${text}" is not a valid percentage; use a value such as 10%`)
+    : Result.succeed(share)
 }
 
 /** In percent, without the last one of 100%, which every release ends with. */
@@ -18,6 +20,6 @@ export const parseAll = (text: string): Result.Result<ReadonlyArray<number>, str
   Result.flatMap(Result.all(text.trim().split(/[,;]\s*(?=\d)|\s+(?=\d)/).map(parse)), (all) => {
     const shares = all.filter((share) => share < 100)
     return shares.some((one, i) => i > 0 && one <= (shares[i - 1] ?? 0))
-      ? Result.fail(`"${text}" does not grow from share to share`)
+      ? Result.fail(`"${text}" must be in increasing order`)
       : Result.succeed(shares)
   })

@@ -101,7 +101,7 @@ export const resolve = (
     if (given === undefined) {
       const lone = keys.map(find).find((one) => one !== undefined)
       return lone === undefined ? undefined : yield* Result.fail(
-        `${lone.from}: needs a source of releases beside it, such as --releases npm:shoal`
+        `${lone.from}: requires a release source, such as --releases npm:shoal`
       )
     }
     const source = yield* sourceOf(given)
@@ -120,8 +120,8 @@ export const resolve = (
 
 const sourceOf = ({ from, text }: Given): Result.Result<string, string> => {
   const fail = (why: string) => Result.fail(`${from}: ${why}`)
-  if (text === "") return fail("name a folder, a URL, npm:NAME or oci://HOST/REPOSITORY")
-  if (text.length > 1000) return fail("is longer than 1000 characters")
+  if (text === "") return fail("specify a directory, a URL, npm:NAME or oci://HOST/REPOSITORY")
+  if (text.length > 1000) return fail("must not exceed 1000 characters")
   const scheme = /^([a-z][a-z0-9+.-]+):/i.exec(text)?.[1]?.toLowerCase()
   if (scheme === undefined) return Result.succeed(text)
   const rest = text.slice(scheme.length + 1)
@@ -131,7 +131,9 @@ const sourceOf = ({ from, text }: Given): Result.Result<string, string> => {
       const url = URL.parse(text)
       if (url === null || url.hostname === "") return fail(`"${text}" is not a URL`)
       if (url.username !== "" || url.password !== "") {
-        return fail("leave user name and password out of the URL, which every node and log line shows")
+        return fail(
+          "remove the user name and password from the URL, because it is visible to all nodes and appears in logs"
+        )
       }
       return Result.succeed(text)
     }
@@ -145,7 +147,7 @@ const sourceOf = ({ from, text }: Given): Result.Result<string, string> => {
         ? Result.succeed(text)
         : fail(`"${text}" is not oci://HOST/REPOSITORY without a tag, such as oci://registry.example/shoal`)
     default:
-      return fail(`"${text}": there are no sources of the kind ${scheme}:, only folders, http, https, npm: and oci:`)
+      return fail(`"${text}": unsupported scheme "${scheme}"; use a directory, http:, https:, npm: or oci:`)
   }
 }
 
@@ -155,7 +157,7 @@ const policyOf = (given: Given | undefined): Result.Result<Releases["policy"], s
   const words = new Set(given?.text.split(/[\s,;]+/).filter((word) => word !== ""))
   const unknown = [...words].find((word) => ![...levels, "announce", "prerelease"].includes(word))
   if (unknown !== undefined) {
-    return Result.fail(`${given?.from}: "${unknown}" is none of ${levels.join(", ")}, announce, prerelease`)
+    return Result.fail(`${given?.from}: "${unknown}" is not one of ${levels.join(", ")}, announce, prerelease`)
   }
   const chosen = levels.filter((level) => words.has(level))
   if (chosen.length > 1) return Result.fail(`${given?.from}: choose one of ${chosen.join(" and ")}`)
@@ -175,15 +177,15 @@ const keyOf = (
   const isText = given.text.startsWith("-----") || /^MC[A-Za-z0-9+/=]{40,}$/.test(given.text)
   const text = isText ? given.text : readText(given.text)
   if (text === undefined) {
-    return Result.fail(`${given.from}: there is neither a public key nor a readable file with one`)
+    return Result.fail(`${given.from}: expected a public key or the path of a readable key file`)
   }
   const key = text.replace(/-----[A-Z ]+-----/g, "").replace(/\s+/g, "")
   if (keyPattern.test(key)) return Result.succeed(key)
   return Result.fail(
     text.includes("PRIVATE KEY") || key.startsWith("MC4CAQ")
-      ? `${given.from}: that is the private key, which stays where releases are signed; ` +
-        "give the public one, from `openssl pkey -pubout -in FILE`"
-      : `${given.from}: that is not an Ed25519 public key as \`openssl pkey -pubout\` writes it`
+      ? `${given.from}: this is the private key, which belongs only on the signing machine; ` +
+        "pass the public key printed by `openssl pkey -pubout -in FILE`"
+      : `${given.from}: expected an Ed25519 public key, as printed by \`openssl pkey -pubout\``
   )
 }
 
@@ -195,7 +197,7 @@ const planOf = (find: Find): Result.Result<RolloutState.Plan, string> =>
       : yield* Result.mapError(ShareText.parseAll(given.text), (why) => `${given.from}: ${why}`)
     if (percents.length === 0 || percents.length > RolloutState.maxShares) {
       return yield* Result.fail(
-        `${given?.from}: 1 to ${RolloutState.maxShares} shares below 100% are needed, such as 10%`
+        `${given?.from}: expected 1 to ${RolloutState.maxShares} steps below 100%, such as 10%`
       )
     }
     const holdMs = yield* durationOf(find("releaseHold"), 60_000)
@@ -208,7 +210,7 @@ const planOf = (find: Find): Result.Result<RolloutState.Plan, string> =>
     const deadlineMs = yield* durationOf(deadline, Math.min(longestMs, Math.max(3_600_000, 2 * least)))
     if (deadlineMs <= least) {
       return yield* Result.fail(
-        `${deadline?.from ?? find("releaseHold")?.from}: the deadline comes before each share has had its time`
+        `${deadline?.from ?? find("releaseHold")?.from}: the deadline must exceed the total hold time of all steps`
       )
     }
     return {
@@ -227,7 +229,7 @@ const durationOf = (given: Given | undefined, fallback: number): Result.Result<n
   const duration = DurationText.parse(given.text)
   return Option.isSome(duration) && Duration.toMillis(duration.value) <= longestMs
     ? Result.succeed(Duration.toMillis(duration.value))
-    : Result.fail(`${given.from}: "${given.text}" is not a duration of up to 31 days, such as 30s, 5m or 2h`)
+    : Result.fail(`${given.from}: "${given.text}" must be a duration of up to 31 days, such as 30s, 5m or 2h`)
 }
 
 const kinds = ["processes", "in-place", "docker", "kubernetes"] as const
@@ -238,6 +240,6 @@ const infrastructureOf = (given: Given | undefined): Result.Result<Releases["inf
   if (kind !== undefined) return Result.succeed(kind)
   const command = /^command:\s*(\S.*)$/s.exec(given.text)?.[1]
   return command === undefined
-    ? Result.fail(`${given.from}: "${given.text}" is none of ${kinds.join(", ")}, command:COMMAND`)
+    ? Result.fail(`${given.from}: "${given.text}" is not one of ${kinds.join(", ")}, command:COMMAND`)
     : Result.succeed(`command:${command}` as const)
 }

@@ -115,12 +115,12 @@ const answered = ({ bytes, headers, isOver, status, text, tookMs }: Answer): Ele
       "p",
       {},
       h("b", { class: status < 400 ? "good" : "bad" }, String(status)),
-      h("span", {}, isOver ? Text.duration(tookMs) : "still answering …"),
+      h("span", {}, isOver ? Text.duration(tookMs) : "still receiving …"),
       h("span", {}, Text.size(bytes)),
       node !== undefined && h("span", {}, `ran on ${node}${start === undefined ? "" : `, ${start}`}`)
     ),
-    h("pre", { tabindex: "0", "aria-label": "Body of the answer" }, isOver ? pretty(text) : text),
-    bytes > maxText && h("p", { class: "quiet" }, "The page shows the beginning of long answers."),
+    h("pre", { tabindex: "0", "aria-label": "Response body" }, isOver ? pretty(text) : text),
+    bytes > maxText && h("p", { class: "quiet" }, "The response is too long to show in full."),
     h(
       "details",
       {},

@@ -30,7 +30,7 @@ const troubleOf = async (response: Response): Promise<Trouble> => {
   const { message } = fields
   return new Trouble(
     response.status,
-    typeof message === "string" ? message : `The node answered ${response.status}.`,
+    typeof message === "string" ? message : `The node returned status ${response.status}.`,
     fields
   )
 }
@@ -57,7 +57,7 @@ export const open = async (path: string, { body, method = "GET", signal }: Optio
     signal: signal ?? null
   }).catch((error: unknown) => {
     if (signal?.aborted === true) throw error
-    throw new Trouble(0, "The node does not answer.")
+    throw new Trouble(0, "The node is not responding.")
   })
   if (!response.ok) throw await troubleOf(response)
   return response
@@ -71,7 +71,7 @@ export const ask = async <A>(
   options: Options = {}
 ): Promise<{ readonly value: A; readonly next: string | null }> => {
   const response = await open(path, { signal: AbortSignal.timeout(patience), ...options }).catch((error: unknown) => {
-    throw error instanceof Trouble ? error : new Trouble(0, "The node does not answer.")
+    throw error instanceof Trouble ? error : new Trouble(0, "The node is not responding.")
   })
   return { value: await response.json() as A, next: response.headers.get("x-shoal-next") }
 }

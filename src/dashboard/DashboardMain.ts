@@ -79,7 +79,7 @@ const welcome = ["master", "replica", "replica", "worker", "worker", "worker", "
 const sums = (cluster: Cluster, rate: number): Element => {
   const errors = cluster.functions.reduce((sum, { calls }) => sum + (calls?.errors ?? 0), 0)
   const figures = [
-    [rate < 10 ? rate.toFixed(1) : Text.amount(Math.round(rate)), "calls a second"],
+    [rate < 10 ? rate.toFixed(1) : Text.amount(Math.round(rate)), "calls per second"],
     [Text.amount(errors), errors === 1 ? "error" : "errors"]
   ] as const
   return h(
@@ -106,7 +106,7 @@ const banner = (): ReadonlyArray<Child> => {
         "p",
         {},
         status.reign === null || status.reign.master === null
-          ? "There is no master at the moment: calls continue, deploys wait."
+          ? "There is currently no master. Calls are still served, but deploys must wait."
           : current === undefined
           ? `${status.reign.master} is master.`
           : `${Text.reign(current, Date.now())}.`

@@ -24,9 +24,9 @@ const texts = (value: unknown): ReadonlyArray<string> =>
 const send = async (file: string, code: Uint8Array): Promise<void> => {
   const service = Text.functionName(file)
   const bad = (title: string, ...lines: ReadonlyArray<string>) => Toasts.say({ kind: "bad", title, lines })
-  if (!/\.[cm]?[jt]s$/.test(file)) return void bad(`${file} is no .js or .ts file`)
+  if (!/\.[cm]?[jt]s$/.test(file)) return void bad(`${file} is not a .js or .ts file`)
   if (service === "") return void bad(`${file} has no letter or digit in its name`)
-  if (code.length > maxBytes) return void bad(`${file} is longer than ${Text.size(maxBytes)}`)
+  if (code.length > maxBytes) return void bad(`${file} is larger than ${Text.size(maxBytes)}`)
   const id = Toasts.say({ kind: "busy", title: `Starting ${service} …`, lines: [] })
   try {
     await Client.ask("system/functions", {

@@ -41,7 +41,7 @@ const rollBack = async (name: string, version: string): Promise<void> => {
   const id = Toasts.say({ kind: "busy", title: `Starting ${short} …`, lines: [] })
   try {
     await Client.ask(path, { method: "POST", body: { version }, signal: AbortSignal.timeout(patience) })
-    Toasts.say({ kind: "good", title: `${name} serves ${short} again`, lines: [] }, id)
+    Toasts.say({ kind: "good", title: `Rolled ${name} back to ${short}`, lines: [] }, id)
     setTimeout(() => Toasts.dismiss(id), 6000)
   } catch (error) {
     Toasts.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] }, id)
@@ -75,12 +75,12 @@ const standing = ({ name, rollout, version: live }: Schemas.Listed, version: str
     return [
       h("em", {}, Text.share(rollout)),
       link("Promote", `Promote version ${short}`, () => void tell(name, "promote")),
-      link("Abort", `Take the calls from version ${short}`, () => void tell(name, "abort"))
+      link("Abort", `Abort the rollout of version ${short}`, () => void tell(name, "abort"))
     ]
   }
   return version === live
     ? [h("em", {}, "live")]
-    : [link("Return to it", `Return to version ${short}`, () => void rollBack(name, version))]
+    : [link("Roll back", `Roll back to version ${short}`, () => void rollBack(name, version))]
 }
 
 const versions = (one: Schemas.Listed): Element => {

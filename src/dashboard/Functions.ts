@@ -130,6 +130,6 @@ export const view = ({ functions, members, next, status }: Cluster): Element => 
     status.functions > 0 && shown.length === 0 &&
       h("p", { class: "quiet" }, `No function starts with “${state.from}”.`),
     next !== null && shown.length === functions.length &&
-      h("p", { class: "quiet" }, `The first ${shown.length} of ${Text.amount(status.functions)} functions.`)
+      h("p", { class: "quiet" }, `Showing the first ${shown.length} of ${Text.amount(status.functions)} functions.`)
   )
 }

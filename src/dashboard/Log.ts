@@ -55,7 +55,7 @@ const begin = (): void => {
     if (reading !== own) return
     reading = undefined
     const status = error instanceof Client.Trouble ? error.status : 0
-    problem = status === 404 ? "There is no log of this function." : error instanceof Error ? error.message : undefined
+    problem = status === 404 ? "This function has no logs." : error instanceof Error ? error.message : undefined
     changed()
     if (status !== 404) setTimeout(() => reading === undefined && begin(), retryMs)
   }
@@ -100,6 +100,6 @@ export const view = (): Element =>
     { class: "log" },
     problem !== undefined && h("p", { class: "bad" }, problem),
     lines.length === 0
-      ? h("p", { class: "quiet" }, "Nothing written yet. Lines appear here as they come.")
+      ? h("p", { class: "quiet" }, "No logs yet. New lines will appear here.")
       : h("ol", { tabindex: "0", role: "log", "aria-label": "Log" }, ...lines.map(view1).reverse())
   )

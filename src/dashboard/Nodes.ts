@@ -7,7 +7,7 @@ import type { Cluster } from "./State.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 
-const health = { alive: "healthy", suspect: "not answering", dead: "failed", left: "left" }
+const health = { alive: "healthy", suspect: "not responding", dead: "failed", left: "left" }
 const order = (a: Schemas.Member, b: Schemas.Member): number => a.id.localeCompare(b.id, "en", { numeric: true })
 
 const forget = async (name: string): Promise<void> => {
@@ -24,7 +24,7 @@ const forgetting = (id: string): Element =>
   h("button", {
     type: "button",
     class: "link",
-    title: "It is gone for good: list it as one that left",
+    title: "Mark this node as having left permanently",
     "aria-label": `Forget ${id}`,
     on: { click: () => void forget(id) }
   }, "Forget")
@@ -63,7 +63,7 @@ export const view = ({ members, status }: Cluster): Element => {
     reigns.length > 0 && h(
       "details",
       {},
-      h("summary", {}, "Changes of master"),
+      h("summary", {}, "Master history"),
       h("ol", {}, ...reigns.map((one) => h("li", { key: String(one.epoch) }, Text.began(one, now))))
     )
   )

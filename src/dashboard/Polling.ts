@@ -59,7 +59,7 @@ const onTrouble = (error: unknown): void => {
       phase: "locked",
       refusal: state.phase === "open"
         ? "The node has restarted and has a new token."
-        : "This is not the token of this node. It changes whenever the node restarts."
+        : "Invalid token. The token changes whenever the node restarts."
     })
   } else if (state.phase === "opening") Object.assign(state, { phase: "locked", refusal: message })
   else state.trouble = message

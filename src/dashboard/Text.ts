@@ -24,10 +24,10 @@ export const health = (members: ReadonlyArray<Pick<Schemas.Member, "id" | "statu
   const [dead, suspect, alive] = [of("dead"), of("suspect"), of("alive")]
   if (dead.length > 0) return { isWell: false, text: `${listed(dead)} ${dead.length === 1 ? "has" : "have"} failed.` }
   if (suspect.length > 0) {
-    return { isWell: false, text: `${listed(suspect)} ${suspect.length === 1 ? "is" : "are"} not answering.` }
+    return { isWell: false, text: `${listed(suspect)} ${suspect.length === 1 ? "is" : "are"} not responding.` }
   }
   const count = alive.length
-  return { isWell: true, text: count === 1 ? "One node, all well." : `${counted(count)} nodes, all well.` }
+  return { isWell: true, text: count === 1 ? "One node, healthy." : `${counted(count)} nodes, all healthy.` }
 }
 
 const because = ({ cause, former }: Schemas.Reign): string => {
@@ -46,7 +46,7 @@ const because = ({ cause, former }: Schemas.Reign): string => {
     case "restarted":
       return `, because ${other} restarted`
     case "met":
-      return ", after two parts of the cluster were reconnected"
+      return ", after a network partition healed"
   }
 }
 
@@ -76,7 +76,7 @@ export const began = (one: Schemas.Reign, now: number): string =>
 
 /** What a version has that takes over step by step. */
 export const share = ({ isPaused, share }: NonNullable<Schemas.Listed["rollout"]>): string =>
-  `${share}% of the calls${isPaused ? ", paused" : ""}`
+  `${share}% of traffic${isPaused ? ", paused" : ""}`
 
 /** What a function wrote, without colours of a terminal and with other control characters as `?`. */
 export const written = (text: string): string =>

@@ -32,11 +32,11 @@ const tell = async (action: Action): Promise<void> => {
 const names: Readonly<Record<Action, string>> = {
   apply: "Apply",
   retry: "Try again",
-  finalize: "Make final",
+  finalize: "Finalize",
   promote: "Promote",
   pause: "Pause",
   resume: "Resume",
-  abort: "Go back"
+  abort: "Roll back"
 }
 
 const button = ({ action, does }: UpgradeText.Choice): Element =>
@@ -66,7 +66,7 @@ const school = (
         h("li", { key: id, title: role ?? "" }, ClusterDiagram.fish(role ?? "member"), id)
       ),
       ...starting.map((id) =>
-        h("li", { key: id, class: "starting", title: "is being started" }, ClusterDiagram.fish("member"), id)
+        h("li", { key: id, class: "starting", title: "starting" }, ClusterDiagram.fish("member"), id)
       )
     )
   )
@@ -126,7 +126,7 @@ const upgrade = (release: Schemas.Upgrade, { members }: Cluster): ReadonlyArray<
       h(
         "p",
         { key: name, class: "bad" },
-        `${name} could not take the place of ${replaces}: ${detail ?? "it did not start"}`
+        `${name} could not replace ${replaces}: ${detail ?? "it did not start"}`
       )
     ),
     steps(release)
@@ -149,10 +149,10 @@ export const view = (cluster: Cluster): Child => {
       h(
         "header",
         { key: "found" },
-        h("h2", { id: isTold ? undefined : "release" }, `Shoal ${found} is there.`),
-        isGivenUp && h("span", { class: "quiet" }, "It was given up."),
-        button({ action: isGivenUp ? "retry" : "apply", does: `replaces all nodes by ${found}, step by step` })
+        h("h2", { id: isTold ? undefined : "release" }, `Shoal ${found} is available.`),
+        isGivenUp && h("span", { class: "quiet" }, "The last attempt was aborted."),
+        button({ action: isGivenUp ? "retry" : "apply", does: `gradually upgrades all nodes to ${found}` })
       ),
-    problem !== null && h("p", { key: "problem", class: "bad" }, `No news of releases: ${problem}`)
+    problem !== null && h("p", { key: "problem", class: "bad" }, `Cannot check for new releases: ${problem}`)
   )
 }

@@ -50,9 +50,9 @@ describe("the page of a node", () => {
     const page = await browser.page()
     await page.open(`${node.http}/ui`)
     await Visit.enter(page, "not-the-token")
-    await page.shows("This is not the token of this node")
+    await page.shows("Invalid token")
     await Visit.enter(page, await Visit.tokenOf(node))
-    await page.shows("Two nodes, all well.")
+    await page.shows("Two nodes, all healthy.")
     await page.shows(/n1 has been master since \d\d:\d\d, as the first node/)
     await page.click("Deploy hello")
     await page.shows("hello is live")
@@ -61,7 +61,7 @@ describe("the page of a node", () => {
     await Visit.drop(page, "broken.js", "throw new Error('no settings')")
     await page.shows(/broken does not start: .*no settings/)
     await Visit.drop(page, "notes.txt", "")
-    await page.shows("notes.txt is no .js or .ts file")
+    await page.shows("notes.txt is not a .js or .ts file")
     await page.click("greet-you")
     await page.click("Call", "form button")
     await page.shows("typed")
@@ -72,8 +72,8 @@ describe("the page of a node", () => {
       return (await page.text()).includes("another answer")
     })
     await page.click("Versions", "[role=tab]")
-    await page.click("Return to it")
-    await page.shows(/greet-you serves \w+ again/)
+    await page.click("Roll back")
+    await page.shows(/Rolled greet-you back to \w+/)
     await page.click("Call", "[role=tab]")
     await page.click("Call", "form button")
     await page.shows("typed")
@@ -90,13 +90,13 @@ describe("the page of a node", () => {
     await Visit.deploy(node, "stepwise", former ?? "")
     await Visit.deploy(node, "stepwise", next ?? "", steps)
     const page = await unlocked()
-    await page.shows(/stepwise\s+\w{12} has 10% of the calls/)
+    await page.shows(/stepwise\s+\w{12} has 10% of traffic/)
     await page.click("stepwise")
     await page.click("Versions", "[role=tab]")
     await page.click("Promote")
-    await page.shows(/stepwise\s+\w{12} has 50% of the calls/)
+    await page.shows(/stepwise\s+\w{12} has 50% of traffic/)
     await page.click("Abort")
-    await until("no version has a share", async () => !(await page.text()).includes("of the calls"))
+    await until("no version has a share", async () => !(await page.text()).includes("of traffic"))
     assert.strictEqual((await request(`${node.http}/function/stepwise`)).body, "former")
   })
 
@@ -198,7 +198,9 @@ describe("the page of a node", () => {
       readonly nodes: ReadonlyArray<AccessibleNode>
     }
     const all = nodes.filter(({ ignored }) => !ignored).map(({ name, role }) => `${role?.value} ${name?.value}`)
-    for (const wanted of ["heading Two nodes, all well.", "heading Functions", "columnheader Role", "rowheader n2"]) {
+    for (
+      const wanted of ["heading Two nodes, all healthy.", "heading Functions", "columnheader Role", "rowheader n2"]
+    ) {
       assert.include(all, wanted)
     }
     for (const [at, one] of all.entries()) {
@@ -234,7 +236,7 @@ describe("the page of a node", () => {
     second.kill("SIGKILL")
     await page.shows("n2 has failed.")
     await page.click("Forget")
-    await page.shows("One node, all well.")
+    await page.shows("One node, healthy.")
     node.kill("SIGKILL")
     await page.shows("Showing its last known state")
     node = await cluster.again(node)

@@ -6,7 +6,7 @@ describe("an error that a node answers", () => {
     const remedy = (reason: string) =>
       Client.failure({ component: "gateway", reason, callId: "c-1", retryable: true }, new Uint8Array()).remedy
     assert.strictEqual(remedy("timeout"), "`shoal logs --call c-1` shows the cause.")
-    assert.match(remedy("no-capacity") ?? "", /^It may be tried again/)
+    assert.match(remedy("no-capacity") ?? "", /^Try again/)
   })
 
   it("does not send to another node when something has to be done first, which the message says", () => {

@@ -7,7 +7,7 @@ describe("DeployPath", () => {
     Effect.gen(function*() {
       assert.strictEqual(yield* DeployPath.named("a/hello.ts", "hello"), "hello")
       const { message } = yield* Effect.flip(DeployPath.named("日本.ts", ""))
-      assert.match(message, /^"日本\.ts" has no letter .*--name NAME$/)
+      assert.match(message, /^"日本\.ts" has no letters .*--name NAME$/)
     }))
 
   it("names each package that is left out once, and who may need it", () => {
@@ -17,7 +17,7 @@ describe("DeployPath", () => {
       { file: "../node_modules/@scope/driver/index.js", message: "Could not resolve '@native/add-on/binding'" },
       { file: "src/own.ts", message: "Could not resolve 'later'" }
     ])
-    assert.match(line, /left out: @native\/add-on, later, mysql \(/)
+    assert.match(line, /not installed: @native\/add-on, later, mysql \(/)
     assert.match(line, /by @scope\/driver, knex, src\/own\.ts;/)
     assert.strictEqual(line.trimEnd().split("\n").length, 1)
   })

@@ -52,7 +52,7 @@ describe("the command's launcher", () => {
     assert.strictEqual(clone.status, 1)
     assert.match(
       clone.stderr,
-      /^shoal: Node 20\.20\.2 is too old, 22\.19 or newer is needed; run `npm ci` in the clone.*\n$/
+      /^shoal: Node 20\.20\.2 is too old: 22\.19 or newer is needed; run `npm ci` in the clone.*\n$/
     )
     const installed = runAmong({ "cli/main.js": says("package") }, "cli/shoal.js", "22.18.0")
     assert.strictEqual(installed.status, 1)
@@ -80,6 +80,6 @@ describe("the command's launcher", () => {
     assert.match(missing.stderr, /^shoal: the package effect is missing; run `npm ci` in \/.*\n$/)
     const unbuilt = runAmong({ "node_modules/shoal/src/cli/main.ts": "" }, "node_modules/shoal/src/cli/shoal.js")
     assert.strictEqual(unbuilt.status, 1)
-    assert.match(unbuilt.stderr, /^shoal: this copy has only the sources.*without --ignore-scripts.*\n$/)
+    assert.match(unbuilt.stderr, /^shoal: this copy was not built.*without --ignore-scripts.*\n$/)
   })
 })

@@ -87,6 +87,6 @@ describe("LogStream", () => {
     const failure = await Effect.runPromise(
       Effect.flip(LogStream.read({ server: new URL(`http://${address}`), ...nothing }))
     )
-    assert.match(failure.message, /cannot reach .*nothing listens there/)
+    assert.match(failure.message, /cannot reach .*connection refused/)
   })
 })

@@ -50,7 +50,7 @@ describe("Program.conclude", () => {
     const gone = Object.assign(new Error("ENOENT: process.cwd failed"), { code: "ENOENT", syscall: "uv_cwd" })
     const { code, line } = Program.conclude(Exit.failCause(Cause.die(gone)), quiet)
     assert.strictEqual(code, 1)
-    assert.match(line, /^shoal: the current folder does not exist any more.*$/)
+    assert.match(line, /^shoal: the working directory no longer exists.*$/)
   })
   it("calls a defect what it is", () => {
     const { code, line } = Program.conclude(Exit.failCause(Cause.die(new Error("bug"))), quiet)
@@ -71,11 +71,11 @@ describe("wrong usage", () => {
     [["up", "--bind", "0.0.0.0:1"], /--bind: .* needs a cluster key/],
     [["members", "--server", "nowhere"], /--server: "nowhere" is not a URL/],
     [["deploy"], /argument PATH is missing/],
-    [["deploy", "x.ts", "--memory", "much"], /--memory: "much" is not a whole number/],
+    [["deploy", "x.ts", "--memory", "much"], /--memory: "much" is not a positive integer/],
     [["deploy", "x.ts", "--memory", "8"], /--memory: expected a whole number of MiB from 16 to 16384/],
     [["invoke", "a/b"], /"a\/b" is not NAME/],
     [["dev", "--nodes", "0"], /--nodes: "0"/],
-    [["leave", "now"], /takes no argument "now"/]
+    [["leave", "now"], /does not accept the argument "now"/]
   ]
   for (const [args, line] of wrong) {
     it(`"shoal ${args.join(" ")}" exits 2 with one line on stderr`, async () => {
@@ -98,7 +98,7 @@ describe("--json", () => {
     assert.strictEqual(away.code, 1)
     assert.deepInclude(JSON.parse(away.stdout), {
       reason: "unreachable",
-      message: "cannot reach http://127.0.0.1:9: nothing listens there"
+      message: "cannot reach http://127.0.0.1:9: connection refused"
     })
   })
   it("prints an object per line where a command prints events", async () => {
@@ -128,7 +128,7 @@ describe("client commands", () => {
   it("say what to do when no node can be reached", async () => {
     const { code, stderr } = await Spawned.run(["members"], { env: { SHOAL_SERVER: "http://127.0.0.1:9" } })
     assert.strictEqual(code, 1)
-    assert.match(stderr, /cannot reach http:\/\/127\.0\.0\.1:9: nothing listens there\n.*shoal up.*--server URL/)
+    assert.match(stderr, /cannot reach http:\/\/127\.0\.0\.1:9: connection refused\n.*shoal up.*--server URL/)
   })
 
   it("serve a whole life of a function on one node", async () => {
@@ -171,7 +171,7 @@ describe("client commands", () => {
     assert.strictEqual(summary.body.method, "GET")
 
     assert.strictEqual((await Spawned.run(["remove", "hello"], { env })).stdout, "removed hello\n")
-    assert.match((await Spawned.run(["leave"], { env })).stdout, /leaves/)
+    assert.match((await Spawned.run(["leave"], { env })).stdout, /is leaving/)
     assert.strictEqual((await node.ended).code, 0)
   })
 
@@ -180,11 +180,11 @@ describe("client commands", () => {
     const env = { SHOAL_SERVER: `http://${(await node.ready).http}` }
     writeFileSync(join(folder, "broken.ts"), "\n  SYNTAX ERROR\n")
     const cases: ReadonlyArray<readonly [ReadonlyArray<string>, RegExp]> = [
-      [["remove", "nothing"], /no function nothing \(fake: not-found, call id c-1\)/],
+      [["remove", "nothing"], /no function nothing \(fake: not-found, call ID c-1\)/],
       [["deploy", join(folder, "broken.ts"), "--name", "x"], /broken\.ts:2:3 unexpected token/],
       [["deploy", join(folder, "absent.ts")], /absent\.ts/],
-      [["invoke", "missing"], /missing answered 404: no such function \(fake: not-found/],
-      [["invoke", "teapot"], /teapot answered 418/]
+      [["invoke", "missing"], /missing returned 404: no such function \(fake: not-found/],
+      [["invoke", "teapot"], /teapot returned 418/]
     ]
     for (const [args, line] of cases) {
       const { code, stderr } = await Spawned.run(args, { env })
@@ -193,7 +193,7 @@ describe("client commands", () => {
     }
     writeFileSync(join(folder, "refused.ts"), "")
     const refused = await Spawned.run(["deploy", join(folder, "refused.ts")], { env })
-    assert.match(refused.stderr, /too few copies \(fake: not-durable, call id c-1\)\n.*may be tried again/)
+    assert.match(refused.stderr, /too few copies \(fake: not-durable, call ID c-1\)\n.*may be tried again/)
     node.child.kill("SIGTERM")
     assert.strictEqual((await node.ended).code, 0)
   })
@@ -264,6 +264,6 @@ describe("shoal up", () => {
     }
     const { code, stderr } = await node.ended
     assert.strictEqual(code, 1)
-    assert.match(stderr, /ended at once, on the second signal/)
+    assert.match(stderr, /received a second signal; exiting immediately/)
   })
 })

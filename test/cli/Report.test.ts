@@ -59,7 +59,7 @@ describe("Report", () => {
   })
 
   it("says so when there is no reign", () => {
-    assert.include(Report.status({ ...status, reign: null, replicas: [] }, plain), "no reign is known")
+    assert.include(Report.status({ ...status, reign: null, replicas: [] }, plain), "no known master")
   })
 
   it("names the nodes where a function is warm, in order", () => {

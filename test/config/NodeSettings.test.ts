@@ -131,38 +131,42 @@ describe("NodeSettings", () => {
     [{ bind: "nonsense" }, {}, /^--bind: "nonsense" is not HOST:PORT/],
     [{ bind: "" }, {}, /^--bind: /],
     [{}, { SHOAL_HTTP: "127.0.0.1" }, /^SHOAL_HTTP: "127.0.0.1" is not HOST:PORT/],
-    [{ bind: "0.0.0.0:7946" }, {}, /^--bind: 0.0.0.0 can be reached from other machines; that needs a cluster key/],
-    [{ http: "[::]:80" }, {}, /^--http: :: can be reached/],
+    [
+      { bind: "0.0.0.0:7946" },
+      {},
+      /^--bind: 0.0.0.0 is reachable from other machines, so the node needs a cluster key/
+    ],
+    [{ http: "[::]:80" }, {}, /^--http: :: is reachable/],
     [{ rpc: "10.0.0.1:80" }, {}, /^--rpc: /],
     [{ data: "example.org:80" }, {}, /^--data: /],
-    [{ join: ["127.0.0.1:0"] }, {}, /^--join: .* port 0/],
+    [{ join: ["127.0.0.1:0"] }, {}, /^--join: .* port other than 0/],
     [{ join: ["127.0.0.1:1", "x"] }, {}, /^--join: "x" is not HOST:PORT/],
     [{ join: Array.from({ length: 65 }, () => "127.0.0.1:1") }, {}, /^--join: 65 addresses/],
-    [{ advertise: "127.0.0.1:0" }, {}, /^--advertise: .* port 0/],
+    [{ advertise: "127.0.0.1:0" }, {}, /^--advertise: .* port other than 0/],
     [{ advertise: "example.org:1" }, {}, /^--advertise: .* not a host name/],
     [{ bind: "127.0.0.1:0" }, {}, /^--name: a node on port 0 needs a name/],
-    [{ name: "../etc" }, {}, /^--name: "..\/etc" is not a node name/],
+    [{ name: "../etc" }, {}, /^--name: "..\/etc" is not a valid node name/],
     [{ name: "" }, {}, /^--name: /],
-    [{ dataDir: "" }, {}, /^--data-dir: an empty path/],
-    [{ profile: "fast" }, {}, /^--profile: "fast" is none of lan, wan, local/],
-    [{}, { SHOAL_LOG_LEVEL: "loud" }, /^SHOAL_LOG_LEVEL: "loud" is none of/],
-    [{ keepAlive: "75" }, {}, /^--keep-alive: "75" is not a duration/],
-    [{ keepAlive: "1500m" }, {}, /^--keep-alive: "1500m" is not a duration of up to a day/],
+    [{ dataDir: "" }, {}, /^--data-dir: the path must not be empty/],
+    [{ profile: "fast" }, {}, /^--profile: "fast" is not one of lan, wan, local/],
+    [{}, { SHOAL_LOG_LEVEL: "loud" }, /^SHOAL_LOG_LEVEL: "loud" is not one of/],
+    [{ keepAlive: "75" }, {}, /^--keep-alive: "75" must be a duration/],
+    [{ keepAlive: "1500m" }, {}, /^--keep-alive: "1500m" must be a duration of up to a day/],
     [{ trustProxy: ["10.0.0.1", "proxy.example"] }, {}, /^--trust-proxy: "proxy.example" is not an IP address/],
     [{}, { SHOAL_TRUST_PROXY: "10.0.0.0/33" }, /^SHOAL_TRUST_PROXY: /],
-    [{ datagramSize: "900" }, {}, /^--datagram-size: "900" is not a number of bytes from 1200 to 65507/],
+    [{ datagramSize: "900" }, {}, /^--datagram-size: "900" must be between 1200 and 65507 bytes/],
     [{}, { SHOAL_JOIN: "a:1 b:2" }, /^SHOAL_JOIN: .* write a:1,b:2 in a variable/],
-    [{ linger: "5" }, {}, /^--linger: "5" is not a duration of up to an hour/],
-    [{}, { SHOAL_LINGER: "61m" }, /^SHOAL_LINGER: "61m" is not a duration of up to an hour/],
+    [{ linger: "5" }, {}, /^--linger: "5" must be a duration of up to an hour/],
+    [{}, { SHOAL_LINGER: "61m" }, /^SHOAL_LINGER: "61m" must be a duration of up to an hour/],
     [{ on: ["./alert.sh"] }, {}, /^--on: ".\/alert.sh" is not EVENT=COMMAND, such as member-failed/],
     [{ on: ["member-failed="] }, {}, /^--on: "member-failed=" is not EVENT=COMMAND/],
-    [{ on: ["failed=./alert.sh"] }, {}, /^--on: there is no event "failed"; use member-join, .*user:NAME or \*/],
-    [{}, { SHOAL_ON: "*=a\nfailed=b" }, /^SHOAL_ON: there is no event "failed"/],
+    [{ on: ["failed=./alert.sh"] }, {}, /^--on: unknown event "failed"; use member-join, .*user:NAME or \*/],
+    [{}, { SHOAL_ON: "*=a\nfailed=b" }, /^SHOAL_ON: unknown event "failed"/],
     [{ on: Array.from({ length: 33 }, () => "*=a") }, {}, /^--on: more than 32 event handlers/],
-    [{ eventHandler: ["query:load=uptime"] }, {}, /^--event-handler: "query:load": there are no queries/],
-    [{ eventHandler: ["user=a"] }, {}, /^--event-handler: "user" needs the name of a message/],
-    [{ eventHandler: [`user:${"x".repeat(65)}=a`] }, {}, /^--event-handler: there is no event/],
-    [{ handlerTimeout: "0s" }, {}, /^--handler-timeout: "0s" is not a duration of up to a day/],
+    [{ eventHandler: ["query:load=uptime"] }, {}, /^--event-handler: "query:load": queries are not supported/],
+    [{ eventHandler: ["user=a"] }, {}, /^--event-handler: "user" requires a message name/],
+    [{ eventHandler: [`user:${"x".repeat(65)}=a`] }, {}, /^--event-handler: unknown event/],
+    [{ handlerTimeout: "0s" }, {}, /^--handler-timeout: "0s" must be a duration of up to a day/],
     [{ tag: ["zone"] }, {}, /^--tag: "zone" is not KEY=VALUE/],
     [{ tag: [`a=${"x".repeat(300)}`] }, {}, /^--tag: more than 256 bytes/],
     [{ label: "two words" }, {}, /^--label: /],
@@ -212,12 +216,12 @@ describe("NodeSettings", () => {
   it("names the file and the setting when a value in it is wrong", () => {
     for (
       const [text, why] of [
-        ["[]", /^f: not a JSON object/],
+        ["[]", /^f: expected a JSON object/],
         ["{", /^f, line 1: the closing } is missing/],
         ["{\r\n  // first\r\n}", /^f, line 2: JSON has no comments/],
         ["{\n  \"bind\": \"127.0.0.1:1\",\n}", /^f, line 2: remove the comma before the closing }/],
         ["{ \"bind\": 1 }", /^f: the value of "bind" must be a text in double quotes/],
-        ["{ \"bnid\": \"x\" }", /^f: there is no setting "bnid"/],
+        ["{ \"bnid\": \"x\" }", /^f: unknown setting "bnid"/],
         ["{ \"bind\": [\"127.0.0.1:1\"] }", /^f: bind takes one value/],
         ["{ \"bind\": \"x\" }", /^f: bind: "x" is not HOST:PORT/]
       ] as const
@@ -253,7 +257,10 @@ describe("with a cluster key", () => {
         onFailure: (why) => why
       })
     for (const bind of ["0.0.0.0:7000", "[::]:7000"]) {
-      assert.match(refusal({ bind }), /^--advertise: give the address .* that other members reach, such as eth0:7000/)
+      assert.match(
+        refusal({ bind }),
+        /^--advertise: specify the address at which other members can reach this machine, such as eth0:7000/
+      )
     }
     assert.match(
       refusal({ bind: "10.0.0.1:1", advertise: "0.0.0.0:1" }),
@@ -303,7 +310,10 @@ describe("with a cluster key", () => {
   it("needs a folder for the data only where the user has no home for the default", () => {
     const homeless = (flags: NodeSettings.Flags) =>
       NodeSettings.resolve({ flags, env: {}, hostname: "box", home: undefined, version: "1" })
-    assert.match(Result.getOrThrow(Result.flip(homeless({}))), /^--data-dir: name a folder.*no home folder/)
+    assert.match(
+      Result.getOrThrow(Result.flip(homeless({}))),
+      /^--data-dir: specify a data directory.*requires a home directory/
+    )
     assert.strictEqual(Result.getOrThrow(homeless({ dataDir: "/data" })).dataDir, "/data")
   })
 })

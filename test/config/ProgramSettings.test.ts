@@ -46,7 +46,10 @@ describe("ProgramSettings", () => {
   it.each([
     [{ http: "8080" }, /^setting "http": "8080" is not HOST:PORT, such as 127.0.0.1:7946$/],
     [{ keys: ["secret"] }, /^setting "keys": a cluster key is 16, 24 or 32 random bytes in base64/],
-    [{ name: "../n1" }, /^setting "dataDir": name a folder; "..\/n1" cannot be the name of one$/]
+    [
+      { name: "../n1" },
+      /^setting "dataDir": specify a directory; the node name "..\/n1" is not a valid directory name$/
+    ]
   ])("names the setting that is wrong: %j", (settings, message) => {
     assert.match(Result.getOrThrow(Result.flip(resolve(settings))).message, message)
   })

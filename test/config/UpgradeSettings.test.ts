@@ -62,22 +62,25 @@ describe("UpgradeSettings", () => {
   })
 
   const refused: ReadonlyArray<readonly [Given, RegExp]> = [
-    [{ releases: "" }, /^--releases: name a folder/],
-    [{ releases: "ftp://example.org/a" }, /^--releases: .* no sources of the kind ftp:, only folders, http/],
+    [{ releases: "" }, /^--releases: specify a directory/],
+    [{ releases: "ftp://example.org/a" }, /^--releases: .* unsupported scheme "ftp"; use a directory, http/],
     [{ releases: "http://" }, /^--releases: "http:\/\/" is not a URL/],
-    [{ releases: "https://ada:secret@example.org/r.json" }, /^--releases: leave user name and password out of the URL/],
+    [
+      { releases: "https://ada:secret@example.org/r.json" },
+      /^--releases: remove the user name and password from the URL/
+    ],
     [{ releases: "npm:shoal@1.2.3" }, /^--releases: "npm:shoal@1.2.3" is not npm:NAME/],
     [{ releases: "oci://ghcr.io/tools/shoal:1.2" }, /^--releases: .* is not oci:\/\/HOST\/REPOSITORY without a tag/],
-    [{ releasePolicy: "major" }, /^--release-policy: "major" is none of patch, minor, any, announce, prerelease/],
+    [{ releasePolicy: "major" }, /^--release-policy: "major" is not one of patch, minor, any, announce, prerelease/],
     [{ releasePolicy: "patch, any" }, /^--release-policy: choose one of patch and any/],
-    [{ releaseKey: "missing.pub" }, /^--release-key: there is neither a public key nor a readable file with one/],
-    [{ releaseKey: "notes.txt" }, /^--release-key: that is not an Ed25519 public key/],
-    [{ releaseShares: "50%,10%" }, /^--release-shares: "50%,10%" does not grow/],
-    [{ releaseShares: "100%" }, /^--release-shares: 1 to 20 shares below 100%/],
-    [{ releaseHold: "soon" }, /^--release-hold: "soon" is not a duration/],
+    [{ releaseKey: "missing.pub" }, /^--release-key: expected a public key or the path of a readable key file/],
+    [{ releaseKey: "notes.txt" }, /^--release-key: expected an Ed25519 public key/],
+    [{ releaseShares: "50%,10%" }, /^--release-shares: "50%,10%" must be in increasing order/],
+    [{ releaseShares: "100%" }, /^--release-shares: expected 1 to 20 steps below 100%/],
+    [{ releaseHold: "soon" }, /^--release-hold: "soon" must be a duration/],
     [{ releaseCalls: "-1" }, /^--release-calls: "-1" is not a whole number/],
-    [{ releaseDeadline: "40s" }, /^--release-deadline: the deadline comes before each share has had its time/],
-    [{ infrastructure: "podman" }, /^--infrastructure: "podman" is none of processes, .*command:COMMAND/],
+    [{ releaseDeadline: "40s" }, /^--release-deadline: the deadline must exceed the total hold time of all steps/],
+    [{ infrastructure: "podman" }, /^--infrastructure: "podman" is not one of processes, .*command:COMMAND/],
     [{ infrastructure: "command:" }, /^--infrastructure: /]
   ]
   for (const [given, why] of refused) {
@@ -91,7 +94,7 @@ describe("UpgradeSettings", () => {
     for (const releaseKey of [privateKey, pem("PRIVATE", privateKey), "release.key"]) {
       const resolved = resolve({ releases: "npm:shoal", releaseKey })
       const why = Result.isFailure(resolved) ? resolved.failure : "accepted"
-      assert.match(why, /^--release-key: that is the private key, which stays where releases are signed/)
+      assert.match(why, /^--release-key: this is the private key, which belongs only on the signing machine/)
       assert.notInclude(why, privateKey.slice(10, 30))
     }
   })
@@ -100,7 +103,7 @@ describe("UpgradeSettings", () => {
     const resolved = resolve({ releasePolicy: "any" })
     assert.deepStrictEqual(
       resolved,
-      Result.fail("--release-policy: needs a source of releases beside it, such as --releases npm:shoal")
+      Result.fail("--release-policy: requires a release source, such as --releases npm:shoal")
     )
   })
 })

@@ -8,9 +8,9 @@ const members = (...status: ReadonlyArray<Schemas.Member["status"]>) =>
 describe("what the page says", () => {
   it("of nodes: who has failed comes before who is not answering", () => {
     const text = (...status: ReadonlyArray<Schemas.Member["status"]>) => Text.health(members(...status)).text
-    assert.strictEqual(text("alive"), "One node, all well.")
-    assert.strictEqual(text("alive", "alive", "left"), "Two nodes, all well.")
-    assert.strictEqual(text("alive", "suspect"), "n2 is not answering.")
+    assert.strictEqual(text("alive"), "One node, healthy.")
+    assert.strictEqual(text("alive", "alive", "left"), "Two nodes, all healthy.")
+    assert.strictEqual(text("alive", "suspect"), "n2 is not responding.")
     assert.strictEqual(text("dead", "suspect", "dead"), "n1 and n3 have failed.")
     assert.strictEqual(text("dead", "dead", "dead", "dead"), "n1, n2 and 2 more have failed.")
   })

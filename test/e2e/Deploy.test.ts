@@ -38,9 +38,9 @@ describe("a deploy", () => {
     const next = `import { read } from "./read.ts"\nexport default () => new Response(String(read.a))`
     const failed = await deploy("settings.ts", next, "n3")
     assert.strictEqual(failed.code, 1)
-    assert.match(failed.stderr, /settings does not start on n3: SyntaxError: .*JSON/)
+    assert.match(failed.stderr, /settings failed to start on n3: SyntaxError: .*JSON/)
     assert.match(failed.stderr, /at read\.ts:4:\d+\n.*export const read: Shape = JSON\.parse/)
-    assert.match(failed.stderr, /Version \w+ continues to serve/)
+    assert.match(failed.stderr, /Version \w+ is still serving/)
     for (const node of cluster.alive) assert.strictEqual((await node.call("/function/settings")).body, "good")
     const { versions } = await cluster.node("n1").json<{ readonly versions: ReadonlyArray<unknown> }>(
       "/system/functions/settings"

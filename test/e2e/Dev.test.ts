@@ -73,7 +73,7 @@ export default () => {
       await writeFile(Path.join(folder, "text.ts"), `export const text = "three"\nthrow new Error("not yet")`)
       await waitUntil(
         "the failure is shown",
-        async () => /broken +saved does not start on n1: not yet/.test(dev.said())
+        async () => /broken +saved failed to start on n1: not yet/.test(dev.said())
       )
       assert.match(dev.said(), /at text\.ts:2:7/)
       assert.strictEqual(await answer(), "two")

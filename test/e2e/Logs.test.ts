@@ -111,7 +111,7 @@ describe("the log of a cluster", () => {
     try {
       await waitUntil("the first line", () => read().length === 1)
       shown.kill("SIGKILL")
-      await waitUntil("it moves", () => stderr.includes("the node ended the log"))
+      await waitUntil("it moves", () => stderr.includes("the node closed the log stream"))
       await other.call("/function/hello/two")
       await waitUntil("the next line", () => read().includes("said /two"))
       assert.deepStrictEqual(read(), ["said /one", "said /two"])

@@ -96,7 +96,7 @@ export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
     readonly remedy?: string
   }
 ) {
-  if (paths.includes("")) return yield* new UsageError({ message: "a PATH is empty" })
+  if (paths.includes("")) return yield* new UsageError({ message: "PATH must not be empty" })
   const results = yield* Effect.forEach(paths, (path) => Effect.result(bundle(path, external)))
   const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
   if (failures.length > 0) {
@@ -115,7 +115,7 @@ export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
   const twice = names.findIndex((name, index) => names.indexOf(name) < index)
   if (twice === -1) return bundles.map((bundle, at) => ({ ...bundle, name: names[at] ?? bundle.name }))
   const first = paths[names.indexOf(names[twice] ?? "")]
-  return yield* new UsageError({ message: `${first} and ${paths[twice]} both make a function "${names[twice]}"` })
+  return yield* new UsageError({ message: `${first} and ${paths[twice]} would both be deployed as "${names[twice]}"` })
 })
 
 export interface Wanted {
@@ -183,11 +183,12 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   const limits = yield* limitsOf(flags)
   const steps = yield* Rollout.stepsOf(flags)
   if (flags.name !== undefined && flags.paths.length > 1) {
-    return yield* new UsageError({ message: `--name: one name for ${flags.paths.length} functions` })
+    return yield* new UsageError({ message: `--name: cannot use the same name for ${flags.paths.length} functions` })
   }
   if (flags.name !== undefined && !isName(flags.name)) {
     return yield* new UsageError({
-      message: `--name: "${flags.name}" is not a name of 1 to 63 lower-case letters, digits and inner hyphens`
+      message:
+        `--name: "${flags.name}" is not a valid name; use 1 to 63 lowercase letters, digits and hyphens, with no hyphen at either end`
     })
   }
   const bundles = yield* bundleAll(flags.paths, flags)
@@ -245,8 +246,10 @@ const several = Effect.fnUntraced(
 
 /** How a deploy in steps has begun, or why it has none. */
 const begun = ({ name, rollout, version }: Deployed, style: Table.Style): string => {
-  if (rollout === undefined) return `${name} had no version before: this one has all calls`
-  return rollout === null ? `${Report.shortVersion(version)} has all calls already` : Rollout.describe(rollout, style)
+  if (rollout === undefined) return `${name} has no previous version, so this one receives all traffic`
+  return rollout === null
+    ? `${Report.shortVersion(version)} already receives all traffic`
+    : Rollout.describe(rollout, style)
 }
 
 /** What people read of a deploy that is done: the last line is the address to call. */
@@ -254,7 +257,7 @@ const describe = (server: URL, { name, started, version }: Deployed, { code, par
   const count = (parcel?.files ?? 1) - 1
   const files = parcel === undefined || count === 0
     ? ""
-    : ` and ${count} file${count === 1 ? "" : "s"} of ${parcel.bytes - code.byteLength} bytes`
+    : ` and ${count} file${count === 1 ? "" : "s"} totaling ${parcel.bytes - code.byteLength} bytes`
   const where = started === undefined ? "" : `, started on ${started.node} in ${StartupReport.duration(started.tookMs)}`
   const url = new URL(`/function/${name}`, server)
   return `deployed ${name} (${Report.shortVersion(version)}, ${code.byteLength} bytes${files})${where}\n${url.href}\n`
@@ -285,7 +288,7 @@ const limitsOf = (flags: DeployFlags): Effect.Effect<Record<string, number>, Usa
       const text = flags[flag]
       if (text === undefined) continue
       if (!/^[1-9]\d{0,8}$/.test(text)) {
-        return yield* new UsageError({ message: `--${flag}: "${text}" is not a whole number above 0` })
+        return yield* new UsageError({ message: `--${flag}: "${text}" is not a positive integer` })
       }
       yield* set(flag, limit, Number(text))
     }
@@ -295,7 +298,7 @@ const limitsOf = (flags: DeployFlags): Effect.Effect<Record<string, number>, Usa
       const duration = DurationText.parse(text)
       if (Option.isNone(duration)) {
         return yield* new UsageError({
-          message: `--${flag}: "${text}" is not a duration, such as 500ms, 30s or 5m`
+          message: `--${flag}: "${text}" is not a duration; use a value such as 500ms, 30s or 5m`
         })
       }
       yield* set(flag, limit, Duration.toMillis(duration.value))
@@ -304,7 +307,9 @@ const limitsOf = (flags: DeployFlags): Effect.Effect<Record<string, number>, Usa
       const text = /^\d+$/.test(flags.body) ? `${flags.body}B` : flags.body
       const size = Option.flatMap(ByteSize.fromString(text), ByteSize.toNumber)
       if (Option.isNone(size)) {
-        return yield* new UsageError({ message: `--body: "${flags.body}" is not a size, such as 500kB or 10MiB` })
+        return yield* new UsageError({
+          message: `--body: "${flags.body}" is not a size; use a value such as 500kB or 10MiB`
+        })
       }
       yield* set("body", "bodyBytes", size.value)
     }

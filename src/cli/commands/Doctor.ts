@@ -21,8 +21,8 @@ const Checkup = Schema.Struct({
 })
 
 const tooOld = new CommandError({
-  message: "this node is of a release that cannot examine itself",
-  remedy: "Ask one of a newer release with --server URL; `shoal members` shows the releases."
+  message: "this node's version of Shoal does not support `shoal doctor`",
+  remedy: "Choose a newer node with --server URL; `shoal members` shows each node's version."
 })
 
 export const render = ({ findings, node }: typeof Checkup.Type, style: Table.Style): string => {

@@ -28,7 +28,7 @@ export const handover = Effect.fn("Handover.handover")(function*(flags: Flags) {
   const session = yield* Session
   const { to } = flags
   if (to === undefined || to === "") {
-    return yield* new UsageError({ message: "--to: name the member that becomes master, from `shoal members`" })
+    return yield* new UsageError({ message: "--to: specify the new master; `shoal members` lists the candidates" })
   }
   const server = yield* Client.serverUrl(flags.server, session.env)
   if (!flags.json && session.terminal.interactive) yield* session.complain(`handing over to ${to} ...\n`)

@@ -31,8 +31,8 @@ export const decode = <A, I>(
     Schema.decodeUnknownEffect(schema)(value),
     (error) =>
       new CommandError({
-        message: `the answer to ${what} has another shape than expected: ${error.message.split("\n", 1)[0]}`,
-        remedy: "The node may be of another release; use --json to see its answer as it is."
+        message: `unexpected response to ${what}: ${error.message.split("\n", 1)[0]}`,
+        remedy: "The node may be running a different version of Shoal; use --json to see the raw response."
       })
   )
 

@@ -59,7 +59,7 @@ const requestOf = Effect.fnUntraced(function*(flags: InvokeFlags) {
   const wanted = flags.method?.toUpperCase() ?? (flags.data === undefined ? "GET" : "POST")
   const method = methods.find((name) => name === wanted)
   if (method === undefined) {
-    return yield* new UsageError({ message: `--method: "${flags.method}" is none of ${methods.join(", ")}` })
+    return yield* new UsageError({ message: `--method: "${flags.method}" is not one of ${methods.join(", ")}` })
   }
   const path = flags.path === undefined || flags.path === "" ? "" : flags.path.replace(/^(?=[^/?])/, "/")
   const headers = yield* headersOf(flags.header)
@@ -78,7 +78,9 @@ const headersOf = Effect.fnUntraced(function*(lines: ReadonlyArray<string>) {
       return yield* new UsageError({ message: `--header: "${line}" is not a header such as "X-Team: shop"` })
     }
     const key = name.toLowerCase()
-    if (ours.has(key)) return yield* new UsageError({ message: `--header: ${name} follows from what is sent` })
+    if (ours.has(key)) {
+      return yield* new UsageError({ message: `--header: ${name} is set automatically and cannot be overridden` })
+    }
     const before = headers[key]
     headers[key] = before === undefined ? value : `${before}${key === "cookie" ? "; " : ", "}${value}`
   }
@@ -95,7 +97,7 @@ const collect = (reply: IncomingMessage): Effect.Effect<Uint8Array, CommandError
     yield* Client.forEachChunk(reply, (chunk) => {
       size += chunk.byteLength
       if (size > collectBytes) {
-        return Effect.fail(new CommandError({ message: `the answer is longer than ${collectBytes} bytes` }))
+        return Effect.fail(new CommandError({ message: `the response exceeds ${collectBytes} bytes` }))
       }
       chunks.push(chunk)
       return Effect.void
@@ -122,7 +124,7 @@ const refused = (
   { body, printed, status }: { readonly status: number; readonly body: Uint8Array; readonly printed: boolean }
 ): Effect.Effect<never, CommandError> => {
   const error = Client.platformError(body)
-  const prefix = `${name} answered ${status}`
+  const prefix = `${name} returned ${status}`
   return Effect.fail(
     Option.isSome(error)
       ? Client.failure(error.value, body, { prefix: `${prefix}: `, printed })

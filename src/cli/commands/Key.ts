@@ -33,7 +33,7 @@ export const generate = Effect.fn("Key.generate")(function*(flags: {
   const session = yield* Session
   const { bits = "256", out } = flags
   if (bits !== "128" && bits !== "192" && bits !== "256") {
-    return yield* new UsageError({ message: `--bits: "${bits}" is none of 128, 192, 256` })
+    return yield* new UsageError({ message: `--bits: "${bits}" is not one of 128, 192, 256` })
   }
   const text = `${yield* KeyToken.generate(bitsOf[bits])}\n`
   if (out === undefined) return yield* session.print(text)
@@ -42,11 +42,11 @@ export const generate = Effect.fn("Key.generate")(function*(flags: {
     catch: (cause) =>
       new CommandError({
         message: SystemError.codeOf(cause) === "EEXIST"
-          ? `${out} exists already; name another file`
+          ? `${out} already exists; choose another file name`
           : `cannot write ${out}: ${SystemError.ofFile(cause, out)}`
       })
   })
-  yield* session.print(`wrote a key of ${bits} bits to ${out}, readable by you alone\n`)
+  yield* session.print(`wrote a ${bits}-bit key to ${out}, readable only by you\n`)
 })
 
 /** Prints the given key's token without contacting a node, or else the local token of the node at `--server`. */
@@ -111,7 +111,10 @@ const step = Effect.fn("Key.step")(function*(
   yield* session.print(flags.json ? `${Formatter.formatJson(value, { space: 2 })}\n` : `${done} on ${count}\n`)
   if (failed.length === 0) return
   const names = failed.map(({ node, problem }) => `${node} (${problem ?? ""})`).join(", ")
-  return yield* new CommandError({ message: Table.clean(`not done on ${names}`), remedy: "Repeat the step." })
+  return yield* new CommandError({
+    message: Table.clean(`the key change failed on ${names}`),
+    remedy: "Run the command again."
+  })
 })
 
 export const install = Effect.fn("Key.install")(function*(
@@ -119,7 +122,7 @@ export const install = Effect.fn("Key.install")(function*(
 ) {
   const { complain, env } = yield* Session
   if ((flags.newKey === undefined) === (flags.from === undefined)) {
-    return yield* new UsageError({ message: "give the new key either as an argument or in a file with --from FILE" })
+    return yield* new UsageError({ message: "pass the new key either as an argument or in a file with --from FILE" })
   }
   const text = flags.newKey ?? (yield* KeyOption.readText(flags.from ?? "", "--from"))
   const secret = ClusterKey.parse(text)
@@ -137,7 +140,7 @@ interface StepFlags extends Flags {
 }
 
 export const use = ({ id, force, ...flags }: StepFlags) =>
-  step(flags, { method: "POST", path: "/system/keys/use", body: { id, force } }, `${id} is used`)
+  step(flags, { method: "POST", path: "/system/keys/use", body: { id, force } }, `${id} is now the primary key`)
 
 export const remove = ({ id, force, ...flags }: StepFlags) =>
   step(flags, { method: "DELETE", path: "/system/keys", body: { id, force } }, `removed ${id}`)

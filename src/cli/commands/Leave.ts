@@ -13,6 +13,6 @@ export const leave = Effect.fn("Leave.leave")(function*(flags: Flags) {
   yield* session.print(
     flags.json
       ? `${Formatter.formatJson({ server: server.origin, leaving: true })}\n`
-      : `the node at ${server.host} leaves\n`
+      : `the node at ${server.host} is leaving\n`
   )
 })

@@ -39,14 +39,14 @@ export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
       isEmpty = false
       return session.print(`${flags.json ? json : LogText.render(event, style)}\n`)
     },
-    onMove: ({ origin }) => session.complain(`shoal: the node ended the log; following it through ${origin}\n`)
+    onMove: ({ origin }) => session.complain(`shoal: the node closed the log stream; reconnecting to ${origin}\n`)
   })
-  if (isEmpty && !flags.json) yield* session.complain("shoal: no lines\n")
+  if (isEmpty && !flags.json) yield* session.complain("shoal: no matching log lines\n")
 })
 
 const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, since, tail }: LogsFlags) {
   if (level !== undefined && !Line.levels.some((known) => known === level)) {
-    return yield* new UsageError({ message: `--level: "${level}" is none of ${Line.levels.join(", ")}` })
+    return yield* new UsageError({ message: `--level: "${level}" is not one of ${Line.levels.join(", ")}` })
   }
   if (tail !== undefined && !/^\d{1,9}$/.test(tail)) {
     return yield* new UsageError({ message: `--tail: "${tail}" is not a number of lines` })

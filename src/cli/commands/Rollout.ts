@@ -35,7 +35,7 @@ const millisOf = Effect.fnUntraced(function*(flag: string, text: string | undefi
   if (text === undefined) return undefined
   const duration = DurationText.parse(text)
   if (Option.isSome(duration)) return Duration.toMillis(duration.value)
-  return yield* new UsageError({ message: `--${flag}: "${text}" is not a duration, such as 30s, 5m or 2h` })
+  return yield* new UsageError({ message: `--${flag}: "${text}" is not a duration; use a value such as 30s, 5m or 2h` })
 })
 
 /** What a deploy in steps asks for; undefined for one at once. */
@@ -45,12 +45,12 @@ export const stepsOf = Effect.fnUntraced(function*(flags: StepFlags) {
     const lone = Object.entries({ hold, calls, deadline, "by-hand": byHand || undefined })
       .find(([, value]) => value !== undefined)
     if (lone === undefined) return undefined
-    return yield* new UsageError({ message: `--${lone[0]}: needs a --share beside it, such as --share 10%` })
+    return yield* new UsageError({ message: `--${lone[0]}: requires --share, for example --share 10%` })
   }
   const shares = yield* given(ShareText.parseAll(share))
   if (shares.length === 0) return undefined
   if (calls !== undefined && !/^[1-9]\d{0,8}$/.test(calls)) {
-    return yield* new UsageError({ message: `--calls: "${calls}" is not a whole number above 0` })
+    return yield* new UsageError({ message: `--calls: "${calls}" is not a positive integer` })
   }
   const [holdMs, deadlineMs] = [yield* millisOf("hold", hold), yield* millisOf("deadline", deadline)]
   return {
@@ -86,16 +86,16 @@ export const Rollout = Schema.Struct({
 export type Rollout = typeof Rollout.Type
 
 const reasons: Readonly<Record<string, string>> = {
-  judged: "it did as well as the former version",
-  "by-hand": "a person decided it",
-  errors: "it failed clearly more often than the former version",
-  deadline: "the deadline had come",
+  judged: "it performed as well as the baseline",
+  "by-hand": "an operator requested it",
+  errors: "the canary failed significantly more often than the baseline",
+  deadline: "the deadline passed",
   superseded: "another version was made live"
 }
 const pauses: Readonly<Record<string, string>> = {
-  "by-hand": "paused by a person",
-  "no-traffic": "paused: too few calls came to judge it",
-  "cannot-roll-back": "paused: it does badly, and the former version cannot serve"
+  "by-hand": "paused by an operator",
+  "no-traffic": "paused: not enough traffic to evaluate the canary",
+  "cannot-roll-back": "paused: cannot roll back because the baseline is unavailable"
 }
 
 const countsText = ({ calls, errors }: typeof Counts.Type): string =>
@@ -106,21 +106,23 @@ const outcomeOf = ({ from, to, verdict }: Rollout): string => {
   const why = reasons[verdict.reason] ?? verdict.reason
   const serving = { promoted: to, returned: from }[verdict.outcome]
   return serving === undefined
-    ? `given up, because ${why}`
-    : `${Report.shortVersion(serving)} has all calls, because ${why}`
+    ? `canceled because ${why}`
+    : `${Report.shortVersion(serving)} receives all traffic because ${why}`
 }
 
 /** What happens next, and what a person can do. */
 const outlook = ({ byHand, calls, deadline, name, paused, phase, shares, share }: Rollout): string => {
   const further = shares.find((one) => one > share)
-  const next = further === undefined ? "all calls" : `${further}%`
-  const until = `goes back at ${Report.time(deadline)} otherwise`
-  if (phase === "promoting" || phase === "returning") return "every node is being told"
-  if (paused === "by-hand") return `\`shoal rollout ${name} resume\` continues, \`promote\` gives it ${next}; ${until}`
-  if (paused !== null) return `\`shoal rollout ${name} promote\` gives it ${next}, \`abort\` ends it`
+  const next = further === undefined ? "100%" : `${further}%`
+  const until = `the deadline is ${Report.time(deadline)}`
+  if (phase === "promoting" || phase === "returning") return "waiting for all nodes to apply the change"
+  if (paused === "by-hand") {
+    return `\`shoal rollout ${name} resume\` continues, \`promote\` advances to ${next}; ${until}`
+  }
+  if (paused !== null) return `\`shoal rollout ${name} promote\` advances to ${next}, \`abort\` rolls back`
   return byHand
-    ? `\`shoal rollout ${name} promote\` gives it ${next}; ${until}`
-    : `${next} after ${calls} calls that are as good as the former version's; ${until}`
+    ? `\`shoal rollout ${name} promote\` advances to ${next}; ${until}`
+    : `${next} after ${calls} calls if the canary performs as well as the baseline; ${until}`
 }
 
 /** How a rollout stands, a line for each thing. */
@@ -129,12 +131,14 @@ export const describe = (rollout: Rollout, style: Table.Style): string => {
   const isOver = phase === "over"
   const state = isOver
     ? outcomeOf(rollout)
-    : `${Report.shortVersion(to)} has ${share}% of the calls${paused === null ? "" : `, ${pauses[paused] ?? paused}`}`
+    : `${Report.shortVersion(to)} receives ${share}% of traffic${
+      paused === null ? "" : `, ${pauses[paused] ?? paused}`
+    }`
   const { former, next } = isOver && verdict !== null ? verdict.numbers : numbers
   const lines: ReadonlyArray<readonly [string, string]> = [
     [name, state],
-    ["new", `${Report.shortVersion(to)}: ${countsText(next)}`],
-    ["former", `${Report.shortVersion(from)}: ${countsText(former)}`],
+    ["canary", `${Report.shortVersion(to)}: ${countsText(next)}`],
+    ["baseline", `${Report.shortVersion(from)}: ${countsText(former)}`],
     ...(isOver ? [] : [["next", outlook(rollout)] as const])
   ]
   const width = Math.max(...lines.map(([title]) => title.length)) + 2
@@ -160,7 +164,7 @@ export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {
   }
   const share = flags.share === undefined ? undefined : yield* given(ShareText.parse(flags.share))
   if (share !== undefined && action !== "promote") {
-    return yield* new UsageError({ message: "--share: only `promote` takes one" })
+    return yield* new UsageError({ message: "--share: can only be used with `promote`" })
   }
   const server = yield* Client.serverUrl(flags.server, session.env)
   const path = `${yield* Versions.pathOf(name)}/rollout`
@@ -169,8 +173,8 @@ export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {
     ? { method: "GET", path }
     : { method: "POST", path, body, contentType: "application/json" }
   const asking = Effect.mapError(Client.json(server, request, patience), Versions.needsNewer)
-  const value = yield* json ? asking : Progress.during(`telling every node of ${name}`, asking)
+  const value = yield* json ? asking : Progress.during(`waiting for the rollout status of ${name}`, asking)
   if (json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const decoded = yield* Inspect.decode(Rollout, value, "the question for the rollout")
+  const decoded = yield* Inspect.decode(Rollout, value, "the rollout request")
   yield* session.print(`${describe(decoded, Inspect.style(session))}\n`)
 })

@@ -71,7 +71,9 @@ const share = (text: string): Effect.Effect<number, UsageError> => {
   const value = Number(match?.[1]) / (match?.[2] === "%" ? 100 : 1)
   return value >= 0 && value < 1
     ? Effect.succeed(value)
-    : Effect.fail(new UsageError({ message: `--loss: "${text}" is not a share below 1, such as 0.2 or 20%` }))
+    : Effect.fail(
+      new UsageError({ message: `--loss: "${text}" is not a valid loss rate; use a value below 1, such as 0.2 or 20%` })
+    )
 }
 
 const oneOf = <A extends string>(
@@ -90,7 +92,9 @@ const millis = (text: string | undefined): Effect.Effect<number | undefined, Usa
   if (text === undefined) return absent
   return Option.match(DurationText.parse(text), {
     onNone: () =>
-      Effect.fail(new UsageError({ message: `--duration: "${text}" is not a duration, such as 500ms, 30s or 5m` })),
+      Effect.fail(
+        new UsageError({ message: `--duration: "${text}" is not a duration; use a value such as 500ms, 30s or 5m` })
+      ),
     onSome: (duration) => Effect.succeed(Duration.toMillis(duration))
   })
 }
@@ -118,7 +122,9 @@ const readPlan = Effect.fnUntraced(function*(simulator: Simulator, file: string)
   const read = yield* Effect.mapError(
     Schema.decodeEffect(shape)(text),
     (error) =>
-      new UsageError({ message: `--plan: ${file} holds no plan: ${error.message.split("\n", 2).join(" ").trim()}` })
+      new UsageError({
+        message: `--plan: ${file} is not a valid plan: ${error.message.split("\n", 2).join(" ").trim()}`
+      })
   )
   return "plan" in read ? read.plan : read
 })
@@ -135,7 +141,7 @@ const planned = Effect.fnUntraced(function*(simulator: Simulator, flags: Flags) 
   const scenarios = Scenarios.all.map(({ name }) => name)
   const name = yield* oneOf("scenario", flags.scenario ?? "crash", scenarios)
   const scenario = Scenarios.find(name ?? "crash")
-  if (scenario === undefined) return yield* new UsageError({ message: "--scenario: there are none" })
+  if (scenario === undefined) return yield* new UsageError({ message: "--scenario: no scenarios are available" })
   const nodes = yield* whole("nodes", flags.nodes)
   const profile = yield* oneOf("profile", flags.profile, Plan.Profile.literals)
   const settings = yield* oneOf("settings", flags.settings, Plan.Settings.literals)
@@ -202,7 +208,7 @@ const plotKind = (file: string): Effect.Effect<"svg" | "html", UsageError> => {
   const kind = Path.extname(file).slice(1).toLowerCase()
   return kind === "svg" || kind === "html"
     ? Effect.succeed(kind)
-    : Effect.fail(new UsageError({ message: `--plot: "${file}" ends neither in .svg nor in .html` }))
+    : Effect.fail(new UsageError({ message: `--plot: "${file}" must end in .svg or .html` }))
 }
 
 const printList = Effect.fnUntraced(function*({ Scenarios }: Simulator, json: boolean) {
@@ -236,21 +242,21 @@ const explain = Effect.fnUntraced(function*(simulator: Simulator, experiment: Ex
   const { Regression, Report } = simulator
   const { failures } = experiment.series
   const lines = Report.failures(experiment.series).slice(0, 20)
-  for (const { seed } of failures.slice(0, 5)) lines.push(`again: shoal simulate ${again} --seed ${seed} --runs 1`)
+  for (const { seed } of failures.slice(0, 5)) lines.push(`reproduce: shoal simulate ${again} --seed ${seed} --runs 1`)
   const shrunk = experiment.shrunk()
   if (shrunk !== undefined) {
     const story = Report.story(shrunk.regression.plan)
     lines.push(`shrunk in ${shrunk.tries} tries:`, ...story.map((line) => `  ${line}`))
-    if (flags.save === undefined) lines.push("--save DIR keeps the shrunk plan")
+    if (flags.save === undefined) lines.push("pass --save DIR to save the minimized plan")
     else {
       const file = Path.join(flags.save, Regression.fileName(shrunk.regression))
       yield* write("save", file, `${Formatter.formatJson(shrunk.regression, { space: 2 })}\n`)
-      lines.push(`again: shoal simulate --plan ${file}`)
+      lines.push(`reproduce: shoal simulate --plan ${file}`)
     }
   }
   yield* session.complain(`${lines.join("\n")}\n`)
   const { runs } = experiment.series
-  return yield* new CommandError({ message: `an invariant was broken in ${failures.length} of ${runs} runs` })
+  return yield* new CommandError({ message: `an invariant was violated in ${failures.length} of ${runs} runs` })
 })
 
 export const simulate = Effect.fn("Simulate.simulate")(function*(flags: Flags) {

@@ -40,8 +40,8 @@ const show = (url: URL, env: Env): Effect.Effect<boolean> => {
 const Answer = Schema.Struct({ token: Schema.String })
 
 const withoutPage = new CommandError({
-  message: "this node is of a release without a page",
-  remedy: "Name one of a newer release with --server URL; `shoal members` shows the releases."
+  message: "this node's version of Shoal has no dashboard",
+  remedy: "Choose a newer node with --server URL; `shoal members` shows each node's version."
 })
 
 export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly noOpen: boolean }) {
@@ -57,7 +57,9 @@ export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly
   if (flags.json) return yield* print(`${Formatter.formatJson({ url: url.href, token, opened }, { space: 2 })}\n`)
   const dim = (text: string) => Table.paint(text, "dim", Inspect.style(session))
   yield* print(
-    `${dim("page ")}  ${url.href}${opened ? "" : dim("   open this address in a browser")}\n` +
-      `${dim("token")}  ${token}${dim("   paste it into the page; valid until the node stops or the key is removed")}\n`
+    `${dim("url  ")}  ${url.href}${opened ? "" : dim("   open this address in a browser")}\n` +
+      `${dim("token")}  ${token}${
+        dim("   paste it into the dashboard; valid until the node stops or the key is removed")
+      }\n`
   )
 })

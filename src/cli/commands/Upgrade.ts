@@ -40,7 +40,7 @@ const nodeColor = (state: string): Table.Color | undefined =>
 
 const nodesTable = ({ nodes }: Upgrade, style: Table.Style): string =>
   Table.render(
-    ["NODE", "REPLACES", "RELEASE", "STATE", "SINCE", "WHY"],
+    ["NODE", "REPLACES", "RELEASE", "STATE", "SINCE", "DETAIL"],
     nodes.map(({ at, detail, name, replaces, state, version }) => [
       name,
       replaces,
@@ -59,7 +59,7 @@ const stepLine = ({ at, text }: Upgrade["steps"][number], style: Table.Style): s
   `${Table.paint(Report.time(at), "dim", style)}  ${Table.clean(text)}`
 
 const choicesOf = (upgrade: Upgrade): ReadonlyArray<string> =>
-  UpgradeText.choices(upgrade).map(({ action, does }) => `\`shoal release ${action}\` ${does}`)
+  UpgradeText.choices(upgrade).map(({ action, does }) => `\`shoal upgrade ${action}\` ${does}`)
 
 /** What a person who only watches has to know: it waits for them. */
 const remedies = (upgrade: Upgrade): ReadonlyArray<string> =>
@@ -71,9 +71,9 @@ const upgradeLines = (upgrade: Upgrade): ReadonlyArray<readonly [string, string]
   const { former, next } = verdict === null ? numbers : verdict.numbers
   const isCounted = former.calls + next.calls > 0
   return [
-    [isRunning ? "release" : "last", UpgradeText.standing(upgrade)],
+    [isRunning ? "upgrade" : "last", UpgradeText.standing(upgrade)],
     ...(isCounted
-      ? [["new", `${to}: ${countsText(next)}`], ["former", `${from}: ${countsText(former)}`]] as const
+      ? [["canary", `${to}: ${countsText(next)}`], ["baseline", `${from}: ${countsText(former)}`]] as const
       : []),
     ["next", UpgradeText.next(upgrade, Report.time)],
     ...choicesOf(upgrade).map((text) => ["", text] as const)
@@ -82,8 +82,8 @@ const upgradeLines = (upgrade: Upgrade): ReadonlyArray<readonly [string, string]
 
 const beginning = ({ failed, found }: Status): string =>
   failed.some(({ version }) => version === found)
-    ? "it was given up, and `shoal release retry` tries it again"
-    : "`shoal release apply` begins with it"
+    ? "the last attempt was aborted; run `shoal upgrade retry` to try again"
+    : "run `shoal upgrade apply` to install it"
 
 /** All that a node knows of it, for people. */
 export const describe = (status: Status, style: Table.Style): string => {
@@ -94,9 +94,9 @@ export const describe = (status: Status, style: Table.Style): string => {
     ["source", `${source ?? "none"} (${policy})`],
     ...(problem === null ? [] : [["problem", problem] as const]),
     ...(found === null || isBusy ? [] : [["found", `${found}; ${beginning(status)}`] as const]),
-    ...(release === null ? [["release", "none yet"] as const] : upgradeLines(release)),
+    ...(release === null ? [["upgrade", "none yet"] as const] : upgradeLines(release)),
     ...failed.filter(({ version }) => version !== release?.to).map(({ at, reason, version }) =>
-      ["given up", `${version} at ${Report.time(at)}: ${reason}`] as const
+      ["aborted", `${version} at ${Report.time(at)}: ${reason}`] as const
     )
   ]
   const width = Math.max(...lines.map(([title]) => title.length)) + 2
@@ -132,7 +132,7 @@ const asker = (first: URL) => {
       const next = yield* FallbackNodes.ready([server, ...known])
       server = Option.getOrElse(next, () => server)
     }
-    return yield* failure ?? new CommandError({ message: `${server.origin} does not answer` })
+    return yield* failure ?? new CommandError({ message: `${server.origin} is not responding` })
   })
   return ask
 }
@@ -145,7 +145,7 @@ const conclude = ({ release }: Status): Effect.Effect<void, CommandError> =>
       new CommandError({
         reason: release.verdict.outcome,
         message: UpgradeText.standing(release),
-        remedy: "`shoal release status` has every step; `shoal release retry` tries it again."
+        remedy: "Run `shoal upgrade status` for details, or `shoal upgrade retry` to try again."
       })
     )
 
@@ -161,7 +161,7 @@ const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before:
   let last = ""
   while (true) {
     const value = yield* ask
-    const status = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the question for the release")
+    const status = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the upgrade request")
     const { release } = status
     if (isJson) {
       const line = Formatter.formatJson(value)
@@ -175,7 +175,7 @@ const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before:
       const standing = `${UpgradeText.standing(release)}; next: ${UpgradeText.next(release, Report.time)}`
       if (standing !== last) yield* session.print([standing, ...remedies(release)].map((line) => `${line}\n`).join(""))
       last = standing
-    } else yield* session.print("no release of Shoal is under way\n")
+    } else yield* session.print("no upgrade is in progress\n")
     if (release === null || !UpgradeText.isRunning(release)) return yield* conclude(status)
     yield* Effect.sleep(pause)
   }
@@ -185,7 +185,7 @@ export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
   const session = yield* Session
   const { action = "status", json, version } = flags
   if (!actions.includes(action)) {
-    const meant = /^v?\d+\./.test(action) ? `; \`shoal release apply ${action}\` begins with a version` : ""
+    const meant = /^v?\d+\./.test(action) ? `; did you mean \`shoal upgrade apply ${action}\`?` : ""
     return yield* new UsageError({ message: `"${action}" is not one of ${actions.join(", ")}${meant}` })
   }
   if (version !== undefined && action !== "apply") {
@@ -199,9 +199,9 @@ export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
       ? { method: "GET", path }
       : { method: "POST", path, body, contentType: "application/json" }
     const asking = Effect.mapError(Client.json(server, request, patience), Versions.needsNewer)
-    const value = yield* json ? asking : Progress.during("writing it down on enough nodes", asking)
+    const value = yield* json ? asking : Progress.during("waiting for the cluster", asking)
     if (!flags.follow && json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-    before = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the question for the release")
+    before = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the upgrade request")
     if (!flags.follow) return yield* session.print(`${describe(before, Inspect.style(session))}\n`)
   }
   yield* Effect.mapError(

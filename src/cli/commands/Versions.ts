@@ -43,7 +43,7 @@ const render = (described: Described, running: Running | undefined, style: Table
     // that of releases in steps stays when one is over
     ...Object.entries(aliases).filter(([alias, current]) => current === version && alias !== "rollout")
       .map(([alias]) => alias).sort(),
-    ...(running?.to === version ? [`${running.share}% of the calls`] : [])
+    ...(running?.to === version ? [`${running.share}% of traffic`] : [])
   ]
   const table = Table.render(
     ["VERSION", "DEPLOYED", "IN USE", "WARM ON"],
@@ -60,21 +60,23 @@ const render = (described: Described, running: Running | undefined, style: Table
   )
   return previous === undefined || previous === null
     ? table
-    : `${table}\n\`shoal rollback ${name}\` returns to ${Report.shortVersion(previous)}`
+    : `${table}\n\`shoal rollback ${name}\` rolls back to ${Report.shortVersion(previous)}`
 }
 
 /** The path of a function's administration; fails with what is wrong in the name. */
 export const pathOf = (name: string): Effect.Effect<string, UsageError> =>
   /^[a-z0-9-]{1,63}$/.test(name) ? Effect.succeed(`/system/functions/${name}`) : Effect.fail(
-    new UsageError({ message: `"${name}" is not the name of a function; \`shoal functions\` lists them` })
+    new UsageError({
+      message: `"${name}" is not a valid function name; \`shoal functions\` lists the deployed functions`
+    })
   )
 
 /** What a node of an older release answers to a path that it does not know. */
 export const needsNewer = (error: CommandError): CommandError =>
   error.answer?.["component"] === "admin" && error.answer["reason"] === "not-found"
     ? new CommandError({
-      message: "the node is of a release that cannot do this",
-      remedy: "Ask a newer one with --server URL; `shoal members` lists their releases.",
+      message: "this node's version of Shoal does not support this command",
+      remedy: "Choose a newer node with --server URL; `shoal members` shows each node's version.",
       answer: error.answer
     })
     : error
@@ -84,7 +86,7 @@ export const versions = Effect.fn("Versions.versions")(function*(flags: Flags) {
   const server = yield* Client.serverUrl(flags.server, session.env)
   const value = yield* Client.json(server, { method: "GET", path: yield* pathOf(flags.name) })
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const described = yield* Inspect.decode(Described, value, "the question for its versions")
+  const described = yield* Inspect.decode(Described, value, "the version lookup")
   const rollout = yield* Effect.option(
     Client.json(server, { method: "GET", path: `${yield* pathOf(flags.name)}/rollout` })
   )
@@ -115,18 +117,20 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
   const asking = Client.json(server, { method: "POST", path, body, contentType: "application/json" }, patience).pipe(
     Effect.mapError((error) => notStarted(needsNewer(error)))
   )
-  const value = yield* flags.json ? asking : Progress.during(`returning ${name} to an earlier version`, asking)
+  const value = yield* flags.json ? asking : Progress.during(`rolling back ${name}`, asking)
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
   const { former, unconfirmed, version } = yield* Inspect.decode(RolledBack, value, "the rollback")
-  const serves = `${name} serves ${Report.shortVersion(version)}`
+  const target = Report.shortVersion(version)
   yield* session.print(
     former === version
-      ? `${serves} already\n`
-      : `${serves} again${former === null ? "" : ` in place of ${Report.shortVersion(former)}`}\n`
+      ? `${name} is already serving ${target}\n`
+      : `rolled back ${name} to ${target}${former === null ? "" : ` from ${Report.shortVersion(former)}`}\n`
   )
   if (unconfirmed.length === 0) return
   yield* session.complain(
-    `shoal: ${unconfirmed.join(", ")} did not confirm it in time and may serve the former version until heard again\n`
+    `shoal: ${
+      unconfirmed.join(", ")
+    } did not confirm the rollback in time and may serve the replaced version until reconnected\n`
   )
 })
 

@@ -107,7 +107,7 @@ const optionsOf = (flags: DevFlags) =>
     const logLevel = NodeSettings.logLevels.find((level) => level === (flags.logLevel ?? "warn"))
     if (logLevel === undefined) {
       return yield* new UsageError({
-        message: `--log-level: "${flags.logLevel}" is none of ${NodeSettings.logLevels.join(", ")}`
+        message: `--log-level: "${flags.logLevel}" is not one of ${NodeSettings.logLevels.join(", ")}`
       })
     }
     const { env, forget } = yield* Session
@@ -127,7 +127,7 @@ const whole = (flag: string, text: string, least: number, most: number): Effect.
 const dataFolder = (given: string | undefined): Effect.Effect<string, CommandError, Scope.Scope> =>
   given === undefined
     ? Effect.acquireRelease(
-      attempt(() => fs.mkdtemp(path.join(tmpdir(), "shoal-dev-")), "a temporary folder cannot be made"),
+      attempt(() => fs.mkdtemp(path.join(tmpdir(), "shoal-dev-")), "cannot create a temporary directory"),
       (folder) => Effect.ignore(attempt(() => fs.rm(folder, { recursive: true, force: true }), "not removed"))
     )
     : Effect.as(attempt(() => DataDirectory.make(path.resolve(given)), `--data-dir ${given}`), path.resolve(given))
@@ -145,7 +145,7 @@ const releasesIn = (folder: string): Effect.Effect<string, CommandError> => {
   return Effect.as(
     attempt(
       () => fs.rm(releases, { recursive: true, force: true }).then(() => DataDirectory.make(releases)),
-      "a folder for releases cannot be made"
+      "cannot create the releases directory"
     ),
     releases
   )
@@ -240,7 +240,7 @@ const httpPorts = ({ count, insist, port }: StartOptions): Effect.Effect<Readonl
 
 /** Why a node cannot listen there; nothing when it can. */
 const refusalOf = (port: number): Effect.Effect<string | undefined> =>
-  port > 65_535 ? Effect.succeed("there is no such port") : Effect.callback((resume) => {
+  port > 65_535 ? Effect.succeed("the port is out of range") : Effect.callback((resume) => {
     const host = "127.0.0.1"
     const server = createServer()
     server.once("error", (error) => {
@@ -277,7 +277,7 @@ const settled = (nodes: ReadonlyArray<Node>): Effect.Effect<void, CommandError> 
     Effect.timeoutOrElse({
       duration: settleLimit,
       orElse: () =>
-        Effect.fail(new CommandError({ message: "the nodes run but did not agree on members and a master in 15 s" }))
+        Effect.fail(new CommandError({ message: "the nodes started but did not form a cluster within 15 s" }))
     })
   )
 
@@ -291,7 +291,7 @@ const status = (server: URL) =>
 const deploying = (nodes: ReadonlyArray<Node>) => (bundle: Deploy.Bundle) =>
   Effect.suspend(() => {
     const node = nodes.find(({ process }) => process.isRunning())
-    if (node === undefined) return Effect.fail(new CommandError({ message: "no node is left" }))
+    if (node === undefined) return Effect.fail(new CommandError({ message: "all nodes have exited" }))
     return Deploy.send(server(node), { bundle, name: bundle.name, env: {}, limits: {}, isHeard: true })
   }).pipe(
     Effect.map(({ deployed }) => deployed),
@@ -395,5 +395,5 @@ const ends = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.E
         expected: how.code === 0,
         lines: process.lines()
       })), { concurrency: "unbounded", discard: true }).pipe(
-      Effect.andThen(Effect.fail(new CommandError({ message: "no node is left" })))
+      Effect.andThen(Effect.fail(new CommandError({ message: "all nodes have exited" })))
     )

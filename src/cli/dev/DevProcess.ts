@@ -168,7 +168,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
 
 /** `a process that was killed by SIGKILL`, `exit 1`. */
 export const describeEnd = ({ code, signal }: Ended): string =>
-  signal === null ? `ended with exit ${code ?? 0}` : `was killed by ${signal}`
+  signal === null ? `exited with code ${code ?? 0}` : `was killed by ${signal}`
 
 const startFailure = (name: string, how: Ended, lines: ReadonlyArray<string>): CommandError =>
   new CommandError({

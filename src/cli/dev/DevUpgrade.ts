@@ -24,7 +24,7 @@ export const settings = (releases: string): Readonly<Record<string, string>> => 
 })
 
 const probe = "upgrade-probe"
-const code = `export default () => new Response("served by a node of some release\\n")\n`
+const code = `export default () => new Response("ok\\n")\n`
 
 /** Between two calls. */
 const callEvery = "20 millis"
@@ -73,7 +73,7 @@ const statusOf = (servers: ReadonlyArray<URL>) =>
     Effect.firstSuccessOf(
       servers.map((server) => Client.json(server, { method: "GET", path: "/system/release" }, "2 seconds"))
     ),
-    (value) => Inspect.decode(Schemas.ReleaseStatus, value, "the question for the release")
+    (value) => Inspect.decode(Schemas.ReleaseStatus, value, "the upgrade request")
   )
 
 /** The release once it is over. */
@@ -91,7 +91,7 @@ const over = (servers: ReadonlyArray<URL>, version: string): Effect.Effect<Schem
 export const run = Effect.fn("DevUpgrade.run")(function*(options: Options) {
   const { areReplaced, entry, releases, running, screen, servers } = options
   const [first] = servers
-  if (first === undefined) return yield* new CommandError({ message: "no node is left" })
+  if (first === undefined) return yield* new CommandError({ message: "all nodes have exited" })
   const body = Formatter.formatJson({ service: probe, bundle: Buffer.from(code).toString("base64") })
   yield* Client.json(first, { method: "POST", path: "/system/functions", body, contentType: "application/json" })
   // a folder that was used before knows a release of the last time

@@ -227,7 +227,7 @@ export const describe = (event: Event): string => {
         event.nodes.length === 0 ? "nowhere" : `on ${event.nodes.join(", ")}`
       }`
     case "removed":
-      return `function  ${event.name} is removed`
+      return `function  ${event.name} was removed`
     case "output":
       return event.text.split("\n").map((line) => `${event.name.padEnd(9)} ${event.node} | ${Table.clean(line)}`).join(
         "\n"
@@ -244,22 +244,22 @@ export const describe = (event: Event): string => {
         ...(event.expected ? [] : event.lines.map((line) => `          ${event.name} | ${Table.clean(line)}`))
       ].join("\n")
     case "replaced":
-      return `node      ${event.name} runs as process ${event.pid}, in the place of ${event.former}`
+      return `node      ${event.name} runs as process ${event.pid}, replacing ${event.former}`
     case "step":
-      return `release   ${Report.time(event.at).slice(11)} ${Table.clean(event.text)}`
+      return `upgrade   ${Report.time(event.at).slice(11)} ${Table.clean(event.text)}`
     case "released": {
       const { calls, from, lost, millis, outcome, slowestMs, to } = event
-      const what = outcome === "promoted" ? `${to} has replaced ${from}` : `${to} was given up, ${from} serves`
-      return `released  ${what} in ${
+      const what = outcome === "promoted" ? `${to} replaced ${from}` : `${to} was rolled back to ${from}`
+      return `finished  ${what} in ${
         (millis / 1000).toFixed(1)
-      } s: ${calls} calls, ${lost} lost, the slowest ${slowestMs} ms`
+      } s: ${calls} calls, ${lost} lost, slowest ${slowestMs} ms`
     }
     case "leaving":
       return `leaving   ${event.nodes} ${event.nodes === 1 ? "node" : "nodes"}`
     case "left":
       return event.killed.length === 0
-        ? "left      every process has ended"
-        : `left      every process has ended; killed because they took too long: ${event.killed.join(", ")}`
+        ? "left      all processes have exited"
+        : `left      all processes have exited; killed after the shutdown timeout: ${event.killed.join(", ")}`
   }
 }
 
@@ -274,10 +274,10 @@ export const frame = (
   style: Table.Style & { readonly height: number },
   saves: ReadonlyMap<string, Save> = new Map()
 ): string => {
-  if (snapshot === undefined) return "no node answers"
+  if (snapshot === undefined) return "no node is responding"
   const reign = snapshot.status.reign
   const title = reign?.master === undefined || reign.master === null
-    ? "no reign is known"
+    ? "no known master"
     : `reign ${reign.epoch}: ${reign.master} is master`
   const members = new Map(snapshot.members.map((member) => [member.id, member]))
   const known = new Set(processes.map(({ name }) => name))
@@ -306,7 +306,7 @@ const standing = (
   { width = Number.POSITIVE_INFINITY }: Table.Style
 ): ReadonlyArray<string> => {
   const next = UpgradeText.next(release, (at) => Report.time(at).slice(11))
-  return [`release: ${UpgradeText.standing(release)}`, `next: ${next}`].flatMap((text) =>
+  return [`upgrade: ${UpgradeText.standing(release)}`, `next: ${next}`].flatMap((text) =>
     Table.wrap(Table.clean(text), width)
   )
 }

@@ -14,7 +14,7 @@ const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
     try: run,
     catch: (cause) =>
       new CommandError({
-        message: `the program cannot be copied: ${cause instanceof Error ? cause.message : String(cause)}`
+        message: `cannot copy Shoal for the upgrade demo: ${cause instanceof Error ? cause.message : String(cause)}`
       })
   })
 

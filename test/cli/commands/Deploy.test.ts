@@ -103,13 +103,13 @@ describe("shoal deploy", () => {
       assert.strictEqual(error?._tag, "CommandError")
       assert.strictEqual(stdout, "")
       assert.deepStrictEqual(line.split("\n"), [
-        "shoal: broken does not start on n2: no settings",
+        "shoal: broken failed to start on n2: no settings",
         "       at broken.ts:2:8",
         "         2 | const settings = read()",
         "                   ^",
-        "       It wrote:",
+        "       Output:",
         "         loading",
-        "       Version abcdef012345 continues to serve."
+        "       Version abcdef012345 is still serving."
       ])
     }))
 
@@ -128,7 +128,7 @@ describe("shoal deploy", () => {
       const { line } = yield* run([write("quick.ts", "")], { name: "<script>", server: "http://127.0.0.1:1" })
       assert.strictEqual(
         line,
-        `shoal: --name: "<script>" is not a name of 1 to 63 lower-case letters, digits and inner hyphens`
+        `shoal: --name: "<script>" is not a valid name; use 1 to 63 lowercase letters, digits and hyphens, with no hyphen at either end`
       )
     }))
 
@@ -139,7 +139,7 @@ describe("shoal deploy", () => {
         line,
         /^shoal: n2 cannot find out whether crowded starts: 64 instances run already \(executor: no-capacity/
       )
-      assert.match(line, /may be tried again/)
+      assert.match(line, /Try again/)
     }))
 
   it.effect("deploys several at once, and those that start also when others do not", () =>
@@ -147,7 +147,7 @@ describe("shoal deploy", () => {
       const paths = [write("broken.ts", ""), write("plain.ts", ""), write("quick.ts", "")]
       const { line, stderr, stdout } = yield* run(paths)
       assert.match(stdout, /^deployed plain .*\n.*\ndeployed quick .*\n.*\n$/)
-      assert.match(stderr, /^shoal: broken does not start/)
+      assert.match(stderr, /^shoal: broken failed to start/)
       assert.strictEqual(line, "shoal: 1 of 3 functions was not deployed")
       const { error, ...json } = yield* run(paths, { json: true })
       assert.deepInclude(error, { printed: true })
@@ -174,6 +174,6 @@ describe("shoal deploy", () => {
       assert.strictEqual(both.error?._tag, "UsageError")
       fs.mkdirSync(join(folder, "again"), { recursive: true })
       const again = yield* run([write("plain.ts", ""), write("again/plain.ts", "")])
-      assert.match(again.line, /both make a function "plain"/)
+      assert.match(again.line, /would both be deployed as "plain"/)
     }))
 })

@@ -85,17 +85,17 @@ describe("shoal invoke", () => {
     const headers = ["-H", "X-Status: 418", "-H", "Accept:text/plain", "-H", "X-Team: a", "--header", "x-team: b"]
     const { call, code, stderr, stdout } = await invoke(...headers)
     assert.deepStrictEqual([code, stdout], [1, "first\nlast\n"])
-    assert.match(stderr, /hello answered 418/)
+    assert.match(stderr, /hello returned 418/)
     assert.deepInclude(call?.request.headers, { accept: "text/plain", "x-team": "a, b" })
   })
 
   it("refuses what cannot be sent, before anything is", async () => {
     const wrong: ReadonlyArray<readonly [ReadonlyArray<string>, RegExp]> = [
-      [["--data", "@missing.json"], /there is no file missing\.json/],
-      [["--data", `@${folder}`], /is a folder/],
+      [["--data", "@missing.json"], /no such file: missing\.json/],
+      [["--data", `@${folder}`], /is a directory/],
       [["--header", "no colon"], /is not a header such as/],
-      [["--header", "Content-Length: 3"], /follows from what is sent/],
-      [["--method", "brew"], /none of GET/]
+      [["--header", "Content-Length: 3"], /is set automatically and cannot be overridden/],
+      [["--method", "brew"], /not one of GET/]
     ]
     for (const [args, line] of wrong) {
       const { call, code, stderr } = await invoke(...args)
@@ -107,7 +107,7 @@ describe("shoal invoke", () => {
   it("sends a text that begins with @ and names no file", async () => {
     const { call, code, stderr } = await invoke("--data", "@ada")
     assert.deepStrictEqual([code, call?.size], [0, 4])
-    assert.match(stderr, /no file ada; sending the text @ada/)
+    assert.match(stderr, /no file named ada; sending @ada as text/)
   })
 
   it("names the type of a body by its content", () => {

@@ -171,7 +171,7 @@ describe("KeyOption", () => {
         const failed = await attempt.then(() => "accepted", String)
         assert.include(
           failed,
-          `${name} must name a readable file that holds the key; the key itself is given with SHOAL_KEY`
+          `${name} must name a readable file that holds the key; to pass the key itself, use SHOAL_KEY`
         )
         assert.notInclude(failed, given.slice(1, 12))
       }
@@ -205,6 +205,6 @@ describe("KeyOption", () => {
       assert.lengthOf(lines, 0)
       await chmod(file, 0o644)
       await inspect()
-      assert.match(String(lines), /every user of this machine can read the cluster's key/)
+      assert.match(String(lines), /the cluster key file is world-readable/)
     }))
 })

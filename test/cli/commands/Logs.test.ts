@@ -16,7 +16,7 @@ describe("shoal logs", () => {
           Effect.flip,
           Effect.map(Failure.render)
         )
-      assert.match(yield* refused({ name: "<b>" }), /"<b>" is not the name of a function/)
+      assert.match(yield* refused({ name: "<b>" }), /"<b>" is not a valid function name/)
       assert.match(yield* refused({ tail: "x" }), /--tail: "x" is not a number of lines/)
       assert.match(yield* refused({ since: "yesterday" }), /--since: "yesterday" is neither/)
     }))

@@ -52,10 +52,10 @@ describe("shoal rollout", () => {
   it.effect("shows shares, calls and errors of both versions, and what comes next", () =>
     Effect.gen(function*() {
       assert.deepStrictEqual((yield* run({ action: undefined })).split("\n"), [
-        "hello   9e9e9e9e9e9e has 10% of the calls",
-        "new     9e9e9e9e9e9e: 0 of 30 calls failed (0.0%)",
-        "former  b1b1b1b1b1b1: 9 of 900 calls failed (1.0%)",
-        "next    50% after 100 calls that are as good as the former version's; goes back at 2026-01-03 04:04:05Z otherwise",
+        "hello     9e9e9e9e9e9e receives 10% of traffic",
+        "canary    9e9e9e9e9e9e: 0 of 30 calls failed (0.0%)",
+        "baseline  b1b1b1b1b1b1: 9 of 900 calls failed (1.0%)",
+        "next      50% after 100 calls if the canary performs as well as the baseline; the deadline is 2026-01-03 04:04:05Z",
         ""
       ])
       assert.deepStrictEqual(JSON.parse(yield* run({ action: "status" }, true)), growing)
@@ -73,8 +73,8 @@ describe("shoal rollout", () => {
       ])
       const wrong: ReadonlyArray<readonly [Parameters<typeof run>[0], RegExp]> = [
         [{ action: "undo" }, /"undo" is not one of status, promote, pause, resume, abort/],
-        [{ action: "abort", share: "3%" }, /--share: only `promote` takes one/],
-        [{ action: "promote", share: "much" }, /--share: "much" is not a share of the calls, such as 10%/]
+        [{ action: "abort", share: "3%" }, /--share: can only be used with `promote`/],
+        [{ action: "promote", share: "much" }, /--share: "much" is not a valid percentage; use a value such as 10%/]
       ]
       for (const [flags, message] of wrong) {
         const error = yield* Effect.flip(run(flags))
@@ -86,11 +86,11 @@ describe("shoal rollout", () => {
 
   it("says why it ended, with the numbers that were decisive", () => {
     const text = Rollout.describe(returned, { color: false })
-    assert.match(text, /^hello +b1b1b1b1b1b1 has all calls, because it failed clearly more often/)
-    assert.match(text, /new +9e9e9e9e9e9e: 20 of 100 calls failed \(20\.0%\)/)
+    assert.match(text, /^hello +b1b1b1b1b1b1 receives all traffic because the canary failed significantly more often/)
+    assert.match(text, /canary +9e9e9e9e9e9e: 20 of 100 calls failed \(20\.0%\)/)
     const paused = Rollout.describe({ ...growing, phase: "paused", paused: "no-traffic" }, { color: false })
-    assert.match(paused, /paused: too few calls came to judge it/)
-    assert.match(paused, /`shoal rollout hello promote` gives it 50%, `abort` ends it/)
+    assert.match(paused, /paused: not enough traffic to evaluate the canary/)
+    assert.match(paused, /`shoal rollout hello promote` advances to 50%, `abort` rolls back/)
   })
 })
 
@@ -121,7 +121,7 @@ describe("the steps of a deploy", () => {
     Effect.gen(function*() {
       assert.deepInclude(yield* steps({ byHand: false }), { _tag: "Success", success: undefined })
       for (const flags of [{ hold: "1m" }, { calls: "5" }, { deadline: "1h" }, { byHand: true }]) {
-        assert.match(Failure.render(yield* Effect.flip(Rollout.stepsOf(flags))), /needs a --share beside it/)
+        assert.match(Failure.render(yield* Effect.flip(Rollout.stepsOf(flags))), /requires --share/)
       }
       assert.match(Failure.render(yield* Effect.flip(Rollout.stepsOf({ share: "5%", calls: "0" }))), /--calls: "0"/)
       assert.match(Failure.render(yield* Effect.flip(Rollout.stepsOf({ share: "5%", hold: "soon" }))), /--hold: "soon"/)

@@ -49,15 +49,15 @@ describe("shoal simulate", () => {
   })
 
   it("runs a plan of the user's, and shrinks, keeps and replays what fails", async () => {
-    const plan = JSON.parse(Fs.readFileSync(Path.join(import.meta.dirname, "fixtures/never-heals.json"), "utf8"))
+    const plan = JSON.parse(Fs.readFileSync(Path.join(import.meta.dirname, "../fixtures/never-heals.json"), "utf8"))
     const file = Path.join(folder, "plan.json")
     Fs.writeFileSync(file, JSON.stringify(plan))
     const failed = await simulate("--plan", file, "--save", folder)
     assert.strictEqual(failed.code, 1)
     assert.match(failed.stderr, /^seed 3: M4 at .* 2 different views/)
-    assert.include(failed.stderr, `again: shoal simulate --plan ${file} --seed 3 --runs 1\n`)
-    assert.match(failed.stderr, /\nshoal: an invariant was broken in 1 of 1 runs\n$/)
-    const again = /again: shoal simulate --plan (\S+\.json)\n/.exec(
+    assert.include(failed.stderr, `reproduce: shoal simulate --plan ${file} --seed 3 --runs 1\n`)
+    assert.match(failed.stderr, /\nshoal: an invariant was violated in 1 of 1 runs\n$/)
+    const again = /reproduce: shoal simulate --plan (\S+\.json)\n/.exec(
       failed.stderr.slice(failed.stderr.indexOf("shrunk"))
     )
     const kept = again?.[1] ?? ""
@@ -72,14 +72,14 @@ describe("shoal simulate", () => {
     [["--scenario", "cash"], /--scenario: "cash" is not one of crash, /],
     [["--profile", "moon"], /--profile: "moon" is not one of lan, wan, local/],
     [["--settings", "none"], /--settings: "none" is not one of shoal, lifeguard, swim/],
-    [["--loss", "120%"], /--loss: "120%" is not a share below 1/],
+    [["--loss", "120%"], /--loss: "120%" is not a valid loss rate/],
     [["--duration", "long"], /--duration: "long" is not a duration/],
     [["--set", "colour=3"], /--set: colour: no such setting/],
     [["--set", "relays"], /--set: "relays" is not NAME=NUMBER/],
     [["--set", "relays=99"], /--set: relays: 0 to 32/],
-    [["--plot", "a.png"], /--plot: "a\.png" ends neither in \.svg nor in \.html/],
+    [["--plot", "a.png"], /--plot: "a\.png" must end in \.svg or \.html/],
     [["--plan", "/nowhere.json"], /--plan: cannot read \/nowhere\.json/],
-    [["--plan", import.meta.filename], /--plan: .* holds no plan/],
+    [["--plan", import.meta.filename], /--plan: .* is not a valid plan/],
     [["--speed", "9"], /unknown flag --speed for "shoal simulate"/]
   ]
   for (const [args, line] of wrong) {

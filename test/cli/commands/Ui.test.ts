@@ -34,7 +34,7 @@ describe("shoal ui", () => {
     Effect.gen(function*() {
       const { asked, url } = yield* node(200, { token: "secret" })
       const { stdout } = yield* run(url, false)
-      assert.match(stdout, new RegExp(`^page +${url}/ui .*\ntoken +secret .*\n$`))
+      assert.match(stdout, new RegExp(`^url +${url}/ui .*\ntoken +secret .*\n$`))
       assert.deepStrictEqual(JSON.parse((yield* run(url, true)).stdout), {
         url: `${url}/ui`,
         token: "secret",
@@ -48,7 +48,7 @@ describe("shoal ui", () => {
       const answer = { component: "admin", reason: "not-found", callId: "", retryable: false }
       const { url } = yield* node(404, answer)
       const error = yield* Effect.flip(run(url, false))
-      assert.include(error.message, "release without a page")
+      assert.include(error.message, "has no dashboard")
     }))
 
   it("opens a browser only where somebody can see it", () => {

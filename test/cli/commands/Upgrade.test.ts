@@ -52,8 +52,8 @@ describe("shoal release", () => {
       assert.deepStrictEqual((yield* run()).split("\n"), [
         "running  0.2.0",
         "source   releases (minor)",
-        "found    0.3.0; `shoal release apply` begins with it",
-        "release  none yet",
+        "found    0.3.0; run `shoal upgrade apply` to install it",
+        "upgrade  none yet",
         ""
       ])
     }))
@@ -65,17 +65,17 @@ describe("shoal release", () => {
       memory.change(() => ({ launches: [{ ...launch, state: "ready" }, failed] }))
       const text = yield* run("status")
       assert.deepStrictEqual(text.split("\n"), [
-        "running  0.2.0",
-        "source   releases (minor)",
-        "release  0.3.0 has 10% of the calls",
-        "new      0.3.0: 0 of 30 calls failed (0.0%)",
-        "former   0.2.0: 9 of 900 calls failed (1.0%)",
-        "next     all nodes after 100 calls that go as well as on 0.2.0; back to 0.2.0 at 2026-01-31 13:01:00Z otherwise",
-        "         `shoal release promote` gives 0.3.0 all nodes",
-        "         `shoal release pause` keeps the share as it is",
-        "         `shoal release abort` returns to 0.2.0",
+        "running   0.2.0",
+        "source    releases (minor)",
+        "upgrade   0.3.0 has 10% of the calls",
+        "canary    0.3.0: 0 of 30 calls failed (0.0%)",
+        "baseline  0.2.0: 9 of 900 calls failed (1.0%)",
+        "next      all nodes after 100 calls that go as well as on 0.2.0; back to 0.2.0 at 2026-01-31 13:01:00Z otherwise",
+        "          `shoal upgrade promote` gives 0.3.0 all nodes",
+        "          `shoal upgrade pause` keeps the share as it is",
+        "          `shoal upgrade abort` returns to 0.2.0",
         "",
-        "NODE  REPLACES  RELEASE  STATE   SINCE                 WHY",
+        "NODE  REPLACES  RELEASE  STATE   SINCE                 DETAIL",
         "b.b   b         0.3.0    ready   2026-01-31 12:00:00Z",
         "c.b   b         0.3.0    failed  2026-01-31 12:00:00Z  x",
         "",
@@ -93,9 +93,9 @@ describe("shoal release", () => {
       assert.deepStrictEqual((yield* run("pause", { follow: true })).split("\n"), [
         "2026-01-31 12:02:00Z  pause requested by an operator",
         "0.3.0 keeps 10% of the calls: paused by a person; next: back to 0.2.0 at 2026-01-31 13:01:00Z",
-        "  `shoal release resume` continues",
-        "  `shoal release promote` gives 0.3.0 all nodes",
-        "  `shoal release abort` returns to 0.2.0",
+        "  `shoal upgrade resume` continues",
+        "  `shoal upgrade promote` gives 0.3.0 all nodes",
+        "  `shoal upgrade abort` returns to 0.2.0",
         "0.3.0 has replaced 0.2.0; next: final after an hour; until then 0.2.0 can be had back",
         ""
       ])
@@ -123,7 +123,7 @@ describe("shoal release", () => {
         "0.3.0 is not tried again by itself",
         ""
       ])
-      assert.match(Failure.render(error), /0\.3\.0 was given up, because .*\n.*`shoal release retry` tries it again/)
+      assert.match(Failure.render(error), /0\.3\.0 was given up, because .*\n.*`shoal upgrade retry` to try again/)
       assert.strictEqual(Failure.exitCode(error), 1)
     }))
 
@@ -133,7 +133,7 @@ describe("shoal release", () => {
         Effect.map(Effect.flip(run(action, more)), ({ error }) => [Failure.exitCode(error), Failure.render(error)])
       assert.deepStrictEqual(yield* failure("pause"), [
         1,
-        "shoal: no upgrade is in progress (admin: no-release, call id 1)"
+        "shoal: no upgrade is in progress (admin: no-release, call ID 1)"
       ])
       events = [() => assert.fail("the node was asked")]
       assert.match(String(yield* failure("undo")), /^2,shoal: "undo" is not one of status, apply/)
@@ -144,7 +144,7 @@ describe("shoal release", () => {
     Effect.gen(function*() {
       for (const follow of [false, true]) {
         const { error } = yield* Effect.flip(run("status", { server: old.url, follow }))
-        assert.match(Failure.render(error), /is of a release that cannot do this\n.*`shoal members` lists their/)
+        assert.match(Failure.render(error), /does not support this command\n.*`shoal members` shows/)
       }
     }))
 })

@@ -73,12 +73,12 @@ describe("shoal versions", () => {
         "VERSION       DEPLOYED              IN USE  WARM ON",
         "9e9e9e9e9e9e  2026-01-03 03:04:05Z  live    n1, n2",
         "b1b1b1b1b1b1  2026-01-02 03:04:05Z  stable  nowhere",
-        "`shoal rollback hello` returns to b1b1b1b1b1b1",
+        "`shoal rollback hello` rolls back to b1b1b1b1b1b1",
         ""
       ])
       phase = "growing"
       const growing = yield* run((flags) => Versions.versions({ ...flags, name: "hello" }))
-      assert.match(growing.stdout, /^b1b1b1b1b1b1 .*  stable, 10% of the calls  nowhere$/m)
+      assert.match(growing.stdout, /^b1b1b1b1b1b1 .*  stable, 10% of traffic  nowhere$/m)
       const json = yield* run((flags) => Versions.versions({ ...flags, name: "hello" }), true)
       assert.deepStrictEqual(JSON.parse(json.stdout), described)
     }))
@@ -87,7 +87,7 @@ describe("shoal versions", () => {
     Effect.gen(function*() {
       for (const name of ["", "Hello", "a/b", "../x"]) {
         const error = yield* Effect.flip(run((flags) => Versions.versions({ ...flags, name })))
-        assert.match(Failure.render(error), /is not the name of a function/)
+        assert.match(Failure.render(error), /is not a valid function name/)
       }
     }))
 })
@@ -97,9 +97,9 @@ describe("shoal rollback", () => {
     Effect.gen(function*() {
       assert.strictEqual(
         (yield* run(rollback("hello"))).stdout,
-        "hello serves b1b1b1b1b1b1 again in place of 9e9e9e9e9e9e\n"
+        "rolled back hello to b1b1b1b1b1b1 from 9e9e9e9e9e9e\n"
       )
-      assert.strictEqual((yield* run(rollback("hello", green))).stdout, "hello serves 9e9e9e9e9e9e already\n")
+      assert.strictEqual((yield* run(rollback("hello", green))).stdout, "hello is already serving 9e9e9e9e9e9e\n")
       const { stdout } = yield* run(rollback("hello"), true)
       assert.deepInclude(JSON.parse(stdout), { version: blue, former: green })
     }))
@@ -107,14 +107,14 @@ describe("shoal rollback", () => {
   it.effect("takes the version with the name too, and names nodes that did not confirm", () =>
     Effect.gen(function*() {
       const { stderr, stdout } = yield* run(rollback("hello@b1"))
-      assert.match(stdout, /serves b1 again/)
+      assert.match(stdout, /rolled back hello to b1 from/)
       assert.match(stderr, /n3 did not confirm it in time/)
     }))
 
   it.effect("tells a node of an older release from an unknown function", () =>
     Effect.gen(function*() {
       const old = Failure.render(yield* Effect.flip(run(rollback("old"))))
-      assert.match(old, /of a release that cannot do this\n\s+Ask a newer one with --server URL/)
+      assert.match(old, /does not support this command\n\s+Choose a newer node with --server URL/)
       const unknown = yield* Effect.flip(run(rollback("other")))
       assert.match(Failure.render(unknown), /no function x/)
       const explained = () => run((flags) => Effect.flatMap(KnownNames.explain(unknown, flags), Effect.fail))

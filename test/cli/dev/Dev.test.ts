@@ -117,7 +117,7 @@ describe("shoal dev", () => {
     const files = [join(folder, "hello.ts"), join(folder, "again", "hello.ts")]
     const { code, stderr } = await Spawned.run(["dev", "--json", "--port", "0", "--nodes", "1", ...files])
     assert.strictEqual(code, 2)
-    assert.match(stderr, /both make a function "hello"/)
+    assert.match(stderr, /would both be deployed as "hello"/)
   })
 
   it("exits 1 when a node does not start, with what the node said", async () => {
@@ -136,7 +136,7 @@ describe("shoal dev", () => {
     process.kill(pidsOf(dev.stdout())[0] ?? 0, "SIGKILL")
     const { code, stderr } = await dev.ended
     assert.strictEqual(code, 1)
-    assert.match(stderr, /no node is left/)
+    assert.match(stderr, /all nodes have exited/)
   })
 
   it("writes one line per change when nothing asks for JSON", async () => {

@@ -98,7 +98,7 @@ describe("DevView.changes", () => {
       "member    n1 is dead",
       "member    n2 is alive, master",
       "function  other (f) is warm on n1, n2",
-      "function  hello is removed"
+      "function  hello was removed"
     ])
   })
 
