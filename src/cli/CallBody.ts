@@ -1,6 +1,5 @@
-/** What `shoal invoke --data` sends: text as it stands, `@FILE` the bytes of a file, `@-` those of stdin, as they come.
- *
- * Boundary: nothing is held in memory but the first piece, from which the content type follows. */
+/** Builds the request body for `shoal invoke --data` from literal text, `@FILE` or `@-` (stdin). Files and stdin are
+ * streamed. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { constants, createReadStream } from "node:fs"
@@ -13,16 +12,17 @@ import { Session } from "./Session.ts"
 export interface CallBody {
   readonly body: string | Readable
   readonly contentType: string
-  /** Undefined when it is not known before the end. */
+  /** Length in bytes, if known in advance. */
   readonly length?: number
 }
 
-/** As much as one read of a file gives. */
+/** The default chunk size of a file stream. */
 const pieceBytes = 64 * 1024
 
 const text = "text/plain; charset=utf-8"
 
-/** By content, so that a file, a pipe and an argument with the same bytes are called the same. */
+/** Detects the content type from the first chunk, so the same bytes get the same type from a file, a pipe or an
+ * argument. */
 export const typeOf = (first: Uint8Array): string => {
   try {
     const start = new TextDecoder("utf-8", { fatal: true }).decode(first, { stream: true })
@@ -33,7 +33,7 @@ export const typeOf = (first: Uint8Array): string => {
   }
 }
 
-/** The first piece, which stays in the stream. */
+/** Returns the first chunk without consuming it. */
 const peek = (stream: Readable): Effect.Effect<Uint8Array, UsageError> =>
   Effect.callback((resume) => {
     const look = () => {
@@ -48,7 +48,8 @@ const peek = (stream: Readable): Effect.Effect<Uint8Array, UsageError> =>
     stream.once("error", ({ message }) => resume(Effect.fail(new UsageError({ message: `--data: ${message}` }))))
   })
 
-/** What begins with @ and names no file was sent as text by the first release; with an extension or a folder it is a typing error. */
+/** For compatibility with 0.1.0, `@word` is sent as text if no such file exists. A missing path is more likely to be
+ * a typo. */
 const looksLikePath = (name: string): boolean => /[\\/]|\.\w{1,8}$/.test(name)
 
 export const read = Effect.fnUntraced(function*(data: string): Effect.fn.Return<CallBody, UsageError, Session> {

@@ -1,8 +1,7 @@
-/** The gateway to `effect/cli`: the only file that imports it.
+/** Wraps `effect/cli`, which no other file imports.
  *
- * What differs from its defaults: wrong usage is a `UsageError` with one line (not the whole help on stdout), the help
- * shows defaults and variables, and of the built-in flags only --help, --version and --completions exist.
- * Boundary: knows nothing of Shoal's commands; `Root` declares them. */
+ * Unlike the library's defaults, invalid usage produces a one-line `UsageError`, the help shows defaults and
+ * environment variables, and the only built-in flags are --help, --version and --completions. */
 import * as Argument from "effect/cli/Argument"
 import * as CliConfig from "effect/cli/CliConfig"
 import type * as CliError from "effect/cli/CliError"
@@ -33,14 +32,14 @@ export interface FlagText {
   readonly env?: string
 }
 
-/** A flag with a value, undefined when absent. Its default is only described here and applied by the command. */
+/** Declares an optional string flag. `default` only appears in the help; the command must apply it. */
 export const text = (spec: FlagText): Flag.Flag<string | undefined> =>
   Flag.map(Flag.optional(described(spec)), Option.getOrUndefined)
 
-/** A flag that may be repeated; empty when absent. */
+/** Declares a repeatable string flag. */
 export const texts = (spec: FlagText): Flag.Flag<ReadonlyArray<string>> => Flag.atLeast(described(spec), 0)
 
-/** A flag without a value. */
+/** Declares a boolean flag. */
 export const toggle = (flag: string, description: string): Flag.Flag<boolean> =>
   Flag.Boolean(flag).pipe(Flag.withoutNegation, Flag.withDescription(description), Flag.withDefault(false))
 
@@ -67,9 +66,9 @@ export interface RunOptions {
   readonly version: string
   readonly args: ReadonlyArray<string>
   readonly color: boolean
-  /** Of the terminal, in columns; undefined where there is none. */
+  /** Terminal width in columns, or undefined if stdout is not a terminal. */
   readonly width: number | undefined
-  /** Writes text to stdout and waits until it is taken. */
+  /** Writes to stdout and waits for the write to complete. */
   readonly print: (text: string) => Effect.Effect<void>
 }
 
@@ -87,7 +86,7 @@ export const run = <Name extends string, Input, E, R, ContextInput>(
       case "Version":
         return options.print(`${event.name} ${event.version}\n`)
       case "InvalidInvocation":
-        return Effect.void // becomes a UsageError below
+        return Effect.void // Reported as a UsageError below.
     }
   }
   return Command.runWith(command, { version: options.version })(options.args).pipe(
@@ -140,7 +139,7 @@ const guess = (suggestions: ReadonlyArray<string>): string =>
 
 const firstLine = (text: string): string => text.split("\n", 1)[0] ?? ""
 
-/** Parsing text flags touches no file, terminal or process, so that none is loaded for it. */
+/** Stubs the platform services, which string flags never use, to avoid loading the real ones. */
 const environment = Layer.mergeAll(
   FileSystem.layerNoop({}),
   Path.layer,

@@ -1,7 +1,4 @@
-/** Talks HTTP to the administration of one node.
- *
- * Boundary: sends, reads and explains what went wrong; what a reply means is up to the commands. Replies held in memory
- * are at most `replyBytes`; a longer one is a failure, a streamed one has no limit. */
+/** The CLI's HTTP client. Sends requests to a node and turns failures into actionable errors. */
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -15,7 +12,7 @@ import { CommandError, UsageError } from "./Failure.ts"
 
 export const defaultServer = "http://127.0.0.1:8080"
 
-/** The node that is spoken to: `--server`, else SHOAL_SERVER, else this machine. */
+/** Resolves the node's URL from `--server`, then SHOAL_SERVER, then the default. */
 export const serverUrl = (
   flag: string | undefined,
   env: Readonly<Record<string, string | undefined>>
@@ -24,7 +21,7 @@ export const serverUrl = (
   const [text, from] = flag === undefined && variable !== undefined
     ? [variable, "SHOAL_SERVER"]
     : [flag ?? defaultServer, "--server"]
-  // What `shoal up` prints for people to read, and what they type, has no scheme.
+  // Accept a bare host:port as well.
   const address = Result.isSuccess(Endpoint.parse(text)) ? `http://${text}` : text
   const url = URL.canParse(address) ? new URL(address) : undefined
   if (url === undefined || (url.protocol !== "http:" && url.protocol !== "https:")) {
@@ -37,11 +34,11 @@ export const serverUrl = (
 
 export interface Request {
   readonly method: "GET" | "POST" | "PUT" | "DELETE" | "PATCH" | "HEAD" | "OPTIONS"
-  /** Path and query, from the root of the server. */
+  /** Absolute path, including the query string. */
   readonly path: string
   readonly body?: string | Uint8Array | Readable
   readonly contentType?: string
-  /** Of a body that is a stream, where it is known. */
+  /** Length of a streamed body in bytes, if known. */
   readonly length?: number
   readonly headers?: Readonly<Record<string, string>>
 }
@@ -54,7 +51,7 @@ export interface Reply {
 
 const replyBytes = 64 * 1024 * 1024
 
-/** The head of a reply; the body is in the message. Interruption closes the connection. */
+/** Sends an authenticated request and returns once the response headers arrive. Interruption closes the connection. */
 export const open = (server: URL, request: Request): Effect.Effect<IncomingMessage, CommandError> =>
   authenticate(request, (authenticated) => send(server, authenticated))
 
@@ -90,7 +87,7 @@ export const send = (server: URL, request: Request): Effect.Effect<IncomingMessa
       })
   )
 
-/** Passes every piece of a body on, waiting for each. */
+/** Consumes a response body chunk by chunk, with backpressure. */
 export const forEachChunk = <R>(
   message: IncomingMessage,
   use: (chunk: Uint8Array) => Effect.Effect<void, CommandError, R>
@@ -107,7 +104,7 @@ export const forEachChunk = <R>(
     }
   }).pipe(Effect.onInterrupt(() => Effect.sync(() => message.destroy())))
 
-/** A whole reply, whatever its status. */
+/** Sends a request and buffers the response, regardless of its status. */
 export const call = (
   server: URL,
   request: Request,
@@ -141,7 +138,7 @@ export const call = (
     })
   )
 
-/** The JSON of a reply with status 2xx; anything else is a failure with the reason that the node gave. */
+/** Returns the parsed body of a 2xx response, or fails with the node's error. */
 export const json = (server: URL, request: Request, timeout?: Duration.Input): Effect.Effect<unknown, CommandError> =>
   Effect.flatMap(call(server, request, timeout), (reply) => {
     const value = parseJson(reply.body)
@@ -149,7 +146,7 @@ export const json = (server: URL, request: Request, timeout?: Duration.Input): E
     return Effect.fail(refused(server, request, reply))
   })
 
-/** Fails like `json` unless the status is 2xx; the body does not matter. */
+/** Fails with the node's error unless the status is 2xx. */
 export const accepted = (server: URL, request: Request, reply: Reply): Effect.Effect<void, CommandError> =>
   reply.status >= 200 && reply.status < 300 ? Effect.void : Effect.fail(refused(server, request, reply))
 
@@ -162,11 +159,11 @@ const PlatformError = Schema.Struct({
 })
 export type PlatformError = typeof PlatformError.Type
 
-/** The error that a node puts into its own refusals, if this reply is one. */
+/** Decodes a response body as a Shoal error, if it is one. */
 export const platformError = (body: Uint8Array): Option.Option<PlatformError> =>
   Option.flatMap(parseJson(body), (value) => Result.getSuccess(Schema.decodeUnknownResult(PlatformError)(value)))
 
-/** Says in one line what a platform error means: first what happened, then its codes. */
+/** Formats an error as its message followed by its component, reason and call ID. */
 export const explain = ({ callId = "", component, message, reason }: PlatformError): string => {
   const codes = `${component}: ${reason}${callId === "" ? "" : `, call ID ${callId}`}`
   return message === undefined ? codes : `${message} (${codes})`
@@ -178,10 +175,10 @@ const remedies: Readonly<Record<string, string>> = {
   "not-found": "`shoal functions` lists what is deployed."
 }
 
-/** What went wrong in a function is in the log of the cluster. */
+/** Failures inside a function, whose details are only available in the logs. */
 const ofFunction = new Set(["handler-error", "crashed", "out-of-memory", "over-cpu", "timeout"])
 
-/** The error of a node as a failure of a command. `printed`: stdout has it already. */
+/** Converts a node's error into a `CommandError`. Set `printed` if the error has already been written to stdout. */
 export const failure = (
   error: PlatformError,
   body: Uint8Array,
@@ -189,7 +186,7 @@ export const failure = (
 ): CommandError => {
   const remedy = ofFunction.has(error.reason) && error.callId !== undefined
     ? `\`shoal logs --call ${error.callId}\` shows the cause.`
-    : error.retryable === true && error.reason !== "not-ready" // its message says what comes first
+    : error.retryable === true && error.reason !== "not-ready" // That error includes its own advice.
     ? "Try again, or use another node with --server URL."
     : remedies[error.reason]
   return new CommandError({
@@ -216,11 +213,10 @@ const refused = (server: URL, request: Request, reply: Reply): CommandError => {
 const Fields = Schema.Record(Schema.String, Schema.Unknown)
 const Json = Schema.fromJsonString(Schema.Unknown)
 
-/** Unknown JSON, or nothing when the bytes are not JSON. */
 export const parseJson = (body: Uint8Array): Option.Option<unknown> =>
   Result.getSuccess(Schema.decodeResult(Json)(new TextDecoder().decode(body)))
 
-/** Where `shoal dev` and the examples have further nodes. */
+/** Ports that `shoal dev` and the examples use for additional nodes. */
 const otherPorts = [8081, 8082, 8083, 8084]
 
 const unreachable = (server: URL, error: NodeJS.ErrnoException): Effect.Effect<never, CommandError> =>

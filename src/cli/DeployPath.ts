@@ -1,10 +1,8 @@
-/** What a deploy says of the path it was given.
- *
- * Boundary: words only; the bundler finds out what is wrong with the code. */
+/** Errors and warnings about a path passed to `shoal deploy`. */
 import * as Effect from "effect/Effect"
 import { UsageError } from "./Failure.ts"
 
-/** The name of the function, unless neither the path nor the user gives one. */
+/** Fails if no function name was given and none could be derived from the path. */
 export const named = (
   path: string,
   name: string,
@@ -18,7 +16,7 @@ const packageOf = (message: string): string | undefined => /'((?:@[^/']+\/)?[^/'
 const ownerOf = (file: string): string | undefined =>
   /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(`/${file.replaceAll("\\", "/")}`)?.[1]
 
-/** One line for all packages that are not installed and that the code only asks for in certain cases. */
+/** Formats one warning for all conditionally imported packages that are not installed. */
 export const leftOut = (warnings: ReadonlyArray<{ readonly file: string; readonly message: string }>): string => {
   const packages = [...new Set(warnings.map(({ message }) => packageOf(message) ?? message))].sort()
   const owners = [...new Set(warnings.map(({ file }) => ownerOf(file) ?? file))].sort()

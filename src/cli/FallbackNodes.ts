@@ -1,6 +1,4 @@
-/** Where else a cluster can be asked when the node that was named goes away.
- *
- * Boundary: what is asked, and when, is up to the command. */
+/** Finds another node for a long-running command to use when its current node goes away. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -11,7 +9,7 @@ const Addresses = Schema.Array(Schema.Struct({
   metadata: Schema.NullOr(Schema.Struct({ http: Schema.String }))
 }))
 
-/** The other nodes that this one knows. */
+/** Lists the URLs of the other live nodes known to `server`. */
 export const of = (server: URL) =>
   Effect.gen(function*() {
     const value = yield* Client.json(server, { method: "GET", path: "/system/members" }, "2 seconds")
@@ -22,7 +20,7 @@ export const of = (server: URL) =>
     }).filter(({ host }) => host !== server.host)
   }).pipe(Effect.orElseSucceed((): ReadonlyArray<URL> => []))
 
-/** The first one that is ready. */
+/** Returns the first server that is ready. */
 export const ready = (servers: ReadonlyArray<URL>): Effect.Effect<Option.Option<URL>> =>
   Effect.findFirst(servers, isReady)
 

@@ -1,8 +1,7 @@
-/** `function.json`: the settings of a function, in its folder.
+/** Reads and validates the `function.json` in a function's directory. Flags passed to `shoal deploy` override it.
  *
- * Job: JSON as people write it, with comments and commas at the end, becomes settings; what is wrong is named with its line
- * and, for an unknown field, the nearest known one. Nothing of the file is run.
- * Boundary: the bounds of limits and variables are the manifest's; flags of the command win, see `Deploy`. */
+ * Comments and trailing commas are allowed. Errors give the line and column, and suggest the closest match for an
+ * unknown field. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -18,29 +17,29 @@ const Texts = Schema.Union([Schema.String, Schema.Array(Schema.String)])
 
 const fields = {
   $schema: Schema.String,
-  /** instead of the folder's name */
+  /** Defaults to the directory name. */
   name: Manifest.FunctionName,
-  /** the file that the function starts from, relative to the folder */
+  /** The entry point, relative to the directory. */
   main: Schema.String,
   env: Manifest.Environment,
-  /** files with more variables; those of `env` win */
+  /** Env files to load. Variables in `env` take precedence. */
   envFile: Texts,
   limits: Manifest.PartialLimits,
-  /** packages that are not bundled */
+  /** Packages to exclude from the bundle. */
   external: Texts,
-  /** files and patterns that travel with the function, beside those that its code names */
+  /** Paths or globs of assets to deploy in addition to those that the code references. */
   files: Texts
 }
 
 export interface Settings {
   readonly name?: string
-  /** what is to be bundled */
+  /** The file or directory to bundle. */
   readonly path: string
   readonly env: Readonly<Record<string, string>>
   readonly limits: Readonly<Manifest.PartialLimits>
   readonly external: ReadonlyArray<string>
   readonly files: ReadonlyArray<string>
-  /** the files that these settings come from */
+  /** The files that these settings were read from. */
   readonly inputs: ReadonlyArray<string>
 }
 
@@ -50,7 +49,7 @@ interface Value {
   readonly fields: ReadonlyMap<string, Value>
 }
 
-/** What is wrong, and where in the text between brackets. */
+/** A validation error at an offset in the file. */
 class Wrong {
   readonly at: number
   readonly message: string
@@ -65,7 +64,7 @@ const isNode = (value: unknown): value is Node => typeof value === "object" && v
 
 const none: ReadonlyMap<string, Value> = new Map()
 
-/** The data that a literal stands for. */
+/** Converts a literal in the syntax tree to its value. */
 const valueOf = (node: unknown): Value => {
   if (!isNode(node)) throw new Wrong(0, "expected a value")
   const at = node.start
@@ -97,7 +96,7 @@ const valueOf = (node: unknown): Value => {
   return { at, value: Object.fromEntries([...inner].map(([name, { value }]) => [name, value])), fields: inner }
 }
 
-/** Letters to add, remove or change. */
+/** Computes the case-insensitive Levenshtein distance. */
 const distance = (a: string, b: string): number => {
   let row = Array.from({ length: b.length + 1 }, (_, i) => i)
   for (let i = 1; i <= a.length; i++) {
@@ -150,10 +149,10 @@ const check = (root: Value): typeof Fields.Type => {
   return Result.getOrThrow(Schema.decodeUnknownResult(Fields)(root.value))
 }
 
-/** The fields of a text; throws what is wrong with it. */
+/** Parses and validates the file's contents. Throws if they are invalid. */
 const parse = (text: string, { parseSync }: typeof Utilities): typeof Fields.Type => {
   if (text.trim() === "") throw new Wrong(0, "expected an object: { \"name\": ... }")
-  // JSON is an expression; in brackets an object is one too
+  // The parentheses make the object parse as an expression rather than a block.
   const { errors: [error], program } = parseSync("function.js", `(${text}\n)`)
   if (error !== undefined) throw new Wrong(error.labels[0]?.start ?? 1, error.message)
   const [statement, ...others] = program.body
@@ -164,7 +163,7 @@ const parse = (text: string, { parseSync }: typeof Utilities): typeof Fields.Typ
   return check(valueOf(expression.type === "ParenthesizedExpression" ? expression["expression"] : expression))
 }
 
-/** `line:column` of a place in the text between brackets. */
+/** Converts an offset to `line:column`. */
 const placeOf = (text: string, at: number): string => {
   const before = text.slice(0, Math.max(at - 1, 0)).split(/\r\n|\r|\n/)
   return `${before.length}:${(before.at(-1)?.length ?? 0) + 1}`
@@ -173,7 +172,8 @@ const placeOf = (text: string, at: number): string => {
 const list = (value: string | ReadonlyArray<string> = []): ReadonlyArray<string> =>
   typeof value === "string" ? [value] : value
 
-/** The folder whose settings count: one that was named, or that of a file that is called after its folder. */
+/** Finds the directory whose `function.json` applies: the path itself, or the parent of an index, handler or main
+ * file. */
 const folderOf = (path: string): Promise<string | undefined> =>
   stat(path).then(
     (found) =>
@@ -181,7 +181,7 @@ const folderOf = (path: string): Promise<string | undefined> =>
     () => undefined
   )
 
-/** The settings of a function, those that its folder has and defaults. */
+/** Reads a function's settings, or returns the defaults if it has no `function.json`. */
 export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
   const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], inputs: [] }
   const folder = yield* Effect.promise(() => folderOf(path))

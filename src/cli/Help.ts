@@ -1,7 +1,4 @@
-/** The help of a command as text. PURE.
- *
- * Boundary: lays out what `Root` declares, in lines that fit the terminal; `Cli` hands it over. Names of flags stand in one
- * column, and one that is too long for it has its text below. */
+/** Lays out a command's help in two columns, wrapped to the terminal width. PURE. */
 import * as Option from "effect/Option"
 import * as Table from "./Table.ts"
 
@@ -10,7 +7,7 @@ interface Named {
   readonly description: Option.Option<string>
 }
 
-/** What is used of the parser's own description. */
+/** The subset of the parser's help document that is rendered. */
 export interface Doc {
   readonly description: string
   readonly usage: string
@@ -24,13 +21,13 @@ export interface Doc {
 
 type Row = readonly [name: string, text: string]
 
-/** A name may take this much of a line; the text begins two columns behind the longest. */
+/** Names longer than this get their description on the next line. */
 const widestName = 24
 const widest = 100
 
 const textOf = (description: Option.Option<string>): string => Option.getOrElse(description, () => "")
 
-/** The name of a variable stays with its `env`. */
+/** Wraps text without breaking the line after `default:` or `env:`. */
 const wrap = (text: string, width: number): ReadonlyArray<string> =>
   Table.wrap(text.replace(/\b(default|env): (?=\S)/g, "$1:\u00a0"), width).map((line) => line.replaceAll("\u00a0", " "))
 
@@ -44,7 +41,7 @@ const list = (rows: ReadonlyArray<Row>, width: number): ReadonlyArray<string> =>
   })
 }
 
-/** A command without a description is not listed. `isRoot`: of the program itself, which also names what every command has. */
+/** Hides commands that have no description. `isRoot` adds the global flags. */
 export const render = (doc: Doc, style: Table.Style & { readonly isRoot: boolean }): string => {
   const width = Math.min(style.width ?? widest, widest)
   const section = (title: string, lines: ReadonlyArray<string>): ReadonlyArray<string> =>

@@ -1,7 +1,5 @@
-/** The keys of a cluster as they are given on the command line: as text, in a variable, or in a file.
- *
- * Boundary: `KeySettings` reads and judges. The arguments of a process are
- * visible to every user of the machine, which is why there are a variable and a file. */
+/** The --key and --key-file flags. Process arguments are visible to all local users, so a file or environment
+ * variable is safer. */
 import * as Effect from "effect/Effect"
 import * as KeySettings from "../config/KeySettings.ts"
 import type * as ClusterKey from "../membership/ClusterKey.ts"
@@ -27,13 +25,13 @@ export interface Flags {
   readonly keyFile: string | undefined
 }
 
-/** All keys given, the one to use first. */
+/** Returns all configured keys, primary first. */
 export const read = (
   ...given: Parameters<typeof KeySettings.read>
 ): Effect.Effect<ReadonlyArray<ClusterKey.Secret>, UsageError | CommandError> =>
   Effect.mapError(KeySettings.read(...given), fromSettings)
 
-/** `from`: the flag or variable that names the file. */
+/** Reads a key file. `from` is the flag or variable to mention in errors. */
 export const readText = (path: string, from: string): Effect.Effect<string, UsageError | CommandError> =>
   Effect.mapError(KeySettings.readText(path, from), fromSettings)
 

@@ -1,6 +1,4 @@
-/** What of a cluster key a client command needs: its token, its fingerprint, and wrapping a new key with it.
- *
- * Boundary: the one file of the command line that touches cryptography; loaded only when there is a key. */
+/** Cryptographic operations on cluster keys for client commands. Loaded only when a command uses a key. */
 import * as Effect from "effect/Effect"
 import { Cipher } from "../membership/Cipher.ts"
 import * as ClusterKey from "../membership/ClusterKey.ts"
@@ -9,7 +7,7 @@ import * as KeyOption from "./KeyOption.ts"
 
 type Env = Readonly<Record<string, string | undefined>>
 
-/** The token of the first key given; undefined without one. */
+/** Derives the admin token from the primary key, if one was given. */
 export const tokenOf = Effect.fn("KeyToken.tokenOf")(function*(flags: KeyOption.Flags, env: Env) {
   const [first] = yield* KeyOption.read(flags, env)
   if (first === undefined) return undefined
@@ -24,7 +22,8 @@ export const generate = (bytes: number): Effect.Effect<string> =>
     Effect.provide(NodeCipher.layer)
   )
 
-/** The body that installs a key: in clear for a node on this machine that knows no key of ours, else wrapped. */
+/** Builds the request body that installs a key. The new key is encrypted with the current one, unless the command
+ * was given none. */
 export const installBody = Effect.fn("KeyToken.installBody")(function*(
   secret: ClusterKey.Secret,
   flags: KeyOption.Flags,

@@ -1,6 +1,4 @@
-/** Adds the names of deployed functions to the error of a command that named another one.
- *
- * Boundary: asks the same node; when that does not answer, the error stays as it was. */
+/** Adds the list of deployed functions to a "not found" error. If the lookup fails, the error is left unchanged. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Client from "./Client.ts"

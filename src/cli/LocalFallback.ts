@@ -1,6 +1,5 @@
-/** Finds another node on this machine when the one at the usual address has ended, as after `kill -9` of the first of `shoal dev`.
- *
- * Boundary: only names it. Which cluster a command speaks to is said by a person. */
+/** Looks for another local node when the default address refuses connections, for example after a `shoal dev` node
+ * is killed. The node is only suggested, never used automatically, because it may belong to a different cluster. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { NodeHttp } from "../os/NodeHttp.ts"
@@ -19,6 +18,6 @@ const isReady = (url: string): Effect.Effect<boolean> =>
     asked.on("timeout", () => asked.destroy()).on("error", () => resume(Effect.succeed(false)))
   })
 
-/** The first node that is ready on one of these ports. */
+/** Returns the URL of the first ready node on one of these ports. */
 export const find = (ports: ReadonlyArray<number>): Effect.Effect<string | undefined> =>
   Effect.map(Effect.findFirst(ports.map((port) => `http://127.0.0.1:${port}`), isReady), Option.getOrUndefined)

@@ -1,6 +1,4 @@
-/** Reads the log of a cluster from a node, and goes on with another one when that ends.
- *
- * Boundary: brings each event once, decoded and as it came; what becomes of it is up to the command. */
+/** Streams the cluster's logs from one node. When following, fails over to another node and drops duplicate lines. */
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -13,24 +11,24 @@ import { CommandError } from "./Failure.ts"
 import * as FallbackNodes from "./FallbackNodes.ts"
 
 export interface Options {
-  /** The node to begin with. */
+  /** The node to connect to first. */
   readonly server: URL
-  /** `follow` makes it endless. */
+  /** Query parameters for `/system/logs`. With `follow`, the stream stays open. */
   readonly query: Readonly<Record<string, string>>
   readonly onEvent: (event: Event.Event, json: string) => Effect.Effect<void, CommandError>
-  /** A node that sends nothing for so long is gone, though its connection stands; default 40 seconds. */
+  /** How long a connection may be idle before the node is considered gone. Defaults to 40 seconds. */
   readonly silence?: Duration.Input | undefined
-  /** The log goes on through another node. */
+  /** Called before reconnecting, with the node that will be used. */
   readonly onMove: (server: URL) => Effect.Effect<void>
 }
 
-/** Events that another node may send once more. */
+/** Number of recent lines to remember for deduplication after a failover. */
 const remembered = 5000
 const overlapMs = 5000
 const longestLine = 4 * 1024 * 1024
 
 const decode = Schema.decodeOption(Schema.fromJsonString(Event.Event))
-/** Calls `use` for every whole line of some bytes; what is left waits for more. */
+/** Creates a function that splits chunks into lines, buffering any incomplete line. */
 const splitter = () => {
   const decoder = new TextDecoder()
   let rest = ""
@@ -41,12 +39,11 @@ const splitter = () => {
   }
 }
 
-/** Nodes send an empty line every 15 seconds. */
+/** Nodes send an empty line every 15 seconds as a heartbeat. */
 const usualSilence = "40 seconds"
-/** Between the end of a log and the next attempt. */
 const pause = "500 millis"
 
-/** Fails when nothing has arrived for that long since the last time. */
+/** Creates a watchdog that fails if no data arrives during a whole `silence` interval. */
 const watch = (server: URL, silence: Duration.Input) => {
   let isSilent = true
   const look = Effect.suspend(() => {
@@ -62,12 +59,12 @@ const watch = (server: URL, silence: Duration.Input) => {
   return { arrived, ended: Effect.forever(Effect.andThen(Effect.sleep(silence), look)) }
 }
 
-/** The log through one node, until that ends it. */
+/** Streams logs from a single node until the response ends. */
 const once = (
   server: URL,
   { path, silence, use }: {
     readonly path: string
-    /** Undefined: the answer has an end. */
+    /** The idle timeout, or undefined when not following. */
     readonly silence: Duration.Input | undefined
     readonly use: (json: string) => Effect.Effect<void, CommandError>
   }
@@ -90,13 +87,13 @@ const once = (
     return yield* silence === undefined ? all : Effect.raceFirst(all, ended)
   })
 
-/** Passes each event on once, and remembers where another node has to continue. */
+/** Deduplicates events and tracks the timestamp to resume from. */
 const follower = ({ onEvent, query }: Options) => {
   const seen = new Set<string>()
   let last: number | undefined
   const use = (json: string) => {
     const event = Option.getOrUndefined(decode(json))
-    // A newer node may tell what this program does not know.
+    // Skip unknown events, which a newer node may send.
     if (event === undefined || seen.has(json)) return Effect.void
     if (event.event === "line") {
       last = Math.max(last ?? 0, Date.parse(event.at))
@@ -140,5 +137,5 @@ export const read = (options: Options): Effect.Effect<void, CommandError> =>
     }
   })
 
-/** Whether another node would say the same. */
+/** Whether the error is permanent, so that failing over would not help. */
 const isFinal = ({ answer, retryable }: CommandError): boolean => answer !== undefined && retryable !== true

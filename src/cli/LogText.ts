@@ -1,6 +1,5 @@
-/** Events of the cluster's log as people read them. PURE.
- *
- * Boundary: functions write what they like; control characters, colours among them, never reach the terminal. */
+/** Formats log events for the terminal. Function output is untrusted, so control characters are never passed
+ * through. PURE. */
 import type * as Event from "../telemetry/logs/Event.ts"
 import * as Table from "./Table.ts"
 
@@ -8,13 +7,13 @@ const colors: Readonly<Record<string, Table.Color>> = { error: "red", warn: "yel
 
 const painting = /\u001b\[[0-9;]*m/g
 
-/** One line without anything that moves a cursor or changes a colour. */
+/** Strips color codes and replaces other control characters. */
 export const clean = (text: string): string => Table.clean(text.replaceAll(painting, "").replaceAll("\t", "    "))
 
 const fieldsOf = (fields: Readonly<Record<string, string>>): string =>
   Object.entries(fields).map(([key, value]) => ` ${key}=${value}`).join("")
 
-/** One event, in as many lines as its text has. With `named` each line names its function. */
+/** Prefixes each line of an event with the time and node, and with the function name if `named` is set. */
 export const render = (event: Event.Event, { named, ...style }: Table.Style & { readonly named: boolean }): string => {
   const { at, node } = event
   const time = Table.paint(`${at.slice(0, 10)} ${at.slice(11, 23)}Z`, "dim", style)

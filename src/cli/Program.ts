@@ -1,10 +1,8 @@
-/** Runs one command to its end: arguments in, one line on stderr and an exit code out; with --json also an object on
- * stdout, whatever went wrong.
+/** Runs a command in this process: provides the `Session`, handles signals, reports errors and exits.
  *
- * Exit codes: 0 done, also when a serving command was asked to end; 1 failed; 2 wrong usage. The first SIGINT, SIGTERM or
- * SIGHUP (or, below npm, the end of the parent) interrupts the command, which leaves in its finalizers, however long the
- * calls in progress take; the second ends the process at once.
- * Boundary: the only file of the command line that touches `process`. */
+ * The exit code is 0 on success or graceful shutdown, 1 on failure and 2 on invalid usage. The first SIGINT,
+ * SIGTERM or SIGHUP interrupts the command and waits for its finalizers, as does the parent's exit when run by npm.
+ * A second signal exits immediately. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
@@ -27,13 +25,13 @@ export interface Options {
   readonly loadBundler: () => Promise<BundlerModule>
 }
 
-/** npm and a terminal may both pass on one Ctrl-C: what comes this soon after the first signal is the same one. */
+/** npm and the terminal may both forward the same Ctrl-C, so signals this close together count as one. */
 const sameSignalMillis = 250
 
 export const run = (options: Options): void => {
-  process.on("SIGUSR1", () => {}) // Log rotation sends it, and Node would open its debugger.
+  process.on("SIGUSR1", () => {}) // Log rotation tools send this signal, which would start Node's debugger.
   const state = { serving: false, signals: 0, firstAt: 0 }
-  const launch = process.env[LaunchInfo.variable] // the node takes it away
+  const launch = process.env[LaunchInfo.variable] // Read it before the node unsets it.
   const interactive = process.stdout.isTTY
   const color = interactive && (process.env.NO_COLOR ?? "") === "" && process.env.TERM !== "dumb"
   const session: Session["Service"] = {
@@ -65,7 +63,7 @@ export const run = (options: Options): void => {
     abandon: Effect.sync(() => process.exit(1)),
     parentGone
   }
-  /** A reader that has seen enough (`shoal members | head -1`) is no failure; a node serves on without one. */
+  /** A closed pipe (`shoal members | head -1`) is not an error: client commands exit quietly and nodes keep running. */
   const onBrokenPipe = (error: NodeJS.ErrnoException): void => {
     if (!state.serving && (error.code === "EPIPE" || error.code === "EIO")) process.exit(0)
   }
@@ -82,7 +80,7 @@ export const run = (options: Options): void => {
     Effect.provideService(Session, session),
     Effect.provideService(References.LogToStderr, true)
   ))
-  const keepAlive = Effect.runFork(Effect.forever(Effect.sleep("1 day"))) // a waiting fiber alone does not keep the process
+  const keepAlive = Effect.runFork(Effect.forever(Effect.sleep("1 day"))) // A suspended fiber does not keep the process alive.
   const onSignal = () => {
     const now = performance.now()
     if (state.signals > 0 && now - state.firstAt < sameSignalMillis) return
@@ -93,7 +91,7 @@ export const run = (options: Options): void => {
   }
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, onSignal)
   if (process.env["npm_lifecycle_event"] !== undefined) {
-    // A service manager sends its signal to the parent, too: the end of that is no second one.
+    // A service manager signals the parent too, so the parent's exit must not count as a second signal.
     const left = Effect.sync(() => state.signals === 0 ? onSignal() : undefined)
     Effect.runFork(Effect.andThen(orphaned(process.ppid), left))
   }
@@ -109,7 +107,7 @@ export const run = (options: Options): void => {
   })
 }
 
-/** A node starts without the parser of all commands where its flags allow it. */
+/** Skips loading the full parser for a simple `shoal up`, so that nodes start faster. */
 const commandOf = (options: RunOptions) => {
   const flags = UpArguments.read(options.args)
   return flags === undefined
@@ -117,7 +115,7 @@ const commandOf = (options: RunOptions) => {
     : Effect.flatMap(Effect.promise(() => import("./commands/Up.ts")), ({ up }) => up(flags))
 }
 
-/** Not every user of a machine has a home folder: containers run as users without a name. */
+/** `homedir` throws for users without a passwd entry, which are common in containers. */
 const homeOf = (): string | undefined => {
   try {
     return homedir() || undefined
@@ -126,7 +124,7 @@ const homeOf = (): string | undefined => {
   }
 }
 
-/** What the end of a command means to the caller of the process. */
+/** Maps a command's outcome to an exit code and a message for stderr. */
 export const conclude = (
   exit: Exit.Exit<void, unknown>,
   state: { readonly serving: boolean; readonly signals: number }
@@ -140,7 +138,7 @@ export const conclude = (
   return { code: 1, line: `shoal: internal error; this is a bug in Shoal\n${Cause.pretty(exit.cause)}` }
 }
 
-/** What went wrong, unless it is a defect. */
+/** Extracts the user-facing error, if any. Bugs yield undefined. */
 const expectedOf = (exit: Exit.Exit<void, unknown>): UsageError | CommandError | undefined => {
   if (exit._tag === "Success") return undefined
   const error = exit.cause.reasons.find(Cause.isFailReason)?.error
@@ -158,10 +156,10 @@ const expectedOf = (exit: Exit.Exit<void, unknown>): UsageError | CommandError |
     : undefined
 }
 
-/** Commands that print one object per line, each with its `event`. */
+/** Commands whose --json output is one event per line. */
 const streams = new Set(["up", "agent", "dev", "logs"])
 
-/** What went wrong, for programs; nothing when the command has printed it itself. */
+/** Formats a failure for --json, unless the command has already printed it. */
 const asJson = (exit: Exit.Exit<void, unknown>, args: ReadonlyArray<string>): string => {
   const error = expectedOf(exit)
   if (error?._tag === "CommandError" && error.printed === true) return ""
@@ -184,7 +182,7 @@ const endNow = (line: string): never => {
   return process.exit(1)
 }
 
-/** npm starts a command through a shell and passes a SIGTERM only to that shell, which ends without passing it on. */
+/** Waits for the parent to exit. npm runs commands in a shell, which exits on SIGTERM without forwarding the signal. */
 const orphaned = (parent: number): Effect.Effect<void> =>
   Effect.suspend(() => process.ppid === parent ? Effect.sleep("500 millis") : Effect.void).pipe(
     Effect.repeat({ until: () => process.ppid !== parent })

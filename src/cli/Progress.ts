@@ -1,6 +1,4 @@
-/** Tells a person at a terminal what is being waited for, once that takes longer than a moment.
- *
- * Boundary: one line that is drawn again and taken away at the end; pipes, files and --json see nothing of it. */
+/** Shows a temporary progress line during slow operations, but only when stdout is a terminal. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

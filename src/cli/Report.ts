@@ -1,7 +1,4 @@
-/** What the administration of a node answers, and how people read it. PURE.
- *
- * Boundary: the shapes of `members` and `status` are stable, `--json` hands them on untouched. Readers here take what they
- * know and ignore the rest, so that a newer node can be read by an older command line. */
+/** Formats the output of `shoal members`, `shoal status` and `shoal functions`. PURE. */
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -13,7 +10,7 @@ export const Member = Schema.Struct({
   status: Schema.String,
   role: Schema.NullOr(Schema.String).pipe(Schema.optional),
   incarnation: Schema.Finite,
-  /** Milliseconds since 1970, or the same as ISO 8601. */
+  /** Epoch milliseconds or an ISO 8601 timestamp. */
   startedAt: Schema.Union([Schema.Finite, Schema.String]),
   release: Schema.NullOr(Schema.String).pipe(Schema.optional),
   metadata: Schema.optional(Schema.Unknown)
@@ -35,9 +32,9 @@ export const Status = Schema.Struct({
   replication: Schema.optional(
     Schema.Struct({ target: Schema.Finite, underReplicated: Schema.Finite, unavailable: Schema.Finite })
   ),
-  /** functions that are released in steps; always null before release 0.2 */
+  /** Active rollouts by function name. Always null before 0.2.0. */
   rollout: Schema.optional(Schema.NullOr(Schema.Record(Schema.String, Schema.Struct({ share: Schema.Finite })))),
-  /** The node takes part in releases of Shoal. */
+  /** Whether upgrades are enabled on the node. */
   releases: Schema.optional(Schema.Boolean)
 })
 export type Status = typeof Status.Type
@@ -108,7 +105,7 @@ export const functions = (list: ReadonlyArray<Function>, style: Table.Style): st
 
 export const shortVersion = (version: string): string => version.slice(0, 12)
 
-/** `2026-01-31 12:00:00Z`: seconds are enough to tell who is older among people. */
+/** Formats a timestamp as `2026-01-31 12:00:00Z`. */
 export const time = (value: number | string): string =>
   Option.match(DateTime.make(value), {
     onNone: () => "-",
@@ -117,7 +114,7 @@ export const time = (value: number | string): string =>
 
 export const isGone = (status: string): boolean => status !== "alive" && status !== "suspect"
 
-/** The role of one that is there. */
+/** Shows a role only for active members. */
 export const roleCell = ({ role, status }: Pick<Member, "role" | "status">): Table.Cell => {
   return isGone(status) || role === undefined || role === null ? "-" : { text: role, color: roleColor(role) }
 }
@@ -138,6 +135,6 @@ export const statusColor = (name: string): Table.Color => {
   }
 }
 
-/** Plain order of names, but with n10 behind n9. */
+/** Sorts members in natural order, so that n10 follows n9. */
 const byId = (list: ReadonlyArray<Member>): ReadonlyArray<Member> =>
   [...list].sort((a, b) => a.id.localeCompare(b.id, "en", { numeric: true }))

@@ -1,13 +1,11 @@
-/** One run of the command line: what a command may know of the process it runs in, as a service.
- *
- * Boundary: no command touches `process` itself, so that a test can give them another one. */
+/** Gives commands access to the process (I/O, environment and lifecycle) as a service that tests can replace. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type { Readable } from "node:stream"
 import type { UpConfig } from "../config/NodeSettings.ts"
 import type { Sent } from "./Upload.ts"
 
-/** The addresses of a node that accepts requests. */
+/** The name and bound addresses of a running node. */
 export interface Ready {
   readonly name: string
   readonly gossip: string
@@ -16,10 +14,10 @@ export interface Ready {
   readonly data: string
 }
 
-/** What of `src/node/Node.ts` is used here. It is loaded only by `shoal up`. */
+/** The node implementation, which only `shoal up` loads. */
 export interface NodeModule {
-  /** Runs until interrupted, leaving in its finalizers; a failure says why there is no node. `onReady` is called when it takes calls,
-   * `onListening` as soon as its addresses are known. */
+  /** Runs a node until interrupted, then leaves the cluster. Calls `onListening` once its ports are bound and
+   * `onReady` once it accepts calls. */
   readonly run: (
     config: UpConfig & { readonly program: { readonly version: string; readonly entry: string } },
     onReady: (info: Ready) => void,
@@ -27,37 +25,37 @@ export interface NodeModule {
   ) => Effect.Effect<void, { readonly reason: string; readonly message: string }>
 }
 
-/** A function as it is deployed. */
+/** The bundler's output for one function. */
 export interface Bundled extends Sent {
-  /** Packages that were not found and may not be needed. */
+  /** Warnings about optional packages that are not installed. */
   readonly warnings?: ReadonlyArray<{ readonly file: string; readonly message: string }>
-  /** The file the bundle starts from; places in the source are relative to its folder. */
+  /** The entry point. Source locations are relative to its directory. */
   readonly entry?: string
-  /** Every file that was read for it. */
+  /** Every file that the bundler read. */
   readonly inputs?: ReadonlyArray<string>
 }
 
-/** What of `src/bundler/Bundler.ts` is used here. It is loaded only to deploy. */
+/** The bundler, which is loaded only when deploying. */
 export interface BundlerModule {
-  /** A failure names file, line and column; `external` are packages to leave out, `files` what travels along. */
+  /** Bundles a function without the `external` packages and with `files` as assets. Errors give the file, line and
+   * column. */
   readonly bundle: (
     path: string,
     options?: { readonly external?: ReadonlyArray<string>; readonly files?: ReadonlyArray<string> }
   ) => Effect.Effect<Bundled, { readonly message: string }>
-  /** The name of a function that is given none. */
+  /** Derives the default function name from a path. */
   readonly nameOf: (path: string) => string
 }
 
 export class Session extends Context.Service<Session, {
   readonly version: string
   readonly pid: number
-  /** The file this program was started from: `shoal dev` starts its nodes from it. */
+  /** The CLI's entry point, which `shoal dev` uses to start nodes. */
   readonly entry: string
   readonly env: Readonly<Record<string, string | undefined>>
-  /** Takes secrets out of the environment and, when one was among the arguments, hides those from process lists. */
+  /** Unsets secret environment variables. If `inArguments` is set, also hides the arguments from process lists. */
   readonly forget: (variables: ReadonlyArray<string>, inArguments: boolean) => Effect.Effect<void>
   readonly hostname: string
-  /** The user's home folder, where there is one. */
   readonly home: string | undefined
   readonly terminal: {
     readonly interactive: boolean
@@ -65,19 +63,18 @@ export class Session extends Context.Service<Session, {
     readonly columns: () => number
     readonly rows: () => number
   }
-  /** Stdin. */
+  /** Returns stdin. */
   readonly input: () => Readable
-  /** To stdout, done when it is taken. */
+  /** Writes to stdout and waits for the write to complete. */
   readonly print: (text: string | Uint8Array) => Effect.Effect<void>
-  /** To stderr. */
+  /** Writes to stderr. */
   readonly complain: (text: string) => Effect.Effect<void>
-  /** For a node with this folder. */
   readonly loadNode: (dataDir: string) => Effect.Effect<NodeModule>
   readonly loadBundler: Effect.Effect<BundlerModule>
-  /** From here on a signal is the usual way to end: exit 0. */
+  /** Marks the command as long-running, so that stopping it with a signal exits with 0. */
   readonly serving: Effect.Effect<void>
-  /** Ends the process at once. */
+  /** Exits immediately, skipping finalizers. */
   readonly abandon: Effect.Effect<void>
-  /** Done when the process at the other end of stdin is gone. */
+  /** Completes when stdin closes, which means that the parent process has exited. */
   readonly parentGone: Effect.Effect<void>
 }>()("shoal/cli/Session") {}

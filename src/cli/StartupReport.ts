@@ -1,45 +1,43 @@
-/** The start of a version before it became live, as a node reports it, and as text for people. PURE.
- *
- * Boundary: the shapes are those of the administration's answers to a deploy. A node of release 0.1.0
- * reports no starts, so everything about them is optional. */
+/** Decodes and formats the result of the startup check that runs before a version goes live. 0.1.0 nodes do not
+ * report one. PURE. */
 import type * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 
-/** The start of a version that is live now. */
+/** A successful startup check. */
 export const Started = Schema.Struct({ node: Schema.String, tookMs: Schema.Finite })
 export type Started = typeof Started.Type
 
 const Place = Schema.Struct({ file: Schema.String, line: Schema.Finite, column: Schema.Finite })
 export type Place = typeof Place.Type
 
-/** Why a version did not start; nothing of it is live. */
+/** A failed startup check. The version was not deployed. */
 export const Failed = Schema.Struct({
   reason: Schema.Literal("start-failed"),
   name: Schema.String,
   version: Schema.String,
   node: Schema.String,
-  /** What happened, without the stack. */
+  /** The error message, without a stack trace. */
   error: Schema.String,
   source: Schema.NullOr(Place),
   remedy: Schema.NullOr(Schema.String),
-  /** The last lines it wrote. */
+  /** The function's last lines of output. */
   lines: Schema.Array(Schema.String),
-  /** The version that serves, if there is one. */
+  /** The version that is still live, if any. */
   serving: Schema.NullOr(Schema.String)
 })
 export type Failed = typeof Failed.Type
 
-/** The verdict in a node's error, if that is about a start. */
+/** Decodes an error response as a failed startup check, if it is one. */
 export const failed = (answer: unknown): Option.Option<Failed> => Schema.decodeUnknownOption(Failed)(answer)
 
-/** `43 ms`, `1.2 s`. */
+/** Formats a duration as `43 ms` or `1.2 s`. */
 export const duration = (millis: number): string =>
   millis < 1000 ? `${Math.round(millis)} ms` : `${(millis / 1000).toFixed(1)} s`
 
-/** Lines that a reader takes in; the whole is in --json and in the log of the node. */
+/** Maximum lines of function output to print. The rest is available with --json and in the node's log. */
 const shownLines = 10
 
-/** The line of the place in at most `width` columns, with a mark under the column; `text` is that of the file. */
+/** Extracts the offending line from the source `text`, cropped to `width`, with a caret under the column. */
 export const excerpt = ({ column, line }: Place, text: string, width = 100): ReadonlyArray<string> => {
   const code = text.split(/\r?\n/)[line - 1]
   if (code === undefined || code.trim() === "") return []
@@ -47,14 +45,13 @@ export const excerpt = ({ column, line }: Place, text: string, width = 100): Rea
   const room = Math.max(20, width - number.length)
   const indent = code.length - code.trimStart().length
   const at = Math.max(indent, column - 1)
-  // What is before the place says more than what is behind it.
+  // Show more context before the error than after it.
   const from = Math.max(indent, Math.min(at - Math.floor(room * 0.7), code.length - room))
   const shown = code.slice(from, from + room).replaceAll("\t", " ")
   return [`${number}${shown}`, `${" ".repeat(number.length + at - from)}^`]
 }
 
-/** What went wrong, line by line; `code` is the excerpt of the source, if it is at hand. `isHeard`: what the function writes
- * is shown anyway. */
+/** Formats a failure with its source excerpt. Omits the function's output if the caller already displays it. */
 export const describe = (start: Failed, code: ReadonlyArray<string>, isHeard = false): ReadonlyArray<string> => {
   const { error, lines, name, node, remedy, serving, source } = start
   const [first = "", ...more] = error.split("\n")

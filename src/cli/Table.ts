@@ -1,7 +1,5 @@
-/** Rows of text in columns, for terminals. PURE.
- *
- * Boundary: knows nothing of what is shown. A cell may carry a colour, which is used only when colours are on; widths are
- * counted without it. Control characters in cells are shown as `?`, so that a member's name cannot move the cursor. */
+/** Renders tables for the terminal. Control characters become `?`, so that untrusted text cannot inject escape
+ * sequences. PURE. */
 
 export type Color = "green" | "yellow" | "red" | "cyan" | "dim" | "bold"
 
@@ -9,7 +7,7 @@ export type Cell = string | { readonly text: string; readonly color: Color | und
 
 export interface Style {
   readonly color: boolean
-  /** Lines are cut at this width; undefined: never. */
+  /** Truncates lines to this many columns, if set. */
   readonly width?: number | undefined
 }
 
@@ -18,11 +16,11 @@ const codes: Record<Color, number> = { green: 32, yellow: 33, red: 31, cyan: 36,
 export const paint = (text: string, color: Color | undefined, style: Style): string =>
   style.color && color !== undefined && text !== "" ? `\u001b[${codes[color]}m${text}\u001b[0m` : text
 
-/** Of the last column, which is cut first, this much is to be seen. */
+/** Minimum visible width of the last column. */
 const leastLast = 8
 
-/** A head line and one line per row; the last column is not padded. What is too wide loses the columns of the titles in
- * `dispensable`, the first first, before it is cut. */
+/** Renders a header and rows. If the table is too wide, drops the `dispensable` columns in order before truncating
+ * lines. */
 export const render = (
   head: ReadonlyArray<string>,
   rows: ReadonlyArray<ReadonlyArray<Cell>>,
@@ -64,7 +62,7 @@ const textOf = (cell: Cell | undefined): string =>
 const colorOf = (cell: Cell | undefined): Color | undefined =>
   cell === undefined || typeof cell === "string" ? undefined : cell.color
 
-/** Words in lines of at most `width`. */
+/** Word-wraps text to `width` columns. */
 export const wrap = (text: string, width: number): ReadonlyArray<string> => {
   const lines = [""]
   for (const word of text.split(" ")) {

@@ -1,8 +1,5 @@
-/** The flags of `shoal up` in their plain form.
- *
- * The parser of the whole command line takes a good part of a start to load. A node is mostly started with flags that
- * need none of it.
- * Boundary: whatever is not plain, such as help, an unknown flag or a missing value, is left to `Root`. */
+/** A fast parser for simple `shoal up` command lines, since loading the full parser slows node startup noticeably.
+ * Anything unusual, such as --help, an unknown flag or a missing value, falls back to `Root`. */
 import { type Setting, settings } from "../config/NodeSettings.ts"
 import type { UpFlags } from "./commands/Up.ts"
 import * as KeyOption from "./KeyOption.ts"
@@ -20,7 +17,7 @@ const valued = new Map<string, { readonly key: string; readonly isRepeated: bool
 
 const repeated = [...valued.values()].filter(({ isRepeated }) => isRepeated)
 
-/** Undefined where the whole parser has to judge. */
+/** Returns undefined if the full parser is needed. */
 export const read = ([command, ...args]: ReadonlyArray<string>): UpFlags | undefined => {
   if (command !== "up") return undefined
   const on = new Set<string>()

@@ -1,8 +1,7 @@
-/** Sends the files of a function to the cluster, before the deploy that needs them.
+/** Uploads a function's assets before a deploy, sending only the parts that the cluster lacks.
  *
- * Job: asks which parts are missing and sends only those, a few at a time.
- * Boundary: what the parts are is decided by the bundler. A node of release 0.1.0 takes none: then a function that can do
- * without its files is deployed without, with a warning, and any other is refused. */
+ * 0.1.0 nodes do not support assets. On those, optional assets are skipped with a warning, and required assets fail
+ * the deploy. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -12,21 +11,20 @@ import * as Inspect from "./commands/Inspect.ts"
 import { CommandError } from "./Failure.ts"
 import { Session } from "./Session.ts"
 
-/** Parts sent at once. */
 const breadth = 4
 const patience = "60 seconds"
 
-/** A function as it is sent. */
+/** A function's code and assets, ready to upload. */
 export interface Sent {
   readonly code: Uint8Array
-  /** The files that travel with it. */
+  /** The function's assets, if any. */
   readonly parcel?: Parcel | undefined
-  /** The function does not work without them. */
+  /** Whether the function requires its assets in order to run. */
   readonly isNeeded?: boolean | undefined
 }
 
 export interface Parcel {
-  /** Takes the place of the code. */
+  /** The asset index, which is deployed in place of the code. */
   readonly index: Uint8Array
   readonly parts: ReadonlyMap<string, Uint8Array>
   readonly files: number
@@ -38,7 +36,7 @@ const Refused = Schema.Struct({ message: Schema.String })
 
 const noRoute = "this node's version of Shoal does not support function assets; upgrade it and deploy again"
 
-/** Why the cluster takes no files; undefined if it does. */
+/** Returns the reason if the cluster does not accept assets. */
 const refusal = (reply: Client.Reply): string | undefined => {
   if (reply.status === 404) return noRoute
   if (reply.status !== 409) return undefined
@@ -51,7 +49,7 @@ const send = (server: URL, digest: string, body: Uint8Array) => {
   return Effect.flatMap(Client.call(server, request, patience), (reply) => Client.accepted(server, request, reply))
 }
 
-/** The bytes to deploy, when the cluster has all that they need. */
+/** Uploads any missing parts and returns the bytes to send in the deploy request. */
 export const upload = Effect.fn("Upload.upload")(function*(server: URL, { code, isNeeded, parcel }: Sent) {
   if (parcel === undefined) return code
   const request = {

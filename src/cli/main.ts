@@ -1,5 +1,6 @@
 #!/usr/bin/env node
-/** The entry of the command line. It may import nothing at its head: an old Node must reach the line that says so. */
+/** The CLI's entry point. It has no static imports, so that the version check runs even on an unsupported Node
+ * version. */
 const [major = 0, minor = 0] = process.versions.node.split(".").map(Number)
 if (major < 22 || (major === 22 && minor < 19)) {
   process.stderr.write(
@@ -12,7 +13,7 @@ process.getBuiltinModule("node:module").enableCompileCache()
 const { fileURLToPath } = process.getBuiltinModule("node:url")
 const args = process.argv.slice(2)
 const isNode = args[0] === "up" && !args.includes("--help")
-// It loads beside all that follows.
+// Start the gateway thread early so that it loads in parallel with the main thread.
 const gateway = isNode ? (await import("../gateway/GatewayWorker.ts")).start() : undefined
 const { run } = await import("./Program.ts")
 run({

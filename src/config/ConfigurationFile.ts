@@ -1,6 +1,4 @@
-/** The configuration file of a node: settings by the names of their flags, as JSON.
- *
- * Boundary: `NodeSettings` says what is allowed in it. */
+/** Reads a node's JSON configuration file, whose keys are flag names. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { readFile } from "node:fs/promises"
@@ -9,7 +7,7 @@ import * as TextFile from "../os/TextFile.ts"
 import * as NodeSettings from "./NodeSettings.ts"
 import { SettingsError } from "./SettingsError.ts"
 
-/** No path, no file. */
+/** Returns undefined if no path is given. */
 export const read = (path: string | undefined): Effect.Effect<NodeSettings.File | undefined, SettingsError> =>
   Effect.gen(function*() {
     if (path === undefined || path === "") return undefined

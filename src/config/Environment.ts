@@ -1,5 +1,5 @@
-/** The settings of a node from the variables of `shoal up`, and the file that SHOAL_CONFIG names. What a
- * `ConfigProvider` of the program has for a variable wins over the environment of the process. */
+/** Reads an embedded node's settings from SHOAL_* variables and the SHOAL_CONFIG file. A custom `ConfigProvider`
+ * takes precedence over the process environment. */
 import * as ConfigProvider from "effect/ConfigProvider"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -14,8 +14,8 @@ import * as KeySettings from "./KeySettings.ts"
 import * as NodeSettings from "./NodeSettings.ts"
 import { SettingsError } from "./SettingsError.ts"
 
-/** The key of the cluster is taken out of the environment, which functions and handlers inherit; a node that is built again has it from
- * here. */
+/** SHOAL_KEY is unset so that functions and event handlers cannot inherit it. It is saved here in case the layer is
+ * rebuilt. */
 let taken: string | undefined
 
 type Variables = Readonly<Record<string, string | undefined>>
@@ -25,7 +25,7 @@ const variables: Effect.Effect<Variables, SettingsError> = Effect.gen(function*(
   taken = env["SHOAL_KEY"] ?? taken
   Reflect.deleteProperty(process.env, "SHOAL_KEY")
   const { mapUnsafe } = yield* Effect.context()
-  // the default provider has the variables as they were when it was first used
+  // Skip the default provider, which caches the environment on first use.
   const given = mapUnsafe.has(ConfigProvider.ConfigProvider.key) ? yield* provided : {}
   return { ...env, SHOAL_KEY: taken, ...given }
 })
@@ -52,7 +52,8 @@ const provided: Effect.Effect<Variables, SettingsError> = Effect.gen(function*()
   return found
 }).pipe(Effect.mapError(({ message }) => new SettingsError({ reason: "file", message })))
 
-/** Builds services with the settings that the command would use. SHOAL_LOG_LEVEL applies to them and to Shoal's layers above them. */
+/** Builds services with the same settings as `shoal up`. SHOAL_LOG_LEVEL applies to them and to the Shoal layers
+ * that depend on them. */
 export const use = <A, E, R>(
   run: (config: Config) => Effect.Effect<Context.Context<A>, E, R>
 ): Effect.Effect<Context.Context<A>, E | SettingsError, R> =>

@@ -1,6 +1,4 @@
-/** The settings of event handlers: which commands a node runs when something happens to members. PURE.
- *
- * Boundary: `NodeSettings` finds the values and their places; what a handler is given is decided in `src/hooks`. */
+/** Parses the event handler settings: --on, --event-handler and --handler-timeout. PURE. */
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -70,7 +68,7 @@ const limit = (given: Given | undefined): Result.Result<number, string> => {
     : Result.fail(`${given.from}: "${given.text}" must be a duration of up to a day, such as 30s or 10m`)
 }
 
-/** `EVENT[,EVENT]=COMMAND`; for Serf also a script alone, which runs at every event. */
+/** Parses `EVENT[,EVENT]=COMMAND`. A Serf handler may omit the events to run on all of them. */
 const handler = ({ from, text }: Given, form: Handler.Handler["form"]): Result.Result<Handler.Handler, string> => {
   const at = text.indexOf("=")
   if (at === -1 && form === "serf") return Result.succeed({ events: Events.names, messages: [], command: text, form })

@@ -1,6 +1,5 @@
-/** The keys of a cluster as they are given when a node starts: as text, in a variable, or in a file.
- *
- * Boundary: reads and judges; a key that is wrong, or in the wrong place, is never repeated. */
+/** Reads and validates cluster keys from flags, environment variables and files. Errors never include a key, even an
+ * invalid one. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { readFile, stat } from "node:fs/promises"
@@ -10,20 +9,18 @@ import * as SystemError from "../os/SystemError.ts"
 import * as TextFile from "../os/TextFile.ts"
 import { SettingsError } from "./SettingsError.ts"
 
-/** Values of the flags, where there are any. */
 export interface Flags {
   readonly key?: string | undefined
   readonly keyFile?: string | undefined
 }
 
 type Env = Readonly<Record<string, string | undefined>>
-/** Settings of a configuration file, by the names of flags. */
+/** Configuration file values, keyed by flag name. */
 type File = Readonly<Record<string, unknown>>
 
-/** Far above any list of keys. */
 const maxFileBytes = 16_384
 
-/** All keys given, the one to use first. */
+/** Returns all configured keys, primary first. */
 export const read = Effect.fn("KeySettings.read")(function*(
   flags: Flags,
   env: Env,
@@ -54,7 +51,7 @@ export const read = Effect.fn("KeySettings.read")(function*(
   return keys
 })
 
-/** Logs a warning when every user of this machine can read the key file. */
+/** Logs a warning if the key file is world-readable. */
 export const inspect = (flags: Flags, env: Env, file: File = {}): Effect.Effect<void> => {
   const path = fileOf(flags, env, file)
   if (path === undefined) return Effect.void
@@ -83,10 +80,10 @@ const first = (
   return typeof setting === "string" ? { text: setting, from: name } : undefined
 }
 
-/** Keys, also cut, encoded otherwise or several of them, are long words of few characters; few paths are. */
+/** Detects a key passed as a path by mistake, so that it is not echoed. Real paths rarely look like base64. */
 const mayBeKey = (text: string): boolean => text.split(/[\s,;:"']+/).some((word) => /^[\w+/=-]{20,}$/.test(word))
 
-/** `from`: the flag or variable that names the file. */
+/** Reads a key file. `from` is the flag or variable to mention in errors. */
 export const readText = (path: string, from: string): Effect.Effect<string, SettingsError> =>
   Effect.tryPromise({
     try: () =>

@@ -1,7 +1,5 @@
-/** From flags, SHOAL_* variables and a configuration file to the configuration of one node.
- *
- * Boundary: parses and judges values; it reads no environment, file or clock itself, and opens nothing.
- * A flag wins over its variable, which wins over the file. A failure names the place of the bad value. PURE. */
+/** Resolves a node's configuration from flags, SHOAL_* variables and the configuration file, in that order of
+ * precedence. Errors say where the invalid value came from. PURE. */
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -14,7 +12,6 @@ import * as HandlerSettings from "./HandlerSettings.ts"
 import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
 import * as UpgradeSettings from "./UpgradeSettings.ts"
 
-/** What `shoal up` needs to run a node. */
 export interface UpConfig extends NodeConfig {
   readonly logLevel: LogLevel
   readonly handlers?: Handler.Settings
@@ -25,7 +22,7 @@ export const profiles: ReadonlyArray<NodeConfig["profile"]> = ["lan", "wan", "lo
 export type LogLevel = "trace" | "debug" | "info" | "warn" | "error" | "none"
 export const logLevels: ReadonlyArray<LogLevel> = ["trace", "debug", "info", "warn", "error", "none"]
 
-/** The levels as Effect names them. */
+/** Maps log levels to Effect's names. */
 export const severities = {
   trace: "Trace",
   debug: "Debug",
@@ -40,15 +37,15 @@ export interface Setting {
   readonly env: string
   readonly metavar: string
   readonly description: string
-  /** Shown in the help. */
+  /** Describes the default in the help. */
   readonly default?: string
-  /** May be given several times; its variable holds a list separated by commas. */
+  /** The flag is repeatable, and its environment variable is a comma-separated list. */
   readonly repeated?: true
-  /** Its variable holds one value per line instead. */
+  /** The environment variable is separated by newlines instead of commas. */
   readonly lines?: true
 }
 
-/** Every setting of `shoal up`, in the order of the help. */
+/** All `shoal up` settings, in help order. */
 export const settings = {
   name: {
     flag: "name",
@@ -197,10 +194,10 @@ export const settings = {
 
 export type Key = keyof typeof settings
 
-/** Raw values of the flags as given; absent ones are undefined, or empty when repeatable. */
+/** Raw flag values. An omitted flag is undefined, or an empty array if it is repeatable. */
 export type Flags = { readonly [K in Key]?: string | ReadonlyArray<string> | undefined }
 
-/** A configuration file, read: settings by the names of their flags. */
+/** A parsed configuration file, keyed by flag name. */
 export interface File {
   readonly path: string
   readonly values: Readonly<Record<string, string | ReadonlyArray<string>>>
@@ -209,13 +206,13 @@ export interface File {
 export interface Input {
   readonly flags: Flags
   readonly file?: File | undefined
-  /** There is a cluster key: addresses that other machines reach may be used. */
+  /** Whether a cluster key is configured, which allows non-loopback addresses. */
   readonly keyed?: boolean
   readonly env: Readonly<Record<string, string | undefined>>
   readonly hostname: string
-  /** The address that this machine has on a network interface or in a subnet. */
+  /** Looks up this machine's address on a network interface or subnet. */
   readonly addressOn?: (place: string) => string | undefined
-  /** The text of a small file; nothing when it cannot be read. */
+  /** Reads a small text file, or returns undefined if it is unreadable. */
   readonly textOf?: (path: string) => string | undefined
   readonly home: string | undefined
   readonly version: string
@@ -224,7 +221,7 @@ export interface Input {
 export const resolve = (input: Input): Result.Result<UpConfig, string> =>
   Result.gen(function*() {
     const bind = yield* listener(input, "bind", "127.0.0.1:7946")
-    const beside = Endpoint.format({ ...bind, port: 0 }) // other nodes reach all three, or none
+    const beside = Endpoint.format({ ...bind, port: 0 }) // RPC and data default to the gossip host.
     const advertise = yield* target(input, bind)
     const http = yield* listener(input, "http", "127.0.0.1:8080")
     const rpc = yield* listener(input, "rpc", beside)
@@ -278,15 +275,15 @@ const FileValues = Schema.Record(Schema.String, FileValue)
 const AnyObject = Schema.fromJsonString(Schema.Record(Schema.String, Schema.Unknown))
 const FileText = Schema.fromJsonString(FileValues)
 
-/** The first setting whose value is neither a text nor a list of texts. */
+/** Finds the first setting that is neither a string nor an array of strings. */
 const notText = (text: string): string | undefined =>
   Object.entries(Result.getOrElse(Schema.decodeResult(AnyObject)(text), () => ({})))
     .find(([, value]) => !isValue(value))?.[0]
 
-/** Judged in `KeyOption`. */
+/** `KeySettings` validates these settings. */
 const keySettings = new Set(["key", "key-file"])
 
-/** Reads the text of a configuration file: a JSON object of flags without their dashes, lists for repeatable ones. */
+/** Parses a configuration file: a JSON object keyed by flag name, with arrays for repeatable flags. */
 export const parseFile = (path: string, text: string): Result.Result<File, string> => {
   const mistake = JsonText.mistake(text)
   if (mistake !== undefined) return Result.fail(`${path}, line ${mistake.line}: ${mistake.cause}`)
@@ -310,7 +307,7 @@ export const parseFile = (path: string, text: string): Result.Result<File, strin
 
 interface Given {
   readonly text: string
-  /** Where the value came from, for messages. */
+  /** The flag, variable or file to mention in errors. */
   readonly from: string
 }
 
@@ -337,7 +334,7 @@ const endpoint = (given: Given): Result.Result<Endpoint.Endpoint, string> =>
     return `${given.from}: ${why}${isFolder ? "; did you mean --data-dir?" : ""}`
   })
 
-/** An address of this machine, which may be given by its interface or subnet. */
+/** Parses a local address whose host may be an interface name or a subnet. */
 const own = ({ addressOn }: Input, given: Given): Result.Result<Endpoint.Endpoint, string> => {
   const [, bracketed, plain, port = ""] = /^(?:\[([^[\]]+)\]|([^[\]:]+)):(\d{1,5})$/.exec(given.text) ?? []
   const place = bracketed ?? plain ?? ""
@@ -371,7 +368,7 @@ const connectable = (given: Given, parsed = endpoint(given)): Result.Result<Endp
         : Result.succeed(at)
   )
 
-/** Stands for every address of this machine, and for none that others reach. */
+/** Whether the host is a wildcard address, which can be bound but not advertised. */
 const isUnspecified = ({ host }: Endpoint.Endpoint): boolean => host === "0.0.0.0" || /^[0:]+$/.test(host)
 
 const target = (input: Input, bind: Endpoint.Endpoint): Result.Result<Endpoint.Endpoint | undefined, string> => {
@@ -453,7 +450,7 @@ const datagramSize = (input: Input): Result.Result<number | undefined, string> =
     : Result.fail(`${given.from}: "${given.text}" must be between 1200 and 65507 bytes`)
 }
 
-/** Whether a setting was given at all, in whatever way. */
+/** Whether a setting was set explicitly by a flag, a variable or the file. */
 export const isGiven = (input: Pick<Input, "flags" | "env" | "file">, key: Key): boolean =>
   single(input, key) !== undefined
 
@@ -466,7 +463,7 @@ const choice = <const A extends string>(input: Input, key: Key, options: Readonl
     : Result.succeed(found)
 }
 
-/** Metadata of a member has 512 bytes for everything; this leaves room for its addresses. */
+/** Member metadata is limited to 512 bytes, which must also hold the addresses. */
 const tagBytes = 256
 
 const tagsOf = (input: Input): Result.Result<Record<string, string>, string> => {
@@ -497,7 +494,7 @@ const keepAlive = (input: Input): Result.Result<number | undefined, string> => {
     : Result.fail(`${given.from}: "${given.text}" must be a duration of up to a day, such as 75s or 10m`)
 }
 
-/** An address, or a network such as `10.0.0.0/8`. */
+/** Whether the text is an IP address or a subnet such as `10.0.0.0/8`. */
 const isNetwork = (text: string): boolean => {
   const [address = "", bits, ...more] = text.split("/")
   const most = Endpoint.isIPv4(address) ? 32 : Endpoint.isIPv6(address) ? 128 : -1

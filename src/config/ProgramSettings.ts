@@ -1,6 +1,4 @@
-/** The settings of a node as a program gives them: its name is enough, the rest has the defaults of `shoal up`.
- *
- * Boundary: `NodeSettings` reads variables, flags and files; what is impossible only in combination shows when the node starts. */
+/** Expands the `Settings` of an embedded node into a full `NodeConfig`, using the same defaults as `shoal up`. */
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import { homedir } from "node:os"
@@ -14,7 +12,7 @@ import { SettingsError } from "./SettingsError.ts"
 
 const loopback = "127.0.0.1"
 
-/** The complete settings. Only a folder for the data is looked up here. */
+/** Validates each setting on its own. Conflicts between settings are detected when the node starts. */
 export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsError> =>
   Result.gen(function*() {
     const { advertise, data, keys = [], rpc, tags = {}, ...rest } = settings
@@ -48,14 +46,14 @@ const address = (setting: keyof NodeConfig, given: Address | string): Result.Res
   })
 }
 
-/** The failure does not contain the key. */
+/** Parses cluster keys. Errors never include a key. */
 export const secrets = (keys: ReadonlyArray<Key>): Result.Result<ReadonlyArray<ClusterKey.Secret>, string> =>
   Result.all(keys.map((key) => {
     const value: string | Uint8Array = typeof key === "string" ? key : Redacted.value<string | Uint8Array>(key)
     return typeof value === "string" ? ClusterKey.parse(value) : ClusterKey.make(value)
   }))
 
-/** `~/.shoal/NAME`, as for the command. */
+/** Returns the default data directory, `~/.shoal/NAME`. */
 const folder = (name: string): Result.Result<string, SettingsError> => {
   const home = homeOf()
   if (home === "") return Result.fail(refused("dataDir", "specify a directory; the default requires a home directory"))

@@ -1,10 +1,10 @@
-/** Why the settings of a node cannot be used. PURE. */
+/** The error for invalid node settings. PURE. */
 import * as Schema from "effect/Schema"
 
-/** `usage`: a value is wrong. `file`: a file that a setting names cannot be read. Fault: configuration. State: nothing was opened.
- * Retry: after correcting it. */
+/** A setting is invalid (`usage`) or refers to an unreadable file (`file`). Nothing was started, so it is safe to
+ * retry after fixing it. */
 export class SettingsError extends Schema.TaggedError<SettingsError>()("SettingsError", {
   reason: Schema.Literals(["usage", "file"]),
-  /** Names the place of the value and what is allowed. */
+  /** Says where the value came from and what is allowed. */
   message: Schema.String
 }) {}

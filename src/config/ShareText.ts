@@ -1,7 +1,7 @@
-/** Shares of the calls as people type them: `10%`, or several that grow: `10%,50%`. PURE. */
+/** Parses canary traffic percentages, such as `10%` or `10%,50%`. PURE. */
 import * as Result from "effect/Result"
 
-/** `10%`, `10`, `0.5 %`: more than nothing, and at most all. */
+/** Accepts `10%`, `10` or `0.5 %`. The value must be above 0 and at most 100. */
 const percent = (text: string): number | undefined => {
   const found = /^(\d{1,3}(?:\.\d{1,2})?)\s*%?$/.exec(text.trim())?.[1]
   const share = found === undefined ? 0 : Number(found)
@@ -15,7 +15,7 @@ export const parse = (text: string): Result.Result<number, string> => {
     : Result.succeed(share)
 }
 
-/** In percent, without the last one of 100%, which every release ends with. */
+/** Parses an increasing list of percentages. Drops 100%, which is always the implicit last step. */
 export const parseAll = (text: string): Result.Result<ReadonlyArray<number>, string> =>
   Result.flatMap(Result.all(text.trim().split(/[,;]\s*(?=\d)|\s+(?=\d)/).map(parse)), (all) => {
     const shares = all.filter((share) => share < 100)

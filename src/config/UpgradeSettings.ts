@@ -1,6 +1,5 @@
-/** The settings by which a cluster releases Shoal itself: where releases come from, which ones it takes, and how. PURE.
- *
- * Boundary: `NodeSettings` finds the values and their places; whether a source answers shows when it is asked. */
+/** Parses the upgrade settings: the release source, version policy and canary plan. Does not contact the source.
+ * PURE. */
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -87,17 +86,17 @@ const keys = [
   "infrastructure"
 ] as const
 
-/** A public key in the encoding of OpenSSL: this, then 32 bytes. */
+/** A base64-encoded Ed25519 public key in SPKI format: a fixed prefix followed by 32 bytes. */
 const keyPattern = /^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$/
 
-/** Undefined when no source is given. `readText`: the text of a small file. */
+/** Returns undefined if no release source is configured. */
 export const resolve = (
   find: Find,
   readText: (path: string) => string | undefined
 ): Result.Result<Releases | undefined, string> =>
   Result.gen(function*() {
     const given = find("releases")
-    if (given?.text === "none") return undefined // whatever else a file or variables say
+    if (given?.text === "none") return undefined // Overrides all other upgrade settings.
     if (given === undefined) {
       const lone = keys.map(find).find((one) => one !== undefined)
       return lone === undefined ? undefined : yield* Result.fail(
@@ -168,7 +167,7 @@ const policyOf = (given: Given | undefined): Result.Result<Releases["policy"], s
   })
 }
 
-/** The key itself, or the text of its file; never repeated, since it may be the wrong one of the two. */
+/** Accepts a key or the path of a key file. Errors never echo the value, which could be the private key. */
 const keyOf = (
   given: Given | undefined,
   readText: (path: string) => string | undefined

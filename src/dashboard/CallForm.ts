@@ -1,6 +1,5 @@
-/** Calls a function by a form and shows the answer as it comes.
- *
- * Boundary: the node makes the call, so the page never has to do with the function itself. The answer is shown as text. */
+/** A form that calls a function and streams the response as plain text. The admin API proxies the call, so the
+ * browser never contacts the function directly. */
 import type * as Schemas from "../admin/Schemas.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
@@ -17,7 +16,7 @@ interface Answer {
   readonly isOver: boolean
 }
 
-/** Characters of an answer on the page. */
+/** Maximum number of response characters to display. */
 const maxText = 200_000
 
 let method = "GET"
@@ -31,7 +30,7 @@ export const reset = (): void => {
   method = "GET"
 }
 
-/** The first line has status and headers, the rest is the body. */
+/** Reads a proxied response: one JSON line with the status and headers, followed by the body. */
 const read = async (response: Response, beganAt: number, isCurrent: () => boolean): Promise<void> => {
   const decoder = new TextDecoder()
   let head: Pick<Answer, "status" | "headers"> | undefined
@@ -68,7 +67,7 @@ const call = async (name: string, form: HTMLFormElement): Promise<void> => {
   changed()
   const beganAt = performance.now()
   const body = field("body")
-  // Characters that no URL has, as somebody types them.
+  // Percent-encode any characters that are not valid in a URL.
   const path = new URL(`function/${name}${field("path").replace(/^(?![/?])/, "/")}`, "http://node/")
   try {
     const response = await Client.open("system/call", {
@@ -100,7 +99,7 @@ const isJson = (text: string): boolean => {
   }
 }
 
-/** JSON with an indentation, everything else as it is. */
+/** Pretty-prints JSON and leaves other text unchanged. */
 const pretty = (text: string): string =>
   /^\s*[[{]/.test(text) && isJson(text) ? JSON.stringify(JSON.parse(text), null, 2) : text
 

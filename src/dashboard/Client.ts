@@ -1,9 +1,7 @@
-/** Requests to the node that sent this page.
- *
- * Boundary: the token is kept here, in memory, and leaves in one header to this node's administration alone. No cookie, redirection or
- * referrer goes with it. */
+/** The dashboard's admin API client. The token stays in memory and is sent only to the node that served the page.
+ * Requests omit cookies and the referrer, and never follow redirects. */
 
-/** The node refused, or did not answer (`status` 0). */
+/** A failed request. `status` is 0 if the node did not respond. */
 export class Trouble extends Error {
   readonly status: number
   readonly answer: Readonly<Record<string, unknown>>
@@ -41,7 +39,7 @@ export interface Options {
   readonly signal?: AbortSignal
 }
 
-/** An answer with status 2xx, whose body may take long; anything else is thrown as `Trouble`. */
+/** Returns a 2xx response without reading its body. Throws `RequestError` otherwise. */
 export const open = async (path: string, { body, method = "GET", signal }: Options = {}): Promise<Response> => {
   const response = await fetch(path, {
     method,
@@ -65,7 +63,7 @@ export const open = async (path: string, { body, method = "GET", signal }: Optio
 
 const patience = 10_000
 
-/** The JSON of an answer. */
+/** Fetches a JSON response and its pagination cursor. */
 export const ask = async <A>(
   path: string,
   options: Options = {}
@@ -76,7 +74,6 @@ export const ask = async <A>(
   return { value: await response.json() as A, next: response.headers.get("x-shoal-next") }
 }
 
-/** Base64 of bytes. */
 export const base64 = (bytes: Uint8Array): string => {
   const parts: Array<string> = []
   for (let at = 0; at < bytes.length; at += 8192) parts.push(String.fromCharCode(...bytes.subarray(at, at + 8192)))

@@ -1,6 +1,4 @@
-/** The picture of the cluster: every node is a fish, the master swims ahead.
- *
- * Boundary: for eyes alone; `Nodes` says the same in words. */
+/** Draws the cluster as a shoal of fish led by the master. Screen readers get the same information from `Nodes`. */
 import type * as Schemas from "../admin/Schemas.ts"
 import * as DiagramLayout from "./DiagramLayout.ts"
 import { type Element, h } from "./Dom.ts"
@@ -23,7 +21,7 @@ const percent = (share: number): string => `${(share * 100).toFixed(2)}%`
 
 export type Swimmer = Pick<Schemas.Member, "id" | "role" | "status" | "release">
 
-/** `arriving`: a release that takes the place of another one; its fish are marked. */
+/** Highlights the nodes that run `arriving`, the target version of an upgrade. */
 export const view = (members: ReadonlyArray<Swimmer>, isBusy: boolean, arriving?: string): Element => {
   const byId = new Map(members.map((member) => [member.id, member]))
   return h(

@@ -1,7 +1,7 @@
-/** The page of a node: asks for its token, then shows the cluster and lets functions be deployed and called.
+/** The dashboard's entry point: prompts for the token, then renders the cluster from `State`, which `Polling` keeps
+ * current.
  *
- * Boundary: data comes by `Feed`, every part draws itself from `State`. The page is served to everybody and shares its origin with
- * nobody, see `gateway/admin/Dashboard`. */
+ * The page is served without authentication, in an isolated origin. See `gateway/admin/Dashboard`. */
 import * as Client from "./Client.ts"
 import * as ClusterDiagram from "./ClusterDiagram.ts"
 import * as Deployment from "./Deployment.ts"
@@ -15,7 +15,7 @@ import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 import * as Upgrade from "./Upgrade.ts"
 
-/** Calls a second from which on the fish hurry. */
+/** The fish swim faster at or above this many calls per second. */
 const busy = 5
 
 const unlock = (text: string): void => {
@@ -27,7 +27,8 @@ const unlock = (text: string): void => {
   void Polling.refresh()
 }
 
-/** Browsers offer to keep passwords, and would fill them into any page of this origin: so it is none. */
+/** The token input is not a password field, because browsers would save it and autofill it into pages that functions
+ * serve. */
 const lock = (): Element =>
   h(
     "form",
@@ -65,7 +66,7 @@ const lock = (): Element =>
     h("p", { class: "bad", role: "alert" }, state.refusal)
   )
 
-/** Some fish that mean nothing. */
+/** Decorative fish for the login screen. */
 const welcome = ["master", "replica", "replica", "worker", "worker", "worker", "worker"].map((
   role,
   at

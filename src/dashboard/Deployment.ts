@@ -1,6 +1,5 @@
-/** Deploys files that are dropped on the page or chosen, and says what came of it.
- *
- * Boundary: a file is one module of JavaScript or TypeScript; what imports others is for `shoal deploy`. */
+/** Deploys dropped or selected files. Each must be a self-contained module; code that needs bundling requires `shoal
+ * deploy`. */
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
 import * as Polling from "./Polling.ts"
@@ -15,7 +14,7 @@ export const example = `export default (request) => {
 `
 
 const maxBytes = 16 * 1024 * 1024
-/** The node tries whether the function starts. */
+/** Allows time for the node's startup check. */
 const patience = 60_000
 
 const texts = (value: unknown): ReadonlyArray<string> =>
@@ -49,7 +48,7 @@ const deployAll = async (files: Iterable<File>): Promise<void> => {
   for (const file of files) await send(file.name, new Uint8Array(await file.arrayBuffer()))
 }
 
-/** Takes files that are dropped anywhere. */
+/** Makes the whole page a drop target. */
 export const start = (): void => {
   let leaving: ReturnType<typeof setTimeout> | undefined
   const show = (isDropping: boolean) => {
@@ -63,7 +62,7 @@ export const start = (): void => {
     event.preventDefault()
     show(true)
   })
-  // It comes for every element that is passed.
+  // Debounced, because dragleave fires for every element that the pointer crosses.
   document.addEventListener("dragleave", () => {
     clearTimeout(leaving)
     leaving = setTimeout(() => show(false), 100)

@@ -1,25 +1,26 @@
-/** Where the fish swim: the master ahead, replicas behind it, workers behind those. Who has failed lies on the ground. PURE. */
+/** Positions the fish in the cluster diagram: the master first, then replicas, then workers. Failed nodes sink to
+ * the bottom. PURE. */
 import type * as Schemas from "../admin/Schemas.ts"
 
 type Member = Pick<Schemas.Member, "id" | "role" | "status">
 
 export interface Fish {
   readonly id: string
-  /** Shares of width and height, from the left and the top. */
+  /** Position as a fraction of the width and height, measured from the top left. */
   readonly x: number
   readonly y: number
-  /** 1 is the size of a fish in a small cluster. */
+  /** Size relative to a fish in a small cluster. */
   readonly scale: number
-  /** Share of the width that it may take. */
+  /** Available space as a fraction of the diagram's width. */
   readonly room: number
 }
 
-/** Fish beside each other, at most. */
+/** Maximum number of fish per column. */
 const abreast = 5
 const ranks = { master: 0, replica: 1, worker: 2 }
 const rankOf = ({ role }: Member): number => role === null ? 3 : ranks[role]
 
-/** The same name is always a little off in the same direction. */
+/** Derives a small, stable offset from the node name. */
 const swerve = (id: string, salt: number): number => {
   let hash = salt
   for (let at = 0; at < id.length; at++) hash = (hash * 31 + id.charCodeAt(at)) % 9973
@@ -31,7 +32,7 @@ const ground = (failed: ReadonlyArray<Member>): ReadonlyArray<Fish> => {
   return failed.map(({ id }, at) => ({ id, room, scale: 0.7, x: room * (at + 0.6), y: 0.9 }))
 }
 
-/** Of all members that are there, or ought to be. */
+/** Lays out all members except those that have left. */
 export const of = (members: ReadonlyArray<Member>): ReadonlyArray<Fish> => {
   const failed = members.filter(({ status }) => status === "dead")
   const swimming = members.filter(({ status }) => status === "alive" || status === "suspect")

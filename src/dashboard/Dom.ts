@@ -1,11 +1,11 @@
-/** Elements from descriptions: what has not changed on the page stays, with its focus and what was typed.
+/** A minimal virtual DOM that updates elements in place, preserving focus and user input.
  *
- * Boundary: texts become text nodes and values attributes, never markup, so a name or an output cannot do anything. Values of fields
- * are the user's: they are given once, and read where they are needed. */
+ * Strings become text nodes or attribute values and are never parsed as HTML, so untrusted text cannot inject
+ * markup. */
 
 export type Child = Element | string | undefined | false
 
-/** An element as it should be. */
+/** A virtual element. */
 export interface Element {
   readonly tag: string
   readonly props: Props
@@ -13,13 +13,13 @@ export interface Element {
 }
 
 export interface Props {
-  /** Finds an element again among its siblings, when others come and go. */
+  /** Identifies an element among its siblings across renders. */
   readonly key?: string
   readonly class?: string | undefined
-  /** Custom properties, by names that begin with `--`. */
+  /** CSS custom properties, including the `--` prefix. */
   readonly style?: Readonly<Record<string, string>>
   readonly on?: Readonly<Record<string, (event: never) => void>>
-  /** Called once, with the new element. */
+  /** Called once when the DOM element is created. */
   readonly made?: (element: never) => void
   readonly [attribute: string]: unknown
 }
@@ -60,7 +60,7 @@ const update = (element: HTMLElement | SVGElement, { children, props }: Element)
   if (props.made === undefined) render(element, children)
 }
 
-/** Makes the children of an element as described. */
+/** Updates the DOM under `parent` to match `children`. */
 export const render = (parent: globalThis.Element, children: ReadonlyArray<Child>): void => {
   const keyed = new Map<string, ChildNode>()
   for (const node of parent.childNodes) {

@@ -1,4 +1,4 @@
-/** What an open function shows: a form that calls it, its log, its versions. */
+/** The detail panel for the selected function, with Call, Log and Versions tabs. */
 import type * as Schemas from "../admin/Schemas.ts"
 import * as CallForm from "./CallForm.ts"
 import * as Client from "./Client.ts"
@@ -23,11 +23,11 @@ const show = (tab: Tab): void => {
   const { chosen } = state
   if (tab === "log" && chosen !== undefined) Log.follow(chosen)
   else Log.stop()
-  if (tab === "versions" && chosen !== undefined) describe(chosen).catch(() => {}) // the page says that the node is gone
+  if (tab === "versions" && chosen !== undefined) describe(chosen).catch(() => {}) // Polling reports connection errors.
   changed()
 }
 
-/** Opens a function, or closes it. */
+/** Expands or collapses a function's panel. */
 export const toggle = (name: string): void => {
   CallForm.reset()
   state.described = undefined
@@ -49,10 +49,9 @@ const rollBack = async (name: string, version: string): Promise<void> => {
   await Promise.all([Polling.refresh(), describe(name).catch(() => {})])
 }
 
-/** The node tries whether the version starts. */
+/** Allows time for the node's startup check. */
 const patience = 60_000
 
-/** What a person says of a version that takes over step by step. */
 const tell = async (name: string, action: "promote" | "abort"): Promise<void> => {
   try {
     await Client.ask(`system/functions/${name}/rollout`, {
@@ -66,7 +65,7 @@ const tell = async (name: string, action: "promote" | "abort"): Promise<void> =>
   await Promise.all([Polling.refresh(), describe(name).catch(() => {})])
 }
 
-/** How a version stands to the calls, and what can be done with it. */
+/** Renders a version's traffic status and available actions. */
 const standing = ({ name, rollout, version: live }: Schemas.Listed, version: string): ReadonlyArray<Element> => {
   const short = version.slice(0, 12)
   const link = (label: string, title: string, click: () => void) =>
@@ -104,7 +103,7 @@ const versions = (one: Schemas.Listed): Element => {
   )
 }
 
-/** The keys that move between tabs, as screen readers expect it. */
+/** Switches tabs with the arrow keys, following the ARIA tabs pattern. */
 const move = (event: KeyboardEvent): void => {
   const step = event.key === "ArrowRight" ? 1 : event.key === "ArrowLeft" ? tabs.length - 1 : 0
   if (step === 0) return

@@ -1,4 +1,4 @@
-/** The list of functions: how much each is called, how fast it answers, where it is warm. One of them can be open. */
+/** The function list, showing call rates, latencies and warm instances. */
 import type * as Schemas from "../admin/Schemas.ts"
 import * as Deployment from "./Deployment.ts"
 import { type Child, type Element, h } from "./Dom.ts"
@@ -7,10 +7,10 @@ import * as Polling from "./Polling.ts"
 import { type Cluster, maxRates, rates, state } from "./State.ts"
 import * as Text from "./Text.ts"
 
-/** Below it nobody needs a field to find one. */
+/** The search box appears when there are more functions than this. */
 const few = 12
 
-/** Calls a second as a line; a flat one for none. */
+/** Draws a sparkline of calls per second. */
 const line = (name: string): Element => {
   const values = rates.get(name) ?? []
   const top = Math.max(1, ...values)
@@ -38,7 +38,7 @@ const figures = ({ calls }: Schemas.Listed): ReadonlyArray<Child> => {
   ]
 }
 
-/** One dot for each living node, full where the function is warm. */
+/** Draws one dot per live node, filled if the function is warm there. */
 const warmth = ({ warm }: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
   const text = warm.length === 0 ? "not warm; the next call starts it" : `warm on ${warm.toSorted().join(", ")}`
   return h(

@@ -1,6 +1,6 @@
-/** The log of a function, which continues while somebody looks.
+/** Streams a function's logs while the page is visible, and catches up when it becomes visible again.
  *
- * Invariants: M5 (`maxLines` on the page; while it is hidden nothing is read, and what was missed comes after). */
+ * Invariants: M5 (at most `maxLines` lines are kept). */
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
 import { changed } from "./State.ts"

@@ -1,4 +1,4 @@
-/** The nodes in words, and who was master when. */
+/** The node table and the history of master changes. */
 import type * as Schemas from "../admin/Schemas.ts"
 import * as Client from "./Client.ts"
 import { type Element, h } from "./Dom.ts"
@@ -19,7 +19,7 @@ const forget = async (name: string): Promise<void> => {
   await Polling.refresh()
 }
 
-/** A member that will not return; one that does is a member again. */
+/** Renders the Forget button. A forgotten member can still rejoin. */
 const forgetting = (id: string): Element =>
   h("button", {
     type: "button",

@@ -1,20 +1,18 @@
-/** Keeps what the page shows current: asks every two seconds while somebody can see it, less often while the node does not answer.
- *
- * Boundary: a few short questions to this node; nothing is held open for it. */
+/** Polls the node every two seconds while the page is visible, backing off after failures. */
 import type * as Schemas from "../admin/Schemas.ts"
 import * as Client from "./Client.ts"
 import { changed, type Cluster, maxRates, rates, state } from "./State.ts"
 
 const interval = 2000
 const longest = 15_000
-/** functions on the page at once */
+/** Maximum number of functions to list. */
 export const maxListed = 100
 
 let timer: ReturnType<typeof setTimeout> | undefined
 let isAsking = false
 let failures = 0
 
-/** The list begins with the first name that begins like this; `~` is behind every character of a name. */
+/** Builds a cursor just before the first name with this prefix. `~` sorts after every valid name character. */
 const after = (from: string): string =>
   from === ""
     ? ""
@@ -35,7 +33,7 @@ const load = async (): Promise<Cluster> => {
   return { status: status.value, members: members.value, functions: value, release, next, at: performance.now() }
 }
 
-/** From two looks at the same counters. */
+/** Computes call rates from two consecutive snapshots. */
 const learnRates = (before: Cluster | undefined, now: Cluster): void => {
   const totals = new Map(before?.functions.map(({ calls, name }) => [name, calls?.total]))
   const names = new Set(now.functions.map(({ name }) => name))
@@ -44,7 +42,7 @@ const learnRates = (before: Cluster | undefined, now: Cluster): void => {
     const former = totals.get(name)
     if (before === undefined || calls === undefined || former === undefined) continue
     const known = rates.get(name) ?? []
-    // a node that left has taken its counts along: the rate is as it was
+    // Totals drop when a node leaves, so reuse the previous rate.
     const rate = calls.total < former ? known.at(-1) ?? 0 : (calls.total - former) * 1000 / (now.at - before.at)
     rates.set(name, [...known, rate].slice(-maxRates))
   }
@@ -65,7 +63,7 @@ const onTrouble = (error: unknown): void => {
   else state.trouble = message
 }
 
-/** Asks now, and from then on. */
+/** Polls immediately and schedules the next poll. */
 export const refresh = async (): Promise<void> => {
   if (isAsking || state.phase === "locked" || document.hidden) return
   clearTimeout(timer)

@@ -1,17 +1,17 @@
-/** What the page knows, in one place. Whoever changes it says so with `changed`, and the page is drawn once for all changes.
+/** The dashboard's shared state. Call `changed` after modifying it; changes are batched into one render per frame.
  *
- * Invariants: M5 (histories and lists have a bound, so that a page may stay open). */
+ * Invariants: M5 (all lists are bounded, so the page can stay open indefinitely). */
 import type * as Schemas from "../admin/Schemas.ts"
 
 export interface Cluster {
   readonly status: Schemas.Status
   readonly members: ReadonlyArray<Schemas.Member>
   readonly functions: ReadonlyArray<Schemas.Listed>
-  /** undefined where the node takes no part in releases of Shoal */
+  /** Undefined if upgrades are disabled on the node. */
   readonly release: Schemas.ReleaseStatus | undefined
-  /** the cursor of the next functions */
+  /** The cursor for the next page of functions. */
   readonly next: string | null
-  /** when it was asked for */
+  /** When this snapshot was fetched, from `performance.now()`. */
   readonly at: number
 }
 
@@ -25,25 +25,25 @@ export interface Notice {
 export type Tab = "call" | "log" | "versions"
 
 export const state = {
-  /** `locked`: no token yet. */
+  /** Stays `locked` until the user enters a token. */
   phase: "locked" as "locked" | "opening" | "open",
-  /** why the token was not taken */
+  /** The login error, if any. */
   refusal: undefined as string | undefined,
   cluster: undefined as Cluster | undefined,
-  /** why there is nothing newer */
+  /** The error from the latest poll, if it failed. */
   trouble: undefined as string | undefined,
-  /** the function that is looked at */
+  /** The name of the selected function. */
   chosen: undefined as string | undefined,
   tab: "call" as Tab,
   described: undefined as Schemas.Described | undefined,
-  /** functions from this name on */
+  /** The prefix entered in the search box. */
   from: "",
-  /** a file is held above the page */
+  /** Whether a file is being dragged over the page. */
   isDropping: false,
   notices: [] as ReadonlyArray<Notice>
 }
 
-/** Calls a second of each function, the newest last. */
+/** Recent calls per second for each function, oldest first. */
 export const rates = new Map<string, Array<number>>()
 export const maxRates = 30
 
@@ -57,7 +57,7 @@ export const onChanged = (listener: () => void): void => {
 export const changed = (): void => {
   if (isDue) return
   isDue = true
-  // a hidden page has no frames, and needs none
+  // Browsers suspend animation frames in hidden tabs, which avoids needless rendering.
   requestAnimationFrame(() => {
     isDue = false
     draw()

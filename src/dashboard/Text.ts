@@ -1,4 +1,4 @@
-/** What the page says of a cluster, as sentences. PURE. */
+/** Text formatting for the dashboard. PURE. */
 import type * as Schemas from "../admin/Schemas.ts"
 
 const listed = (names: ReadonlyArray<string>): string =>
@@ -6,7 +6,7 @@ const listed = (names: ReadonlyArray<string>): string =>
 
 const small = ["No", "One", "Two", "Three", "Four", "Five", "Six", "Seven", "Eight", "Nine", "Ten"]
 
-/** `5` as the first word of a sentence. */
+/** Spells out a small number for the start of a sentence. */
 const counted = (count: number): string => small[count] ?? String(count)
 
 export interface Health {
@@ -14,10 +14,10 @@ export interface Health {
   readonly text: string
 }
 
-/** A text as a sentence. */
+/** Capitalizes the text and adds a period. */
 export const sentence = (text: string): string => `${text.slice(0, 1).toUpperCase()}${text.slice(1)}.`
 
-/** How the nodes are, in one sentence. */
+/** Summarizes cluster health in one sentence. */
 export const health = (members: ReadonlyArray<Pick<Schemas.Member, "id" | "status">>): Health => {
   const of = (status: Schemas.Member["status"]) =>
     members.filter((member) => member.status === status).map(({ id }) => id)
@@ -56,47 +56,47 @@ const ofYear = new Intl.DateTimeFormat("en", { ...time, day: "numeric", month: "
 
 const ofMinute = new Intl.DateTimeFormat("en", { ...time, second: "2-digit" })
 
-/** With the seconds, or the day when that is another one. */
+/** Formats a recent time with seconds, and an older one with its date. */
 export const moment = (at: number, now: number): string => (now - at < 20 * 3_600_000 ? ofMinute : ofYear).format(at)
 
-/** With the day when that is another one. */
+/** Formats a time, adding the date if it is at least 20 hours old. */
 export const clock = (at: number, now: number): string => (now - at < 20 * 3_600_000 ? ofDay : ofYear).format(at)
 
-/** Since when somebody is master, and why. */
+/** Describes when and why the current master took over. */
 export const reign = (one: Schemas.Reign, now: number): string =>
   one.cause === "joined"
     ? `${one.master} is master`
     : `${one.master} has been master since ${clock(one.at, now)}${because(one)}`
 
-/** The same of a reign in a list. */
+/** Formats an entry in the master history. */
 export const began = (one: Schemas.Reign, now: number): string =>
   one.cause === "joined"
     ? `${one.master} was master when this node joined`
     : `${clock(one.at, now)} ${one.master} became master${because(one)}`
 
-/** What a version has that takes over step by step. */
+/** Describes a canary's share of traffic. */
 export const share = ({ isPaused, share }: NonNullable<Schemas.Listed["rollout"]>): string =>
   `${share}% of traffic${isPaused ? ", paused" : ""}`
 
-/** What a function wrote, without colours of a terminal and with other control characters as `?`. */
+/** Strips color codes from function output and replaces other control characters with `?`. */
 export const written = (text: string): string =>
   text.replace(/\u001b\[[0-9;]*m/g, "").replace(/[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f]/g, "?")
 
-/** `950`, `12.3k`, `4.1M`. */
+/** Formats a count as `950`, `12.3k` or `4.1M`. */
 export const amount = (value: number): string => {
   if (value < 10_000) return String(value)
   const [scaled, unit] = value < 1e6 ? [value / 1e3, "k"] : value < 1e9 ? [value / 1e6, "M"] : [value / 1e9, "G"]
   return `${scaled < 100 ? scaled.toFixed(1) : Math.round(scaled)}${unit}`
 }
 
-/** `0.8 ms`, `12 ms`, `3.4 s`. */
+/** Formats a duration as `0.8 ms`, `12 ms` or `3.4 s`. */
 export const duration = (milliseconds: number): string => {
   if (milliseconds < 10) return `${milliseconds.toFixed(1)} ms`
   if (milliseconds < 1000) return `${Math.round(milliseconds)} ms`
   return `${(milliseconds / 1000).toFixed(1)} s`
 }
 
-/** How long something has lasted, in its largest unit. */
+/** Formats an elapsed time using a single unit. */
 export const age = (milliseconds: number): string => {
   const seconds = Math.max(0, Math.floor(milliseconds / 1000))
   if (seconds < 60) return `${seconds} s`
@@ -111,7 +111,8 @@ export const size = (bytes: number): string =>
     ? `${Math.round(bytes / 1024)} KiB`
     : `${(bytes / 1024 / 1024).toFixed(1)} MiB`
 
-/** The name that a file's function gets, as `shoal deploy` names it; empty when it has no letter or digit. */
+/** Derives a function name from a file name, as `shoal deploy` does. The result is empty if there are no letters or
+ * digits. */
 export const functionName = (file: string): string =>
   file.replace(/\.[^.]*$/, "").toLowerCase().replace(/[^a-z0-9]+/g, "-").slice(0, 63).replace(/^-+|-+$/g, "")
 

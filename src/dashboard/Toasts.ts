@@ -1,6 +1,6 @@
-/** Short messages in a corner of the page: what is being done, what was done, what went wrong.
+/** Toast notifications for progress, success and errors.
  *
- * Invariants: M5 (`maxNotices`; a good one goes by itself). */
+ * Invariants: M5 (at most `maxNotices` are shown). */
 import { type Element, h } from "./Dom.ts"
 import { changed, type Notice, state } from "./State.ts"
 
@@ -8,7 +8,7 @@ const maxNotices = 4
 
 let lastId = 0
 
-/** Shows a message, or another one in its place; tells its number. */
+/** Shows a toast and returns its ID. Pass an existing ID to replace that toast. */
 export const say = (notice: Omit<Notice, "id">, id = ++lastId): number => {
   const others = state.notices.filter((other) => other.id !== id)
   state.notices = [...others, { ...notice, id }].slice(-maxNotices)

@@ -1,7 +1,5 @@
-/** A release of Shoal itself: which nodes run which version, what share of the calls the new ones have, every step, and what a person
- * can do.
- *
- * Boundary: `ReleaseWords` has the sentences, which the terminal shows too. */
+/** The upgrade panel: nodes by version, canary traffic, step history and controls. Shares its wording with the CLI
+ * via `UpgradeText`. */
 import type * as Schemas from "../admin/Schemas.ts"
 import * as UpgradeText from "../admin/UpgradeText.ts"
 import * as Client from "./Client.ts"
@@ -14,7 +12,7 @@ import * as Toasts from "./Toasts.ts"
 
 type Action = UpgradeText.Choice["action"]
 
-/** The version that takes the place of another one now. */
+/** Returns the target version of the upgrade in progress, if any. */
 export const arriving = ({ release }: Cluster): string | undefined =>
   release?.release !== undefined && release.release !== null && UpgradeText.isRunning(release.release)
     ? release.release.to
@@ -48,7 +46,7 @@ const button = ({ action, does }: UpgradeText.Choice): Element =>
 
 const time = (iso: string): string => Text.clock(Date.parse(iso), Date.now())
 
-/** The nodes of one version, each a fish; those that are being started are pale. */
+/** Draws one fish per node running a version. Nodes that are still starting are faded. */
 const school = (
   version: string,
   kind: string,
@@ -133,7 +131,7 @@ const upgrade = (release: Schemas.Upgrade, { members }: Cluster): ReadonlyArray<
   ]
 }
 
-/** Nothing where there is nothing to tell: no release is under way, was found or has just ended. */
+/** Renders nothing unless there is an unfinalized upgrade, an available release or a source error. */
 export const view = (cluster: Cluster): Child => {
   const { release: status } = cluster
   if (status === undefined) return false

@@ -1,6 +1,4 @@
-/** `shoal agent`: membership only. Joins, prints what changes, keeps a members file current, leaves when it is ended.
- *
- * Boundary: `NodeSettings` judges the flags that `shoal up` has too, `src/node` is the member. */
+/** `shoal agent`: runs a membership-only node that prints membership changes and can maintain a members file. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as References from "effect/References"
@@ -27,7 +25,7 @@ export const agent = Effect.fn("Agent.agent")(function*(flags: AgentFlags) {
   const { env, hostname, version } = session
   const file = yield* configuration(flags.config ?? env["SHOAL_CONFIG"])
   const keys = yield* KeyOption.read(flags, env, file?.values)
-  // An agent keeps nothing unless it is given a folder.
+  // An agent has no default data directory.
   const resolved = NodeSettings.resolve({
     flags,
     env,
@@ -95,7 +93,7 @@ const line = (event: Exclude<Line["event"], "ready">, member: Member): Line => (
   ...MembersFile.describe(member)
 })
 
-/** What is printed of one change; after an overflow every member is printed again. */
+/** Converts a change to output events. A snapshot, which also follows a buffer overflow, lists every member. */
 const lines = (change: Change): ReadonlyArray<Line> => {
   if (change._tag === "Snapshot") return change.members.map((member) => line("known", member))
   if (change._tag === "ItemChanged") return []

@@ -1,7 +1,5 @@
-/** The commands that change what a cluster runs: deploy, remove, leave.
- *
- * Boundary: bundles here, so that a file that does not compile never reaches a node; everything else is the node's, also
- * whether a version starts, which it finds out before the version is live. */
+/** `shoal deploy`: bundles functions locally, so that compile errors never reach the cluster, and sends them to a
+ * node. */
 import * as ByteSize from "effect/ByteSize"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -44,29 +42,29 @@ export interface DeployFlags extends Flags, Rollout.StepFlags {
 
 export interface Bundle extends Upload.Sent {
   readonly name: string
-  /** The folder that places in the source are relative to. */
+  /** The base directory for source locations. */
   readonly folder: string
-  /** What its `function.json` says. */
+  /** Settings from `function.json`. */
   readonly settings: Pick<FunctionSettings.Settings, "env" | "limits">
-  /** The files it was made of. */
+  /** The source and settings files that went into the bundle. */
   readonly inputs: ReadonlyArray<string>
-  /** What its author may want to know, a line to print. */
+  /** A warning to print, or an empty string. */
   readonly warning: string
 }
 
-/** The answer of a node to a deploy. */
+/** The response to a deploy request. */
 export const Deployed = Schema.Struct({
   name: Schema.String,
   version: Schema.String,
   nodes: Schema.optional(Schema.Unknown),
   started: Schema.optional(StartupReport.Started),
   warnings: Schema.optional(Schema.Array(Schema.String)),
-  /** Of a deploy in steps; null when the version serves already. */
+  /** Set for a canary deploy. Null if the version is already live. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
 })
 export type Deployed = typeof Deployed.Type
 
-/** Compiles and bundles a file or folder. A failure carries the compiler's place, `file:line:column`. */
+/** Bundles a file or directory. Compile errors include `file:line:column`. */
 export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, external: ReadonlyArray<string> = []) {
   const session = yield* Session
   const bundler = yield* session.loadBundler
@@ -87,7 +85,7 @@ export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, externa
   return bundle
 })
 
-/** All of them, each with a name of its own, or why some cannot be had: then nothing is deployed. */
+/** Bundles every path up front, so that a compile error or duplicate name fails before anything is deployed. */
 export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
   paths: ReadonlyArray<string>,
   { external, name, remedy }: {
@@ -123,16 +121,16 @@ export interface Wanted {
   readonly name: string
   readonly env: Readonly<Record<string, string>>
   readonly limits: Readonly<Record<string, number>>
-  /** The shares of the calls that it begins with; all at once without. */
+  /** The rollout plan. Without one, the version receives all traffic immediately. */
   readonly steps?: Readonly<Record<string, unknown>> | undefined
-  /** What the function writes is shown anyway, a failure need not repeat it. */
+  /** Whether the caller already displays function output, so that errors can omit it. */
   readonly isHeard?: boolean
 }
 
-/** Longer than a node takes at most for the start and for the copies. */
+/** Must exceed the node's own timeouts for the startup check and replication. */
 const patience = "40 seconds"
 
-/** Hands a bundle to a node; done when the version has started and the cluster has acknowledged it. */
+/** Deploys a bundle and waits until the version has started and the cluster has acknowledged it. */
 export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Wanted) {
   const code = yield* Upload.upload(server, wanted.bundle)
   const env = { ...wanted.bundle.settings.env, ...wanted.env }
@@ -154,10 +152,10 @@ export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Want
   return { value, isWhole, deployed: yield* Inspect.decode(Deployed, value, "the deploy") }
 })
 
-/** Columns before an excerpt, where errors and `shoal dev` show it. */
+/** Columns reserved for indenting a source excerpt. */
 const margin = 12
 
-/** A start that failed, with the line of the source. */
+/** Adds the offending source line to a startup error. */
 const explained = Effect.fnUntraced(function*(error: CommandError, { bundle: { folder }, isHeard }: Wanted) {
   const start = StartupReport.failed(error.answer)
   if (Option.isNone(start)) return yield* error
@@ -214,7 +212,7 @@ const isName = Schema.is(Manifest.FunctionName)
 const quietly = <A, E, R>(json: boolean, what: string, work: Effect.Effect<A, E, R>) =>
   json ? work : Progress.during(what, work)
 
-/** A failure of one function, which does not keep the others from being deployed; without a node there is no point. */
+/** Captures a failure so that the remaining functions are still deployed, unless the node is unreachable. */
 const attempt = <A, R>(deploying: Effect.Effect<A, CommandError, R>) =>
   Effect.result(deploying).pipe(
     Effect.filterOrFail(
@@ -223,7 +221,7 @@ const attempt = <A, R>(deploying: Effect.Effect<A, CommandError, R>) =>
     )
   )
 
-/** Several deploys: with --json one array in the order of the paths, else a line for each that failed. */
+/** Reports on multiple deploys: prints every result in path order with --json, and only the failures otherwise. */
 const several = Effect.fnUntraced(
   function*(results: ReadonlyArray<Result.Result<unknown, CommandError>>, json: boolean) {
     const session = yield* Session
@@ -244,7 +242,7 @@ const several = Effect.fnUntraced(
   }
 )
 
-/** How a deploy in steps has begun, or why it has none. */
+/** Describes the new rollout, or explains why none was needed. */
 const begun = ({ name, rollout, version }: Deployed, style: Table.Style): string => {
   if (rollout === undefined) return `${name} has no previous version, so this one receives all traffic`
   return rollout === null
@@ -252,7 +250,7 @@ const begun = ({ name, rollout, version }: Deployed, style: Table.Style): string
     : Rollout.describe(rollout, style)
 }
 
-/** What people read of a deploy that is done: the last line is the address to call. */
+/** Formats a successful deploy, with the function's URL on the last line. */
 const describe = (server: URL, { name, started, version }: Deployed, { code, parcel }: Bundle): string => {
   const count = (parcel?.files ?? 1) - 1
   const files = parcel === undefined || count === 0

@@ -1,6 +1,5 @@
-/** `shoal doctor`: lets a running node look at itself and its surroundings, and says what is wrong and what to do.
- *
- * Exit code 1 when something is wrong, or no node answers. Boundary: the node measures and judges. */
+/** `shoal doctor`: prints a node's diagnostics with suggested fixes. Exits with 1 if a check fails or the node is
+ * unreachable. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"

@@ -1,6 +1,4 @@
-/** The command about a member that will not return: `shoal forget NAME`.
- *
- * Boundary: asks one node; which members can be forgotten is the membership's rule. */
+/** `shoal forget NAME`: marks a permanently failed member as having left. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Client from "../Client.ts"

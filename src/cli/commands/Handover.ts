@@ -1,6 +1,4 @@
-/** The command that moves the master: `shoal handover --to NODE`.
- *
- * Boundary: asks one node, which finds the master; how it is done is the cluster's. */
+/** `shoal handover --to NODE`: transfers the master role. Any node can accept the request. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
@@ -21,7 +19,7 @@ const Done = Schema.Struct({
   closedMs: Schema.Finite
 })
 
-/** Longer than the cluster's own deadline for it. */
+/** Must exceed the cluster's own handover deadline. */
 const patience = "20 seconds"
 
 export const handover = Effect.fn("Handover.handover")(function*(flags: Flags) {

@@ -1,6 +1,4 @@
-/** The commands that only look: members, status, functions.
- *
- * Boundary: asks one node and prints; `Report` decides how it reads. With --json the node's answer is printed as it came. */
+/** `shoal members`, `shoal status` and `shoal functions`. With --json, they print the node's response unchanged. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
@@ -15,13 +13,13 @@ export interface Flags {
   readonly json: boolean
 }
 
-/** The style of text for this session's stdout. */
+/** Returns the color and width settings for stdout. */
 export const style = (session: Session["Service"]): Table.Style => ({
   color: session.terminal.color,
   width: session.terminal.interactive ? session.terminal.columns() || undefined : undefined
 })
 
-/** A reply of the administration, decoded. */
+/** Decodes an admin API response. `what` names the request in errors. */
 export const decode = <A, I>(
   schema: Schema.Codec<A, I>,
   value: unknown,

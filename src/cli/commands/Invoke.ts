@@ -1,7 +1,5 @@
-/** `shoal invoke`: one call of a function.
- *
- * The body of the answer goes to stdout as it comes, whatever the status; a status of 400 and more is exit 1 with a line
- * on stderr. Without --data the call is a GET; `CallBody` has what --data means. */
+/** `shoal invoke`: calls a function and streams the response body to stdout. Exits with 1 if the status is 400 or
+ * above. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -35,7 +33,7 @@ export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
     if (status >= 400) return yield* refused(flags.name, { status, body, printed: true })
     return
   }
-  // An error of the platform is short, and is told on stderr.
+  // Shoal's own errors go to stderr, whereas a function's error response goes to stdout.
   if (status >= 400 && isJson(reply)) {
     const body = yield* collect(reply)
     if (Option.isNone(Client.platformError(body))) yield* session.print(body)
@@ -67,7 +65,7 @@ const requestOf = Effect.fnUntraced(function*(flags: InvokeFlags) {
   return flags.data === undefined ? request : { ...request, ...(yield* CallBody.read(flags.data)) }
 })
 
-/** They follow from the body and the connection. */
+/** Headers that the HTTP client sets itself. */
 const ours = new Set(["connection", "content-length", "transfer-encoding"])
 
 const headersOf = Effect.fnUntraced(function*(lines: ReadonlyArray<string>) {
@@ -87,7 +85,7 @@ const headersOf = Effect.fnUntraced(function*(lines: ReadonlyArray<string>) {
   return headers
 })
 
-/** What is kept of an answer that is shown only after its end. */
+/** Size limit for responses that must be buffered before printing. */
 const collectBytes = 16 * 1024 * 1024
 
 const collect = (reply: IncomingMessage): Effect.Effect<Uint8Array, CommandError> =>

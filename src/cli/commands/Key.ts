@@ -1,8 +1,8 @@
-/** `shoal key`: makes keys, and changes the rings of all members through one node.
+/** `shoal key`: generates and rotates cluster keys. Only `generate` prints a key; the other subcommands use
+ * fingerprints.
  *
- * A rotation is `install`, `use`, `remove`, each of which the node refuses while it would part the cluster. A step that
- * did not reach every member is a failure that names them; it may be repeated.
- * Boundary: keys themselves are only shown by `generate`; everything else shows fingerprints. */
+ * A rotation consists of `install`, `use` and `remove`. The node rejects any step that would partition the cluster.
+ * A step that misses some members fails with their names and is safe to repeat. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Result from "effect/Result"
@@ -90,7 +90,7 @@ export const list = Effect.fn("Key.list")(function*(flags: Flags) {
   }
 })
 
-/** One step on all members. */
+/** Applies one rotation step to all members and reports the result. */
 const step = Effect.fn("Key.step")(function*(
   flags: Flags,
   request: { readonly method: "POST" | "DELETE"; readonly path: string; readonly body: Schema.Json },

@@ -1,6 +1,4 @@
-/** `shoal logs`: what functions and nodes write, from the whole cluster.
- *
- * Boundary: the node collects and orders; `LogText` has the text. With --json every event is printed as it came. */
+/** `shoal logs`: prints function and node logs from the whole cluster. With --json, events are printed unchanged. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -15,7 +13,7 @@ import type { Flags } from "./Inspect.ts"
 import * as Versions from "./Versions.ts"
 
 export interface LogsFlags extends Flags {
-  /** Undefined: all functions, and the nodes themselves. */
+  /** The function to show. If omitted, shows all functions and nodes. */
   readonly name: string | undefined
   readonly follow: boolean
   readonly level: string | undefined
@@ -51,7 +49,7 @@ const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, since, 
   if (tail !== undefined && !/^\d{1,9}$/.test(tail)) {
     return yield* new UsageError({ message: `--tail: "${tail}" is not a number of lines` })
   }
-  // The clock of this machine counts.
+  // Relative times use the client's clock.
   const from = since === undefined ? Option.none() : Since.parse(since, yield* Clock.currentTimeMillis)
   if (since !== undefined && Option.isNone(from)) {
     return yield* new UsageError({

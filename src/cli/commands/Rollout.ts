@@ -1,6 +1,4 @@
-/** Functions that are released in steps: the flags of `shoal deploy --share`, and `shoal rollout NAME`.
- *
- * Boundary: reads what people type and prints what a node answers; the rest is the cluster's. */
+/** `shoal rollout NAME`, and the canary flags of `shoal deploy`. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
@@ -27,7 +25,7 @@ export interface StepFlags {
   readonly byHand?: boolean | undefined
 }
 
-/** What people typed behind --share, read by one of `ShareText`. */
+/** Reports an invalid --share value as a usage error. */
 const given = <A>(share: Result.Result<A, string>): Effect.Effect<A, UsageError> =>
   Effect.mapError(Effect.fromResult(share), (why) => new UsageError({ message: `--share: ${why}` }))
 
@@ -38,7 +36,7 @@ const millisOf = Effect.fnUntraced(function*(flag: string, text: string | undefi
   return yield* new UsageError({ message: `--${flag}: "${text}" is not a duration; use a value such as 30s, 5m or 2h` })
 })
 
-/** What a deploy in steps asks for; undefined for one at once. */
+/** Parses the canary flags into a rollout plan. Returns undefined for an immediate deploy. */
 export const stepsOf = Effect.fnUntraced(function*(flags: StepFlags) {
   const { byHand = false, calls, deadline, hold, share } = flags
   if (share === undefined) {
@@ -110,7 +108,7 @@ const outcomeOf = ({ from, to, verdict }: Rollout): string => {
     : `${Report.shortVersion(serving)} receives all traffic because ${why}`
 }
 
-/** What happens next, and what a person can do. */
+/** Describes the next step and the commands available to the operator. */
 const outlook = ({ byHand, calls, deadline, name, paused, phase, shares, share }: Rollout): string => {
   const further = shares.find((one) => one > share)
   const next = further === undefined ? "100%" : `${further}%`
@@ -125,7 +123,7 @@ const outlook = ({ byHand, calls, deadline, name, paused, phase, shares, share }
     : `${next} after ${calls} calls if the canary performs as well as the baseline; ${until}`
 }
 
-/** How a rollout stands, a line for each thing. */
+/** Formats a rollout's status. */
 export const describe = (rollout: Rollout, style: Table.Style): string => {
   const { from, name, numbers, paused, phase, share, to, verdict } = rollout
   const isOver = phase === "over"
@@ -153,7 +151,7 @@ export interface Flags extends Inspect.Flags {
 
 const actions = ["status", "promote", "pause", "resume", "abort"]
 
-/** For the change and the word of every node. */
+/** Allows time for every node to acknowledge the change. */
 const patience = "30 seconds"
 
 export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {

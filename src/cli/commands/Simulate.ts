@@ -1,7 +1,5 @@
-/** `shoal simulate`: many members in virtual time, deterministic, with a report.
- *
- * Boundary: reads flags and files, shows progress and prints; what happens in a run, and what is wrong with one, is
- * told by `src/testing/simulator`, which is loaded only here. */
+/** `shoal simulate`: runs the deterministic membership simulator and prints a report. The simulator is loaded on
+ * demand. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -65,7 +63,7 @@ const whole = (
     : Effect.fail(new UsageError({ message: `--${flag}: "${text}" is not a whole number from ${least} to ${highest}` }))
 }
 
-/** `0.2` or `20%` */
+/** Parses a loss rate such as `0.2` or `20%`. */
 const share = (text: string): Effect.Effect<number, UsageError> => {
   const match = /^(\d+(?:\.\d+)?|\.\d+)(%?)$/.exec(text)
   const value = Number(match?.[1]) / (match?.[2] === "%" ? 100 : 1)
@@ -99,7 +97,7 @@ const millis = (text: string | undefined): Effect.Effect<number | undefined, Usa
   })
 }
 
-/** `--set probeInterval=500 --set askFirst=false` */
+/** Parses protocol overrides such as `--set probeInterval=500 --set askFirst=false`. */
 const settingsOf = (given: ReadonlyArray<string>): Effect.Effect<Record<string, number | boolean>, UsageError> => {
   const settings: Record<string, number | boolean> = {}
   for (const text of given) {
@@ -129,7 +127,7 @@ const readPlan = Effect.fnUntraced(function*(simulator: Simulator, file: string)
   return "plan" in read ? read.plan : read
 })
 
-/** The plan of each seed, and how a single seed is run again. */
+/** Returns the first seed, a function that builds each seed's plan, and the flags that reproduce a run. */
 const planned = Effect.fnUntraced(function*(simulator: Simulator, flags: Flags) {
   const { Plan, Scenarios } = simulator
   const seed = yield* whole("seed", flags.seed)
@@ -178,7 +176,7 @@ const progressLine = ({ progress }: Experiment): string => {
   return `run ${Math.min(done + 1, runs)} of ${runs}: ${(at / 1000).toFixed(1)} s, ${agreed}${failed}`
 }
 
-/** Runs in portions, with a line on stderr that tells how far it is. */
+/** Runs the experiment in slices, showing progress on stderr if `live` is set. */
 const drive = Effect.fnUntraced(function*(experiment: Experiment, live: boolean) {
   const session = yield* Session
   let shown = -showEvery
@@ -236,7 +234,7 @@ const printList = Effect.fnUntraced(function*({ Scenarios }: Simulator, json: bo
   yield* session.print(`${Table.render(["scenario", "nodes", "what happens"], rows, Inspect.style(session))}\n`)
 })
 
-/** What failed, how to see it again, and the smallest plan that still fails. */
+/** Prints the failures, the commands to reproduce them and the smallest plan that still fails. */
 const explain = Effect.fnUntraced(function*(simulator: Simulator, experiment: Experiment, flags: Flags, again: string) {
   const session = yield* Session
   const { Regression, Report } = simulator

@@ -1,7 +1,5 @@
-/** `shoal ui`: opens the page of a node and prints the token that the page asks for.
- *
- * Boundary: the token is printed and goes nowhere else: an address with it would stay in the history of the browser, and could be
- * read in the list of processes. */
+/** `shoal ui`: opens the dashboard and prints its login token. The token is kept out of the URL, where it would leak
+ * into the browser history and process lists. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
@@ -15,7 +13,7 @@ import * as Inspect from "./Inspect.ts"
 
 type Env = Readonly<Record<string, string | undefined>>
 
-/** What opens an address in a browser; undefined where nobody could see one. */
+/** Returns the command that opens a URL in a browser, or undefined on a headless system. */
 export const opener = (system: string, env: Env): readonly [command: string, ...args: Array<string>] | undefined => {
   if (system === "darwin") return ["open"]
   if (system === "win32") return ["explorer"]
@@ -23,14 +21,14 @@ export const opener = (system: string, env: Env): readonly [command: string, ...
   return isSeen || env["WSL_DISTRO_NAME"] !== undefined ? ["xdg-open"] : undefined
 }
 
-/** True when a browser took the address. */
+/** Opens the URL in a browser and returns whether that succeeded. */
 const show = (url: URL, env: Env): Effect.Effect<boolean> => {
   const [command, ...args] = opener(platform(), env) ?? []
   if (command === undefined) return Effect.succeed(false)
   const opening = Effect.callback<boolean>((resume) => {
     const child = spawn(command, [...args, url.href], { stdio: "ignore", detached: true })
     child.on("error", () => resume(Effect.succeed(false)))
-    // The explorer of Windows has exit code 1 when it did as told; a browser that stays open is one that shows the page.
+    // Windows Explorer exits with 1 even on success.
     child.on("exit", (code) => resume(Effect.succeed(code === 0 || command === "explorer")))
     child.unref()
   })

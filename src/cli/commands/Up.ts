@@ -1,8 +1,6 @@
-/** `shoal up`: one node in this process, until it is asked to leave.
+/** `shoal up`: runs a node in this process and prints a line once it is ready.
  *
- * Says one line when it takes requests. With --die-with-parent (for `shoal dev`) it also leaves when stdin ends, so that
- * no node outlives the process that started it.
- * Boundary: `NodeSettings` judges the flags, `src/node` is the node. */
+ * With --die-with-parent, the node also shuts down when stdin closes, so that it cannot outlive `shoal dev`. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Logger from "effect/Logger"
@@ -23,10 +21,10 @@ export interface UpFlags extends NodeSettings.Flags, KeyOption.Flags {
   readonly dieWithParent: boolean
 }
 
-/** One line per entry, `key=value`, on stderr. */
+/** Logs to stderr in logfmt. */
 export const logger = Logger.layer([Logger.withConsoleError(LogFormat.logfmt)])
 
-/** A node whose parent is gone may still leave in good order, but not for long. */
+/** How long an orphaned node may take to shut down gracefully. */
 const orphanLimit = "2 seconds"
 
 export const up = Effect.fn("Up.up")(function*(flags: UpFlags) {

@@ -1,7 +1,5 @@
-/** `shoal release`: how the cluster replaces its own program, and what a person says of it.
- *
- * Boundary: asks one node and prints; `ReleaseWords` has the sentences, the cluster does the rest. A node that is replaced while it is
- * followed is no end: the next one is asked. */
+/** `shoal upgrade` (alias `shoal release`): shows and controls cluster upgrades. --follow switches nodes as they are
+ * replaced. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -29,7 +27,7 @@ type Upgrade = Schemas.Upgrade
 
 const path = "/system/release"
 const actions = ["status", ...Schemas.ReleaseCommand.fields.action.literals]
-/** For the copies of what is written down. */
+/** Allows time to replicate the upgrade record. */
 const patience = "30 seconds"
 
 const countsText = ({ calls, errors }: Upgrade["numbers"]["next"]): string =>
@@ -52,7 +50,7 @@ const nodesTable = ({ nodes }: Upgrade, style: Table.Style): string =>
     style
   )
 
-/** How many of the last steps are shown where nobody follows them. */
+/** Number of recent steps shown without --follow. */
 const shownSteps = 12
 
 const stepLine = ({ at, text }: Upgrade["steps"][number], style: Table.Style): string =>
@@ -61,7 +59,7 @@ const stepLine = ({ at, text }: Upgrade["steps"][number], style: Table.Style): s
 const choicesOf = (upgrade: Upgrade): ReadonlyArray<string> =>
   UpgradeText.choices(upgrade).map(({ action, does }) => `\`shoal upgrade ${action}\` ${does}`)
 
-/** What a person who only watches has to know: it waits for them. */
+/** Lists the available commands when a paused upgrade is waiting for the operator. */
 const remedies = (upgrade: Upgrade): ReadonlyArray<string> =>
   upgrade.phase === "paused" ? choicesOf(upgrade).map((text) => `  ${text}`) : []
 
@@ -85,7 +83,7 @@ const beginning = ({ failed, found }: Status): string =>
     ? "the last attempt was aborted; run `shoal upgrade retry` to try again"
     : "run `shoal upgrade apply` to install it"
 
-/** All that a node knows of it, for people. */
+/** Formats the full upgrade status. */
 export const describe = (status: Status, style: Table.Style): string => {
   const { failed, found, policy, problem, release, running, source } = status
   const isBusy = release !== null && UpgradeText.isRunning(release)
@@ -111,10 +109,10 @@ export const describe = (status: Status, style: Table.Style): string => {
 }
 
 const pause = "1 second"
-/** A cluster whose nodes are replaced may answer nobody for a moment. */
+/** The cluster may be briefly unreachable while its nodes are being replaced. */
 const mostSilent = 30
 
-/** Asks again and again, through whichever node answers. */
+/** Creates an effect that fetches the status, retrying and failing over to other nodes. */
 const asker = (first: URL) => {
   let server = first
   let known: ReadonlyArray<URL> = []
@@ -137,7 +135,7 @@ const asker = (first: URL) => {
   return ask
 }
 
-/** What a release that is over means to the caller. */
+/** Fails the command if the upgrade finished without being promoted. */
 const conclude = ({ release }: Status): Effect.Effect<void, CommandError> =>
   release === null || release.verdict === null || release.verdict.outcome === "promoted"
     ? Effect.void
@@ -149,10 +147,9 @@ const conclude = ({ release }: Status): Effect.Effect<void, CommandError> =>
       })
     )
 
-/** What the steps of an upgrade are told apart by. */
 const keyOf = ({ at, text }: Upgrade["steps"][number]): string => `${at} ${text}`
 
-/** Prints each step as it comes, until the release is over; not those that `before` has, but for its last one. */
+/** Prints new steps until the upgrade finishes, starting from the last step in `before`. */
 const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before: Status | undefined) {
   const session = yield* Session
   const style = Inspect.style(session)

@@ -1,7 +1,5 @@
-/** The versions of a function: `shoal versions NAME` lists them, `shoal rollback NAME` returns to an earlier one, and
- * `shoal remove NAME@VERSION` erases one.
- *
- * Boundary: asks one node and prints; which version a rollback means is decided there. */
+/** Lists (`shoal versions`), restores (`shoal rollback`) and erases (`shoal remove NAME@VERSION`) a function's
+ * versions. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -27,20 +25,20 @@ const Described = Schema.Struct({
     createdAt: Schema.String,
     warm: Schema.Array(Schema.String)
   })),
-  /** Nodes of release 0.1.0 do not tell it. */
+  /** Absent before 0.2.0. */
   previous: Schema.optional(Schema.NullOr(Schema.String))
 })
 type Described = typeof Described.Type
 
-/** What a release in steps uses; nothing when there is none, or on a node that knows none. */
+/** The rollout fields shown in the version list. */
 const Running = Schema.Struct({ from: Schema.String, to: Schema.String, share: Schema.Finite, phase: Schema.String })
 type Running = typeof Running.Type
 
-/** The newest first, each with what keeps it in use. */
+/** Lists versions newest first, with their aliases and canary traffic. */
 const render = (described: Described, running: Running | undefined, style: Table.Style): string => {
   const { aliases, name, previous, versions } = described
   const usersOf = (version: string) => [
-    // that of releases in steps stays when one is over
+    // Hide the `rollout` alias, which outlives the rollout.
     ...Object.entries(aliases).filter(([alias, current]) => current === version && alias !== "rollout")
       .map(([alias]) => alias).sort(),
     ...(running?.to === version ? [`${running.share}% of traffic`] : [])
@@ -63,7 +61,7 @@ const render = (described: Described, running: Running | undefined, style: Table
     : `${table}\n\`shoal rollback ${name}\` rolls back to ${Report.shortVersion(previous)}`
 }
 
-/** The path of a function's administration; fails with what is wrong in the name. */
+/** Validates a function name and returns its admin API path. */
 export const pathOf = (name: string): Effect.Effect<string, UsageError> =>
   /^[a-z0-9-]{1,63}$/.test(name) ? Effect.succeed(`/system/functions/${name}`) : Effect.fail(
     new UsageError({
@@ -71,7 +69,7 @@ export const pathOf = (name: string): Effect.Effect<string, UsageError> =>
     })
   )
 
-/** What a node of an older release answers to a path that it does not know. */
+/** Explains the 404 that an older node returns for a route it does not have. */
 export const needsNewer = (error: CommandError): CommandError =>
   error.answer?.["component"] === "admin" && error.answer["reason"] === "not-found"
     ? new CommandError({
@@ -103,10 +101,10 @@ const RolledBack = Schema.Struct({
   unconfirmed: Schema.Array(Schema.String)
 })
 
-/** Longer than a node takes for the start, the copies and the word of the others. */
+/** Must exceed the node's own timeouts for the startup check, replication and acknowledgments. */
 const patience = "40 seconds"
 
-/** `NAME@VERSION` says the same as `NAME --to VERSION`. */
+/** Accepts `NAME@VERSION` as shorthand for `NAME --to VERSION`. */
 export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & { readonly to: string | undefined }) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
@@ -157,7 +155,7 @@ export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
   yield* session.complain(`shoal: ${unconfirmed.join(", ")} did not confirm and will erase it after reconnecting\n`)
 })
 
-/** An earlier version that does not start any more, as a deploy reports it. */
+/** Formats a failed startup check the same way as `shoal deploy` does. */
 const notStarted = (error: CommandError): CommandError => {
   const start = StartupReport.failed(error.answer)
   return Option.isNone(start) ? error : new CommandError({

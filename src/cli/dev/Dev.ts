@@ -1,9 +1,7 @@
-/** `shoal dev`: a cluster of real processes on this machine, with functions, shown until Ctrl-C.
+/** `shoal dev`: runs a local cluster of child processes and redeploys functions on save.
  *
- * Either everything comes up or nothing stays: a node that does not start or a file that does not compile ends all. After
- * that a node that dies is reported and the others continue, and what is saved is deployed. At the end every node is asked
- * to leave at the same time.
- * Boundary: `DevProcess` owns the processes, `DevView` the text; nothing here depends on how a node works. */
+ * During startup, a node failure or compile error stops everything. After that, a crashed node is reported and the
+ * others keep running. On exit, all nodes shut down in parallel. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -65,7 +63,7 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
     const screen = yield* DevScreen.make(flags.json)
     const folder = yield* dataFolder(flags.dataDir)
     const releases = flags.upgrade ? yield* releasesIn(folder) : undefined
-    // At the same time: a file that does not compile is known before the nodes are up, and ends their start.
+    // Bundle while the nodes start, so that a compile error aborts startup early.
     const [bundles, nodes] = yield* Effect.all(
       [
         Deploy.bundleAll(flags.files, { remedy: "rename it" }),
@@ -123,7 +121,7 @@ const whole = (flag: string, text: string, least: number, most: number): Effect.
     : Effect.fail(new UsageError({ message: `${flag}: "${text}" is not a whole number from ${least} to ${most}` }))
 }
 
-/** The folder above the nodes' data folders. A temporary one goes when everything has ended. */
+/** Creates the parent of the nodes' data directories. A temporary directory is removed when the scope closes. */
 const dataFolder = (given: string | undefined): Effect.Effect<string, CommandError, Scope.Scope> =>
   given === undefined
     ? Effect.acquireRelease(
@@ -139,7 +137,7 @@ const attempt = <A>(run: () => Promise<A>, what: string): Effect.Effect<A, Comma
       new CommandError({ message: `${what}: ${cause instanceof Error ? cause.message : String(cause)}` })
   })
 
-/** Where the nodes look for releases: empty at first, whatever an earlier run has left. */
+/** Creates an empty release source directory, discarding anything left by an earlier run. */
 const releasesIn = (folder: string): Effect.Effect<string, CommandError> => {
   const releases = path.join(folder, "releases")
   return Effect.as(
@@ -151,16 +149,16 @@ const releasesIn = (folder: string): Effect.Effect<string, CommandError> => {
   )
 }
 
-/** The cluster goes on when the release is over. */
+/** Runs the upgrade demo and then keeps the cluster running. */
 const upgrading = (options: DevUpgrade.Options): Effect.Effect<never, CommandError> =>
   Effect.andThen(DevUpgrade.run(options), Effect.never)
 
 interface StartOptions {
-  /** Nodes take releases from there. */
+  /** The directory that nodes check for new releases. */
   readonly releases: string | undefined
   readonly count: number
   readonly port: number
-  /** The first port was asked for: it is an error when it is in use. */
+  /** Whether --port was given explicitly, which makes it an error if that port is in use. */
   readonly insist: boolean
   readonly logLevel: string
   readonly key: Secret | undefined
@@ -168,7 +166,7 @@ interface StartOptions {
   readonly screen: DevScreen.DevScreen
 }
 
-/** The first node, then all others at once, joined to it. */
+/** Starts the first node, then starts the others in parallel with the first as their seed. */
 const startNodes = (options: StartOptions) =>
   Effect.gen(function*() {
     const session = yield* Session
@@ -224,7 +222,8 @@ const startNodes = (options: StartOptions) =>
     return [first, ...(yield* Effect.all(others, { concurrency: "unbounded" }))]
   })
 
-/** A variable such as SHOAL_NAME is meant for one node and would reach all. The key stays out of the process list. */
+/** Drops SHOAL_* variables, which are meant for a single node. Passes the key in the environment to keep it out of
+ * process lists. */
 const environment = (env: Readonly<Record<string, string | undefined>>, key: Secret | undefined) => ({
   ...Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("SHOAL_"))),
   ...(key === undefined ? {} : { SHOAL_KEY: format(key) })
@@ -238,7 +237,7 @@ const httpPorts = ({ count, insist, port }: StartOptions): Effect.Effect<Readonl
     return wanted.map((candidate, index) => refused[index] === undefined ? candidate : 0)
   })
 
-/** Why a node cannot listen there; nothing when it can. */
+/** Returns the reason if the port cannot be bound. */
 const refusalOf = (port: number): Effect.Effect<string | undefined> =>
   port > 65_535 ? Effect.succeed("the port is out of range") : Effect.callback((resume) => {
     const host = "127.0.0.1"
@@ -263,7 +262,7 @@ const stopAll = (processes: ReadonlyArray<DevProcess.DevProcess>, screen: DevScr
 const server = (node: Node): URL =>
   new URL(node.ready.http.startsWith("http") ? node.ready.http : `http://${node.ready.http}`)
 
-/** Every node sees all others alive, and the same master. */
+/** Waits until all nodes see each other and agree on a master. */
 const settled = (nodes: ReadonlyArray<Node>): Effect.Effect<void, CommandError> =>
   Effect.gen(function*() {
     const statuses = yield* Effect.forEach(nodes, (node) => status(server(node)), { concurrency: "unbounded" })
@@ -287,7 +286,7 @@ const status = (server: URL) =>
     (value) => Inspect.decode(Report.Status, value, "/system/status")
   )
 
-/** Deploys through the first node that runs; what a moment refuses is tried again. */
+/** Deploys through the first running node, retrying transient failures. */
 const deploying = (nodes: ReadonlyArray<Node>) => (bundle: Deploy.Bundle) =>
   Effect.suspend(() => {
     const node = nodes.find(({ process }) => process.isRunning())
@@ -300,14 +299,14 @@ const deploying = (nodes: ReadonlyArray<Node>) => (bundle: Deploy.Bundle) =>
 
 const isPassing = ({ reason, retryable }: CommandError): boolean => retryable === true || reason === "unreachable"
 
-/** A line to paste for every function, each through another node. */
+/** Returns an example URL for each function, spread across the nodes. */
 const urls = (nodes: ReadonlyArray<Node>, names: ReadonlyArray<string>): ReadonlyArray<string> =>
   names.flatMap((name, index) => {
     const node = nodes[index % nodes.length]
     return node === undefined ? [] : [new URL(`/function/${name}`, server(node)).href]
   })
 
-/** Looks at the cluster through a running node, indefinitely. */
+/** Polls the cluster and updates the screen until interrupted. */
 const watch = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.Effect<never> =>
   Effect.forever(Effect.gen(function*() {
     const snapshot = yield* look(nodes.filter((node) => node.process.isRunning()))
@@ -323,7 +322,7 @@ const watch = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.
     yield* Effect.sleep(lookEvery)
   }))
 
-/** What the first running node answers in time; one that hangs is not waited for. */
+/** Fetches a snapshot from the first node that responds in time. */
 const look = (nodes: ReadonlyArray<Node>): Effect.Effect<DevView.Snapshot | undefined> =>
   Effect.gen(function*() {
     for (const node of nodes) {
@@ -347,13 +346,13 @@ const look = (nodes: ReadonlyArray<Node>): Effect.Effect<DevView.Snapshot | unde
     return undefined
   })
 
-/** Shows all that functions write, and what nodes log. */
+/** Streams function output and node logs to the screen. */
 const follow = (
   nodes: ReadonlyArray<Node>,
   { logLevel, screen, since }: {
     readonly screen: DevScreen.DevScreen
     readonly logLevel: string
-    /** Lines of an earlier run may lie in the same folder. */
+    /** The start time, used to skip logs that an earlier run left in the data directory. */
     readonly since: number
   }
 ): Effect.Effect<never> => {
@@ -383,7 +382,7 @@ const follow = (
   }))
 }
 
-/** Reports every process that ends; fails when none is left. */
+/** Reports each node's exit, and fails once all have exited. */
 const ends = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.Effect<never, CommandError> =>
   Effect.forEach(nodes, ({ process }) =>
     Effect.flatMap(process.ended, (how) =>

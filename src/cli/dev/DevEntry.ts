@@ -1,10 +1,8 @@
-/** The program file that `shoal dev` starts its nodes from.
+/** Speeds up `shoal dev` in a source checkout by bundling the CLI once for all nodes.
  *
- * Run from sources, every node would strip the types of a hundred files and load hundreds of modules of Effect. So the
- * entry is bundled once for all of them and kept under `node_modules/.cache/shoal`, under a name made of the sizes and times
- * of the files it comes from. Threads are bundled beside it. Everything else that lies beside its source a file of the
- * bundle still finds, for what it takes for its own address stays that of the source.
- * Boundary: a shortcut, nothing else. When anything about it fails the nodes start from the sources, only slower. */
+ * Otherwise, each node would load hundreds of modules and strip their types. Bundles are cached in
+ * `node_modules/.cache/shoal`, keyed by source file sizes and modification times. If bundling fails, the nodes run
+ * from source. */
 import * as Effect from "effect/Effect"
 import { createHash } from "node:crypto"
 import * as fs from "node:fs/promises"
@@ -12,10 +10,10 @@ import * as path from "node:path"
 import { pathToFileURL } from "node:url"
 import type { Plugin } from "rolldown"
 
-/** Bundles of other states of the sources that are kept, for the processes that still load from them. */
+/** Number of older bundles to keep, since running processes may still load chunks from them. */
 const keptBundles = 3
 
-/** The bundle of `entry`, or `entry` itself when it is JavaScript already or cannot be bundled. */
+/** Returns the bundle's path, or `entry` itself if it is already JavaScript or cannot be bundled. */
 export const prepare = (entry: string): Effect.Effect<string> => {
   if (!entry.endsWith(".ts")) return Effect.succeed(entry)
   return Effect.gen(function*() {
@@ -28,7 +26,7 @@ export const prepare = (entry: string): Effect.Effect<string> => {
     yield* forgetOld(cache)
     const building = yield* attempt(() => fs.mkdtemp(path.join(cache, "building-")))
     yield* Effect.onError(build(entry, building), () => remove(building))
-    // Another `shoal dev` may have been faster; both have built the same.
+    // A concurrent `shoal dev` may have won the race with an identical bundle.
     yield* Effect.catch(attempt(() => fs.rename(building, folder)), () => remove(building))
     return (yield* exists(bundled)) ? bundled : entry
   }).pipe(Effect.orElseSucceed(() => entry))
@@ -53,7 +51,7 @@ const packageRoot = (folder: string): Effect.Effect<string, NotBundled> =>
     return parent === folder ? Effect.fail(new NotBundled()) : packageRoot(parent)
   })
 
-/** A digest of what the bundle depends on: our sources, what lies beside the entry, and the lockfile. */
+/** Computes the cache key from the sources, the entry point's directory and the lockfile. */
 const stateOf = (root: string, entry: string): Effect.Effect<string, NotBundled> =>
   Effect.gen(function*() {
     const folders = [path.join(root, "src"), path.dirname(entry)]
@@ -104,13 +102,14 @@ const build = (entry: string, dir: string): Effect.Effect<void, NotBundled> =>
     ).pipe(Effect.ensuring(Effect.ignore(attempt(() => bundle.close()))))
   })
 
-/** Written in two parts, for this file is bundled as well. */
+/** Split in two so that the plugin does not rewrite this string when it bundles this file. */
 const address = "import.meta" + ".url"
 
-/** The address of a thread, which is always written as a function, or any other. */
+/** Matches a worker thread's URL, which is always wrapped in an arrow function, or any other use of the module URL. */
 const addresses = new RegExp(`\\(\\) => new URL\\("(\\./[^"]+)\\.ts", ${address}\\)|${address}`, "g")
 
-/** Bundles threads with those that start them, and keeps the address of every source what it was before bundling. */
+/** Emits worker threads as separate chunks and preserves each module's original URL, so that relative paths still
+ * resolve. */
 const sourceAddresses: Plugin = {
   name: "source-addresses",
   transform: {

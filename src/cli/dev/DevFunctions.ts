@@ -1,8 +1,7 @@
-/** Keeps the functions of `shoal dev` what their files are: each is deployed again whenever something it is made of is saved.
+/** Redeploys a function in `shoal dev` whenever one of its source files changes.
  *
- * A save during a deploy ends that and begins the next. A version that does not start or compile is reported, and
- * the one before it continues to serve. A file that is broken for a moment is not reported: editors save in steps.
- * Boundary: `SourceWatch` notices changes, the node decides whether a version starts, `DevView` has the text. */
+ * Saving during a deploy cancels it and starts a new one. If a version fails to compile or start, the previous one
+ * keeps serving. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -14,7 +13,7 @@ import type * as DevView from "./DevView.ts"
 import * as SourceWatch from "./SourceWatch.ts"
 
 export interface Source {
-  /** As the user named it. */
+  /** The path as given on the command line. */
   readonly path: string
   readonly bundle: Deploy.Bundle
 }
@@ -24,12 +23,12 @@ export interface Around {
   readonly show: (event: DevView.Event) => Effect.Effect<void>
 }
 
-/** How long a file may be broken before that is reported. */
+/** Editors may save in several steps, so wait this long before reporting a compile error. */
 const moment = "250 millis"
-/** What does not compile is tried again without a save: a package may have been installed meanwhile. */
+/** Failed builds are retried without a save, in case a missing package has been installed. */
 const again = "1 second"
 
-/** Deploys a function; what came of it is shown. True: the version is live. */
+/** Deploys a function, shows the result and returns whether the version is live. */
 export const deploy = ({ deploy, show }: Around, bundle: Deploy.Bundle): Effect.Effect<boolean, never, Session> =>
   Effect.matchEffect(deploy(bundle), {
     onSuccess: ({ name, started, version }) =>
@@ -55,16 +54,16 @@ const brokenOf = (name: string, error: CommandError): DevView.Event => {
   return { event: "broken", name, reason, message: error.message, node, source, lines, serving }
 }
 
-/** What decides whether a save made another function: its code, and the files that travel with it. */
+/** Returns the bytes to compare to detect a change in the code or assets. */
 const contentOf = ({ code, parcel }: Deploy.Bundle): Uint8Array => parcel?.index ?? code
 
-/** Follows one function for as long as it runs. `isLive`: its first version is. */
+/** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
 export const follow = Effect.fnUntraced(function*(around: Around, { bundle: first, path }: Source, isLive: boolean) {
   const watch = yield* SourceWatch.make
   const { name } = first
   const last: { content: Uint8Array | undefined; isLive: boolean } = { content: contentOf(first), isLive }
   let reported = ""
-  /** Files that are new to the function may have changed since they were read. */
+  /** Newly discovered inputs may have changed between being read and being watched. */
   let isNew = yield* watch.follow([path, ...first.inputs])
   let isSaved = false
   while (true) {
@@ -86,7 +85,7 @@ export const follow = Effect.fnUntraced(function*(around: Around, { bundle: firs
     const bundle = { ...built.success, name }
     const content = contentOf(bundle)
     const isSame = last.content !== undefined && Buffer.compare(last.content, content) === 0
-    // Who saves a version again that did not start wants it tried again.
+    // Saving an unchanged file retries a version that failed to start.
     const isDone = isSame && (last.isLive || !isSaved)
     isNew = yield* watch.follow([path, ...bundle.inputs])
     isSaved = false

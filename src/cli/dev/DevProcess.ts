@@ -1,10 +1,7 @@
-/** One node of `shoal dev`: a process of its own that cannot outlive the one that started it. A release replaces it by another one,
- * which it starts itself: that one then is the node.
+/** Manages one node process for `shoal dev`, and tracks its replacement after an upgrade.
  *
- * Each runs in a process group of its own, so that Ctrl-C in a terminal reaches only `shoal dev`, which then asks every
- * node once to leave. Its stdin is a pipe from here: when it ends, the node leaves by itself. Of what it writes to stderr the
- * last `keptLines` are kept.
- * Boundary: starts, watches and ends; what the node does is not looked at beyond its ready line. */
+ * Each node has its own process group, so Ctrl-C reaches only `shoal dev`, which then signals each node once. A
+ * node also shuts down when its stdin pipe closes, so it cannot outlive its parent. */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -15,23 +12,23 @@ import * as ProcessIdentity from "../../os/ProcessIdentity.ts"
 import { CommandError } from "../Failure.ts"
 import type { Ready } from "../Session.ts"
 
-/** How a process ended: one of the two is set. */
+/** A process's exit status. Exactly one field is non-null. */
 export interface Ended {
   readonly code: number | null
   readonly signal: string | null
 }
 
 export interface DevProcess {
-  /** Of the node as it is now. */
+  /** The current name, which changes when an upgrade replaces the node. */
   readonly name: string
   readonly pid: number
-  /** The ready line of the node; fails when it ended before. */
+  /** Waits for the node to report its addresses. Fails if it exits first. */
   readonly ready: Effect.Effect<Ready, CommandError>
   readonly ended: Effect.Effect<Ended>
   readonly isRunning: () => boolean
-  /** The newest lines of its stderr, oldest first. */
+  /** Returns the most recent stderr lines, oldest first. */
   readonly lines: () => ReadonlyArray<string>
-  /** Asks it to leave and kills it, with everything it started, when it has not ended in time. True: it had to. */
+  /** Sends SIGTERM, then kills the process group after a timeout. Returns true if the node had to be killed. */
   readonly stop: Effect.Effect<boolean>
 }
 
@@ -40,7 +37,7 @@ export interface Options {
   readonly entry: string
   readonly args: ReadonlyArray<string>
   readonly env: Readonly<Record<string, string | undefined>>
-  /** Another process has taken the place of the node. */
+  /** Called when an upgrade replaces the node's process. */
   readonly onReplaced: (
     change: { readonly former: string; readonly name: string; readonly pid: number }
   ) => Effect.Effect<
@@ -51,13 +48,14 @@ export interface Options {
 const keptLines = 20
 const keptColumns = 500
 
-/** How long the last lines of a process that ended are waited for. */
+/** How long to wait for remaining output after the process exits. */
 const lastLines = "200 millis"
 
-/** `shoal dev` promises that every process is gone 5 seconds after it was asked to end. */
+/** Keeps the total shutdown time of `shoal dev` under 5 seconds. */
 const patience = "4 seconds"
 
-/** The first line that has the addresses; nodes of one cluster start beside each other. */
+/** Also accepts the earlier `listening` event, so that other nodes can start without waiting for this one to be
+ * ready. */
 const ReadyLine = Schema.fromJsonString(Schema.Struct({
   event: Schema.Literals(["listening", "ready"]),
   name: Schema.String,
@@ -68,17 +66,17 @@ const ReadyLine = Schema.fromJsonString(Schema.Struct({
   pid: Schema.optional(Schema.Finite)
 }))
 
-/** How often a process is looked at that others have started. */
+/** Replacement nodes are not our children, so their exit must be detected by polling. */
 const lookEvery = "100 millis"
 
-/** Starts the process; it is up to the caller to `stop` it. */
+/** Starts a node. The caller is responsible for stopping it. */
 export const start = (options: Options): Effect.Effect<DevProcess, CommandError> =>
   Effect.gen(function*() {
     const ready = yield* Deferred.make<Ready, CommandError>()
     const ended = yield* Deferred.make<Ended>()
     const lines: Array<string> = []
     const state = { name: options.name, pid: 0, running: true }
-    /** Nodes that the node has started to take its place. */
+    /** Replacement processes that the node started during an upgrade. */
     const successors: Array<{ readonly name: string; readonly mark: Promise<ProcessIdentity.ProcessIdentity> }> = []
     const fork = Effect.runForkWith(yield* Effect.context<never>())
     const child = spawnChild(process.execPath, [options.entry, "up", ...options.args, "--json", "--die-with-parent"], {
@@ -87,7 +85,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
       env: options.env
     })
     const { stdin } = child
-    // Node would close it when the child ends, but a node that takes its place has the same one.
+    // Prevent Node from closing stdin when the child exits, because a replacement inherits the pipe.
     Object.assign(child, { stdin: null })
     const end = (how: Ended) => {
       state.running = false
@@ -95,7 +93,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
       Deferred.doneUnsafe(ready, Effect.fail(startFailure(options.name, how, lines)))
       Deferred.doneUnsafe(ended, Effect.succeed(how))
     }
-    /** One of the successors is the node from here on, as long as there is one. */
+    /** Tracks each replacement in turn until none is running. */
     const replaced = Effect.gen(function*() {
       for (let next = successors.shift(); next !== undefined; next = successors.shift()) {
         const mark = yield* Effect.promise(() => next.mark)
@@ -111,7 +109,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
       lines.push(error.message)
       end({ code: 1, signal: null })
     })
-    // Its last lines come before "close"; what it started may keep that from coming at all.
+    // "close" fires after all output is read, but may never fire if a grandchild holds the pipes open.
     child.on("close", (code, signal) => successors.length === 0 && state.pid === child.pid && end({ code, signal }))
     child.on("exit", (code, signal) => {
       state.running = successors.length > 0
@@ -122,7 +120,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
         )
       )
     })
-    stdin.on("error", () => {}) // the node may be gone before its pipe is
+    stdin.on("error", () => {}) // The node may exit before the pipe is closed.
     createInterface({ input: child.stdout }).on("line", (line) => {
       const message = Option.getOrUndefined(Schema.decodeOption(ReadyLine)(line))
       if (message === undefined) return
@@ -166,7 +164,6 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
     }
   })
 
-/** `a process that was killed by SIGKILL`, `exit 1`. */
 export const describeEnd = ({ code, signal }: Ended): string =>
   signal === null ? `exited with code ${code ?? 0}` : `was killed by ${signal}`
 
@@ -177,11 +174,11 @@ const startFailure = (name: string, how: Ended, lines: ReadonlyArray<string>): C
     )
   })
 
-/** A process or, with a negative id, its group. One that is gone already needs no signal. */
+/** Signals a process, or its group if `pid` is negative. */
 const signal = (pid: number, name: "SIGTERM" | "SIGKILL"): void => {
   try {
     process.kill(pid, name)
   } catch {
-    // gone
+    // The process has already exited.
   }
 }

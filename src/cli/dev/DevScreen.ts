@@ -1,7 +1,4 @@
-/** Where `shoal dev` shows what happens: lines that stay, and on a terminal a table below them that is drawn anew.
- *
- * With --json every event is one JSON object per line. Without a terminal every event is a line and there is no table.
- * Boundary: `DevView` has the text; this file moves the cursor. */
+/** Prints `shoal dev` events as text or JSON lines. On a terminal, also redraws a live status table below them. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Semaphore from "effect/Semaphore"
@@ -11,12 +8,12 @@ import * as DevView from "./DevView.ts"
 
 export interface DevScreen {
   readonly show: (event: DevView.Event) => Effect.Effect<void>
-  /** The newest look at the cluster; undefined when no node answered. */
+  /** Displays the latest snapshot, which is undefined if no node responded. */
   readonly update: (
     snapshot: DevView.Snapshot | undefined,
     processes: ReadonlyArray<DevView.Process>
   ) => Effect.Effect<void>
-  /** Takes the table away; later events are lines again. */
+  /** Stops redrawing the table, so that later events are printed below it. */
   readonly close: Effect.Effect<void>
 }
 
@@ -31,7 +28,7 @@ export const make = (json: boolean): Effect.Effect<DevScreen, never, Session> =>
     const saves = new Map<string, DevView.Save>()
 
     const redraw = (lines: ReadonlyArray<string>, frame: string) => {
-      // The terminal may have echoed a key: the cursor is not always at the start of its line.
+      // Return to the start of the line first, in case the terminal echoed a keypress.
       const up = state.frame === "" ? "" : `\r\u001b[${state.frame.split("\n").length}A\u001b[J`
       const text = [...lines, ...(frame === "" ? [] : [frame])].map((line) => `${line}\n`).join("")
       state.frame = frame
@@ -41,7 +38,7 @@ export const make = (json: boolean): Effect.Effect<DevScreen, never, Session> =>
       if (event.event === "saved" || event.event === "deployed" || event.event === "broken") {
         saves.set(event.name, event)
       }
-      // The table has it for as long as it is news.
+      // The table already shows pending saves.
       if (event.event === "saved" && draws) return Effect.void
       return json
         ? session.print(`${Formatter.formatJson(event)}\n`)
@@ -53,7 +50,7 @@ export const make = (json: boolean): Effect.Effect<DevScreen, never, Session> =>
         const steps = snapshot === undefined ? [] : DevView.stepsSince(state.snapshot, snapshot)
         state.snapshot = snapshot ?? state.snapshot
         if (!draws) return yield* Effect.forEach(events, show, { discard: true })
-        // A terminal that does not know its size reports 0.
+        // The row count is 0 if the terminal size is unknown.
         const style = { ...Inspect.style(session), height: (session.terminal.rows() || usualRows) - 1 }
         const frame = DevView.frame(snapshot, processes, style, saves)
         if (frame !== state.frame || steps.length > 0) yield* redraw(steps.map(DevView.describe), frame)

@@ -1,7 +1,5 @@
-/** `shoal dev --upgrade`: releases a higher version of the running program to the local cluster, before the user's eyes.
- *
- * Job: puts a copy where the nodes look for releases, calls a function of its own all the while, and tells what that cost.
- * Boundary: the release is the cluster's, as in any other; its steps are shown by `DevView`. */
+/** `shoal dev --upgrade`: demonstrates a real upgrade by publishing a copy of Shoal with a higher version number to
+ * the local cluster. Calls a probe function throughout, and reports how many calls failed. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -13,7 +11,7 @@ import { CommandError } from "../Failure.ts"
 import type * as DevScreen from "./DevScreen.ts"
 import * as NextRelease from "./NextRelease.ts"
 
-/** Shares and pauses that people can watch. */
+/** Upgrade settings paced for a live demo. */
 export const settings = (releases: string): Readonly<Record<string, string>> => ({
   releases,
   "release-policy": "any",
@@ -26,12 +24,11 @@ export const settings = (releases: string): Readonly<Record<string, string>> => 
 const probe = "upgrade-probe"
 const code = `export default () => new Response("ok\\n")\n`
 
-/** Between two calls. */
 const callEvery = "20 millis"
-/** A call that takes longer is lost. */
+/** Calls that exceed this timeout count as lost. */
 const patience = "30 seconds"
 const lookEvery = "500 millis"
-/** For the last processes of the former release to end. */
+/** How many times to poll for the old processes to exit. */
 const looks = 20
 
 interface Counted {
@@ -41,18 +38,18 @@ interface Counted {
 }
 
 export interface Options {
-  /** The addresses of the nodes, which stay. */
+  /** The nodes' URLs, which do not change during the upgrade. */
   readonly servers: ReadonlyArray<URL>
-  /** JavaScript that runs the command. */
+  /** The CLI's JavaScript entry point. */
   readonly entry: string
   readonly running: string
   readonly releases: string
   readonly screen: DevScreen.DevScreen
-  /** The processes of all nodes are those of the next release. */
+  /** Returns whether every node has been replaced. */
   readonly areReplaced: () => boolean
 }
 
-/** Calls every node in turn. Whatever is no answer of the function is a lost call. */
+/** Calls the nodes round-robin, counting anything but a 200 response as a lost call. */
 const calling = (servers: ReadonlyArray<URL>, counted: Counted): Effect.Effect<never> =>
   Effect.forever(Effect.gen(function*() {
     const server = servers[counted.calls++ % servers.length]
@@ -67,7 +64,7 @@ const calling = (servers: ReadonlyArray<URL>, counted: Counted): Effect.Effect<n
     yield* Effect.sleep(callEvery)
   }))
 
-/** Through whichever node answers. */
+/** Fetches the upgrade status from the first node that responds. */
 const statusOf = (servers: ReadonlyArray<URL>) =>
   Effect.flatMap(
     Effect.firstSuccessOf(
@@ -76,7 +73,7 @@ const statusOf = (servers: ReadonlyArray<URL>) =>
     (value) => Inspect.decode(Schemas.ReleaseStatus, value, "the upgrade request")
   )
 
-/** The release once it is over. */
+/** Waits for the upgrade to `version` to finish. */
 const over = (servers: ReadonlyArray<URL>, version: string): Effect.Effect<Schemas.Upgrade> =>
   Effect.gen(function*() {
     while (true) {
@@ -87,14 +84,14 @@ const over = (servers: ReadonlyArray<URL>, version: string): Effect.Effect<Schem
     }
   })
 
-/** Done when the release is over, whichever way. */
+/** Runs the demo until the upgrade is promoted or rolled back. */
 export const run = Effect.fn("DevUpgrade.run")(function*(options: Options) {
   const { areReplaced, entry, releases, running, screen, servers } = options
   const [first] = servers
   if (first === undefined) return yield* new CommandError({ message: "all nodes have exited" })
   const body = Formatter.formatJson({ service: probe, bundle: Buffer.from(code).toString("base64") })
   yield* Client.json(first, { method: "POST", path: "/system/functions", body, contentType: "application/json" })
-  // a folder that was used before knows a release of the last time
+  // A reused data directory remembers the previous upgrade, so pick a version above that one.
   const { release: last } = yield* statusOf(servers)
   const version = NextRelease.versionAfter(running, last === null ? [] : [last.from, last.to])
   const counted: Counted = { calls: 0, lost: 0, slowestMs: 0 }

@@ -1,6 +1,4 @@
-/** What `shoal dev` shows: the events of a cluster as lines, and the whole of it as a table. PURE.
- *
- * Boundary: compares two looks at the cluster; when to look and where to print is up to `Dev`. */
+/** Derives `shoal dev` events by comparing cluster snapshots, and formats the events and the status table. PURE. */
 import type * as Schemas from "../../admin/Schemas.ts"
 import * as UpgradeText from "../../admin/UpgradeText.ts"
 import * as LogEvent from "../../telemetry/logs/Event.ts"
@@ -8,16 +6,16 @@ import * as Report from "../Report.ts"
 import * as StartupReport from "../StartupReport.ts"
 import * as Table from "../Table.ts"
 
-/** One look at the cluster, through one node. */
+/** The cluster's state as seen by one node. */
 export interface Snapshot {
   readonly members: ReadonlyArray<Report.Member>
   readonly status: Report.Status
   readonly functions: ReadonlyArray<Report.Function>
-  /** The last release of Shoal itself. */
+  /** The most recent upgrade. */
   readonly release?: Schemas.Upgrade | undefined
 }
 
-/** A process of this cluster. `http` is empty until it is ready. */
+/** A node process. `http` is empty until the node is ready. */
 export interface Process {
   readonly name: string
   readonly pid: number
@@ -33,9 +31,9 @@ export type Event =
     readonly http: string
     readonly gossip: string
   }
-  /** Something that a function is made of was saved: its next version is being started. */
+  /** A source file changed, and the new version is starting. */
   | { readonly event: "saved"; readonly name: string }
-  /** A version is live; `node` has started it, which took `tookMs`. */
+  /** A version went live after starting on `node` in `tookMs`. */
   | {
     readonly event: "deployed"
     readonly name: string
@@ -44,16 +42,16 @@ export type Event =
     readonly node?: string
     readonly tookMs?: number
   }
-  /** What was saved last does not compile or does not start; the version before, `serving`, serves on. */
+  /** The latest save failed to compile or start. The version in `serving` is still live. */
   | {
     readonly event: "broken"
     readonly name: string
-    /** `not-bundled`, `start-failed`, or why the node did not take it */
+    /** `not-bundled`, `start-failed` or the node's error code. */
     readonly reason: string
     readonly message: string
     readonly node?: string
     readonly source?: StartupReport.Place | null
-    /** the last lines that it wrote */
+    /** The function's last lines of output. */
     readonly lines?: ReadonlyArray<string>
     readonly serving?: string | null
   }
@@ -73,7 +71,7 @@ export type Event =
     readonly nodes: ReadonlyArray<string>
   }
   | { readonly event: "removed"; readonly name: string }
-  /** What a function wrote, or why it failed; `node` ran it. */
+  /** Output or an error from a function running on `node`. */
   | {
     readonly event: "output"
     readonly name: string
@@ -81,7 +79,7 @@ export type Event =
     readonly level: string
     readonly text: string
   }
-  /** A line of the log of a node. */
+  /** An entry in a node's own log. */
   | {
     readonly event: "log"
     readonly node: string
@@ -89,7 +87,7 @@ export type Event =
     readonly message: string
     readonly fields: Readonly<Record<string, string>>
   }
-  /** Lines that came faster than they are kept or shown. */
+  /** Log lines were dropped because they arrived too quickly. */
   | { readonly event: "lost"; readonly name: string; readonly node: string; readonly lines: number }
   | {
     readonly event: "ended"
@@ -99,11 +97,11 @@ export type Event =
     readonly expected: boolean
     readonly lines: ReadonlyArray<string>
   }
-  /** A node of another release has taken the place of `former`. */
+  /** An upgraded node replaced `former`. */
   | { readonly event: "replaced"; readonly former: string; readonly name: string; readonly pid: number }
-  /** A step of a release of Shoal, with its reason. */
+  /** An upgrade made progress. */
   | { readonly event: "step"; readonly at: string; readonly text: string }
-  /** A release of Shoal is over; `calls` were made during it, `lost` of them without an answer of the function. */
+  /** An upgrade finished. `calls` counts the probe calls made during it, and `lost` counts those that failed. */
   | {
     readonly event: "released"
     readonly from: string
@@ -117,7 +115,7 @@ export type Event =
   | { readonly event: "leaving"; readonly nodes: number }
   | { readonly event: "left"; readonly killed: ReadonlyArray<string> }
 
-/** What the log of the cluster has. */
+/** Converts a cluster log event to a display event. */
 export const said = (log: LogEvent.Event): Event => {
   const { node } = log
   switch (log.event) {
@@ -138,12 +136,12 @@ export const said = (log: LogEvent.Event): Event => {
   }
 }
 
-/** With the function that a node speaks of. */
+/** Adds the function name, if any, to a log entry's fields. */
 const fieldsOf = (
   { fields = {}, function: name }: LogEvent.Event & { readonly event: "line" }
 ): Readonly<Record<string, string>> => name === null ? fields : { ...fields, function: name }
 
-/** What is new since the last look; everything, when there was none. */
+/** Lists the changes between two snapshots. Without a previous snapshot, everything counts as new. */
 export const changes = (before: Snapshot | undefined, now: Snapshot): ReadonlyArray<Event> => [
   ...reignChange(before, now),
   ...memberChanges(before, now),
@@ -151,7 +149,7 @@ export const changes = (before: Snapshot | undefined, now: Snapshot): ReadonlyAr
   ...stepsSince(before, now)
 ]
 
-/** Steps of a release that came since the last look. */
+/** Lists the upgrade steps added since the previous snapshot. */
 export const stepsSince = (before: Snapshot | undefined, now: Snapshot): ReadonlyArray<Event> => {
   const key = ({ at, text }: Schemas.Upgrade["steps"][number]) => `${at} ${text}`
   const known = new Set(before?.release?.steps.map(key))
@@ -193,7 +191,7 @@ const functionChanges = (before: Snapshot | undefined, now: Snapshot): ReadonlyA
   return [...changed, ...removed.map((name): Event => ({ event: "removed", name }))]
 }
 
-/** An event as a line of text; some have more than one. */
+/** Formats an event as one or more lines. */
 export const describe = (event: Event): string => {
   switch (event.event) {
     case "started":
@@ -263,11 +261,10 @@ export const describe = (event: Event): string => {
   }
 }
 
-/** What came of the last save of a function's files. */
+/** The status of a function's latest save. */
 export type Save = Extract<Event, { readonly event: "saved" | "deployed" | "broken" }>
 
-/** The tables of a terminal: members with their processes, the reign above them, and below them the functions whose files
- * are followed. */
+/** Renders the live view: the current master, the node table and the watched functions. */
 export const frame = (
   snapshot: Snapshot | undefined,
   processes: ReadonlyArray<Process>,
@@ -287,7 +284,7 @@ export const frame = (
     ...others.map((member) => row(member.id, member, undefined, snapshot.functions))
   ]
   const head = ["NODE", "ROLE", "STATUS", "RELEASE", "STARTED", "HTTP", "PID", "WARM"]
-  // one release needs no column
+  // Hide the version column unless there has been an upgrade.
   const spare = snapshot.release === undefined ? head.indexOf("RELEASE") : -1
   const shown = <A>(line: ReadonlyArray<A>): ReadonlyArray<A> => line.filter((_, column) => column !== spare)
   const lines = [
@@ -300,7 +297,7 @@ export const frame = (
   return [...lines.slice(0, style.height - 1), `and ${lines.length - style.height + 1} more`].join("\n")
 }
 
-/** What is wider than the terminal would break the place of the table. */
+/** Wraps the upgrade status explicitly, because terminal wrapping would throw off the line count used for redrawing. */
 const standing = (
   release: Schemas.Upgrade,
   { width = Number.POSITIVE_INFINITY }: Table.Style
@@ -311,7 +308,7 @@ const standing = (
   )
 }
 
-/** What a narrow terminal does without, the first first. */
+/** Columns to drop on a narrow terminal, in order. */
 const leastImportant = ["PID", "STARTED", "WARM"]
 
 const functionTable = (

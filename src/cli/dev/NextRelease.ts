@@ -1,7 +1,4 @@
-/** A copy of the running program with a higher version: what `shoal dev --upgrade` releases.
- *
- * Job: makes a package of it that a folder of releases may hold. The version stands in the built files, so it is replaced there.
- * Boundary: `DevEntry` makes JavaScript of a clone; what a release has to be is decided by its source. */
+/** Creates the release for `shoal dev --upgrade` by copying the running build and rewriting its version string. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as SemVer from "effect/SemVer"
@@ -18,13 +15,13 @@ const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
       })
   })
 
-/** `0.2.1` after `0.2.0`, and above all `others`. */
+/** Returns the next patch version above `version` and all `others`. */
 export const versionAfter = (version: string, others: ReadonlyArray<string> = []): string => {
   const highest = [version, ...others].map(SemVer.parseUnsafe).reduce((a, b) => SemVer.isGreaterThan(b, a) ? b : a)
   return `${highest.major}.${highest.minor}.${highest.patch + 1}`
 }
 
-/** The folder of the package that a file belongs to. */
+/** Finds the nearest enclosing directory that has a package.json. */
 const rootOf = (folder: string): Effect.Effect<string, CommandError> =>
   Effect.matchEffect(attempt(() => fs.access(path.join(folder, "package.json"))), {
     onSuccess: () => Effect.succeed(folder),
@@ -32,10 +29,10 @@ const rootOf = (folder: string): Effect.Effect<string, CommandError> =>
   })
 
 const isCode = (name: string): boolean => /\.(?:m?js|json)$/.test(name)
-/** Dependencies are in the command already, declarations are for editors. */
+/** Dependencies are already bundled, and type declarations are not needed at runtime. */
 const isLeftOut = (name: string): boolean => /(?:^|[/\\])(?:node_modules|\.git)(?:$|[/\\])|\.d\.ts$/.test(name)
 
-/** The version as minified and other code writes it. */
+/** Replaces the version in all three quote styles, since minifiers may use any of them. */
 const withVersion = (text: string, from: string, to: string): string =>
   ["\"", "'", "`"].reduce((text, quote) => text.replaceAll(quote + from + quote, quote + to + quote), text)
 
@@ -54,11 +51,11 @@ const copy = Effect.fnUntraced(function*(from: string, to: string, change: (text
 })
 
 export interface Options {
-  /** JavaScript that runs the command: of an installed package, or the bundle of a clone. */
+  /** The CLI's JavaScript entry point, from an installed package or a bundled checkout. */
   readonly entry: string
   readonly running: string
   readonly version: string
-  /** Where releases are looked for; the copy is there at once, and whole. */
+  /** The release source directory. The copy appears there atomically. */
   readonly releases: string
 }
 

@@ -1,8 +1,7 @@
-/** Notices when the files of a function change, however an editor saves them: by writing, by renaming, in several steps.
+/** Detects changes to source files, whether an editor saves in place, by renaming or in several steps.
  *
- * Job: what counts is how the files look, not what the system reports of them. Reports only make it look sooner: they are
- * missing on network folders, for replaced folders and behind links. A change is passed on when the files have come to rest.
- * Boundary: reports that something changed; whether that makes another function is found out by bundling it again. */
+ * Changes are found by polling and reported once the files are stable. File system events only trigger an earlier
+ * poll, because they are unreliable for network mounts, replaced directories and symlinks. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -11,31 +10,31 @@ import * as fs from "node:fs"
 import { dirname } from "node:path"
 
 export interface SourceWatch {
-  /** From now on these files count, as they look now, and the folders they lie in. True if others did before. */
+  /** Watches these files and their directories from now on. Returns true if the set of files changed. */
   readonly follow: (files: ReadonlyArray<string>) => Effect.Effect<boolean>
-  /** Completes when they look different than at its last end, or than at `follow`. */
+  /** Waits for the next change to the watched files. */
   readonly changed: Effect.Effect<void>
 }
 
-/** Between two looks at all files without a report; more where looking takes long, as with very many. */
+/** Bounds on the poll interval in milliseconds. The interval grows with the time that a scan takes. */
 const leastPause = 250
 const mostPause = 2000
 const pauseFactor = 20
 
-/** Two looks with the same result this far apart: the files rest. */
+/** Files are considered stable once two scans this far apart match. */
 const rest = 20
-/** A file that is gone or empty is mostly being written: it has this long to return. */
+/** How long to wait for a missing or empty file, which is probably still being written. */
 const absence = 300
-/** A file that grows without end is not waited for. */
+/** Stop waiting after this long, even if the files keep changing. */
 const longest = 2000
 
-/** Folders whose reports are taken; those of packages, and what is beyond, are looked at all the same. */
+/** Maximum number of directory watchers. Other directories, and node_modules, rely on polling. */
 const maxFolders = 256
 
 interface Look {
-  /** Size, times and place of each file, in the order of the files. */
+  /** Each file's inode, size and timestamps, in path order. */
   readonly marks: ReadonlyArray<string>
-  /** Which of them are gone or empty. */
+  /** Files that are missing or empty. */
   readonly absent: ReadonlySet<string>
 }
 
@@ -53,12 +52,12 @@ const look = (paths: ReadonlyArray<string>): Effect.Effect<Look> =>
 
 const isSame = (a: Look, b: Look): boolean => a.marks.every((mark, at) => mark === b.marks[at])
 
-/** Something that was there is missing. */
+/** Whether any file has disappeared or been emptied since the earlier scan. */
 const isPartial = (before: Look, now: Look): boolean => [...now.absent].some((file) => !before.absent.has(file))
 
 const isPackage = (path: string): boolean => /(?:^|[/\\])node_modules(?:[/\\]|$)/.test(path)
 
-/** A watch that ends with its scope. */
+/** Creates a watcher that stops when the scope closes. */
 export const make: Effect.Effect<SourceWatch, never, Scope.Scope> = Effect.gen(function*() {
   const reports = yield* Queue.sliding<void>(1)
   const watchers: Array<fs.FSWatcher> = []
@@ -77,7 +76,7 @@ export const make: Effect.Effect<SourceWatch, never, Scope.Scope> = Effect.gen(f
         const watcher = fs.watch(folder, { persistent: false }, () => void Queue.offerUnsafe(reports, undefined))
         watchers.push(watcher.on("error", () => watcher.close()))
       } catch {
-        // Too many watches in this system, or the folder is gone: looking at it must do.
+        // The watch limit was reached or the directory is gone. Fall back to polling.
       }
     }
   }
@@ -86,7 +85,7 @@ export const make: Effect.Effect<SourceWatch, never, Scope.Scope> = Effect.gen(f
     const next = [...new Set(wanted)].sort()
     const isOther = next.join("\0") !== files.join("\0")
     const folders = [...new Set(next.map(dirname))].filter((folder) => !isPackage(folder))
-    // A folder that was replaced has lost its watch.
+    // Always recreate the watchers, since replacing a directory invalidates its watcher.
     listen(folders)
     files = next
     paths = [...next, ...folders]
