@@ -2,21 +2,13 @@
  * is killed. The node is only suggested, never used automatically, because it may belong to a different cluster. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import { NodeHttp } from "../os/NodeHttp.ts"
-
-const patienceMs = 500
+import * as HttpProbe from "../os/HttpProbe.ts"
 
 const isReady = (url: string): Effect.Effect<boolean> =>
-  Effect.callback((resume) => {
-    const asked = NodeHttp.get(`${url}/readyz`, { timeout: patienceMs }, (response) => {
-      let text = ""
-      response.setEncoding("utf8").on("data", (part: string) => {
-        text += part
-        if (text.length > 100) asked.destroy()
-      }).on("close", () => resume(Effect.succeed(text === `{"status":"ready"}`)))
-    })
-    asked.on("timeout", () => asked.destroy()).on("error", () => resume(Effect.succeed(false)))
-  })
+  HttpProbe.get(`${url}/readyz`).pipe(
+    Effect.timeoutOption("500 millis"),
+    Effect.map(Option.exists(({ body }) => body === `{"status":"ready"}`))
+  )
 
 /** Returns the URL of the first ready node on one of these ports. */
 export const find = (ports: ReadonlyArray<number>): Effect.Effect<string | undefined> =>
