@@ -13,6 +13,7 @@ import { formatMessage } from "publint/utils"
 import { build, type InputOptions, type OutputOptions, type Plugin } from "rolldown"
 import * as DashboardBuild from "../../src/gateway/admin/DashboardBuild.ts"
 import * as Chunks from "./Chunks.ts"
+import * as Declarations from "./Declarations.ts"
 import * as Entries from "./Entries.ts"
 import * as Published from "./Published.ts"
 
@@ -84,16 +85,6 @@ const page = async (): Promise<void> => {
   Fs.writeFileSync(file, `export default ${JSON.stringify(html)}\n`)
 }
 
-/** The declarations that `file` refers to, all the way down: nobody can import the others. */
-const reached = (file: string, seen = new Set<string>()): Set<string> => {
-  if (seen.has(file)) return seen
-  seen.add(file)
-  for (const [, path = ""] of Fs.readFileSync(file, "utf8").matchAll(/(?:from |import\(|import )"(\.[^"]+)\.js"/g)) {
-    reached(`${Path.resolve(Path.dirname(file), path)}.d.ts`, seen)
-  }
-  return seen
-}
-
 const declarations = (): void => {
   const tsc = Path.join(root, "node_modules/typescript/bin/tsc")
   const project = Path.join(import.meta.dirname, "tsconfig.build.json")
@@ -107,9 +98,7 @@ const declarations = (): void => {
     const text = Fs.readFileSync(file, "utf8").replace(/^\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=import )/, "")
     Fs.writeFileSync(file, text.replace(/(from |import\(|import )"(\.[^"]+)\.ts"/g, `$1"$2.js"`))
   }
-  const seen = new Set<string>()
-  for (const entry of Entries.library) reached(Path.join(dist, `${Published.outputName(entry)}.d.ts`), seen)
-  for (const file of files) if (!seen.has(file)) Fs.rmSync(file)
+  Declarations.prune(files, Entries.library.map((entry) => Path.join(dist, `${Published.outputName(entry)}.d.ts`)))
 }
 
 const complete = (): void => {
