@@ -4,6 +4,7 @@
  * restarts it: the state is built anew from the reign, the members and what this node had registered, goes on with the
  * mail behind the message that broke it, and the restart is logged and counted.
  * Boundary: decides nothing; who waits while the mailbox is full is `Mailbox`'s. Invariants: R1, R2, R5. */
+import * as PeerAddress from "./PeerAddress.ts"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -13,12 +14,10 @@ import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as PubSub from "effect/PubSub"
 import * as Random from "effect/Random"
-import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Alarm from "../membership/Alarm.ts"
 import type { Change } from "../membership/Changes.ts"
-import * as Discovery from "../membership/Discovery.ts"
 import { Membership } from "../membership/Membership.ts"
 import type * as Peers from "../peers/Peers.ts"
 import type { Run } from "../swim/Member.ts"
@@ -183,10 +182,8 @@ const peerOf = (shell: Shell, run: Run): Peers.Peer | undefined => {
   if (node === undefined || node.bootId !== run.bootId || node.meta === undefined) return undefined
   const known = peers.get(node.meta)
   if (known !== undefined) return known
-  const rpc = Discovery.parseAddress(node.meta.rpc)
-  if (Result.isFailure(rpc)) return undefined
-  const peer = { id: node.id, bootId: node.bootId, rpc: rpc.success }
-  peers.set(node.meta, peer)
+  const peer = PeerAddress.peerOf(node)
+  if (peer !== undefined) peers.set(node.meta, peer)
   return peer
 }
 

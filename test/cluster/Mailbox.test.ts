@@ -92,8 +92,12 @@ describe("a turn that a defect ends", () => {
       mailbox.resume({ _tag: "Members", members: [] })
       assert.deepStrictEqual(yield* Fiber.join(first), new Busy())
       assert.strictEqual(mailbox.size, 3)
-      assert.deepStrictEqual(yield* turn(mailbox), ["Members", "WriteAsked", "OwnChanged"])
-      yield* mailbox.answer(2, { _tag: "NotMaster", reign: undefined })
+      const handled: Array<string> = []
+      for (let mail = mailbox.next(); mail?._tag === "Input"; mail = mailbox.next()) {
+        handled.push(mail.input._tag)
+        if ("ask" in mail.input) yield* mailbox.answer(mail.input.ask, { _tag: "NotMaster", reign: undefined })
+      }
+      assert.deepStrictEqual(handled, ["Members", "WriteAsked", "OwnChanged"])
       assert.strictEqual((yield* Fiber.join(second))._tag, "NotMaster")
     }))
 })

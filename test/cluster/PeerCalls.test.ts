@@ -1,22 +1,23 @@
 import { assert, describe, it } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as TestClock from "effect/testing/TestClock"
 import * as PeerCalls from "../../src/cluster/PeerCalls.ts"
 
-/** What is found out about a process that no longer listens at the look with this number. */
-const foundOut = Effect.fnUntraced(function*(at: number) {
-  let looks = 0
-  const looking = yield* Effect.forkChild(PeerCalls.soon(Effect.sync(() => ++looks >= at)))
-  yield* TestClock.adjust("8 millis")
-  return { gone: yield* Fiber.join(looking), looks }
+/** Polls a process that stops listening after `millis`, and returns whether it was reported gone. */
+const isReportedGone = Effect.fnUntraced(function*(millis: number) {
+  const closesAt = (yield* Clock.currentTimeMillis) + millis
+  const polling = yield* Effect.forkChild(PeerCalls.soon(Effect.map(Clock.currentTimeMillis, (now) => now >= closesAt)))
+  yield* TestClock.adjust("1 second")
+  return yield* Fiber.join(polling)
 })
 
-describe("whether a process is gone", () => {
-  it.effect("is looked at again for some milliseconds: it ends its connections before it stops to listen", () =>
+describe("detecting that a process has exited", () => {
+  it.effect("allows the listener to close shortly after the connections, but gives up within 20 ms", () =>
     Effect.gen(function*() {
-      assert.deepStrictEqual(yield* foundOut(1), { gone: true, looks: 1 })
-      assert.deepStrictEqual(yield* foundOut(4), { gone: true, looks: 4 })
-      assert.deepStrictEqual(yield* foundOut(100), { gone: false, looks: 5 })
+      assert.isTrue(yield* isReportedGone(0))
+      assert.isTrue(yield* isReportedGone(6))
+      assert.isFalse(yield* isReportedGone(20))
     }))
 })

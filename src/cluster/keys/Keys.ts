@@ -4,17 +4,17 @@
  * neither while a failed member may return, so that a rotation cannot part the cluster; `force` skips the look.
  * Boundary: one ring is the `Keyring`'s. There is no agreement here: members that could not be reached are named, and
  * the step is repeated for them by whoever asked (each step may be repeated). */
+import { isActive } from "../../swim/Member.ts"
+import * as PeerAddress from "../PeerAddress.ts"
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import * as Result from "effect/Result"
 import type { RpcClientError } from "effect/rpc/RpcClientError"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
-import * as Discovery from "../../membership/Discovery.ts"
 import { type KeyInfo, type Keyring, KeyringError } from "../../membership/Keyring.ts"
 import * as Peers from "../../peers/Peers.ts"
 import { ClusterManager } from "../ClusterManager.ts"
@@ -63,8 +63,6 @@ type Client = Peers.Client<RpcGroup.Rpcs<typeof KeyRpc.KeyRpc>>
 const callTimeout = "3 seconds"
 const atOnce = 16
 
-const isActive = (member: ClusterView.MemberView): boolean => member.status === "alive" || member.status === "suspect"
-
 /** What is in the way of a step, by what members hold. */
 const hindrances = (step: Step, held: ReadonlyArray<Held>): ReadonlyArray<string> => {
   if (step._tag === "Install" || step.force) return []
@@ -98,11 +96,11 @@ const make = Effect.gen(function*() {
 
   const call = <A, E>(member: ClusterView.MemberView, use: (client: Client) => Effect.Effect<A, E>) =>
     Effect.gen(function*() {
-      const rpc = member.meta === undefined ? undefined : Discovery.parseAddress(member.meta.rpc)
-      if (rpc === undefined || Result.isFailure(rpc)) {
+      const peer = PeerAddress.peerOf(member)
+      if (peer === undefined) {
         return yield* new Peers.PeerUnavailable({ id: member.id, reason: "Incompatible", detail: "no known address" })
       }
-      return yield* use(yield* clients({ id: member.id, bootId: member.bootId, rpc: rpc.success }))
+      return yield* use(yield* clients(peer))
     }).pipe(
       Effect.scoped,
       Effect.timeoutOrElse({
@@ -119,7 +117,7 @@ const make = Effect.gen(function*() {
     Effect.gen(function*() {
       const mine = yield* own
       const { members, self } = yield* cluster.view
-      return yield* Effect.forEach(members.filter(isActive), (member) =>
+      return yield* Effect.forEach(members.filter(({ status }) => isActive(status)), (member) =>
         Effect.map(
           Effect.exit<A, KeyringError | E | Peers.PeerUnavailable, never>(
             member.id === self ? here(mine) : call(member, there)

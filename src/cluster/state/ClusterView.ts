@@ -1,7 +1,7 @@
 /** What a node sees of its cluster at one moment: the members with their roles, the reign it obeys, its own role.
  *
  * PURE. Boundary: plain structured-clonable data, so that it can be posted to the gateway's thread as it is. */
-import type { Address, BootId, Incarnation, MemberId, Status } from "../../swim/Member.ts"
+import { isActive, type Address, type BootId, type Incarnation, type MemberId, type Status } from "../../swim/Member.ts"
 import type { NodeMeta } from "./NodeMeta.ts"
 import type { Reign } from "./Reign.ts"
 
@@ -44,7 +44,7 @@ export interface ClusterView {
 /** The member of that name if it is alive or suspect. */
 export const activeMember = (self: ClusterView, id: MemberId): MemberView | undefined => {
   const member = self.members.find((m) => m.id === id)
-  return member !== undefined && (member.status === "alive" || member.status === "suspect") ? member : undefined
+  return member !== undefined && isActive(member.status) ? member : undefined
 }
 
 /** The master, if it is alive or suspect in this view. */

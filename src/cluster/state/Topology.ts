@@ -2,6 +2,7 @@
  *
  * PURE. Boundary: which member is alive is gossip's word; which reign is obeyed is `Election`'s. A member without
  * readable metadata (a node of membership alone) takes no part: it has no role and no vote. */
+import { isActive as isActiveStatus } from "../../swim/Member.ts"
 import { type Member, type MemberId, type Run, sameBytes } from "../../swim/Member.ts"
 import type { MemberView } from "./ClusterView.ts"
 import * as NodeMeta from "./NodeMeta.ts"
@@ -44,7 +45,7 @@ export const make = (): Topology => ({
   shunUntil: Number.NEGATIVE_INFINITY
 })
 
-const isUp = (node: Node): boolean => node.member.status === "alive" || node.member.status === "suspect"
+const isUp = (node: Node): boolean => isActiveStatus(node.member.status)
 
 const toNode = (member: Member, known: Node | undefined): Node => {
   const sameRun = known !== undefined && known.bootId === member.bootId

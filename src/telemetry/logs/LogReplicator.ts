@@ -4,16 +4,15 @@
  * what was saved comes back.
  * Boundary: which lines are kept is up to `LogBook`. A disk or a member that does not take them costs old lines, nothing else.
  * Invariants: M5 (a batch is bounded in lines and characters). */
+import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import type * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as Rendezvous from "../../cluster/state/Rendezvous.ts"
 import * as Store from "../../cluster/Store.ts"
-import * as Discovery from "../../membership/Discovery.ts"
 import * as Peers from "../../peers/Peers.ts"
 import * as Journal from "./Journal.ts"
 import * as Line from "./Line.ts"
@@ -65,9 +64,9 @@ export const make = Effect.gen(function*() {
   const send = Effect.fnUntraced(function*({ bootId, id, meta }: ClusterView.MemberView) {
     const key = `${id}/${bootId}`
     const { lines, next } = book.since(sent.get(key) ?? 0, limits)
-    const rpc = Discovery.parseAddress(meta?.rpc ?? "")
-    if (lines.length === 0 || Result.isFailure(rpc)) return
-    const client = yield* clients({ id, bootId, rpc: rpc.success })
+    const peer = PeerAddress.peerOf({ id, bootId, meta })
+    if (lines.length === 0 || peer === undefined) return
+    const client = yield* clients(peer)
     yield* Effect.catchDefect(client.LogKeep({ lines }), () => Effect.sync(() => sent.set(key, Infinity)))
     sent.set(key, Math.max(next, sent.get(key) ?? 0))
   }, (sending) => Effect.ignoreCause(Effect.timeoutOption(Effect.scoped(sending), sendWithin)))

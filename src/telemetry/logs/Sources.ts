@@ -1,13 +1,13 @@
 /** Where the lines of a cluster are: the log book of every member, this node's own without a way through the network.
  *
  * Boundary: what goes wrong with one becomes a short text for the reader of the log. */
+import { isActive } from "../../swim/Member.ts"
+import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
-import * as Result from "effect/Result"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Stream from "effect/Stream"
 import type * as ClusterView from "../../cluster/state/ClusterView.ts"
-import * as Discovery from "../../membership/Discovery.ts"
 import * as Peers from "../../peers/Peers.ts"
 import * as Event from "./Event.ts"
 import type * as Line from "./Line.ts"
@@ -24,8 +24,6 @@ export interface Source {
   readonly follow: (filter: Line.Filter, from: number) => Stream.Stream<Batch, string>
 }
 
-const isActive = ({ status }: ClusterView.MemberView): boolean => status === "alive" || status === "suspect"
-
 const reasonOf = (cause: Cause.Cause<unknown>): string => {
   const text = Cause.pretty(cause)
   if (text.includes("Unknown request tag")) return "runs an older release, which keeps no log"
@@ -38,13 +36,13 @@ export const make = Effect.gen(function*() {
   const clients = yield* Peers.clientsOf(LogRpc)
   const remote = <A, E>(member: ClusterView.MemberView, use: (client: Client) => Stream.Stream<A, E>) =>
     Stream.unwrap(Effect.gen(function*() {
-      const rpc = Discovery.parseAddress(member.meta?.rpc ?? "")
-      if (Result.isFailure(rpc)) return yield* Effect.fail("has no known address")
-      return use(yield* clients({ id: member.id, bootId: member.bootId, rpc: rpc.success }))
+      const peer = PeerAddress.peerOf(member)
+      if (peer === undefined) return yield* Effect.fail("has no known address")
+      return use(yield* clients(peer))
     })).pipe(Stream.catchCause((cause) => Stream.fail(reasonOf(cause))))
 
   return ({ members, self }: ClusterView.ClusterView): ReadonlyArray<Source> =>
-    members.filter((member) => member.meta !== undefined && isActive(member)).map((member) => ({
+    members.filter((member) => member.meta !== undefined && isActive(member.status)).map((member) => ({
       node: member.id,
       key: `${member.id}/${member.bootId}`,
       history: (filter, size) =>
@@ -66,6 +64,6 @@ export const failed = ({ members }: ClusterView.ClusterView, at: number): Readon
 /** What became of the run of a member; undefined while it is there. */
 export const endOf = ({ members }: ClusterView.ClusterView, { key, node }: Source): string | undefined => {
   const member = members.find(({ id }) => id === node)
-  if (member !== undefined && isActive(member) && `${node}/${member.bootId}` === key) return undefined
+  if (member !== undefined && isActive(member.status) && `${node}/${member.bootId}` === key) return undefined
   return member?.status === "left" ? Event.left : cutOff
 }

@@ -3,16 +3,15 @@
  * Job: adds up what every living node has counted since its start. They are asked whenever somebody looks; what a node that is slow to
  * answer said last counts until it does.
  * Invariants: M5 (one question to each node at a time, about `maxNames` functions). */
+import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
-import * as Result from "effect/Result"
 import * as Semaphore from "effect/Semaphore"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import type * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
-import * as Discovery from "../../membership/Discovery.ts"
 import * as Peers from "../../peers/Peers.ts"
 import { FigureBook, maxNames, StatsRpc } from "./StatsRpc.ts"
 
@@ -41,9 +40,9 @@ const make = Effect.gen(function*() {
   const turn = yield* Semaphore.make(1)
 
   const ask = Effect.fnUntraced(function*({ bootId, id, meta }: ClusterView.MemberView, names: ReadonlyArray<string>) {
-    const rpc = Discovery.parseAddress(meta?.rpc ?? "")
-    if (Result.isFailure(rpc)) return
-    const tallies = yield* (yield* clients({ id, bootId, rpc: rpc.success })).CallFigures({ names })
+    const peer = PeerAddress.peerOf({ id, bootId, meta })
+    if (peer === undefined) return
+    const tallies = yield* (yield* clients(peer)).CallFigures({ names })
     const before = heard.get(id)
     const known = before?.run === bootId && before.tallies.size < CallHistogram.maxFunctions
       ? before.tallies
