@@ -1,10 +1,7 @@
-/** The actor that owns `ClusterState`: one bounded mailbox, one fiber.
+/** The actor that owns `ClusterState`. One fiber drains a bounded mailbox, steps the state and executes the outputs.
  *
- * Job: takes all mail of a turn, steps the state with the time at which it was taken, carries out the outputs. A defect
- * restarts it: the state is built anew from the reign, the members and what this node had registered, goes on with the
- * mail behind the message that broke it, and the restart is logged and counted.
- * Boundary: decides nothing; who waits while the mailbox is full is `Mailbox`'s. Invariants: R1, R2, R5. */
-import * as PeerAddress from "./PeerAddress.ts"
+ * After a defect, it rebuilds the state from the reign, members and local registrations, and continues with the
+ * next message. Invariants: R1, R2, R5. */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -27,6 +24,7 @@ import * as Deadline from "./Deadline.ts"
 import * as HandoverParts from "./HandoverParts.ts"
 import { Mailbox, type Posted, type Question, type Told } from "./Mailbox.ts"
 import * as Metrics from "./Metrics.ts"
+import * as PeerAddress from "./PeerAddress.ts"
 import * as PeerCalls from "./PeerCalls.ts"
 import * as ReignStore from "./ReignStore.ts"
 import * as Replication from "./Replication.ts"
@@ -45,35 +43,35 @@ export class ClusterActor extends Context.Service<ClusterActor, {
   readonly post: (input: Posted) => Effect.Effect<void>
   readonly tell: (input: Told) => Effect.Effect<void, Busy>
   readonly ask: (question: Question) => Effect.Effect<Answer, Busy>
-  /** Reads the state between two steps, after all that was said before. */
+  /** Reads the state once all earlier messages have been processed. */
   readonly read: <A>(f: (state: ClusterState.ClusterState) => A) => Effect.Effect<A, Busy>
-  /** Reads the state as it is, without waiting for a turn; `f` changes nothing. */
+  /** Reads the state immediately, bypassing the mailbox. `f` must not modify it. */
   readonly peek: <A>(f: (state: ClusterState.ClusterState) => A) => A
   readonly view: Effect.Effect<ClusterView>
   readonly views: Stream.Stream<ClusterView>
   readonly calls: PeerCalls.PeerCalls
-  /** How long a look-up waits for a replica, and a replica for the version's home; then the function may start. */
+  /** Lookup timeouts for a replica and for the version's home node. On a timeout, the caller may start the function. */
   readonly replicaAnswer: Deadline.Deadline<Found>
   readonly homeAnswer: Deadline.Deadline<Found>
   readonly replication: Replication.Replication
-  /** What the parts of this node have now. */
+  /** The current fingerprint of each handover part. */
   readonly marks: Effect.Effect<Readonly<Record<string, string>>>
-  /** A part of the node whose state a successor must have before this node hands over. */
+  /** Registers state that a successor must load during a handover. */
   readonly takesPart: (part: HandoverParts.Part) => Effect.Effect<void>
 }>()("shoal/cluster/ClusterActor") {}
 
 export interface Options {
-  /** started with seeds: no claim before the first contact or 3 s */
+  /** Set if the node has seeds. It then waits up to 3 s for first contact before claiming a reign. */
   readonly joining: boolean
-  /** called with the epoch of every reign obeyed, for the hello of new connections */
+  /** Called with the epoch of each accepted reign, for use in connection handshakes. */
   readonly onEpoch?: ((epoch: number) => void) | undefined
 }
 
-/** Key of the reign among gossip's items. */
+/** The gossip item key for the reign. */
 export const itemKey = "reign"
 
 const granted: Found = { _tag: "Granted", home: undefined }
-/** The asker waits longer than the replica does, which then still answers. */
+/** Longer than `homeMillis`, so that a replica can still respond after the home node times out. */
 const replicaMillis = 50
 const homeMillis = 40
 const restartPause = "10 millis"
@@ -93,12 +91,11 @@ interface Shell {
   readonly parts: Map<string, HandoverParts.Part>
   state: ClusterState.ClusterState
   view: ClusterView
-  /** `view` is older than the state: it is made anew for who looks, and published once at the end of a turn, because a
-   * large cluster that starts or parts changes it many times in one */
+  /** Whether `view` is out of date. It is rebuilt lazily and published once per batch, since a batch can change it
+   * many times. */
   stale: boolean
   unpublished: boolean
   restarts: number
-  /** since when there is no master */
   masterlessSince: number | undefined
 }
 
@@ -174,7 +171,7 @@ export const layer = (
 ): Layer.Layer<ClusterActor, Store.StoreError, Membership | Peers.Peers | Store.Store> =>
   Layer.effect(ClusterActor, make(options))
 
-/** By the metadata that a node was last seen with. */
+/** Caches parsed addresses by node metadata. */
 const peers = new WeakMap<NodeMeta, Peers.Peer>()
 
 const peerOf = (shell: Shell, run: Run): Peers.Peer | undefined => {
@@ -187,9 +184,7 @@ const peerOf = (shell: Shell, run: Run): Peers.Peer | undefined => {
   return peer
 }
 
-// ---- the loop
-
-/** Runs the loop for ever; a defect is logged, counted and followed by a new state. */
+/** Runs the loop, restarting it with fresh state after a defect. */
 const supervise = (
   shell: Shell,
   perform: (output: Output) => Effect.Effect<void>,
@@ -226,7 +221,7 @@ const loop = Effect.fnUntraced(function*(
   }
 })
 
-/** Somebody waits for it: it leaves before all else that the turn brought, in which nothing depends on the order. */
+/** Outputs that a caller is waiting for run first. Reordering them is safe. */
 const isUrgent = ({ _tag }: Output): boolean => urgent.has(_tag)
 
 const urgent: ReadonlySet<Output["_tag"]> = new Set<Output["_tag"]>([
@@ -238,7 +233,7 @@ const urgent: ReadonlySet<Output["_tag"]> = new Set<Output["_tag"]>([
   "AskSupport"
 ])
 
-/** What is measured of the state itself, once a turn. */
+/** Updates the state metrics once per batch. */
 const observe = (shell: Shell, context: Context.Context<never>): void => {
   const { election, replica, topology } = shell.state
   const now = Alarm.monotonicMillis(shell.clock)
@@ -265,7 +260,7 @@ const restart = Effect.fnUntraced(function*(
   cause: Cause.Cause<Cause.Done>,
   follow: Effect.Effect<unknown>
 ): Effect.fn.Return<void, Cause.Done> {
-  // a failure is the end of the mailbox, an interruption the end of the scope
+  // A failure means that the mailbox closed, and an interruption that the scope did.
   if (!Cause.hasDies(cause)) return yield* Effect.fail(Cause.Done())
   shell.restarts++
   yield* Metric.update(Metrics.restarts, 1)
@@ -284,15 +279,13 @@ const restart = Effect.fnUntraced(function*(
     succession,
     rebuilt: true
   })
-  // the mail that is left goes on from the members as they were before it
+  // Restore the member list before processing the remaining messages.
   shell.mailbox.resume({ _tag: "Members", members: Array.from(topology.nodes.values(), ({ member }) => member) })
-  // a defect that repeats must not spin
+  // Avoid a busy loop if the defect recurs.
   yield* Effect.sleep(restartPause)
-  // and the message that broke the state may have been a change of them
+  // Resubscribe, in case the failed message was a membership change.
   yield* follow
 })
-
-// ---- what comes in
 
 const hearItem = (value: Uint8Array, post: Post): Effect.Effect<void> => {
   const reign = Reign.fromBytes(value)
@@ -306,7 +299,7 @@ const feedMembership = (
   post: Post
 ): Effect.Effect<void> => {
   let startedAt: number | undefined
-  // a member that joins takes a later start than the one it had, which no change reports
+  // Joining can advance this member's start time without emitting a change.
   const own = Effect.flatMap(membership.self, (member) => {
     if (member.startedAt === startedAt) return Effect.void
     startedAt = member.startedAt
@@ -353,8 +346,6 @@ const views = (shell: Shell): Stream.Stream<ClusterView> =>
     Effect.map(PubSub.subscribe(shell.viewHub), (subscription) =>
       Stream.concat(Stream.sync(() => currentView(shell)), Stream.fromSubscription(subscription)))
   )
-
-// ---- what goes out
 
 interface Hands {
   readonly shell: Shell
@@ -453,7 +444,7 @@ const persist = (
     Effect.flatMap((ok) => claim === undefined ? Effect.void : post({ _tag: "Persisted", epoch: claim, ok }))
   )
 
-/** A new reign: gossip carries it, those who listened to this node as master are told, and so is everybody's hello. */
+/** Propagates a new reign to gossip, this node's subscribers and future handshakes. */
 const obeyed = (hands: Hands, reign: Reign.Reign): Effect.Effect<void> => {
   const { replication, shell } = hands
   shell.options.onEpoch?.(reign.epoch)
@@ -465,8 +456,8 @@ const obeyed = (hands: Hands, reign: Reign.Reign): Effect.Effect<void> => {
   )
 }
 
-/** Writes have waited for this reign, at the old master or at those who lost it, and know the way. Nobody else is told before
- * they had their turn, so that nobody else is at work on the new reign meanwhile. */
+/** Briefly delays a new master's announcement, so that pending writes are served before the rest of the cluster
+ * reacts. */
 const afterHeadStart = (shell: Shell, reign: Reign.Reign, telling: Effect.Effect<void>): Effect.Effect<void> =>
   reign.kind !== "plain" && Reign.isHeldBy(reign, shell.self) ? Effect.delay(telling, headStart) : telling
 

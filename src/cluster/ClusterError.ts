@@ -1,14 +1,12 @@
-/** The errors of the control plane that cross nodes or reach callers.
- *
- * Boundary: each carries what the other side needs to continue; no error here changes state. */
+/** Control plane errors that are sent between nodes or returned to callers. */
 import * as Schema from "effect/Schema"
 import * as Reign from "./state/Reign.ts"
 
 const masterOf = (reign: typeof Reign.Wire.Type | undefined): string =>
   reign === undefined ? "no master is known" : `the last known master is ${reign.id} (epoch ${reign.epoch})`
 
-/** The node that was asked is not the master. Fault: the caller's view is older (or newer) than the callee's. State:
- * unchanged. Retry: at the holder of `reign`, if that is higher than the caller's own. */
+/** The request reached a node that is not the master. Nothing changed. Retry on the holder of `reign` if that reign
+ * is newer. */
 export class NotMaster extends Schema.TaggedError<NotMaster>()("NotMaster", {
   reign: Schema.UndefinedOr(Reign.Wire)
 }) {
@@ -17,8 +15,7 @@ export class NotMaster extends Schema.TaggedError<NotMaster>()("NotMaster", {
   }
 }
 
-/** The message was sent under a lower reign than the receiver knows. Fault: the sender is fenced. State: unchanged.
- * Retry: after accepting `reign`. */
+/** The message was sent under an outdated reign. Nothing changed. Accept `reign`, then retry. */
 export class LowerReign extends Schema.TaggedError<LowerReign>()("LowerReign", {
   reign: Reign.Wire
 }) {
@@ -27,7 +24,7 @@ export class LowerReign extends Schema.TaggedError<LowerReign>()("LowerReign", {
   }
 }
 
-/** A field is out of range (such as an epoch of 2^48). Fault: the sender's. State: unchanged. Retry: useless. */
+/** A message field is out of range. Nothing changed, and retrying will not help. */
 export class Malformed extends Schema.TaggedError<Malformed>()("Malformed", {
   field: Schema.String
 }) {
@@ -36,8 +33,8 @@ export class Malformed extends Schema.TaggedError<Malformed>()("Malformed", {
   }
 }
 
-/** No master answered in time; `reign` is the last one known here. Fault: the cluster has no master at the moment, or this
- * node cannot reach it. State: unknown when a call was on its way, else unchanged. Retry: safe for idempotent calls. */
+/** No master responded in time. `reign` is the last known reign. The call may have taken effect, so retry only if it
+ * is idempotent. */
 export class NoMaster extends Schema.TaggedError<NoMaster>()("NoMaster", {
   reign: Schema.UndefinedOr(Reign.Wire)
 }) {
@@ -46,8 +43,8 @@ export class NoMaster extends Schema.TaggedError<NoMaster>()("NoMaster", {
   }
 }
 
-/** No handover took place, or it was given up; `detail` is a sentence for people. Fault: the choice of the target, or
- * (`aborted`, `busy`) the moment. State: unchanged, the master continues. Retry: safe. */
+/** The handover was rejected or aborted for the reason in `detail`. The master is unchanged, and it is safe to
+ * retry. */
 export class HandoverRefused extends Schema.TaggedError<HandoverRefused>()("HandoverRefused", {
   reason: Schema.Literals(["not-a-member", "not-alive", "not-eligible", "already-master", "busy", "aborted"]),
   detail: Schema.String
@@ -57,7 +54,7 @@ export class HandoverRefused extends Schema.TaggedError<HandoverRefused>()("Hand
   }
 }
 
-/** The cluster manager's mailbox is full. Fault: overload. State: unchanged. Retry: later. */
+/** The cluster manager's mailbox is full. Nothing changed. Retry later. */
 export class Busy extends Schema.TaggedError<Busy>()("Busy", {}) {
   override get message(): string {
     return "the cluster manager is at capacity, try again later"

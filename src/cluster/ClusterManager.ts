@@ -1,8 +1,7 @@
-/** The control plane of one node, as the rest of the node sees it.
+/** A node's control plane API: the cluster view, route registration and lookup, start leases and calls to the
+ * master.
  *
- * Job: the view, this node's registrations, look-ups, start leases, and calls to the master.
- * Boundary: `ClusterActor` owns the state, `ClusterState` and the pure modules below it decide everything. What only
- * follows the actor's answers is here: asking the next node, waiting for a master. Invariants: R1, R2, R5. */
+ * `ClusterActor` owns the state. This module adds retries and timeouts. Invariants: R1, R2, R5. */
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -34,71 +33,80 @@ export { HandoverRefused, NoMaster, NotMaster } from "./ClusterError.ts"
 export type { HandedOver } from "./Handover.ts"
 export type { Route } from "./state/ClusterState.ts"
 
-/** One run of one member. */
+/** Identifies a node process by member ID and boot ID. */
 export type NodeRef = Run
 
-/** Where a function version runs, or which node may start it.
+/** The result of a route lookup.
  *
- * `none`: it is warm at `nodes`. `granted`: start it here; this node has the lease, or no answer came within 50 ms. `wait`:
- * `nodes` has the one that is starting it; queue there. */
+ * `none`: the version is warm on `nodes`. `granted`: start it locally, because this node holds the lease or the
+ * lookup timed out after 50 ms. `wait`: the node in `nodes` is starting it, so queue the call there. */
 export interface Located {
   readonly nodes: ReadonlyArray<NodeRef>
   readonly lease: "granted" | "wait" | "none"
 }
 
-/** The cluster as one node sees it: members with their roles, the master, and where functions run.
+/** Provides this node's view of the cluster: members and their roles, the master, and where functions are running.
  *
- * Programs read the views and call the master. What is marked as internal belongs to the node, whose gateway and catalog depend
- * on it. */
+ * @example
+ * const { role, members } = yield* (yield* ClusterManager).view */
 export class ClusterManager extends Context.Service<ClusterManager, {
   /** The members with their roles, and the reign that this node follows. */
   readonly view: Effect.Effect<ClusterView.ClusterView>
-  /** The current view, then one after every change; a slow reader receives the newest one only. */
+  /** Emits the current view, then each change. A slow consumer receives only the latest view. */
   readonly views: Stream.Stream<ClusterView.ClusterView>
-  /** @internal This node runs the function version from now on. The master is informed in the background, again in every new
-   * reign. */
+  /** Records that this node runs a version. The master is notified in the background, and again in each new reign.
+   * @internal */
   readonly register: (version: string) => Effect.Effect<void>
-  /** @internal This node no longer runs the function version. */
+  /** Records that this node no longer runs a version.
+   * @internal */
   readonly deregister: (version: string) => Effect.Effect<void>
-  /** @internal Answers within 50 ms, with `granted` when no answer came. */
+  /** Looks up a version, falling back to `granted` after 50 ms.
+   * @internal */
   readonly locate: (version: string) => Effect.Effect<Located>
-  /** @internal To be called every 100 ms while this node starts the version it was granted. */
+  /** Renews a start lease. Call it every 100 ms while the version is starting.
+   * @internal */
   readonly renewLease: (version: string) => Effect.Effect<void>
-  /** @internal The start failed (a successful start ends the lease by `register`). */
+  /** Releases the lease after a failed start. After a successful start, `register` releases it.
+   * @internal */
   readonly endLease: (version: string) => Effect.Effect<void>
   /** The number of live entries in this node's routing table. */
   readonly routes: Effect.Effect<number>
-  /** The live entries of this node's routing table, in no order; changes during the read may be missing. A master has all of the
-   * cluster, a replica a copy, a worker only its own. */
+  /** Lists the live routes, unordered and possibly without concurrent changes. A worker node knows only its own
+   * routes. */
   readonly routesOf: Effect.Effect<ReadonlyArray<ClusterState.Route>>
-  /** The reign in which this node is master now. Fails on every other node. */
+  /** Returns the current reign if this node is the master, and fails with `NotMaster` otherwise. */
   readonly mastership: Effect.Effect<Reign.Reign, NotMaster>
-  /** @internal The reign in which a write may begin here now. While this master is closed for a handover it waits, so that a
-   * write is late rather than refused. A write that has begun continues; it checks `mastership` before it is shown. */
+  /** Returns the reign under which a write may start, waiting out any handover. Check `mastership` again before
+   * publishing the write.
+   * @internal */
   readonly writable: Effect.Effect<Reign.Reign, NotMaster>
-  /** @internal Whether a write may begin here, without waiting. */
+  /** Whether writes can start immediately.
+   * @internal */
   readonly isOpen: Effect.Effect<boolean>
-  /** @internal Since when this node has been master without interruption. Another value means that another node reigned in
-   * between. */
+  /** When this node last became master. A changed value means that another node was master in between.
+   * @internal */
   readonly tenure: Effect.Effect<number>
-  /** Makes the master, whichever node that is, hand over to the member `to`. Takes at most 15 s; a refused handover changes
-   * nothing. */
+  /** Asks the current master to hand over to `to`. Times out after 15 s. A rejected handover changes nothing. */
   readonly handover: (to: MemberId) => Effect.Effect<Handover.HandedOver, HandoverRefused | NoMaster>
-  /** @internal Hands over if this node is master and another node can take over (at most 2 s); this node never becomes master
-   * again. */
+  /** Tries for up to 2 s to hand over if this node is master, and prevents it from becoming master again.
+   * @internal */
   readonly retire: Effect.Effect<void>
-  /** @internal Adds a part of the node whose state a successor must have. */
+  /** Registers state that a successor must load during a handover.
+   * @internal */
   readonly takesPart: (part: Part) => Effect.Effect<void>
-  /** @internal R1 for every control message: a lower reign is refused with the one known here, a higher one is learned. */
+  /** Rejects a control message with a lower reign, and learns a higher one. Invariants: R1.
+   * @internal */
   readonly admit: (reign: Reign.Reign) => Effect.Effect<void, LowerReign | Malformed>
-  /** @internal Learns of a reign from elsewhere: a peer's hello, a refusal, a catalog. */
+  /** Reports a reign found in a handshake, an error or a catalog.
+   * @internal */
   readonly learn: (reign: Reign.Reign) => Effect.Effect<void>
-  /** @internal The catalog has changes of this epoch: the next claim of this node is above it, and a master makes one if its own
-   * is not. */
+  /** Reports an epoch found in the catalog. Later claims exceed it, and a master with a lower epoch renews its
+   * reign.
+   * @internal */
   readonly observeEpoch: (epoch: number) => Effect.Effect<void>
-  /** Runs `call` with the current master, which may be this node. It runs again when it fails with `NotMaster` or another node
-   * becomes master meanwhile, so it must be safe to repeat. Fails with `NoMaster` after `within` (default 5 s); other failures
-   * are passed on, unless `retryOn` accepts them for another attempt. */
+  /** Runs `call` against the current master, which may be this node. The call must be idempotent: it is retried on
+   * `NotMaster`, after a failover, and on errors that match `retryOn`. Fails with `NoMaster` after `within`
+   * (default: 5 s). */
   readonly masterCall: <A, E, R>(
     call: (master: NodeRef & { readonly reign: Reign.Reign }) => Effect.Effect<A, E, R>,
     options?: {
@@ -111,15 +119,14 @@ export class ClusterManager extends Context.Service<ClusterManager, {
 type Actor = ClusterActor.ClusterActor["Service"]
 
 const masterTimeout = "5 seconds"
-/** Pause before the master is looked for again. */
 const retryInterval = "20 millis"
-/** Versions whose home is remembered while this node starts them. */
+/** Maximum number of start leases whose home node is tracked. */
 const maxHomes = 16_384
 
 const make = Effect.gen(function*() {
   const actor = yield* ClusterActor.ClusterActor
   const own = yield* Handover.current
-  /** who granted the lease of a version that is being started here */
+  /** The node that granted the lease, for each version that is starting locally. */
   const homes = new Map<string, Run>()
   const remember = (version: string, home: Run | undefined) => {
     if (home === undefined) return
@@ -166,13 +173,15 @@ const make = Effect.gen(function*() {
   })
 })
 
-/** @internal The manager over an existing actor, which `ClusterServer` needs too. */
+/** Builds the manager on an existing actor, which it shares with `ClusterServer`.
+ * @internal */
 export const layerActor: Layer.Layer<ClusterManager, never, ClusterActor.ClusterActor> = Layer.effect(
   ClusterManager,
   make
 )
 
-/** @internal The manager with the parts that it is made of; `Node.layer` provides them. */
+/** Builds the manager along with its actor, handover and roles services.
+ * @internal */
 export const layer = (
   options: ClusterActor.Options
 ): Layer.Layer<
@@ -188,7 +197,7 @@ export const layer = (
 const readOr = <A>(actor: Actor, f: (state: ClusterState.ClusterState) => A, otherwise: A): Effect.Effect<A> =>
   Effect.catchTag(actor.read(f), "Busy", () => Effect.succeed(otherwise))
 
-/** Versions copied in one turn of the manager, which has beats to send meanwhile. */
+/** Routes are copied in chunks of this size to avoid delaying heartbeats. */
 const copied = 500
 
 const routesOf = Effect.fnUntraced(function*(actor: Actor) {
@@ -202,8 +211,6 @@ const routesOf = Effect.fnUntraced(function*(actor: Actor) {
   }
   return all
 })
-
-// ---- look-ups
 
 const grantedHere = Effect.succeed<Found>({ _tag: "Granted", home: undefined })
 
@@ -222,7 +229,7 @@ const located = (actor: Actor, version: string, where: Where): Effect.Effect<Fou
   return actor.replicaAnswer.bound(askReplicas(actor, where.to, { version, live: where.live }))
 }
 
-/** The first one without a fiber of its own if its connection is at hand, the others when it failed. */
+/** Queries the replicas in order. The first request avoids forking a fiber if its connection is already open. */
 const askReplicas =
   (actor: Actor, to: ReadonlyArray<Run>, payload: Lookups.Payload): Deadline.Begin<Found> => (done) => {
     const { calls, replicaAnswer } = actor
@@ -243,7 +250,7 @@ const askReplicas =
     return () => (giveUpRest ?? giveUp)()
   }
 
-/** Renews or ends a lease where it was granted; without a home there is none. */
+/** Renews or releases a lease on the node that granted it, if any. */
 const toHome = (actor: Actor, home: Run | undefined, version: string, what: "renew" | "end"): Effect.Effect<void> => {
   if (home === undefined) return Effect.void
   if (home.id === actor.self.id) {
@@ -259,8 +266,6 @@ const toHome = (actor: Actor, home: Run | undefined, version: string, what: "ren
     )
   )
 }
-
-// ---- reigns
 
 const known = (actor: Actor): Effect.Effect<Reign.Reign | undefined> =>
   readOr(actor, (state) => state.election.reign, undefined)
@@ -291,7 +296,7 @@ const writable = (actor: Actor): Effect.Effect<Reign.Reign, NotMaster> =>
         : Effect.fail(new NotMaster({ reign: answer._tag === "NotMaster" ? answer.reign : undefined }))
   )
 
-/** Longer than the longest attempt, which its own deadlines end. */
+/** Exceeds the combined timeouts of a handover attempt. */
 const handoverTimeout = "15 seconds"
 
 const handover = (
@@ -317,7 +322,7 @@ const retireTimeout = "2 seconds"
 
 const retire = (actor: Actor, { retire }: Handover.Handover["Service"]): Effect.Effect<void> =>
   Effect.andThen(actor.post({ _tag: "Retiring" }), retire).pipe(
-    // it is called where a node ends, which is uninterruptible
+    // This runs during shutdown, which is uninterruptible.
     Effect.interruptible,
     Effect.timeoutOption(retireTimeout),
     Effect.asVoid
@@ -331,7 +336,7 @@ const admit = (actor: Actor, reign: Reign.Reign): Effect.Effect<void, LowerReign
     if (Reign.equals(own, reign)) return
     yield* learn(actor, reign)
     const after = yield* known(actor)
-    // it was heard but is not obeyed: the own master lives
+    // The higher reign was not accepted because the current master is still alive.
     if (after !== undefined && !Reign.equals(after, reign)) return yield* new LowerReign({ reign: after })
   })
 
@@ -339,7 +344,7 @@ const isNotMaster = Schema.is(NotMaster)
 
 type Target = NodeRef & { readonly reign: Reign.Reign }
 
-/** The master as this node sees it, once there is one that is alive or suspect. */
+/** Waits until there is a master that is alive or suspect. */
 const findMaster = (actor: Actor): Effect.Effect<Target> =>
   Effect.flatMap(actor.view, (view) => {
     const master = ClusterView.master(view)
@@ -348,7 +353,7 @@ const findMaster = (actor: Actor): Effect.Effect<Target> =>
       : Effect.succeed({ id: master.id, bootId: master.bootId, reign: view.reign })
   })
 
-/** Completes when another reign is obeyed than before, or it is time to try again. */
+/** Waits until the reign changes or the retry interval elapses. */
 const nextReign = (actor: Actor, former: Reign.Reign): Effect.Effect<void> =>
   actor.views.pipe(
     Stream.filter((view) => !Reign.equals(view.reign, former)),
@@ -358,8 +363,7 @@ const nextReign = (actor: Actor, former: Reign.Reign): Effect.Effect<void> =>
     Effect.asVoid
   )
 
-/** Fails when another took over from this master by itself: a master that stopped never answers. After a handover the old
- * master still does. */
+/** Fails after a failover, because the old master may never respond. After a planned handover it still does. */
 const superseded = (actor: Actor, master: Target): Effect.Effect<never, NotMaster> =>
   actor.views.pipe(
     Stream.filter(({ reign }) =>

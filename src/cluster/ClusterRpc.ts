@@ -1,10 +1,6 @@
-/** What the control planes of two nodes say to each other, as Effect RPC on a control connection.
+/** The control plane's RPC definitions. The connection identifies the caller, so payloads do not name a sender.
  *
- * Job: the calls, their payloads and their typed refusals. Who calls is known from the connection (`PeerServer.Caller`),
- * so no payload names its sender. Control messages carry the reign they are sent under; look-ups do not need one.
- * Boundary: what a call does is decided in `ClusterState`; `ClusterServer` translates. The schemas are part of the
- * protocol between releases: fields are only added, as optional ones; they are free of checks, ranges are checked by
- * the receiver. Invariants: R1. */
+ * Different releases share these schemas, so new fields must be optional. Invariants: R1. */
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"
@@ -16,25 +12,25 @@ import * as Columns from "./state/Columns.ts"
 import { Message as HandoverMessage } from "./state/HandoverMessage.ts"
 import * as Reign from "./state/Reign.ts"
 
-// checks halve the speed of the binary codec; the receiver checks ranges
+// Schema checks halve the codec's speed, so the receiver validates ranges instead.
 /* oxlint-disable effecttsgo/schema-number */
 
-/** One run of one member. */
+/** Identifies a node process. */
 export const Run = Schema.Struct({ id: MemberIdSchema, bootId: Schema.Number })
 
-/** Up to which counter the withdrawn entries of a run were dropped. */
+/** The counter up to which a process's withdrawn entries have been garbage collected. */
 const Collected = Schema.Struct({ ...Run.fields, counter: Schema.Number })
 
 export const Beat = Schema.Struct({ reign: Reign.Wire, witnesses: Schema.Array(MemberIdSchema) })
 
-/** A part of the table (the last one completes the snapshot), or a change of it. */
+/** A snapshot chunk or an incremental update of the routing table. */
 export const Feed = Schema.Union([
   Schema.TaggedStruct("Snapshot", {
     reign: Reign.Wire,
     sequence: Schema.Number,
-    /** as `Columns` packs them */
+    /** Encoded with `Columns.pack`. */
     entries: Schema.Uint8Array,
-    /** with the last */
+    /** Present only in the last chunk. */
     collected: Schema.optionalKey(Schema.Array(Collected)),
     last: Schema.Boolean
   }),
@@ -50,7 +46,7 @@ export const Feed = Schema.Union([
 ])
 export type Feed = typeof Feed.Type
 
-/** The answer to a look-up; `home` is the node that granted a lease and expects its renewal. */
+/** A lookup result. `home` is the node that granted the lease and handles its renewals. */
 export const Found = Schema.Union([
   Schema.TaggedStruct("Known", { nodes: Schema.Array(Run) }),
   Schema.TaggedStruct("Granted", { home: Schema.UndefinedOr(Run) }),
@@ -58,8 +54,8 @@ export const Found = Schema.Union([
 ])
 export type Found = typeof Found.Type
 
-/** To a replica or the master: where is the version warm, or which node may start it? `live` is the number of entries that the
- * caller has registered: a replica that knows none of them asks for them. */
+/** Asks a replica or the master where a version is warm, or which node may start it. `live` is the caller's route
+ * count, which lets the receiver detect missing registrations. */
 export const Query = Rpc.make(LookupFrames.tag, {
   payload: { version: Schema.String, live: Schema.Number },
   success: Found,
@@ -67,31 +63,30 @@ export const Query = Rpc.make(LookupFrames.tag, {
 })
 
 export class ClusterRpc extends RpcGroup.make(
-  /** To the master, from its witnesses: beat while you are master. With `brief` a beat that says the same as the one before is a
-   * `Pong`. */
+  /** Subscribes a witness to the master's heartbeats. With `brief`, an unchanged heartbeat is sent as a `Pong`. */
   Rpc.make("ClusterBeat", {
     payload: { reign: Reign.Wire, brief: Schema.optionalKey(Schema.Boolean) },
     success: RpcSchema.Stream(Beat, Schema.Union([NotMaster, Malformed, Busy]))
   }),
-  /** Between witnesses: I have lost (or found again) the holder of this reign; `vote` is the epoch for which I support you,
-   * should you claim it. */
+  /** Notifies another witness that contact with the master was lost or restored. `vote` supports the receiver's
+   * claim to that epoch. */
   Rpc.make("ClusterVerdict", {
     payload: { reign: Reign.Wire, lost: Schema.Boolean, vote: Schema.optionalKey(Schema.Number) },
     error: Schema.Union([Malformed, Busy])
   }),
-  /** From a master: this is the reign, mine or the one I obey from now on. Whoever obeys it says what it has. */
+  /** Announces a new reign. A node that accepts it responds with its state fingerprints. */
   Rpc.make("ClusterAnnounce", {
     payload: { reign: Reign.Wire },
     success: Schema.Struct({ marks: Schema.optionalKey(Schema.Record(Schema.String, Schema.String)) }),
     error: Schema.Union([Malformed, Busy])
   }),
-  /** To the master: somebody claims this reign, and I do not obey because I hear you. Which one do you obey? */
+  /** Reports a competing reign to the master, which responds with the reign it follows. */
   Rpc.make("ClusterContest", {
     payload: { reign: Reign.Wire },
     success: Schema.Struct({ reign: Schema.UndefinedOr(Reign.Wire) }),
     error: Schema.Union([Malformed, Busy])
   }),
-  /** To everybody: do you support this claim? */
+  /** Requests support for a claim. */
   Rpc.make("ClusterSupport", {
     payload: { claim: Reign.Wire },
     success: Schema.Struct({
@@ -100,31 +95,31 @@ export class ClusterRpc extends RpcGroup.make(
     }),
     error: Schema.Union([Malformed, Busy])
   }),
-  /** To the master: what runs on the caller. `live` is how many live entries the master has of it then. With `next` it is for
-   * whoever reigns right after this reign, which seems to have ended. */
+  /** Registers the caller's routes and returns the master's count of them. With `next`, they are meant for the
+   * successor of `reign`. */
   Rpc.make("ClusterRegister", {
     payload: { reign: Reign.Wire, entries: Columns.Columns, next: Schema.optionalKey(Schema.Boolean) },
     success: Schema.Struct({ live: Schema.Number }),
     error: Schema.Union([NotMaster, Malformed, Busy])
   }),
-  /** From master or replica: your entries are missing here, register them all again. */
+  /** Asks a node to register all its routes again. */
   Rpc.make("ClusterReregister", { payload: { reign: Reign.Wire }, error: Schema.Union([Malformed, Busy]) }),
-  /** To the master, from a replica: the whole table in chunks, then its changes in order. */
+  /** Streams a snapshot of the master's routing table, followed by its changes. */
   Rpc.make("ClusterSubscribe", {
     payload: { reign: Reign.Wire },
     success: RpcSchema.Stream(Feed, Schema.Union([NotMaster, Malformed, Busy]))
   }),
   Query,
-  /** To the home of the version: a start lease for `asker`. */
+  /** Requests a start lease for `asker` from the version's home node. */
   Rpc.make("ClusterLease", { payload: { version: Schema.String, asker: Run }, success: Found, error: Busy }),
   Rpc.make("ClusterRenew", {
     payload: { version: Schema.String },
     success: Schema.Struct({ held: Schema.Boolean }),
     error: Busy
   }),
-  /** Between a master and the one it hands over to, in both directions. */
+  /** Carries handover messages between the master and its successor. */
   Rpc.make("ClusterHandover", { payload: { message: HandoverMessage }, error: Schema.Union([Malformed, Busy]) }),
-  /** To the master: hand over to this member. Answered at the end of the attempt. */
+  /** Asks the master to hand over, and responds when the attempt ends. */
   Rpc.make("ClusterTransfer", {
     payload: { to: MemberIdSchema },
     success: Schema.Struct({ reign: Reign.Wire, closedMs: Schema.Number }),

@@ -1,8 +1,4 @@
-/** The answering side of `ClusterRpc`: calls of other nodes as questions to the actor.
- *
- * Job: names the caller by its connection, checks ranges, translates answers into successes and typed refusals, and
- * serves the two streams from the hubs of `Replication`.
- * Boundary: every answer is the state's. Only a look-up takes a second step: a replica asks the version's home. */
+/** Serves `ClusterRpc` by validating requests and passing them to the actor. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -98,10 +94,10 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
   })
 }))
 
-/** Callers whose hello was heard; there is one object for each connection. */
+/** Connections whose handshake epoch has been reported to the actor. */
 const met = new WeakSet<Caller["Service"]>()
 
-/** The run at the other end of the connection. */
+/** Identifies the process at the other end of the connection. */
 const callerOnly = Effect.fnUntraced(function*(actor: Actor): Effect.fn.Return<Member.Run | undefined> {
   const found = yield* Effect.serviceOption(Caller)
   if (Option.isNone(found)) return undefined
@@ -113,14 +109,14 @@ const callerOnly = Effect.fnUntraced(function*(actor: Actor): Effect.fn.Return<M
   return { id: Member.id(id), bootId }
 })
 
-/** The caller of a control message, after its reign was found to be one. */
+/** Identifies the sender of a control message and validates its reign. */
 const caller = (actor: Actor, reign: Reign.Reign): Effect.Effect<Member.Run, Malformed> =>
   Effect.flatMap(callerOnly(actor), (run) => {
     if (run === undefined) return Effect.fail(new Malformed({ field: "caller" }))
     return Reign.isValid(reign) ? Effect.succeed(run) : Effect.fail(new Malformed({ field: "reign" }))
   })
 
-/** Another node said in person that this reign is: the one that this node obeys. */
+/** Processes a reign received directly from a peer, and returns the reign that this node now follows. */
 const hear = (actor: Actor, reign: Reign.Reign, from: Member.Run): Effect.Effect<Reign.Reign | undefined, Busy> =>
   Effect.map(
     actor.ask({ _tag: "Contested", from, reign }),
@@ -132,8 +128,6 @@ const unexpected = (question: string, answer: Answer): Effect.Effect<never> =>
 
 const refused = (question: string, answer: Answer): Effect.Effect<never, NotMaster> =>
   answer._tag === "NotMaster" ? Effect.fail(new NotMaster({ reign: answer.reign })) : unexpected(question, answer)
-
-// ---- streams
 
 const beats = Effect.fnUntraced(function*(actor: Actor, reign: Reign.Reign, brief: boolean) {
   const from = yield* caller(actor, reign)
@@ -159,7 +153,7 @@ const beats = Effect.fnUntraced(function*(actor: Actor, reign: Reign.Reign, brie
 
 const subscription = Effect.fnUntraced(function*(actor: Actor, reign: Reign.Reign) {
   const from = yield* caller(actor, reign)
-  // listening begins before the snapshot is taken, so that no change falls between
+  // Subscribe before taking the snapshot, so that no change is missed.
   const listening = yield* PubSub.subscribe(actor.replication.feed)
   const answer = yield* actor.ask({ _tag: "SubscribeAsked", from, reign })
   if (answer._tag !== "Subscribed") return yield* refused("SubscribeAsked", answer)
@@ -179,9 +173,7 @@ const subscription = Effect.fnUntraced(function*(actor: Actor, reign: Reign.Reig
   return Stream.concat(snapshot, changes)
 })
 
-// ---- look-ups
-
-/** The protocol for a server of these calls. */
+/** The server protocol, with fast paths for lookups and heartbeats. */
 export const layerProtocol = Layer.effect(
   RpcServer.Protocol,
   Effect.gen(function*() {
@@ -193,8 +185,8 @@ export const layerProtocol = Layer.effect(
   })
 )
 
-/** The answer to a look-up of another node if a look at the state is enough. The first call on a connection is not answered
- * here: its hello is still to be heard. */
+/** Resolves a lookup without the mailbox if possible. A connection's first request takes the slow path, which
+ * records its epoch. */
 const glance = (
   actor: Actor,
   { live, version }: Lookups.Payload,
@@ -209,7 +201,7 @@ const glance = (
 
 const granted = (home: Member.Run | undefined): Found => ({ _tag: "Granted", home })
 
-/** A complete answer; `home` is the node that gave it. */
+/** Converts a lookup result to its wire form. `home` is the node that produced it. */
 export const toFound = (where: Where, home: Member.Run): Found => {
   switch (where._tag) {
     case "Known":
@@ -224,7 +216,7 @@ export const toFound = (where: Where, home: Member.Run): Found => {
   }
 }
 
-/** Asks the home on behalf of `asker` when the table has nothing. */
+/** Requests a lease for `asker` from the home node if the table has no route. */
 export const resolve = (
   actor: Actor,
   version: string,
@@ -245,7 +237,7 @@ export const resolve = (
   )))
 }
 
-/** Asks one after the other until one answers; `otherwise` when none did. */
+/** Tries each target in order, and falls back to `otherwise` if all fail. */
 export const firstOf = <E, E2>(
   targets: ReadonlyArray<Member.Run>,
   ask: (to: Member.Run) => Effect.Effect<Found, E>,

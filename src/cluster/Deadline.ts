@@ -1,7 +1,7 @@
-/** One length of time for many calls: whoever waits longer goes on with a substitute.
+/** Applies one timeout to many calls with a single timer. A fiber and timer per call would account for a quarter of
+ * a lookup's cost.
  *
- * Job: a single timer for all that wait, because a fiber and a timer for each cost a quarter of a look-up.
- * Boundary: a call that is late is not waited for: giving it up may itself take as long as its connection is stuck. */
+ * Cancellation is not awaited, because it can block on a stalled connection. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -9,27 +9,27 @@ import * as Latch from "effect/Latch"
 import * as Alarm from "../membership/Alarm.ts"
 
 interface Waiting {
-  /** monotonic milliseconds */
+  /** Monotonic time in milliseconds. */
   until: number
   readonly late: () => void
 }
 
-/** Begins a call, which calls back once, maybe at once, without an answer if it failed; what it returns gives the call up. */
+/** Starts a call and returns a function that cancels it. Calls `done` once, possibly synchronously, with undefined
+ * on failure. */
 export type Begin<A> = (done: (answer: A | undefined) => void) => () => void
 
 export interface Deadline<A> {
-  /** The answer, or the substitute when the call fails or takes longer. */
+  /** Returns the call's result, or the fallback value if it fails or times out. */
   readonly bound: (begin: Begin<A>) => Effect.Effect<A>
-  /** An effect as such a call. */
+  /** Adapts an effect for use with `bound`. */
   readonly forked: <E>(call: Effect.Effect<A, E>) => Begin<A>
 }
 
-/** Lasts as long as the scope. */
 export const make = Effect.fnUntraced(function*<A>(millis: number, substitute: A) {
   const clock = yield* Clock.Clock
   const fork = Effect.runForkWith(yield* Effect.context<never>())
   const instead = Exit.succeed(substitute)
-  // All wait equally long: the first to come is the first to be late.
+  // All calls share one timeout, so insertion order is also expiry order.
   const all = new Set<Waiting>()
   const some = Latch.makeUnsafe(false)
   const watch = Effect.suspend(() => {
@@ -60,7 +60,7 @@ export const make = Effect.fnUntraced(function*<A>(millis: number, substitute: A
       }
       const giveUp = begin((answer) => end(answer === undefined ? instead : Exit.succeed(answer)))
       if (!over) {
-        // the time is for the others: a first call may keep this node at work for as long before it is on its way
+        // Start timing after `begin`, because local setup for a first call could use up the whole timeout.
         waiting.until = Alarm.monotonicMillis(clock) + millis
         all.add(waiting)
         some.openUnsafe()

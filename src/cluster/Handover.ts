@@ -1,8 +1,4 @@
-/** Changes of the master on purpose: what a node does when it is asked for one, and when it leaves.
- *
- * Job: asks the cluster manager for a handover and measures it; finds a successor for a node that leaves.
- * Boundary: the steps of a handover are those of the pure machine in `state/Handover`. A program changes when and to whom this
- * node hands over by `replace`. Invariants: H1. */
+/** Transfers the master role on request or at shutdown. `HandoverState` implements the protocol. Invariants: H1. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -18,18 +14,18 @@ import type { Reign } from "./state/Reign.ts"
 
 export { Busy, HandoverRefused, NotMaster } from "./ClusterError.ts"
 
-/** A finished handover: the new reign, and for how many milliseconds writes had to wait. */
+/** A completed handover: the new reign, and how long writes were paused in milliseconds. */
 export interface HandedOver {
   readonly reign: Reign
   readonly closedMs: number
 }
 
-/** How this node hands over while it is master. */
+/** Controls how this node gives up the master role. */
 export class Handover extends Context.Service<Handover, {
-  /** Hands over to the member `to`, whoever in the cluster asked for it. A refusal changes nothing; its `detail` reaches who asked. */
+  /** Hands over to `to`. A rejection changes nothing, and its `detail` is returned to the requester. */
   readonly transfer: (to: MemberId) => Effect.Effect<HandedOver, HandoverRefused | NotMaster | Busy>
-  /** Called when this node leaves, master or not: hands over to the first in rank that accepts. It is interrupted after 2 seconds;
-   * then the others elect a master once this one is gone. */
+  /** Runs on every node at shutdown. A master hands over to the highest-ranked node that accepts. After 2 seconds
+   * this is interrupted, leaving the remaining nodes to elect a master. */
   readonly retire: Effect.Effect<void>
 }>()("shoal/cluster/Handover") {}
 
@@ -40,7 +36,7 @@ const Replacement: Context.Reference<Replace> = Context.Reference<Replace>("shoa
   defaultValue: () => (own) => own
 })
 
-/** Replaces how nodes hand over. Provide it to `Node.layer`; `own` is what the node would do without it.
+/** Customizes handovers. Provide this layer to `Node.layer`. `own` is the default implementation.
  *
  * ```ts
  * const notify = Handover.replace((own) => ({ ...own, retire: Effect.andThen(tellBalancer, own.retire) }))
@@ -64,7 +60,7 @@ const transfer = Effect.fn("Handover.transfer")(function*(actor: Actor, to: Memb
   return yield* new HandoverRefused(answer.refused ?? { reason: "aborted", detail: "the handover was aborted" })
 })
 
-/** One that refuses may be about to leave too. */
+/** Try several successors, because some of them may also be shutting down. */
 const maxSuccessors = 3
 
 const retire = (actor: Actor): Effect.Effect<void> =>
@@ -85,10 +81,12 @@ const make: Effect.Effect<Handover["Service"], never, ClusterActor> = Effect.gen
   return (yield* Replacement)({ transfer: (to) => transfer(actor, to), retire: retire(actor) })
 })
 
-/** @internal As `ClusterManager.layer` provides it. */
+/** The default implementation, with any replacement applied.
+ * @internal */
 export const layer: Layer.Layer<Handover, never, ClusterActor> = Layer.effect(Handover, make)
 
-/** @internal The service, or one of its own for a program that puts the manager together without it. */
+/** Returns the service from the context, or creates one if it is missing.
+ * @internal */
 export const current: Effect.Effect<Handover["Service"], never, ClusterActor> = Effect.flatMap(
   Effect.serviceOption(Handover),
   Option.match({ onNone: () => make, onSome: Effect.succeed })

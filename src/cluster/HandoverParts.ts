@@ -1,20 +1,19 @@
-/** The parts of a node, beside the routing table, whose state moves to the next master (the catalog).
+/** Coordinates the state, such as the catalog, that moves to the next master along with the routing table.
  *
- * Job: a part says when its last write has finished, with a mark of what it has then, and gets what another node has. A
- * new master that took over by itself hears who was reached, and the mark of everybody who obeys it.
- * Boundary: when to do either is `Handover`'s; a part refuses to begin writes by asking `ClusterManager.writable`. */
+ * Each part identifies its state with a fingerprint called a mark, and must check `ClusterManager.writable` before
+ * it writes. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import type { Run } from "../swim/Member.ts"
 import type { Reign } from "./state/Reign.ts"
 
-/** The answer of a member to the announcement of a reign: the marks of its parts if it follows it, none if it does not yet. */
+/** A member's response to a reign announcement. It includes marks only if the member accepted the reign. */
 export interface Answer {
   readonly marks?: Readonly<Record<string, string>>
 }
 
-/** What a part learns of a member to which this node announced its reign. A member that answers without following it yet (it may
- * still receive beats of its master) can be asked for what it has; one that was not reached cannot. */
+/** The outcome of announcing a reign to a member. `Answers` means that the member is reachable but has not accepted
+ * the reign yet. */
 export type Heard =
   | { readonly _tag: "Obeys"; readonly mark: string }
   | { readonly _tag: "Answers" }
@@ -22,15 +21,15 @@ export type Heard =
 
 export interface Part {
   readonly name: string
-  /** The mark of what it has now: equal marks, equal state. */
+  /** A fingerprint of the current state. */
   readonly mark: Effect.Effect<string>
-  /** A member was told of this node's reign. */
+  /** Called with the outcome of announcing this node's reign to a member. */
   readonly heard: (from: Run, reign: Reign, heard: Heard) => Effect.Effect<void>
-  /** Completes in a moment in which no write is under way. New ones may begin: whoever closes then stops nobody. */
+  /** Waits until no write is in progress, without blocking new ones. */
   readonly calm: Effect.Effect<void>
-  /** Completes when no write is in flight any more, with the mark of the state. Called after the node was closed. */
+  /** Drains in-flight writes and returns the final mark. Called once new writes are paused. */
   readonly close: Effect.Effect<string>
-  /** Gets everything that `from` has; with a mark, from a closed master: nothing is to be missing afterwards. */
+  /** Copies the state of `from`. If `mark` is set, the master has paused writes and the copy must be complete. */
   readonly load: (options: {
     readonly from: Run
     readonly mark: string | undefined
@@ -45,7 +44,7 @@ export const marks = (parts: Parts): Effect.Effect<Readonly<Record<string, strin
     Object.fromEntries
   )
 
-/** Passes the answer of a member to every part; undefined when it was not reached. */
+/** Passes a member's response to every part. `answer` is undefined if the member was unreachable. */
 export const heard = (
   parts: Parts,
   from: Run,
@@ -60,10 +59,10 @@ const heardOf = (name: string, answer: Answer | undefined): Heard => {
   return mark === undefined ? { _tag: "Answers" } : { _tag: "Obeys", mark }
 }
 
-/** Writes that never pause are not waited for: they are closed in the middle. */
+/** Limits the wait, so that continuous writes cannot block a handover. */
 const calmWithin = "200 millis"
 
-/** Waits for the moment to close: a write keeps all processors busy until every node has it. */
+/** Waits for a gap between writes, because replicating one would compete with the handover for CPU. */
 export const calm = (parts: Parts): Effect.Effect<void> =>
   Effect.asVoid(Effect.timeoutOption(
     Effect.forEach(parts.values(), ({ calm }) => calm, { concurrency: "unbounded", discard: true }),
@@ -78,7 +77,7 @@ export const close = (parts: Parts): Effect.Effect<Readonly<Record<string, strin
     Object.fromEntries
   )
 
-/** Why a part could not be loaded; undefined when all were. */
+/** Loads all parts. Returns an error message, or undefined on success. */
 export const load = (
   parts: Parts,
   options: { readonly from: Run; readonly sealed: boolean; readonly marks: Readonly<Record<string, string>> }

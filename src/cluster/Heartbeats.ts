@@ -1,9 +1,6 @@
-/** Heartbeats that repeat the one before: a message without request, fiber or acknowledgement.
+/** A fast path that sends an unchanged heartbeat as a bare `Pong`, which needs no acknowledgment.
  *
- * Job: a master says by `ClusterBeat` what its witnesses have to know, and again when that changes. In between it sends them a `Pong`,
- * which the RPC library reads as a sign of life and nothing else. A witness asks for that with `brief`; one that does not, or a
- * master that does not know it, uses whole beats.
- * Boundary: when a master beats is decided in `Election`; what its silence means as well. */
+ * Witnesses opt in with `brief`. Full heartbeats are sent if either side lacks support. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as RpcMessage from "effect/rpc/RpcMessage"
@@ -11,10 +8,10 @@ import type * as RpcServer from "effect/rpc/RpcServer"
 import type * as Scope from "effect/Scope"
 import { Caller } from "../peers/PeerServer.ts"
 
-/** By the peer of a connection: sends it a `Pong`. */
+/** Maps each caller to an effect that sends it a `Pong`. */
 const ways = new WeakMap<Caller["Service"], Effect.Effect<void>>()
 
-/** The protocol of an RPC server, on which beats can be repeated. */
+/** Adds support for brief heartbeats to a server protocol. */
 export const repeating = (protocol: RpcServer.Protocol["Service"]): RpcServer.Protocol["Service"] => ({
   ...protocol,
   run: (serve) =>
@@ -31,7 +28,7 @@ export const repeating = (protocol: RpcServer.Protocol["Service"]): RpcServer.Pr
 export class Listeners {
   private readonly all = new Set<{ readonly send: Effect.Effect<void>; busy: boolean }>()
 
-  /** Repeats beats to a peer as long as the scope lasts; false when its connection has no way for that. */
+  /** Sends brief heartbeats to a peer until the scope closes. Returns false if the connection does not support them. */
   readonly add = (caller: Caller["Service"] | undefined): Effect.Effect<boolean, never, Scope.Scope> =>
     Effect.suspend(() => {
       const send = caller === undefined ? undefined : ways.get(caller)
@@ -41,7 +38,7 @@ export class Listeners {
       return Effect.as(Effect.addFinalizer(() => Effect.sync(() => this.all.delete(listener))), true)
     })
 
-  /** To a peer that has not taken the last one yet nothing is sent. */
+  /** Sends a heartbeat to each peer, unless the previous send is still pending. */
   readonly repeat: Effect.Effect<void> = Effect.contextWith((context: Context.Context<never>) =>
     Effect.sync(() => {
       const fork = Effect.runForkWith(context)

@@ -1,8 +1,7 @@
-/** Work that one member of the cluster does: who leads, and effects that run for as long as this member does.
+/** Runs work on one elected member of the cluster.
  *
- * Job: `run` starts work when this member begins to lead and interrupts it when that ends. Three layers say who leads:
- * `layer` by gossip, `layerVoters` by a majority of fixed members, `layerNode` by the control plane of the nodes.
- * Boundary: the elections are in `leader`; a store refuses a former leader by its fence. */
+ * Choose an election strategy with `layer` (gossip), `layerVoters` (a majority of fixed voters) or `layerNode` (the
+ * master node). */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -31,7 +30,7 @@ export { NameInUse, NoMajority, OtherVoters, TooManyElections } from "./leader/L
 
 /** Elects one of the members that campaign under a name. Most programs need only `run`. */
 export class Leader extends Context.Service<Leader, {
-  /** Takes part in the election of `name` until the scope closes; a leader then makes room at once. */
+  /** Joins the election `name` until the scope closes. A leader then resigns immediately. */
   readonly campaign: (name: string) => Effect.Effect<Campaign, never, Scope.Scope>
 }>()("shoal/cluster/Leader") {}
 
@@ -65,7 +64,7 @@ export const run = <E, R>(
       running = undefined
       return ending?.stop ?? Effect.void
     })
-    yield* Effect.addFinalizer(() => stop) // before the campaign ends
+    yield* Effect.addFinalizer(() => stop) // Stop the work before resigning.
     const follow = Effect.gen(function*() {
       if (running !== undefined && (yield* running.isCurrent)) return
       yield* stop
@@ -138,15 +137,15 @@ const again = Schedule.min([Schedule.exponential("1 second"), Schedule.spaced("1
 
 /** The settings of `layer`. */
 export interface Options {
-  /** How long a claim must stand unopposed before its member leads. It must cover the time that gossip needs to reach all members;
-   * it is doubled above 32 members and tripled above 1,024. Default: 1 second. */
+  /** How long a claim must go unopposed before the member becomes leader. Allow enough time for gossip to reach all
+   * members. Doubled above 32 members and tripled above 1,024. Default: 1 second. */
   readonly settle?: Duration.Input | undefined
 }
 
-/** Elects by gossip: any member leads, and no majority is needed.
+/** Elects a leader by gossip, without requiring a majority.
  *
- * No member leads before its first contact. After a crash the next one leads when gossip has declared the old one dead, after
- * about 7 seconds with the profile `lan`. While the network is parted each side has a leader. */
+ * A member cannot lead until it has contacted the cluster. Failover waits for gossip to declare the old leader
+ * dead, which takes about 7 seconds with the `lan` profile. During a partition, each side has its own leader. */
 export const layer = (options: Options = {}): Layer.Layer<Leader, never, Membership> =>
   Layer.effect(
     Leader,
@@ -158,15 +157,15 @@ export const layer = (options: Options = {}): Layer.Layer<Leader, never, Members
 
 /** The settings of `layerVoters`. */
 export interface VoterOptions {
-  /** The names of the three or five members that vote, the same on all members. Each of them must run this layer too; all others
-   * may lead, but do not vote. A single voter is allowed for development. */
+  /** The names of three or five voters, or one for development. All members must use the same list, and every voter
+   * must run this layer. Other members can lead but do not vote. */
   readonly voters: ReadonlyArray<string>
-  /** How long the voters keep the place of a leader that is silent, the same on all members, 1 second to 10 minutes. After a crash
-   * the next one leads within about this time; work must end within a tenth of it when it is interrupted. Default: 5 seconds. */
+  /** The lease duration, from 1 second to 10 minutes and identical on all members. Failover takes about this long.
+   * Interrupted work must stop within a tenth of it. Default: 5 seconds. */
   readonly lease?: Duration.Input | undefined
 }
 
-/** The voters cannot elect. Fault: the program. State: unchanged. Retry: useless. */
+/** The voter list or lease is invalid. Nothing was started. Correct the options before retrying. */
 export class InvalidVoters extends Schema.TaggedError<InvalidVoters>()("InvalidVoters", {
   problem: Schema.String
 }) {
@@ -191,10 +190,11 @@ const problemOf = (voters: ReadonlyArray<string>, lease: number): string | undef
   return isLease ? undefined : `a lease of ${lease} ms is not possible; choose 1 second to 10 minutes`
 }
 
-/** Elects by a majority of fixed voters: no two members lead at once, and none without a majority.
+/** Elects a leader by a majority of fixed voters, so that at most one member leads at a time.
  *
- * Of three voters one may fail, of five two. A paused process may run one more step when it resumes: guard steps with
- * `ensureLeading`, and let the store check the fence. Two processes that run under one voter's name break the promise. */
+ * Three voters tolerate one failure, and five tolerate two. A paused process may run one more step when it resumes,
+ * so guard steps with `ensureLeading` and have the store check the fence. The guarantee does not hold if two
+ * processes share a voter's name. */
 export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Layer.Layer<
   Leader,
   InvalidVoters,
@@ -216,10 +216,10 @@ export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Laye
     })
   )
 
-/** For programs with a node inside: the master leads every election, and the next one follows within a second of a crash.
+/** Makes the master the leader of every election, for programs that embed a node. Failover takes less than a second.
  *
- * Each node that may become master must run the work, because a master without it leads all the same. Fences count the reigns that
- * nodes keep in their data folders; while the network is parted each side has a master. */
+ * Run the work on every eligible node, because the master leads even if it has no work. Fences derive from the
+ * epoch stored in the data directory. During a partition, each side has its own master. */
 export const layerNode: Layer.Layer<Leader, never, Roles> = Layer.effect(
   Leader,
   Effect.map(NodeElections.make, ({ campaign }) => Leader.of({ campaign }))

@@ -1,8 +1,6 @@
-/** Look-ups between nodes: the one call that a call of a function waits for, without a fiber of its own at either end.
+/** A fast path for route lookups, which function calls have to wait for.
  *
- * Job: the messages are those of every other call, so that either end may do without this file. Who asks keeps a list of who
- * waits; who is asked answers where the message was read, if a look is enough, and leaves it to the RPC server if not.
- * Boundary: what is known is decided in `ClusterState`. Who gives up tells nobody. */
+ * It bypasses the RPC client and server but stays compatible with both. Cancellation is not sent to the peer. */
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -22,16 +20,16 @@ export type Payload = typeof Query.payloadSchema.Type
 
 export type Answer = Exit.Exit<Found, Busy | RpcClientError.RpcClientError>
 
-/** Asks the node at the other end of a connection. It calls back once, maybe at once; what it returns gives the look-up up. */
+/** Sends a lookup and returns a function that cancels it. Calls `done` once, possibly synchronously. */
 export type Ask = (payload: Payload, done: (answer: Answer) => void) => () => void
 
-/** The same as an effect. */
+/** Wraps a callback-based lookup in an effect. */
 export const awaiting = (ask: Ask) => (payload: Payload): Effect.Effect<Found, Busy | RpcClientError.RpcClientError> =>
   Effect.callback((resume) => Effect.sync(ask(payload, resume)))
 
 const exitSchema = Rpc.exitSchema(Query)
 
-// without an effect for each message, and of values that fit by their types
+// Synchronous codecs avoid an effect per message, and the types guarantee that encoding succeeds.
 /* oxlint-disable effecttsgo/schema-sync */
 const makeCodecs = (codecFor: RpcSerialization.CodecFor) => {
   const payload = codecFor(Query.payloadSchema)
@@ -44,7 +42,7 @@ const makeCodecs = (codecFor: RpcSerialization.CodecFor) => {
   }
 }
 
-/** Compiled once for all connections of a serialization. */
+/** Caches the compiled codecs for each serialization format. */
 const codecs = new WeakMap<RpcSerialization.CodecFor, ReturnType<typeof makeCodecs>>()
 const codecsOf = (codecFor: RpcSerialization.CodecFor): ReturnType<typeof makeCodecs> => {
   const known = codecs.get(codecFor)
@@ -54,10 +52,10 @@ const codecsOf = (codecFor: RpcSerialization.CodecFor): ReturnType<typeof makeCo
   return made
 }
 
-/** Clients of the RPC library count from 0 upwards. */
+/** Counts down to avoid the RPC library's client IDs, which count up from 0. */
 let lastClient = 0
 
-/** Lasts as long as the connection. */
+/** Creates a lookup client for the lifetime of the connection. */
 export const asking = Effect.fnUntraced(function*(connection: Peers.Connection): Effect.fn.Return<Ask> {
   const { codecFor, run, send } = connection.protocol
   const fork = Effect.runForkWith(yield* Effect.context<never>())
@@ -75,7 +73,7 @@ export const asking = Effect.fnUntraced(function*(connection: Peers.Connection):
   const waiting = new Map<string | number, (answer: Answer) => void>()
   const endAll = (exit: Exit.Exit<never, RpcClientError.RpcClientError>): void => {
     const all = [...waiting.values()]
-    waiting.clear() // who goes on may ask again at once
+    waiting.clear() // Clear first: a callback may start another lookup.
     for (const done of all) done(exit)
   }
   const end = (id: string | number, answer: () => Answer): void => {
@@ -109,10 +107,10 @@ export const asking = Effect.fnUntraced(function*(connection: Peers.Connection):
   }
 })
 
-/** What is known of a look-up where it is read, in the context of its connection; undefined when that takes more. */
+/** Resolves a lookup synchronously, or returns undefined to leave it to the RPC server. */
 export type Glance = (payload: Payload, context: Context.Context<never>) => Found | undefined
 
-/** The protocol of an RPC server, without the look-ups that end with a glance. */
+/** Wraps a server protocol to intercept lookups that can be resolved synchronously. */
 export const answering = (
   protocol: RpcServer.Protocol["Service"],
   glance: Glance

@@ -1,9 +1,7 @@
-/** The mail of the cluster manager: who waits while it is full, who is refused, and what is left after a defect.
+/** The cluster manager's bounded queue, which is drained in batches.
  *
- * Job: one bounded queue, emptied in turns. What this node's own sources say waits for a place, because nobody says it
- * again; what other nodes and callers ask is refused as `Busy` and counted; the timer needs no place. A turn that a defect
- * ends leaves the rest of its mail to the next one, and whoever waited for an answer of the state that is gone is told.
- * Boundary: what a message does is `ClusterState`'s, who takes the mail `ClusterActor`'s. */
+ * When it is full, local events wait because they are never resent, while requests fail with `Busy`. Timer events
+ * are never lost. */
 import type * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -19,7 +17,7 @@ type Policy = "waits" | "refused" | "remembered"
 
 const policy = {
   TimerFired: "remembered",
-  // the membership, the disk and the rest of this node
+  // Local events
   Members: "waits",
   MemberChanged: "waits",
   MemberForgotten: "waits",
@@ -31,7 +29,7 @@ const policy = {
   PartsClosed: "waits",
   PartsLoaded: "waits",
   Retiring: "waits",
-  // streams that this node follows, and answers to its own calls
+  // Subscriptions and responses
   BeatReceived: "waits",
   WatchEnded: "waits",
   SnapshotReceived: "waits",
@@ -40,12 +38,12 @@ const policy = {
   SupportAnswered: "waits",
   RegisterAnswered: "waits",
   HandoverLost: "waits",
-  // messages of other nodes, which repeat them or do without
+  // Peer notifications, which are either resent or optional
   VerdictReceived: "refused",
   Reregister: "refused",
   HandoverReceived: "refused",
   LeaseEnded: "refused",
-  // questions of other nodes and of callers here
+  // Local and remote requests
   Contested: "refused",
   SupportAsked: "refused",
   RegisterReceived: "refused",
@@ -61,19 +59,18 @@ const policy = {
 type Under<P extends Policy> = { [Tag in Input["_tag"]]: (typeof policy)[Tag] extends P ? Tag : never }[Input["_tag"]]
 type Asking = Extract<Unstamped, { readonly ask: number }>
 
-/** Waits while the mailbox is full. */
+/** A message whose sender waits if the mailbox is full. */
 export type Posted = Extract<Unstamped, { readonly _tag: Under<"waits"> }>
 export type Beat = Extract<Posted, { readonly _tag: "BeatReceived" }>
-/** Refused while the mailbox is full, and not answered otherwise. */
+/** A one-way message that is rejected if the mailbox is full. */
 export type Told = Exclude<Extract<Unstamped, { readonly _tag: Under<"refused"> }>, Asking>
-/** An input whose ticket is filled in here. */
+/** A request before the mailbox assigns its ticket. */
 export type Question = Asking extends infer A ? A extends Asking ? Omit<A, "ask"> : never : never
 
 export type Mail =
   | { readonly _tag: "Input"; readonly input: Unstamped }
   | { readonly _tag: "Read"; readonly read: (state: ClusterState) => void; readonly refuse: () => void }
 
-/** Messages that wait at most. */
 export const capacity = 8192
 
 const timer: Mail = { _tag: "Input", input: { _tag: "TimerFired" } }
@@ -85,14 +82,14 @@ const busy = Effect.andThen(
 export class Mailbox {
   private readonly queue: Queue.Queue<Mail, Cause.Done>
   private readonly asks = new Map<number, Deferred.Deferred<Answer, Busy>>()
-  /** the newest ticket, and the newest of those that were handed out: questions are taken in the order of their tickets */
+  /** The last ticket issued and the last one dequeued. Requests are dequeued in ticket order. */
   private asked = 0
   private handed = 0
   private turn: ReadonlyArray<Mail> = []
   private at = 0
-  /** the timer rang while there was no place */
+  /** Set if the timer fired while the queue was full. */
   private rang = false
-  /** A beat of the master that says nothing new wakes nobody, and is taken before all that the next turn brings. */
+  /** The latest unchanged heartbeat. It does not wake the actor, and is processed first in the next batch. */
   private beat: Beat | undefined
 
   private constructor(queue: Queue.Queue<Mail, Cause.Done>) {
@@ -103,8 +100,6 @@ export class Mailbox {
     Queue.bounded<Mail, Cause.Done>(capacity),
     (queue) => new Mailbox(queue)
   )
-
-  // ---- for those who write
 
   post(input: Posted): Effect.Effect<void> {
     return Effect.asVoid(Queue.offer(this.queue, { _tag: "Input", input }))
@@ -145,14 +140,11 @@ export class Mailbox {
     if (!Queue.offerUnsafe(this.queue, timer)) this.rang = true
   }
 
-  // ---- for the one who reads
-
-  /** Messages that wait. */
   get size(): number {
     return Queue.sizeUnsafe(this.queue) + this.turn.length - this.at
   }
 
-  /** Completes when there is mail: what a defect has left, or all that has arrived. */
+  /** Waits for a batch, starting with any messages left over from a defect. */
   readonly arrives: Effect.Effect<void, Cause.Done> = Effect.suspend(() =>
     this.at < this.turn.length ? Effect.void : Effect.map(Queue.takeAll(this.queue), (mails) => {
       this.turn = mails
@@ -160,7 +152,7 @@ export class Mailbox {
     })
   )
 
-  /** The next message of this turn; whatever becomes of it, it is not handed out again. */
+  /** Takes the next message in the batch. A message is never redelivered. */
   next(): Mail | undefined {
     const { beat } = this
     if (beat !== undefined) {
@@ -186,7 +178,7 @@ export class Mailbox {
     return deferred === undefined ? Effect.void : Effect.asVoid(Deferred.succeed(deferred, answer))
   }
 
-  /** After a defect: `first` comes before what is left, and nobody waits for what the former state would have answered. */
+  /** Recovers from a defect by putting `first` at the front and failing the requests that were in progress. */
   resume(first: Posted): void {
     const last = this.turn[this.at - 1]
     if (last?._tag === "Read") last.refuse()

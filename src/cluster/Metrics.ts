@@ -1,15 +1,11 @@
-/** What the control plane counts.
- *
- * Boundary: handles only; no per-member labels. Inputs and refusals are labelled by their kind. */
+/** Control plane metrics. None is labeled by member. */
 import * as Metric from "effect/Metric"
 
-/** Inputs stepped, by kind. */
 export const inputs = Metric.counter("shoal_cluster_inputs_total", {
   description: "Messages processed by the cluster manager",
   incremental: true
 })
 
-/** Messages refused or ignored, by reason. */
 export const rejected = Metric.counter("shoal_cluster_rejected_total", {
   description: "Control messages refused or ignored",
   incremental: true
@@ -47,12 +43,11 @@ export const epoch = Metric.gauge("shoal_cluster_epoch", {
   description: "Epoch of the reign that this node follows"
 })
 
-/** 1 for the master, 2 for a replica, 3 for a worker. */
 export const role = Metric.gauge("shoal_cluster_role", {
   description: "Role of this node: 1 master, 2 replica, 3 worker"
 })
 
-/** 0 from the moment in which the master was lost (the last beat, for its witnesses) until another is obeyed. */
+/** Drops to 0 when the master is lost, until a new one is accepted. */
 export const hasMaster = Metric.gauge("shoal_cluster_has_master", {
   description: "1 while this node follows a live master, else 0"
 })
@@ -62,7 +57,7 @@ export const withoutMaster = Metric.histogram("shoal_cluster_without_master_mill
   boundaries: [10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 30_000, 60_000]
 })
 
-/** A master sends a change or a digest every second at least. */
+/** The master sends an update or a digest at least once per second. */
 export const replicaLag = Metric.gauge("shoal_cluster_replica_lag_milliseconds", {
   description: "Time since this replica last matched its master; 0 on other nodes"
 })
@@ -77,7 +72,7 @@ export const snapshotBytes = Metric.counter("shoal_cluster_snapshot_bytes_total"
   incremental: true
 })
 
-/** By outcome: `done` or the reason why not. */
+/** Labeled by outcome: `done` or the failure reason. */
 export const handovers = Metric.histogram("shoal_cluster_handover_milliseconds", {
   description: "How long handovers of this master took",
   boundaries: [5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000]

@@ -1,6 +1,4 @@
-/** What a node announces of itself, and how metadata of the program that it runs in goes beside it.
- *
- * Boundary: how it is written is `NodeMeta`'s. */
+/** Combines a node's metadata with that of the application that embeds it. */
 import * as Base64 from "effect/encoding/Base64"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
@@ -10,7 +8,7 @@ import type { NodeMeta } from "./state/NodeMeta.ts"
 const decode = Schema.decodeUnknownExit(Schema.fromJsonString(Schema.Record(Schema.String, Schema.Json)))
 const utf8 = new TextEncoder()
 
-/** What other nodes need to know, and what only the node itself changes. */
+/** Reserved fields that the application cannot override. */
 const own = ["http", "rpc", "data", "release", "eligible", "files", "serves"]
 
 type Fields = Readonly<Record<string, unknown>>
@@ -22,8 +20,8 @@ const fields = (bytes: Uint8Array): Fields | undefined => {
   return Exit.isSuccess(exit) ? exit.value : undefined
 }
 
-/** The metadata of a program beside that of its node: an object in JSON loses no field but those of the node, and its tags replace the
- * node's. Anything else is in the field `metadata`, as text or in base64. */
+/** Merges in application metadata. A JSON object contributes its unreserved fields and replaces the tags. Any other
+ * value is stored under `metadata`, as text or base64. */
 export const beside = (node: Uint8Array, program: Uint8Array): Uint8Array => {
   const known = fields(node) ?? {}
   const { tags = {} } = known
@@ -33,7 +31,7 @@ export const beside = (node: Uint8Array, program: Uint8Array): Uint8Array => {
   return utf8.encode(JSON.stringify({ ...kept, ...rest, ...kept, tags: isTags(given) ? given : tags }))
 }
 
-/** What a node announces with other values of its own; what its program announces beside that stays. */
+/** Updates the node's fields and preserves the application's. */
 export const changed = (node: Uint8Array, change: Partial<Pick<NodeMeta, "http" | "eligible">>): Uint8Array =>
   utf8.encode(JSON.stringify({ ...fields(node), ...change }))
 
@@ -45,7 +43,7 @@ const textOf = (bytes: Uint8Array): string => {
   }
 }
 
-/** The membership of a node for its program, which cannot take away what the node announces. */
+/** Wraps the membership service so that `setMetadata` preserves the node's fields. */
 export const guarded = (member: Membership["Service"]): Membership["Service"] =>
   Membership.of({
     ...member,

@@ -1,9 +1,5 @@
-/** Calls of the control plane to other nodes: the outputs of `ClusterState` that are messages, and their answers as its
- * inputs.
- *
- * Job: one bounded call per message, over the shared connections of `Peers`; whatever goes wrong is `Unavailable` or a
- * typed refusal. A refusal that carries a reign is heard.
- * Boundary: nothing is decided and nothing is repeated here; the state asks again when it wants to. */
+/** Sends the outputs of `ClusterState` as RPCs and posts the responses as inputs. Retries are left to the state
+ * machine. */
 import * as Cause from "effect/Cause"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -25,55 +21,54 @@ import type { Output, Support } from "./state/ClusterMessage.ts"
 import * as Columns from "./state/Columns.ts"
 import { limit, type Reign } from "./state/Reign.ts"
 
-/** The peer is unknown, did not answer in time, or the connection broke. Fault: the peer or the network. State: unknown
- * there. Retry: safe, every message of the control plane is idempotent. */
+/** The peer is unknown, timed out or disconnected. The call may have taken effect, but control messages are safe to
+ * retry. */
 export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable", {
   id: Schema.String,
   reason: Schema.String
 }) {}
 
-/** All calls; a look-up takes a short way, and a shorter one by itself. */
+/** The RPC client, with the lookup fast path in both effect and callback form. */
 export type Client = Omit<Peers.Client<RpcGroup.Rpcs<typeof ClusterRpc>>, "ClusterQuery"> & {
   readonly ClusterQuery: ReturnType<typeof Lookups.awaiting>
   readonly lookUp: Lookups.Ask
 }
 
-/** One way to reach a run of a member. */
+/** The actor's callbacks for resolving peers and receiving results. */
 export interface Directory {
   readonly self: Run
   readonly peerOf: (run: Run) => Peers.Peer | undefined
   readonly post: (input: Posted) => Effect.Effect<void>
-  /** The master has repeated this beat. */
+  /** Reports an unchanged heartbeat from the master. */
   readonly repeated: (beat: Beat) => void
-  /** A member was told of this node's reign: its answer, undefined when it was not reached. */
+  /** Reports a member's response to a reign announcement, or undefined if it was unreachable. */
   readonly heard: (from: Run, reign: Reign, answer: HandoverParts.Answer | undefined) => Effect.Effect<void>
 }
 
-/** A call, or several, on a connection. */
 export type Use<A, E> = (
   client: Client,
   connection: ClientCache.Connection
 ) => Effect.Effect<A, E | RpcClientError.RpcClientError>
 
 export interface PeerCalls {
-  /** The client and the connection it uses, as long as the scope lasts. */
+  /** Calls a peer with a timeout. */
   readonly call: <A, E>(
     to: Run,
     within: Duration.Input,
     use: Use<A, E>
   ) => Effect.Effect<A, E | Unavailable>
-  /** The same for a caller that bounds the time itself. */
+  /** Calls a peer without a timeout. */
   readonly reach: <A, E>(
     to: Run,
     use: Use<A, E>
   ) => Effect.Effect<A, E | Unavailable>
-  /** The client of a run whose connection is open and in use. */
+  /** Returns the cached client if the peer is already connected. */
   readonly atHand: (to: Run) => Client | undefined
   readonly carryOut: (output: Message) => Effect.Effect<void>
   readonly clientOf: (peer: Peers.Peer) => ReturnType<Effect.Success<ReturnType<typeof makeClients>>>
-  /** Completes when the connection to the peer has ended: true when its process is gone. */
+  /** Waits for the connection to close, and returns whether the peer's process has exited. */
   readonly ended: (peer: Peers.Peer) => Effect.Effect<boolean, Peers.PeerUnavailable, Scope.Scope>
-  /** Calls `hear` at each `Pong` of the peer while the scope lasts. */
+  /** Calls `hear` for each `Pong` from the peer until the scope closes. */
   readonly listen: (peer: Peers.Peer, hear: () => void) => Effect.Effect<void, Peers.PeerUnavailable, Scope.Scope>
 }
 
@@ -120,8 +115,8 @@ const isPeerUnavailable = Schema.is(Peers.PeerUnavailable)
 const looks = 5
 const lookAgain = "2 millis"
 
-/** Whether it is so, now or in a few milliseconds: a process that ends closes one thing after the other, and whether it listens
- * may come last. */
+/** Polls a condition for a few milliseconds, because an exiting process may close its connections before its
+ * listener. */
 export const soon = Effect.fnUntraced(function*(look: Effect.Effect<boolean>) {
   for (let left = looks; left > 1; left--) {
     if (yield* look) return true
@@ -162,7 +157,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
             reason === "Refused" || reason === "OtherMember"
               ? directory.post({ _tag: "HandoverLost", run: output.to })
               : Effect.void),
-          // it is repeated
+          // The state machine resends the message.
           Effect.ignore
         )
       case "Announce":
@@ -210,13 +205,13 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
   return calls
 })
 
-/** The failure of a call, as `call` reports it. */
+/** Maps transport failures and defects to `Unavailable`. */
 export const failed = <E>(
   to: Run,
   cause: Cause.Cause<E | Peers.PeerUnavailable | RpcClientError.RpcClientError>
 ): Effect.Effect<never, E | Unavailable> => {
   const unavailable = (reason: string) => Effect.fail(new Unavailable({ id: to.id, reason }))
-  // a server that closes fails its calls by interruption
+  // A server interrupts pending calls when it shuts down.
   if (Cause.hasInterruptsOnly(cause)) return unavailable("closed")
   if (Cause.hasDies(cause)) return Effect.andThen(complain(to, cause), unavailable("defect"))
   return Effect.catch(Effect.failCause(cause), (error): Effect.Effect<never, E | Unavailable> => {
@@ -226,7 +221,7 @@ export const failed = <E>(
   })
 }
 
-/** Here or there: whoever asked goes on as if nobody had answered. */
+/** Logs a local or remote defect. The caller treats the peer as unavailable. */
 const complain = (to: Run, cause: Cause.Cause<unknown>): Effect.Effect<void> =>
   Effect.logError("call to a peer failed with a defect").pipe(
     Effect.annotateLogs({ to: to.id, cause: Cause.pretty(cause) })
@@ -241,7 +236,7 @@ const each = (to: ReadonlyArray<Run>, f: (to: Run) => Effect.Effect<void>): Effe
 const heard = (directory: Directory, reign: Reign | undefined, from: Run): Effect.Effect<void> =>
   reign === undefined ? Effect.void : directory.post({ _tag: "ReignHeard", reign, from })
 
-/** A claim below every reign that a node follows: it is refused without effect. */
+/** A dummy claim that ranks below every real reign, so it is always rejected. */
 export const greeting = (self: Run): Reign => ({
   ...self,
   epoch: 1,
@@ -251,11 +246,11 @@ export const greeting = (self: Run): Reign => ({
   witnesses: 0
 })
 
-/** Connections on which the calls of a failover were made. */
+/** Connections that have been warmed up. */
 const rehearsed = new WeakSet<ClientCache.Connection>()
 
-/** Keeps the way to a member open. The first time it makes the calls of a failover, without effect: a first use costs many times what
- * the next ones do. */
+/** Keeps a connection open. A new connection is warmed up with no-op failover calls, because the first use of each
+ * is much slower. */
 const greet = (call: PeerCalls["call"], self: Run, to: Run, reign: Reign): Effect.Effect<void> =>
   Effect.ignore(call(to, messageTimeout, (client, connection) => {
     if (rehearsed.has(connection)) return Effect.void
@@ -264,7 +259,7 @@ const greet = (call: PeerCalls["call"], self: Run, to: Run, reign: Reign): Effec
       client.ClusterAnnounce({ reign }),
       client.ClusterVerdict({ reign, lost: false }),
       client.ClusterSupport({ claim: greeting(self) }),
-      // refused by all but the master, who is not greeted
+      // Only the master would accept these calls, and it is never a target here.
       Effect.ignore(client.ClusterRegister({ reign, entries: Columns.ofOne([]) })),
       Effect.ignore(Stream.runHead(client.ClusterBeat({ reign }))),
       Effect.ignore(Stream.runHead(client.ClusterSubscribe({ reign })))
@@ -291,7 +286,7 @@ const register = (
   const own = Columns.ofOne(entries)
   const message = next === true ? { reign, entries: own, next } : { reign, entries: own }
   return call(to, registerTimeout, (client, { closed }) =>
-    // a client learns late that its connection has ended, and the heir could know at once
+    // The RPC client is slow to notice a closed connection, which would delay registering with the successor.
     Effect.raceFirst(
       unattended(client.ClusterRegister(message)),
       Effect.andThen(closed, new Unavailable({ id: to.id, reason: "closed" }))
@@ -310,14 +305,13 @@ const register = (
     )
 }
 
-/** Leaves the effect to itself when interrupted: giving up a call may take as long as its connection is stuck. */
+/** Runs an effect without awaiting its interruption, which can block on a stalled connection. */
 export const unattended = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Effect.flatMap(
     Effect.forkDetach(effect),
     (fiber) => Effect.onInterrupt(Fiber.join(fiber), () => Effect.sync(() => fiber.interruptUnsafe()))
   )
 
-/** The connection ended or was refused. */
 const isEnd = ({ reason }: Unavailable): boolean => ends.has(reason)
 const ends: ReadonlySet<string> = new Set(["Refused", "OtherMember", "Closed", "closed", "broken"])
 

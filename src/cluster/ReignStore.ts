@@ -1,8 +1,6 @@
-/** The part of a reign that survives a restart: the epoch floor and the reign obeyed last, in one small file.
+/** Persists the epoch floor and the last accepted reign. Writes are coalesced and serialized.
  *
- * Job: writes are merged and made one at a time; a claim waits for its own. A file that is torn or altered is named in
- * the log and counts as none: peers tell the epoch again.
- * Boundary: `Store` does the fsync. Invariants: R2 across a restart. */
+ * A corrupt file is logged and ignored, since peers supply the epoch again. Invariants: R2 (across restarts). */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Semaphore from "effect/Semaphore"
@@ -26,7 +24,7 @@ export const toBytes = (saved: Saved): Uint8Array => {
   return Store.seal(bytes)
 }
 
-/** undefined when the bytes are not a whole file of ours. */
+/** Returns undefined if the file is truncated or invalid. */
 export const fromBytes = (sealed: Uint8Array): Saved | undefined => {
   const opened = Store.unseal(sealed)
   if (Option.isNone(opened) || opened.value.length < 8) return undefined
@@ -40,7 +38,7 @@ export const fromBytes = (sealed: Uint8Array): Saved | undefined => {
 
 export interface ReignStore {
   readonly saved: Saved
-  /** Merges and writes; true when it is on disk. */
+  /** Merges and saves the state, and returns whether it reached the disk. */
   readonly save: (saved: Saved) => Effect.Effect<boolean>
 }
 
@@ -58,7 +56,7 @@ export const make: Effect.Effect<ReignStore, Store.StoreError, Store.Store> = Ef
   let wanted = saved
   let written = saved
   const write = Effect.suspend(() => {
-    // whoever waited finds its value already written by the one before
+    // The previous write may already have saved this value.
     if (written === wanted) return Effect.succeed(true)
     const next = wanted
     return store.replace(path, toBytes(next)).pipe(

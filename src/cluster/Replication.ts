@@ -1,10 +1,6 @@
-/** The two streams between nodes of the control plane: the master's heartbeat to its witnesses, and the changes of its
- * routing table to its replicas.
+/** Streams the master's heartbeats to witnesses and its routing updates to replicas.
  *
- * Job: the receiving ends follow a target until told otherwise and post what arrives; the sending ends are two sliding
- * hubs from which `ClusterServer` serves subscribers, so that a slow one loses changes (and sees the gap) instead of
- * holding the master back.
- * Boundary: whom to watch and follow, and what a gap means, is decided in `ClusterState`. Invariants: R1, R5. */
+ * Buffers are sliding, so a slow subscriber sees a gap instead of blocking the master. Invariants: R1, R5. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -42,30 +38,28 @@ export interface Changed {
 
 export interface Replication {
   readonly beats: PubSub.PubSub<Beat | Resigned>
-  /** Beats that differ from the one before, for whom the others are repeated. */
+  /** Carries only changed heartbeats, for subscribers in brief mode. */
   readonly news: PubSub.PubSub<Beat | Resigned>
   readonly listeners: Heartbeats.Listeners
   readonly feed: PubSub.PubSub<Changed | Resigned>
-  /** The beat sent last, for whoever begins to listen. */
+  /** The most recent heartbeat, for new subscribers. */
   readonly latest: () => Beat | Resigned | undefined
   readonly carryOut: (output: Streamed) => Effect.Effect<void>
-  /** Tells all listeners that another node reigns. */
+  /** Notifies all subscribers that another node is master. */
   readonly resign: (reign: Reign) => Effect.Effect<void>
 }
 
-/** The outputs that concern the streams. */
 export type Streamed = Extract<Output, { readonly _tag: "Watch" | "Follow" | "Beat" | "Publish" }>
 
-/** Beats a slow witness may be behind. */
 const beatBuffer = 4
-/** Changes a slow replica may be behind before it sees a gap. */
+/** How many updates a replica can fall behind before it sees a gap. */
 const feedBuffer = 256
 const retryInterval = "100 millis"
 const quickRetry = "1 millis"
 const quickRetries = 20
-/** A heartbeat that ended waits so long for what the end of its connection says. */
+/** How long to wait for evidence that the master exited after its heartbeat stream ends. */
 const goneTimeout = "20 millis"
-/** Entries in one chunk of a snapshot: some milliseconds of work, after which everything else has its turn. */
+/** Entries per snapshot chunk, chosen to block the event loop for only a few milliseconds. */
 const chunkSize = 800
 
 export const make = Effect.fnUntraced(function*(directory: PeerCalls.Directory, calls: PeerCalls.PeerCalls) {
@@ -116,14 +110,14 @@ export const make = Effect.fnUntraced(function*(directory: PeerCalls.Directory, 
   return replication
 })
 
-/** Does not wait for its end, which may take as long as a connection is stuck: the manager itself calls this. */
+/** Interrupts without waiting, so that a stalled connection cannot block the actor. */
 const stop = (handle: FiberHandle.FiberHandle): Effect.Effect<unknown> => FiberHandle.run(handle, Effect.void)
 
-/** How listening ended: `refused` is evidence that the process is gone. */
+/** Why the heartbeat stream ended. `refused` indicates that the process has exited. */
 type End = "refused" | "closed" | "silent" | "resigned"
 
-/** Holds the heartbeat. When its connection ends somebody looks at once whether the process is gone, before all that the
- * end of a connection sets off; one that closed otherwise is tried again at once, and every 100 ms from then on. */
+/** Follows the master's heartbeats. On a disconnect, checks whether the process exited, and retries rapidly before
+ * slowing to 100 ms. */
 const watch = Effect.fnUntraced(function*(
   directory: PeerCalls.Directory,
   calls: PeerCalls.PeerCalls,
@@ -183,13 +177,13 @@ const listen = (
 const heard = (directory: PeerCalls.Directory, reign: Reign | undefined, from: Run): Effect.Effect<void> =>
   reign === undefined ? Effect.void : directory.post({ _tag: "ReignHeard", reign, from })
 
-/** A server that closes fails its streams by interruption; anything else here is a defect of ours. */
+/** A server interrupts its streams at shutdown. Any other cause is a bug. */
 const closedBy = (cause: Cause.Cause<never>, message: string): Effect.Effect<"closed"> =>
   Cause.hasInterruptsOnly(cause)
     ? Effect.succeed("closed")
     : Effect.as(Effect.logError(message).pipe(Effect.annotateLogs({ cause: Cause.pretty(cause) })), "closed")
 
-/** One subscription, until it ends for whatever reason. */
+/** Follows the master's routing table until the subscription ends. */
 const follow = (
   directory: PeerCalls.Directory,
   calls: PeerCalls.PeerCalls,
@@ -226,7 +220,7 @@ const receive = (directory: PeerCalls.Directory, target: Run, item: Feed): Effec
 
 const countMalformed = Metric.update(Metric.withAttributes(Metrics.rejected, { reason: "malformed entries" }), 1)
 
-/** Made once for all who listen. */
+/** Caches encoded deltas, so that subscribers share them. */
 const told = new WeakMap<Delta, Extract<Feed, { readonly _tag: "Delta" }>>()
 
 export const toFeed = (delta: Delta): Extract<Feed, { readonly _tag: "Delta" }> => {
@@ -237,7 +231,7 @@ export const toFeed = (delta: Delta): Extract<Feed, { readonly _tag: "Delta" }> 
   return made
 }
 
-/** A snapshot as the messages of a subscription, made one by one as they are sent; an empty table is one empty chunk. */
+/** Lazily splits a snapshot into chunks. An empty table yields one empty chunk. */
 export function* chunks(
   reign: Reign,
   { collected, entries, sequence }: Omit<Extract<Answer, { readonly _tag: "Subscribed" }>, "_tag">

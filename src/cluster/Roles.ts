@@ -1,8 +1,5 @@
-/** Who is master, replica and worker, for programs that follow only that.
- *
- * Job: the part of the view that roles and reigns make up, and a stream that is silent while only members or their metadata change.
- * Boundary: who gets a role is decided by the pure `Role`, `Reign` and `Election`. Provide the service yourself to have the work
- * of `Leader.layerNode` follow other roles, as in a test. */
+/** Reports cluster roles, ignoring unrelated membership changes. Tests can provide this service to control
+ * `Leader.layerNode`. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -14,11 +11,11 @@ import * as Reign from "./state/Reign.ts"
 
 /** The roles in a cluster as one node sees them. */
 export interface ClusterRoles {
-  /** The node itself, and its role. */
+  /** The local node. */
   readonly self: Run
   readonly role: ClusterView.Role
-  /** The reign that this node follows; undefined while it knows none. Its epoch rises with every change of the master, and its
-   * `kind` is `granted` after a handover. */
+  /** The current reign, if known. Its epoch increases with each new master, and its `kind` is `granted` after a
+   * handover. */
   readonly reign: Reign.Reign | undefined
   /** The master, while it is alive or suspect. */
   readonly master: MemberId | undefined
@@ -29,7 +26,7 @@ export interface ClusterRoles {
 /** The roles in the cluster, as this node sees them. */
 export class Roles extends Context.Service<Roles, {
   readonly current: Effect.Effect<ClusterRoles>
-  /** The roles now, then after each change; a slow reader receives the newest ones only. */
+  /** Emits the current roles, then each change. A slow consumer receives only the latest value. */
   readonly changes: Stream.Stream<ClusterRoles>
 }>()("shoal/cluster/Roles") {}
 
@@ -45,7 +42,8 @@ const equals = (a: ClusterRoles, b: ClusterRoles): boolean =>
   a.role === b.role && a.master === b.master && a.replicas.join("\n") === b.replicas.join("\n") &&
   (a.reign === b.reign || b.reign !== undefined && Reign.equals(a.reign, b.reign))
 
-/** @internal The roles by the cluster manager of this node; `Node.layer` provides it. */
+/** Derives roles from the cluster manager. Provided by `Node.layer`.
+ * @internal */
 export const layer: Layer.Layer<Roles, never, ClusterActor> = Layer.effect(
   Roles,
   Effect.map(ClusterActor, ({ view, views }) =>

@@ -1,11 +1,7 @@
-/** The disk of a node as a service: small files under one folder, each write on the platter before it is acknowledged.
+/** Durable storage for small files in a directory that the layer owns exclusively. `seal` and `unseal` detect
+ * corruption.
  *
- * Job: whole-file reads, atomic replacement, appends, renaming, removal, listing; and `seal` / `unseal`, by which a torn or
- * altered file is recognised when it is read again.
- * Boundary: what the files mean belongs to their owners, each below a path prefix of its own. Paths are relative, with
- * `/` between segments of letters, digits, `.`, `_` and `-` that do not begin with a dot. A layer holds its folder
- * alone. Invariants: R2 and R4 rest on `replace`: it completes when the new bytes survive a power loss, and a crash
- * before that leaves the old ones. */
+ * Invariants: R2 and R4 depend on `replace` being atomic and surviving a power loss. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -13,10 +9,11 @@ import * as Option from "effect/Option"
 import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 
-/** A file could not be read or written; `detail` is the error of the operating system. `Full`: no space left. `Permission`: not
- * allowed. `Path`: not a path of the store. `TooLarge`: more than 64 MiB. Fault: the disk or its configuration (`Path` and
- * `TooLarge`: the caller). State: for `replace`, `move` and `remove` unchanged or done, for `append` possibly a torn end. Retry:
- * after the cause is gone. */
+/** A file operation failed. `Full`: out of disk space. `Permission`: access denied. `Path`: invalid path.
+ * `TooLarge`: over 64 MiB.
+ *
+ * A failed `append` may leave partial data. Other writes apply fully or not at all. Retry after fixing the cause in
+ * `detail`. */
 export class StoreError extends Schema.TaggedError<StoreError>()("StoreError", {
   operation: Schema.Literals(["read", "replace", "append", "move", "remove", "list", "create"]),
   path: Schema.String,
@@ -28,47 +25,45 @@ export class StoreError extends Schema.TaggedError<StoreError>()("StoreError", {
   }
 }
 
-/** The bytes of a file, none if there is no such file, or why it could not be read. */
+/** A file's contents, `None` if it does not exist, or the read error. */
 export type Read = Result.Result<Option.Option<Uint8Array>, StoreError>
 
-/** Small durable files of one node. A path has segments of letters, digits, `.`, `_` and `-`, separated by `/`; a file has at most
- * 64 MiB. */
+/** Stores files of up to 64 MiB. Paths are relative and separated by `/`. Segments may contain letters, digits, `.`,
+ * `_` and `-`, but cannot start with a dot. */
 export class Store extends Context.Service<Store, {
-  /** All bytes of a file; none if there is no such file. */
+  /** Reads a file, or returns `None` if it does not exist. */
   readonly read: (path: string) => Effect.Effect<Option.Option<Uint8Array>, StoreError>
-  /** Writes a whole file, atomically and durably: after a crash it has either the old or the new bytes, after completion the new
-   * ones. */
+  /** Replaces a file atomically and durably. A crash leaves either the old or the new contents. */
   readonly replace: (path: string, bytes: Uint8Array) => Effect.Effect<void, StoreError>
-  /** Adds bytes at the end of a file, which is created if missing. Durable on completion but not atomic: after a crash the file
-   * may have a part of them. */
+  /** Appends durably, creating the file if needed. A crash may leave a partial write. */
   readonly append: (path: string, bytes: Uint8Array) => Effect.Effect<void, StoreError>
-  /** Renames a file, atomically and durably, and replaces a file that has the new name. Needs no additional disk space. A missing
-   * file counts as moved. */
+  /** Renames a file atomically and durably, overwriting the destination. Needs no free space, and succeeds if the
+   * source is missing. */
   readonly move: (from: string, to: string) => Effect.Effect<void, StoreError>
-  /** Removes a file, durably. A missing file counts as removed. */
+  /** Removes a file durably. Succeeds if the file is missing. */
   readonly remove: (path: string) => Effect.Effect<void, StoreError>
   /** All paths that start with `prefix`, sorted. */
   readonly list: (prefix: string) => Effect.Effect<ReadonlyArray<string>, StoreError>
-  /** The path of the file for other programs on this machine. */
+  /** Returns the file's location on disk. */
   readonly location: (path: string) => string
-  /** What `read` gives for each of a few files, for a fraction of the time; `readEach` does without it where a store has none. */
+  /** An optional, faster way to read several files. `readEach` falls back to `read` without it. */
   readonly readSome?: (paths: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<Read>>
 }>()("shoal/cluster/Store") {}
 
-/** The largest file, bytes. */
+/** The maximum file size in bytes. */
 export const maxFileBytes = 64 * 1024 * 1024
 const maxPathLength = 200
 const segment = /^[A-Za-z0-9_-][A-Za-z0-9._-]*$/
 
-/** Whether a path is valid in a store; a valid one cannot leave its folder. */
+/** Whether a path is valid. A valid path cannot escape the store's directory. */
 export const isPath = (path: string): boolean =>
   path.length > 0 && path.length <= maxPathLength && path.split("/").every((part) => segment.test(part))
 
-/** Fails with `Path` or `TooLarge` as every store does before it touches the disk; for layers of your own. */
+/** Validates a path and size for a custom store, failing with `Path` or `TooLarge`. */
 export const check = (
   operation: StoreError["operation"],
   path: string,
-  /** the file as it would be */
+  /** The file's size after the operation. */
   bytes?: { readonly length: number }
 ): Effect.Effect<void, StoreError> => {
   if (!isPath(path)) {
@@ -89,10 +84,9 @@ export const check = (
     : Effect.void
 }
 
-/** Files that are read at once. */
 const readTogether = 16
 
-/** Reads very many files, one after another for whoever uses them; between some and the next the event loop continues. */
+/** Reads files in batches and passes each to `use` in order, yielding between batches. */
 export const readEach = <E>(
   store: Store["Service"],
   paths: ReadonlyArray<string>,
@@ -109,7 +103,7 @@ export const readEach = <E>(
   })
 }
 
-/** "SHOF", version of the seal. */
+/** "SHOF", followed by the format version. */
 const magic = Uint8Array.of(0x53, 0x48, 0x4f, 0x46, 1)
 const headerBytes = magic.length + 8
 
@@ -125,7 +119,7 @@ const crc32 = (bytes: Uint8Array): number => {
   return (crc ^ 0xffffffff) >>> 0
 }
 
-/** Adds a header with length and checksum, so that `unseal` recognises a torn or altered file. */
+/** Adds a length and checksum header, so that `unseal` can detect corruption. */
 export const seal = (bytes: Uint8Array): Uint8Array => {
   const sealed = new Uint8Array(headerBytes + bytes.length)
   sealed.set(magic)
@@ -136,7 +130,7 @@ export const seal = (bytes: Uint8Array): Uint8Array => {
   return sealed
 }
 
-/** The bytes that were given to `seal`; none if the file is torn, altered or something else. */
+/** Returns the contents of a sealed file, or `None` if it is corrupt or in another format. */
 export const unseal = (sealed: Uint8Array): Option.Option<Uint8Array> => {
   if (sealed.length < headerBytes || magic.some((byte, i) => sealed[i] !== byte)) return Option.none()
   const view = new DataView(sealed.buffer, sealed.byteOffset, sealed.byteLength)
@@ -146,11 +140,11 @@ export const unseal = (sealed: Uint8Array): Option.Option<Uint8Array> => {
     : Option.none()
 }
 
-/** Sealed by a later release, in a way that `unseal` does not know. */
+/** Whether the file was sealed in a newer format than this release can read. */
 export const isSealedLater = (sealed: Uint8Array): boolean =>
   magic.subarray(0, -1).every((byte, i) => sealed[i] === byte) && (sealed[magic.length - 1] ?? 0) > (magic.at(-1) ?? 0)
 
-/** A store in memory whose files are in `files`, where they outlive it as a disk outlives a process. */
+/** Creates an in-memory store backed by `files`. Reuse the map to simulate a restart. */
 export const makeMemory = (files: Map<string, Uint8Array>): Store["Service"] =>
   Store.of({
     read: (path) =>
@@ -181,5 +175,5 @@ export const makeMemory = (files: Map<string, Uint8Array>): Store["Service"] =>
     location: (path) => `memory:${path}`
   })
 
-/** An empty store in memory, for tests and for nodes without a data folder. */
+/** An empty in-memory store, for tests and nodes without a data directory. */
 export const layerMemory: Layer.Layer<Store> = Layer.sync(Store, () => makeMemory(new Map()))

@@ -1,8 +1,6 @@
-/** What nodes say to each other about the keys of their rings, as Effect RPC on a control connection.
+/** RPCs for managing a peer's keyring. The schemas must stay compatible across releases.
  *
- * Boundary: calls, payloads and failures; what they do is `Keyring`'s. They are only answered by a node with a ring,
- * whose control connections are then encrypted and open to holders of a key alone: whoever can send a key here has one
- * already. The schemas are part of the protocol between releases. */
+ * Only nodes with a keyring serve them, so the connection is encrypted and the caller already holds a key. */
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
@@ -14,7 +12,7 @@ import { KeyInfo, Keyring, KeyringError } from "../../membership/Keyring.ts"
 
 export class KeyRpc extends RpcGroup.make(
   Rpc.make("KeyList", { success: Schema.Array(KeyInfo), error: KeyringError }),
-  /** the key in base64 */
+  /** `key` is base64-encoded. */
   Rpc.make("KeyInstall", { payload: { key: Schema.String }, success: KeyInfo, error: KeyringError }),
   Rpc.make("KeyUse", { payload: { id: Schema.String }, error: KeyringError }),
   Rpc.make("KeyRemove", { payload: { id: Schema.String }, error: KeyringError })
@@ -22,13 +20,13 @@ export class KeyRpc extends RpcGroup.make(
 
 const noRing = new KeyringError({ reason: "no-ring", id: "" })
 
-/** The ring of this node, if it has one. */
+/** Returns this node's keyring, or fails with `no-ring`. */
 export const ownRing: Effect.Effect<Keyring["Service"], KeyringError> = Effect.flatMap(
   Effect.serviceOption(Keyring),
   (ring) => Effect.mapError(Effect.fromOption(ring), () => noRing)
 )
 
-/** Installs a key that came as text. */
+/** Parses and installs a key. */
 export const installText = (ring: Keyring["Service"], text: string): Effect.Effect<KeyInfo, KeyringError> => {
   const secret = ClusterKey.parse(text)
   return Result.isFailure(secret)
@@ -36,7 +34,7 @@ export const installText = (ring: Keyring["Service"], text: string): Effect.Effe
     : ring.install(secret.success)
 }
 
-/** For the RPC server of the node; uses the `Keyring` in its context, if there is one. */
+/** The RPC handlers, backed by the `Keyring` in the context if there is one. */
 export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof KeyRpc>>> = KeyRpc.toLayer(
   Effect.gen(function*() {
     const context = yield* Effect.context<never>()

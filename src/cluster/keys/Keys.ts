@@ -1,11 +1,8 @@
-/** The keys of the whole cluster: the same step on every living member, told node by node.
+/** Applies key rotation steps to every live member. Steps are idempotent, so the caller can repeat one that partly
+ * failed.
  *
- * Job: looks before it changes. A key is used only when every member has it, removed only when none seals with it, and
- * neither while a failed member may return, so that a rotation cannot part the cluster; `force` skips the look.
- * Boundary: one ring is the `Keyring`'s. There is no agreement here: members that could not be reached are named, and
- * the step is repeated for them by whoever asked (each step may be repeated). */
-import { isActive } from "../../swim/Member.ts"
-import * as PeerAddress from "../PeerAddress.ts"
+ * Unless forced, a key is activated only if all members have it, and removed only if none encrypts with it. A
+ * failed member blocks both steps, since it could return with its old keys. */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -17,34 +14,35 @@ import * as Schema from "effect/Schema"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import { type KeyInfo, type Keyring, KeyringError } from "../../membership/Keyring.ts"
 import * as Peers from "../../peers/Peers.ts"
+import { isActive } from "../../swim/Member.ts"
 import { ClusterManager } from "../ClusterManager.ts"
+import * as PeerAddress from "../PeerAddress.ts"
 import type * as ClusterView from "../state/ClusterView.ts"
 import * as KeyRpc from "./KeyRpc.ts"
 
-/** What a member has in its ring, or why that is not known. */
+/** A member's keys, or the reason they could not be listed. */
 export interface Held {
   readonly node: string
   readonly keys: ReadonlyArray<KeyInfo>
   readonly problem: string | undefined
 }
 
-/** What became of a step at a member. */
+/** The result of a step on one member. */
 export interface Outcome {
   readonly node: string
-  /** undefined: done */
+  /** Undefined on success. */
   readonly problem: string | undefined
 }
 
 export type Step =
-  /** `wrappedWith`: the key is wrapped with the key of that fingerprint */
+  /** `wrappedWith` is the fingerprint of the key that encrypts `key`. */
   | { readonly _tag: "Install"; readonly key: string; readonly wrappedWith?: string | undefined }
   | { readonly _tag: "Use"; readonly id: string; readonly force: boolean }
   | { readonly _tag: "Remove"; readonly id: string; readonly force: boolean }
 
-/** The step would part the cluster. Fault: the order of steps, or members that cannot be reached. State: unchanged
- * everywhere. Retry: after the cause is gone, or with `force`. */
+/** The step would partition the cluster. Nothing changed. Fix the listed problems and retry, or use `force`. */
 export class KeysUnready extends Schema.TaggedError<KeysUnready>()("KeysUnready", {
-  /** one sentence per member in the way */
+  /** One message for each member that blocks the step. */
   problems: Schema.Array(Schema.String)
 }) {
   override get message(): string {
@@ -53,7 +51,7 @@ export class KeysUnready extends Schema.TaggedError<KeysUnready>()("KeysUnready"
 }
 
 export class Keys extends Context.Service<Keys, {
-  /** Of every member that should be alive; fails when this node has no ring. */
+  /** Lists the keys of every active member. Fails if this node has no keyring. */
   readonly list: Effect.Effect<ReadonlyArray<Held>, KeyringError>
   readonly apply: (step: Step) => Effect.Effect<ReadonlyArray<Outcome>, KeyringError | KeysUnready>
 }>()("shoal/cluster/keys/Keys") {}
@@ -63,7 +61,7 @@ type Client = Peers.Client<RpcGroup.Rpcs<typeof KeyRpc.KeyRpc>>
 const callTimeout = "3 seconds"
 const atOnce = 16
 
-/** What is in the way of a step, by what members hold. */
+/** Describes the members whose keys make a step unsafe. */
 const hindrances = (step: Step, held: ReadonlyArray<Held>): ReadonlyArray<string> => {
   if (step._tag === "Install" || step.force) return []
   return held.flatMap(({ keys, node, problem }) => {
@@ -74,7 +72,7 @@ const hindrances = (step: Step, held: ReadonlyArray<Held>): ReadonlyArray<string
   })
 }
 
-/** Members that failed may return with the ring they had. */
+/** A failed member may rejoin with its old keyring. */
 const absences = (step: Step, members: ReadonlyArray<ClusterView.MemberView>): ReadonlyArray<string> =>
   step._tag === "Install" || step.force ?
     [] :
@@ -153,7 +151,7 @@ const make = Effect.gen(function*() {
   return Keys.of({ list, apply })
 })
 
-/** With the key in clear; undefined when it cannot be unwrapped. */
+/** Decrypts the step's key, or returns undefined if that fails. */
 const unwrapped = ({ cipher, ring }: Keyring["Service"], step: Step): Step | undefined => {
   if (step._tag !== "Install" || step.wrappedWith === undefined) return step
   const holder = ring.get(step.wrappedWith)
@@ -183,5 +181,5 @@ const send = (client: Client, step: Step): Effect.Effect<void, KeyringError | Rp
   }
 }
 
-/** Uses the `Keyring` in its context, if there is one; without one every request fails with `no-ring`. */
+/** Without a `Keyring` in the context, every request fails with `no-ring`. */
 export const layer: Layer.Layer<Keys, never, ClusterManager | Peers.Peers> = Layer.effect(Keys, make)

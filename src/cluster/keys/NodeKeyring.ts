@@ -1,9 +1,6 @@
-/** The keyring of a node, kept in its folder.
+/** Persists a node's keyring in a file that only its user can read. Changes are saved before they take effect.
  *
- * Job: reads the ring, adds what was given at the start, writes every change before it takes effect, and says in the log
- * what became of each given key (by fingerprint).
- * Boundary: `Keyring` holds the rules. The file is readable by the node's user alone; a damaged one stops the start,
- * for a node that made up another ring would part from its cluster silently. */
+ * A corrupt file prevents startup, because a node with different keys would silently drop out of its cluster. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -18,8 +15,8 @@ const Text = Schema.fromJsonString(Keyring.Saved)
 const decode = Schema.decodeUnknownOption(Text)
 const encode = Schema.encodeEffect(Text)
 
-/** The keyring file cannot be used. Fault: the disk, or a change by another program. State: nothing was opened. Retry: after
- * the file was restored, or removed (then the keys given at the start are all there is). */
+/** The keyring file is corrupt, so the node did not start. Restore the file, or remove it to use only the configured
+ * keys. */
 export class KeyringDamaged extends Schema.TaggedError<KeyringDamaged>()("KeyringDamaged", { file: Schema.String }) {
   override get message(): string {
     return `the keyring file ${this.file} is damaged: restore it, or remove it and start with --key`
@@ -36,7 +33,7 @@ export const check = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey
   }
 })
 
-/** The ring of the folder with the given keys; undefined when there is no key at all. */
+/** Loads the saved keyring and adds the configured keys. Returns undefined if there are no keys. */
 export const make = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey.Secret>): Effect.fn.Return<
   Keyring.Keyring["Service"] | undefined,
   KeyringDamaged | Store.StoreError | Keyring.KeyringError,

@@ -1,22 +1,21 @@
-/** One member's part in an election by voters: when it asks for their leases, when it leads, when it stops.
+/** The candidate's state machine in a voter election. PURE.
  *
- * PURE. A member leads while a majority of the voters has granted it a lease under its fence. It counts a lease from before it
- * asked, and ends it early: clocks may differ by 5 %, and work needs a moment to end. So no two members lead at once.
- * The oldest member asks first; who leads remains leader when an older one returns.
- * Boundary: a voter's promises are `Voter`'s. Invariants: L1, L2. */
+ * A member leads while it holds leases from a majority. It times each lease from the request and gives it up early,
+ * allowing for 5% clock drift and for work to stop. The oldest member campaigns first, but never displaces a
+ * leader. Invariants: L1, L2. */
 import type { MemberId } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import * as Fence from "./Fence.ts"
 import type { Answer, Wish } from "./Voter.ts"
 
-/** What one voter answered last, in this member's time. */
+/** A voter's latest response, with times on the local clock. */
 interface Vote {
   readonly heard: number
-  /** When its lease for this member ends. */
+  /** When the lease from this voter expires. */
   readonly until: number
-  /** The highest fence that it knew. */
+  /** The highest fence known to the voter. */
   readonly fence: number
-  /** From when on it may grant a lease, and who has the present one. */
+  /** When the voter can next grant a lease. */
   readonly freeAt: number
   readonly holder: MemberId | undefined
 }
@@ -24,49 +23,48 @@ interface Vote {
 export interface Ballot {
   readonly candidate: number
   readonly voters: ReadonlyArray<MemberId>
-  /** ms, by the clocks of the voters */
+  /** The lease duration in milliseconds, as measured by the voters. */
   readonly lease: number
   readonly votes: Map<MemberId, Vote>
-  /** Voters that run with other settings, and when they last said so. */
+  /** Voters with mismatched settings, and when each last responded. */
   readonly others: Map<MemberId, number>
   state: "follows" | "asks" | "leads"
   readonly begun: number
-  /** Milliseconds that have passed at least: it also counts those in which the machine slept. */
+  /** Monotonic time in milliseconds, including time spent suspended. */
   time: number
   now: number
   wall: number
-  /** The fence of its term, 0 without one, and the highest that is known. */
+  /** The current term's fence, or 0. `known` is the highest fence seen. */
   fence: number
   known: number
-  /** Since when it is a candidate; while it follows, since when a majority is free. */
+  /** When the candidacy began or, for a follower, when a majority became available. */
   since: number
-  /** When it gives up asking. */
+  /** When the current attempt times out. */
   patience: number
-  /** Times that it asked in vain. */
+  /** The number of consecutive failed attempts. */
   tries: number
-  /** When it sends the next message, and when it must look again. */
+  /** When to send the next request. `due` is when to step again. */
   next: number
   due: number
 }
 
-/** What a member sees when it looks. */
 export interface Sight {
-  /** monotonic clock and wall clock, ms */
+  /** Monotonic time in milliseconds. */
   readonly now: number
   readonly wall: number
-  /** how many living members are older */
+  /** The number of live members older than this one. */
   readonly older: number
 }
 
-/** Shares of a lease: for how long a leader relies on it, how often it renews it, and how often the others look. With clocks that
- * differ by 5 % nine tenths of it would be safe; the rest is for work to end. */
+/** Fractions of a lease: how long a leader trusts it, the renewal interval and the followers' poll interval. With 5%
+ * clock drift, 0.9 would be safe. The remainder gives work time to stop. */
 const held = 0.8
 const renewal = 0.2
 const glance = 0.5
-/** Pause between the first messages of two candidates, ms. */
+/** The delay between successive candidates, in milliseconds. */
 const spacing = 200
 const maxTurns = 5
-/** The machine slept when its wall clock ran by so much more than the monotonic one, ms. */
+/** If the wall clock gains this many milliseconds on the monotonic clock, assume that the machine was suspended. */
 const slept = 500
 
 export const make = (
@@ -87,16 +85,14 @@ export const make = (
   due: options.now
 })
 
-/** How many voters must agree. */
 export const majority = (voters: number): number => Math.floor(voters / 2) + 1
 
-/** Receives the answer of a voter. */
 export const hear = (self: Ballot, voter: MemberId, answer: Answer): void => {
   const { at, fence, granted, holder, left } = answer
   if (at > self.time || !self.voters.includes(voter)) return
   self.others.delete(voter)
   if (Fence.isValid(fence)) self.known = Math.max(self.known, fence)
-  // the leases of an earlier candidacy have been given back
+  // Ignore grants from an earlier candidacy, which have been released.
   const isGranted = granted && self.state !== "follows" && at >= self.since
   self.votes.set(voter, {
     heard: self.time,
@@ -107,18 +103,18 @@ export const hear = (self: Ballot, voter: MemberId, answer: Answer): void => {
   })
 }
 
-/** A voter answers that it runs with another list of voters or another lease. */
+/** Records that a voter uses a different voter list or lease. */
 export const differs = (self: Ballot, voter: MemberId): void => {
   self.votes.delete(voter)
   self.others.set(voter, self.time)
 }
 
-/** The leader may be gone: looks at once. */
+/** Schedules an immediate poll because the leader may be gone. */
 export const hurry = (self: Ballot): void => {
   if (self.state === "follows") self.next = self.time
 }
 
-/** Looks at the votes; returns what to ask the voters now. */
+/** Advances the ballot and returns the request to send to the voters, if any. */
 export const look = (self: Ballot, sight: Sight): Wish | undefined => {
   pass(self, sight)
   const wish = self.state === "follows" ? follow(self, sight) : hold(self, sight)
@@ -134,7 +130,7 @@ const pass = (self: Ballot, { now, wall }: Sight): void => {
   self.wall = wall
 }
 
-/** The value that a majority reaches, the lowest first. */
+/** Returns the lowest value that a majority of votes are at or below. */
 const reached = (self: Ballot, value: (vote: Vote) => number): number => {
   const values = self.voters.map((voter) => {
     const vote = self.votes.get(voter)
@@ -143,7 +139,7 @@ const reached = (self: Ballot, value: (vote: Vote) => number): number => {
   return values.sort((a, b) => a - b)[majority(values.length) - 1] ?? Infinity
 }
 
-/** When the leases of a majority end; only of those under `fence`, if it is given. */
+/** Returns when the majority's leases expire, counting only those under `fence` if it is given. */
 const end = (self: Ballot, fence?: number): number =>
   -reached(self, (vote) => fence === undefined || vote.fence === fence ? -vote.until : Infinity)
 
@@ -168,7 +164,7 @@ const candidate = (self: Ballot): Wish => {
 const hold = (self: Ballot, { wall }: Sight): Wish | undefined => {
   const { fence, time } = self
   if (time < end(self) && (fence === 0 || self.known > fence)) {
-    // a term above every known one; it counts once a majority has noted its fence
+    // Choose a fence above all known ones. The term starts once a majority has recorded it.
     self.fence = self.known = Fence.next({ known: self.known, bootId: self.candidate, wall })
     return Fence.isValid(self.fence) ? candidate(self) : withdraw(self)
   }
@@ -213,10 +209,10 @@ const follow = (self: Ballot, { older }: Sight): Wish | undefined => {
   return time >= self.next ? repeat(self, "look", glance) : undefined
 }
 
-/** Keeps those apart that ask in vain at the same time. */
+/** Jitter that keeps competing candidates from retrying in lockstep. */
 const chance = ({ candidate, tries }: Ballot): number => TextHash.hash(`${candidate} ${tries}`) / 2 ** 32
 
-/** The present leader, as a majority of the voters reports it. */
+/** The current leader according to a majority of voters. */
 export const leader = (self: Ballot): MemberId | undefined => {
   const counts = new Map<MemberId, number>()
   for (const { freeAt, holder } of self.votes.values()) {
@@ -228,6 +224,6 @@ export const leader = (self: Ballot): MemberId | undefined => {
   return undefined
 }
 
-/** The voters that answered within the time of a lease. */
+/** The voters that responded within the last lease period. */
 export const answering = (self: Ballot): ReadonlyArray<MemberId> =>
   self.voters.filter((voter) => (self.votes.get(voter)?.heard ?? -Infinity) >= self.time - self.lease)

@@ -1,24 +1,21 @@
-/** One member's part in an election by gossip: when it claims, when it leads, when it stops.
+/** The candidate's state machine in a gossip election. During a partition, each side elects its own leader. PURE.
  *
- * PURE. The highest claim that gossip knows names the leader for as long as the run that made it is alive or suspect. Others
- * claim when it is gone, the oldest first, and lead when no higher claim has come within `settle`. Who stood still for longer
- * than `standstill` may have been replaced: it stops, listens and claims anew.
- * Boundary: best effort. While a network is parted each side has a leader (`Ballot` has none without a majority). */
+ * The highest claim wins while its holder is alive or suspect. After that, members claim in order of age and lead
+ * if unopposed for `settle`. A member that was paused may have been replaced, so it steps down and starts over. */
 import type { BootId } from "../../swim/Member.ts"
 import * as Claim from "./Claim.ts"
 import * as Fence from "./Fence.ts"
 
-/** What a member sees when it looks. */
 export interface Sight {
-  /** monotonic clock, ms */
+  /** Monotonic time in milliseconds. */
   readonly now: number
-  /** wall clock, ms: it also counts the time for which a machine slept */
+  /** Wall clock time in milliseconds, which also advances while the machine is suspended. */
   readonly wall: number
-  /** the highest claim known */
+  /** The highest known claim. */
   readonly claim: Claim.Claim | undefined
-  /** whether the run that made it is alive or suspect */
+  /** Whether the claim's holder is alive or suspect. */
   readonly isHeld: boolean
-  /** members that are alive or suspect, this one included, and how many of them are older */
+  /** The number of active members, including this one. */
   readonly members: number
   readonly older: number
 }
@@ -28,23 +25,23 @@ export interface Candidate {
   readonly settle: number
   now: number
   wall: number
-  /** no claim of its own before this moment */
+  /** The earliest time at which this member may claim. */
   listens: number
   vacantSince: number | undefined
   seen: Claim.Claim | undefined
   own: { readonly claim: Claim.Claim; readonly at: number } | undefined
-  /** the fence under which this member leads now */
+  /** Set while this member leads. */
   fence: number | undefined
-  /** gossip does not take the claim: it has no place for another key */
+  /** Set if gossip rejected the claim because it has no free item key. */
   refused: boolean
 }
 
-/** A member that stood still for so long, ms, no longer relies on what it knew. Below the time of a death verdict. */
+/** A pause longer than this many milliseconds invalidates a claim. It is shorter than the failure detection time. */
 export const standstill = 2000
-/** Pause between the claims of two candidates, ms. */
+/** The delay between successive candidates, in milliseconds. */
 const spacing = 200
 const maxTurns = 5
-/** `settle` covers this many members; each further power takes as long again. */
+/** Each power of this cluster size adds one `settle` period. */
 const settled = 32
 
 export const make = (options: {
@@ -65,7 +62,7 @@ export const make = (options: {
 const settleFor = (self: Candidate, members: number): number =>
   self.settle * Math.max(1, Math.ceil(Math.log(members) / Math.log(settled)))
 
-/** Looks at the cluster; returns a claim to be made. */
+/** Advances the candidate and returns a claim to publish, if any. */
 export const look = (self: Candidate, sight: Sight): Claim.Claim | undefined => {
   const { claim, now } = sight
   const settle = settleFor(self, sight.members)
@@ -81,12 +78,12 @@ export const look = (self: Candidate, sight: Sight): Claim.Claim | undefined => 
     const { at, claim: own } = self.own
     if (!Claim.isHigher(claim, own)) return stand(self, Claim.isHigher(own, claim), now >= at + settle)
     self.own = undefined
-    self.listens = now + settle // at most one claim in that time, whoever claims against it
+    self.listens = now + settle // Claim at most once per settle period.
   }
   return follow(self, sight, settle)
 }
 
-/** This member's claim is the highest. */
+/** Handles the case where this member has the highest claim. */
 const stand = (self: Candidate, isMissing: boolean, isSettled: boolean): Claim.Claim | undefined => {
   if (!isSettled || self.own === undefined) return undefined
   self.refused = isMissing
@@ -94,11 +91,11 @@ const stand = (self: Candidate, isMissing: boolean, isSettled: boolean): Claim.C
   return isMissing ? self.own.claim : undefined
 }
 
-/** Another claim is the highest, or none. */
+/** Handles the case where this member has no active claim. */
 const follow = (self: Candidate, sight: Sight, settle: number): Claim.Claim | undefined => {
   const { claim, isHeld, now, older, wall } = sight
   if (claim !== undefined && claim.bootId !== self.bootId && !claim.resigned) {
-    // its maker may be known as dead or not at all, until gossip has caught up
+    // The claimant may appear dead or unknown until gossip catches up.
     if (Claim.isHigher(claim, self.seen)) self.listens = Math.max(self.listens, now + settle)
     self.seen = claim
     if (isHeld) {
@@ -115,6 +112,6 @@ const follow = (self: Candidate, sight: Sight, settle: number): Claim.Claim | un
   return own
 }
 
-/** What tells the others at once that this member no longer leads or claims; undefined when it does neither. */
+/** Returns the value that withdraws this member's claim, if it has one. */
 export const resignation = (self: Candidate): Claim.Claim | undefined =>
   self.own === undefined ? undefined : { ...self.own.claim, resigned: true }

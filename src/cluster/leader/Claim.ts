@@ -1,15 +1,12 @@
-/** What gossip carries of an election: the highest claim, and whether its holder has resigned.
+/** Encodes a leadership claim as `fence u64 | resigned u8 | boot ID u48`. PURE.
  *
- *   fence u64 | resigned u8 | boot id u48
- *
- * PURE. The bytes are ordered like the claims, because gossip keeps the higher of two values. Boundary: who may claim is decided
- * in `Candidate`. */
+ * Encoded claims sort in claim order, because gossip keeps the higher of two values. */
 import type { BootId } from "../../swim/Member.ts"
 import * as Fence from "./Fence.ts"
 
 export interface Claim {
   readonly fence: number
-  /** the run that leads, or led until it resigned */
+  /** Identifies the process that made the claim. */
   readonly bootId: BootId
   readonly resigned: boolean
 }
@@ -26,7 +23,7 @@ export const toBytes = (self: Claim): Uint8Array => {
   return bytes
 }
 
-/** Total: bytes of something else are undefined. */
+/** Returns undefined for invalid input. */
 export const fromBytes = (bytes: Uint8Array): Claim | undefined => {
   if (bytes.length !== bytesOf) return undefined
   const view = new DataView(bytes.buffer, bytes.byteOffset)

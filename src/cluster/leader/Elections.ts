@@ -1,7 +1,4 @@
-/** The elections in which this member takes part: each has one machine, however many campaigns follow it.
- *
- * Job: opens an election with its first campaign and closes it after the last; publishes and logs what changes.
- * Boundary: who leads is decided by the machines; those who own them look at them in time. */
+/** Tracks this member's elections and publishes their changes. Campaigns with the same name share one state machine. */
 import * as Effect from "effect/Effect"
 import * as PubSub from "effect/PubSub"
 import type * as Scope from "effect/Scope"
@@ -9,11 +6,11 @@ import * as Stream from "effect/Stream"
 import * as LibraryLog from "../../membership/LibraryLog.ts"
 import * as Leadership from "./Leadership.ts"
 
-/** A member's part in an election, for as long as the scope lasts in which it was begun. */
+/** A member's participation in an election, which ends when its scope closes. */
 export interface Campaign {
-  /** The state now. A term that has expired by the clock is never reported. */
+  /** The current state. An expired term is never reported. */
   readonly current: Effect.Effect<Leadership.Leadership>
-  /** The state now, then after each change; a slow reader receives the newest one only. */
+  /** Emits the current state, then each change. A slow consumer receives only the latest state. */
   readonly changes: Stream.Stream<Leadership.Leadership>
 }
 
@@ -33,11 +30,11 @@ export interface Elections<M> {
 
 export const make = Effect.fnUntraced(function*<M>(options: {
   readonly open: (name: string) => M
-  /** An election has begun. */
+  /** Called when the first campaign starts. */
   readonly begin: (election: Election<M>) => Effect.Effect<void>
   /** Re-evaluates an election that this member leads. After a pause, its timer may not have fired yet. */
   readonly refresh: (election: Election<M>) => Effect.Effect<void>
-  /** Its last campaign has ended, and with it all work of a leader. */
+  /** Called after the last campaign and its work have ended. */
   readonly resign: (election: Election<M>) => Effect.Effect<void>
 }): Effect.fn.Return<Elections<M>> {
   const level = yield* LibraryLog.Level

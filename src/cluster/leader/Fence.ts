@@ -1,21 +1,20 @@
-/** The numbers by which a store refuses the messages of a former leader.
+/** Fencing tokens, which let a store reject writes from a former leader. PURE.
  *
- * PURE. A fence counts terms in its upper part; the lower 20 bits come from the run that holds the term, so that two sides of a
- * partition differ. Gossip has no disk: a cluster that was shut down whole has forgotten its terms, therefore a term is at least
- * the wall clock in seconds. Boundary: which fences are known is the caller's. */
+ * The upper bits count terms. The lower 20 come from the boot ID, to distinguish the sides of a partition. A term
+ * is at least the Unix time in seconds, so fences keep increasing after a full cluster restart. */
 
 const slots = 2 ** 20
-/** Fences are below this; a higher one cannot have a successor and is ignored. */
+/** The exclusive upper bound. Higher fences leave no room for a successor and are ignored. */
 export const limit = 2 ** 53 - 2 * slots
 
-/** The fence of a term that has a number of its own, such as a reign. */
+/** Builds a fence from a term number, such as an epoch. */
 export const ofTerm = (term: number, bootId: number): number => term * slots + bootId % slots
 
-/** Above every known fence, and above those of a cluster that has forgotten them. */
+/** Returns a fence above all known ones, including any from before a cluster restart. */
 export const next = (options: {
   readonly known: number
   readonly bootId: number
-  /** wall clock, ms */
+  /** Unix time in milliseconds. */
   readonly wall: number
 }): number => ofTerm(Math.max(Math.floor(options.known / slots) + 1, Math.floor(options.wall / 1000)), options.bootId)
 

@@ -1,7 +1,7 @@
-/** Elections by gossip: each is one value that gossip keeps, the highest claim.
+/** Runs gossip elections, storing the highest claim of each in a gossip item.
  *
- * Job: shows every `Candidate` the cluster, after each change and at least four times a second, and makes its claims.
- * Boundary: `Candidate` decides. A member that has left, or whose name is taken, takes part no more. */
+ * Candidates are stepped on every change and every 250 ms. A member that has left or has a name conflict stops
+ * participating. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -24,7 +24,7 @@ const prefix = "leader/"
 const hashDigits = 8
 const encoder = new TextEncoder()
 
-/** Gossip's key of an election; long names are shortened in a way that keeps different ones apart with near certainty. */
+/** Returns an election's item key. Long names are hashed to fit. */
 export const keyOf = (name: string): string => {
   const key = prefix + name
   if (encoder.encode(key).length <= maxKeyBytes) return key
@@ -42,7 +42,7 @@ export const make = Effect.fnUntraced(function*(options: {
   const { bootId } = yield* membership.self
   const settle = Duration.toMillis(options.settle)
   const roster = new Roster()
-  /** why this member takes no part */
+  /** The state to report while this member cannot participate. */
   let excluded: Leadership.Leadership | undefined = Leadership.none
   const times = () => ({ now: Alarm.monotonicMillis(clock), wall: clock.currentTimeMillisUnsafe() })
 
@@ -92,7 +92,7 @@ export const make = Effect.fnUntraced(function*(options: {
     membership.ready,
     Effect.suspend(() => {
       excluded = undefined
-      // what others claim may be on its way
+      // Restart the settle period, since other claims may still be in transit.
       for (const { machine } of elections.all.values()) {
         Object.assign(machine, Candidate.make({ bootId, settle, ...times() }))
       }

@@ -1,18 +1,16 @@
-/** Who leads, as one member knows it, and why no member does.
- *
- * PURE. Boundary: values only; `Candidate` and `Ballot` decide. */
+/** Election state and the errors that explain a vacancy. PURE. */
 import * as Schema from "effect/Schema"
 import { type MemberId, MemberIdSchema } from "../../swim/Member.ts"
 
 /** This member's time as leader. */
 export interface Term {
-  /** Every later term of any member has a higher one, and no two terms have the same: send it along with each write, and let the
-   * store refuse a number below the highest it has seen. Below 2^53. */
+  /** A unique fencing token below 2^53 that increases with every term. Send it with each write, and have the store
+   * reject tokens below the highest it has seen. */
   readonly fence: number
 }
 
-/** The cluster has no place for another election: gossip carries 32 values in all. Fault: the caller. State: no member leads this
- * election. Retry: continues; use fewer names, or `voters`, which need none of these places. */
+/** All 32 gossip items are in use, so this election has no leader. It keeps retrying. Use fewer names or
+ * `layerVoters`. */
 export class TooManyElections extends Schema.TaggedError<TooManyElections>()("TooManyElections", {
   election: Schema.String
 }) {
@@ -22,13 +20,13 @@ export class TooManyElections extends Schema.TaggedError<TooManyElections>()("To
   }
 }
 
-/** Fewer than a majority of the voters answer. Fault: the voters or the network. State: no member of this side leads. Retry:
- * continues by itself. */
+/** A majority of voters is unreachable, so this side of the network has no leader. The election retries
+ * automatically. */
 export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
   election: Schema.String,
   needed: Schema.Finite,
   answered: Schema.Array(MemberIdSchema),
-  /** Voters that do not answer: `absent` is no living member as far as this one knows, `silent` is one. */
+  /** The unresponsive voters. A `silent` voter is a live member, and an `absent` one is not. */
   missing: Schema.Array(Schema.Struct({ voter: MemberIdSchema, reason: Schema.Literals(["absent", "silent"]) }))
 }) {
   override get message(): string {
@@ -41,8 +39,8 @@ export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
 
 const causes = { absent: "not running, or cut off", silent: "runs without these voters, or is overloaded" } as const
 
-/** A voter was started with another list of voters, so that two majorities could exist. Fault: configuration. State: no member
- * with this list leads. Retry: after all members have the same list. */
+/** A voter has different settings, which could allow two majorities. Members that detect this cannot lead until the
+ * settings match. */
 export class OtherVoters extends Schema.TaggedError<OtherVoters>()("OtherVoters", {
   election: Schema.String,
   voter: MemberIdSchema
@@ -53,8 +51,7 @@ export class OtherVoters extends Schema.TaggedError<OtherVoters>()("OtherVoters"
   }
 }
 
-/** An older living member has this member's name, so this one neither leads nor votes. Fault: configuration. State: the other
- * member is not disturbed. Retry: after a start under another name. */
+/** An older live member has the same name, so this one cannot lead or vote. Restart it with a different name. */
 export class NameInUse extends Schema.TaggedError<NameInUse>()("NameInUse", {
   name: Schema.String,
   address: Schema.String
@@ -68,13 +65,13 @@ export class NameInUse extends Schema.TaggedError<NameInUse>()("NameInUse", {
 /** Why no member can lead. */
 export type Vacancy = TooManyElections | NoMajority | OtherVoters | NameInUse
 
-/** An election as one member knows it. */
+/** One member's view of an election. */
 export interface Leadership {
   /** The leader, or the member that is about to lead; undefined while none is known. */
   readonly leader: MemberId | undefined
   /** Set while this member leads. */
   readonly term: Term | undefined
-  /** Set while no member can lead until something is changed. */
+  /** Set while a problem prevents any member from leading. */
   readonly vacancy: Vacancy | undefined
 }
 

@@ -1,6 +1,4 @@
-/** Elections among nodes: the master leads them all, and its reign is the term.
- *
- * Boundary: who is master is decided by the control plane. */
+/** Makes the master the leader of every election, with its reign as the term. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"

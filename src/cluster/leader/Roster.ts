@@ -1,6 +1,4 @@
-/** The members that are alive or suspect, kept from the changes of the membership.
- *
- * Boundary: what elections need of them, so that a look does not copy the whole table. */
+/** Tracks active members incrementally, so that elections need not copy the member table. */
 import type { Change } from "../../membership/Changes.ts"
 import { type BootId, isActive, type Member, type MemberId } from "../../swim/Member.ts"
 
@@ -31,13 +29,13 @@ export class Roster {
     return this.active.get(id)?.bootId
   }
 
-  /** The member of that run. */
+  /** Finds the member with this boot ID. */
   holder(bootId: BootId): MemberId | undefined {
     for (const member of this.active.values()) if (member.bootId === bootId) return member.id
     return undefined
   }
 
-  /** How many are older than `self`. */
+  /** Counts the members older than `self`. */
   older(self: Member): number {
     let count = 0
     for (const { id, startedAt } of this.active.values()) {

@@ -1,7 +1,5 @@
-/** One part in the elections for all layers that a program builds on one membership.
- *
- * Two parts would claim against each other, and a voter with two memories would vote twice. So layers with the same settings use
- * one, which ends with the last of them. Boundary: what a part does is its own. */
+/** Shares election state between layers with the same membership and settings. Separate copies would compete and
+ * vote twice. */
 import * as Effect from "effect/Effect"
 import * as RcRef from "effect/RcRef"
 import * as Scope from "effect/Scope"
@@ -12,7 +10,7 @@ type Part = Pick<Elections<never>, "campaign">
 
 const parts = new WeakMap<Membership["Service"], Map<string, RcRef.RcRef<Part>>>()
 
-/** The part with these settings; `make` begins it if no layer has. */
+/** Returns the shared instance for these settings, creating it on first use. */
 export const part = Effect.fnUntraced(function*(
   settings: string,
   make: Effect.Effect<Part, never, Membership | Scope.Scope>
@@ -21,7 +19,7 @@ export const part = Effect.fnUntraced(function*(
   const known = parts.get(membership) ?? new Map<string, RcRef.RcRef<Part>>()
   parts.set(membership, known)
   const made = known.get(settings) ?? (yield* Scope.provide(RcRef.make({ acquire: make }), Scope.makeUnsafe()))
-  const ref = known.get(settings) ?? made // another layer may have made one meanwhile
+  const ref = known.get(settings) ?? made // Another layer may have won the race.
   known.set(settings, ref)
   return yield* RcRef.get(ref)
 })

@@ -1,22 +1,20 @@
-/** A voter's memory of the leases that it granted.
+/** The voter's state machine, which grants one lease per election and tracks the highest fence. PURE.
  *
- * PURE. One lease per election, to one candidate at a time, by the voter's own clock. A voter that has just started may have
- * forgotten a lease, so it grants none for as long as one lasts. It keeps the highest fence too, so that later terms are above it.
- * Boundary: majorities are counted by `Ballot`. Invariants: L1, L2. */
+ * A restarted voter may have forgotten a lease, so it grants none for one lease period. Invariants: L1, L2. */
 import type { MemberId } from "../../swim/Member.ts"
 
-/** What a candidate wants: to see who holds the lease, to hold it (longer), or to give it back. */
+/** The request type: query the lease, acquire or renew it, or release it. */
 export type Wish = "look" | "hold" | "release"
 
 export interface Ask {
   /** See `VoteBatch.electionId`. */
   readonly election: number
-  /** One campaign of one process. */
+  /** Identifies a campaign of one process. */
   readonly candidate: number
   readonly wish: Wish
-  /** The candidate's own time, ms; the answer repeats it. */
+  /** The candidate's clock in milliseconds, echoed in the response. */
   readonly at: number
-  /** The fence of the candidate's term, 0 as long as it has none. */
+  /** The candidate's fence, or 0 if it has none yet. */
   readonly fence: number
 }
 
@@ -26,9 +24,9 @@ export interface Answer {
   readonly granted: boolean
   /** The highest fence that this voter knows. */
   readonly fence: number
-  /** Who holds the lease, if it is another candidate. */
+  /** Set if another candidate holds the lease. */
   readonly holder?: MemberId
-  /** For how long this voter grants nothing, ms. */
+  /** Milliseconds until this voter can grant a lease. */
   readonly left: number
 }
 
@@ -42,14 +40,14 @@ interface Lease {
 
 export interface Voter {
   readonly lease: number
-  /** It grants nothing before this moment. */
+  /** No lease is granted before this time. */
   readonly silentUntil: number
   readonly leases: Map<number, Lease>
-  /** The highest fence of all elections that were forgotten. */
+  /** The highest fence among evicted elections. */
   floor: number
 }
 
-/** Elections that a voter remembers; beyond that it forgets one that is over, or does not answer. */
+/** At this limit, a voter evicts an expired lease or ignores the request. */
 export const maxElections = 1024
 
 export const make = (options: { readonly lease: number; readonly now: number }): Voter => ({
@@ -59,7 +57,6 @@ export const make = (options: { readonly lease: number; readonly now: number }):
   floor: 0
 })
 
-/** Grants nothing. */
 export const refuse = ({ at, candidate }: Ask): Answer => ({
   candidate,
   at,
@@ -68,7 +65,7 @@ export const refuse = ({ at, candidate }: Ask): Answer => ({
   left: 0
 })
 
-/** Judges what `from` asks; undefined when there is nothing to answer. */
+/** Handles a lease request and returns the response, if any. */
 export const judge = (
   self: Voter,
   ask: Ask,
@@ -79,7 +76,7 @@ export const judge = (
   const known = self.leases.get(election)
   const isHeld = known !== undefined && known.until > now
   const isOwn = known?.candidate === candidate
-  if (isOwn && ask.at < known.at) return undefined // overtaken by what it asked later
+  if (isOwn && ask.at < known.at) return undefined // Out-of-order request.
   if (wish === "release") {
     if (isOwn) self.leases.set(election, { ...known, at: ask.at, until: Math.min(known.until, now) })
     return undefined
@@ -95,10 +92,10 @@ export const judge = (
   return { ...answer, granted: true, fence: lease.fence }
 }
 
-/** Share of a lease within which a member that has left notices it and ends its work. */
+/** The fraction of a lease that a departed member has to stop its work. */
 const parting = 0.25
 
-/** `holder` said goodbye and cannot give its leases back any more: they end soon. */
+/** Shortens the leases of a member that left and can no longer release them. */
 export const left = (self: Voter, holder: MemberId, now: number): void => {
   for (const [election, known] of self.leases) {
     if (known.holder !== holder) continue

@@ -1,7 +1,6 @@
-/** Elections by voters: fixed members that grant leases, so that no two members lead at once.
+/** Runs voter elections by connecting each `Ballot` and the local `Voter` to timers and the `VoteChannel`.
  *
- * Job: advances every `Ballot` on time, and connects the ballots and the `Voter` to the `VoteChannel`.
- * Boundary: `Ballot` and `Voter` decide. A member that has left, or whose name is taken, neither leads nor votes. */
+ * A member that has left or has a name conflict cannot lead or vote. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -28,11 +27,11 @@ import * as Voter from "./Voter.ts"
 export interface Options {
   readonly voters: ReadonlyArray<MemberId>
   readonly lease: Duration.Input
-  /** How a voter judges; tests replace it by broken ones. */
+  /** Lets tests substitute a faulty voter. */
   readonly judge?: typeof Voter.judge | undefined
 }
 
-/** A leader has given its leases back. */
+/** Announces that a leader has released its leases. */
 const Vacant = Broadcast.define({ name: "shoal/leader/vacant", schema: Schema.String, urgent: true })
 
 type Election = Elections.Election<Ballot.Ballot>
@@ -53,7 +52,7 @@ export const make = Effect.fnUntraced(function*(
   const settings = TextHash.hash([lease, ...[...options.voters].sort()].join("\n"))
   const now = () => Alarm.monotonicMillis(clock)
   const roster = new Roster()
-  /** why this member takes no part */
+  /** The state to report while this member cannot participate. */
   let excluded: Leadership.Leadership | undefined = Leadership.none
   const wakes = yield* Queue.sliding<void>(1)
   const wake = () => void Queue.offerUnsafe(wakes, undefined)

@@ -1,11 +1,8 @@
-/** A claim to a reign: when this node may make one, on what evidence, and how the answers decide it.
+/** Decides when this node claims the master role and whether the claim succeeds. PURE.
  *
- * PURE. The first eligible in rank claims when a majority of the witnesses that the master named itself have lost it, when
- * gossip holds it dead or left, when there never was one, or when two reigns meet. The epoch is written down before
- * anybody is asked, in the common case with the reign before it: then no claim waits for a disk.
- * A node that is about to leave makes none, unless it is master already.
- * Boundary: a claim that is decided is obeyed by `Election`, like every other reign. Invariants: R2 (a claim is above
- * every epoch heard, written or supported). */
+ * The highest-ranked eligible node claims if there is no master, most witnesses have lost it, or gossip reports it
+ * gone. A master also claims when it discovers a rival. The epoch is persisted first, usually in advance so that
+ * failover need not wait for the disk. Invariants: R2 (a claim exceeds every known epoch). */
 import type { Output } from "./ClusterMessage.ts"
 import type { Claim, ElectionState } from "./ElectionState.ts"
 import * as State from "./ElectionState.ts"
@@ -13,13 +10,13 @@ import * as Reign from "./Reign.ts"
 import * as Role from "./Role.ts"
 import * as Topology from "./Topology.ts"
 
-/** What became of a claim: the reign to obey now, this node's own or the other's. */
+/** The outcome of a claim: the reign to accept, which may be a rival's. */
 export interface Decision {
   readonly reign: Reign.Reign
   readonly reason: string
 }
 
-/** The epoch is on disk: now the claim may be sent to others. */
+/** Sends the claim once its epoch is on disk. */
 export const persisted = (
   self: ElectionState,
   topology: Topology.Topology,
@@ -48,7 +45,7 @@ const ask = (
   claim.phase = "asking"
   claim.deadline = now + State.supportTimeout
   const living = State.others(self, topology).filter((run) => !Reign.isHeldBy(self.reign, run))
-  // where witnesses decide, the others need not be asked
+  // Only witnesses vote on a witnessed claim.
   const to = claim.basis === "witnessed" ? living.filter((run) => self.witnesses.includes(run.id)) : living
   for (const { id } of to) {
     claim.asked.add(id)
@@ -65,19 +62,18 @@ export const abandon = (self: ElectionState, now: number): void => {
   self.notBefore = Math.max(self.notBefore, now + State.retryDelay + Math.floor(State.draw(self) * State.retryDelay))
 }
 
-/** Two reigns meet: the one that more nodes hear goes on, so that a node that was cut off deposes nobody when it returns;
- * the older holder when they are equally many. */
+/** Breaks a tie between two masters with equal support in favor of the older one. */
 const isOlder = (self: ElectionState, topology: Topology.Topology): boolean => {
   const own = topology.nodes.get(self.self.id)
   const other = self.pending === undefined ? undefined : topology.nodes.get(self.pending.id)
   return own !== undefined && other !== undefined && Role.compareAge(own, other) < 0
 }
 
-/** Above every epoch received, written or supported. */
+/** Returns an epoch above every one received, persisted or supported. */
 export const nextEpoch = (self: ElectionState): number =>
   1 + Math.max(self.floor, self.pending?.epoch ?? 0, self.supported?.epoch ?? 0)
 
-/** Makes a claim when its time has come; true when it did. */
+/** Starts a claim if one is due, and returns whether it did. */
 export const consider = (
   self: ElectionState,
   topology: Topology.Topology,
@@ -141,13 +137,13 @@ const claimBasis = (self: ElectionState, topology: Topology.Topology, now: numbe
   }
   if (!Topology.isActive(topology, reign)) {
     if (State.hearsMaster(self, topology, now) || now < State.mournedAt(self)) return undefined
-    // a reign that is news beats a view in which its holder is dead: that view may be the older one
+    // Give a new reign a grace period, because the report that its holder is dead may be stale.
     return self.holderSeen || now - self.reignSince >= State.unknownGrace ? "departed" : undefined
   }
   return hasMajorityVerdict(self) ? "witnessed" : undefined
 }
 
-/** Known to be dead, left, or another run by now; not merely unknown. */
+/** Whether the holder is known to have died, left or restarted. */
 const hasDeparted = (topology: Topology.Topology, holder: Reign.Reign): boolean => {
   const node = topology.nodes.get(holder.id)
   if (node === undefined) return false
@@ -157,9 +153,9 @@ const hasDeparted = (topology: Topology.Topology, holder: Reign.Reign): boolean 
 
 const hasMajorityVerdict = (self: ElectionState): boolean => {
   const { announced, watch, witnesses } = self
-  // a view that others have dropped out of is no measure: only the master's own list is
+  // Trust only the master's witness list, since the local view may be missing members.
   if (!announced || watch === undefined || !watch.lost || witnesses.length === 0) return false
-  // a single witness cannot tell its own silence from the master's
+  // A lone witness cannot tell whether it or the master is cut off.
   if (witnesses.length === 1 && !watch.refused) return false
   let count = 0
   for (const id of witnesses) if (id === self.self.id || self.verdicts.has(id)) count++
@@ -173,7 +169,7 @@ export const heirs = ({ reign }: ElectionState, topology: Topology.Topology): Re
 const successionRank = (self: ElectionState, topology: Topology.Topology): number =>
   heirs(self, topology).findIndex((node) => State.sameRun(node, self.self))
 
-/** Judges the answers so far, and gives up a claim that cannot be decided in time. */
+/** Tallies the responses, and abandons a claim that failed or timed out. */
 export const progress = (
   self: ElectionState,
   topology: Topology.Topology,
@@ -187,7 +183,7 @@ export const progress = (
   const answered = claim.phase === "unwritten" || (claim.phase === "asking" && claim.answers.size >= claim.asked.size)
   if (!answered && now < claim.deadline) return undefined
   if (claim.phase !== "asking" && claim.basis === "meeting" && self.pending !== undefined) {
-    // two would reign for as long as the disk is full
+    // Yield, or there would be two masters for as long as the disk is full.
     if (Topology.isActive(topology, self.pending)) {
       return { reign: self.pending, reason: "this node cannot save a higher claim" }
     }
@@ -214,7 +210,7 @@ export const progress = (
   return undefined
 }
 
-/** How many witnesses of the lost master support the claim, if that is a majority of those it named itself. */
+/** Counts the witnesses that support the claim. Returns 0 unless they form a majority. */
 const witnessesFor = (self: ElectionState, claim: Claim): number => {
   const { announced, witnesses } = self
   if (

@@ -1,19 +1,17 @@
-/** What goes into the control plane's state machine and what comes out of it, as data.
+/** The inputs and outputs of `ClusterState`. PURE.
  *
- * PURE. Every input carries the time (`now`, monotonic milliseconds). `Run` names one run of one member: whoever speaks
- * is known with its boot id, so that a restarted member is never taken for its former self. An `ask` is the caller's
- * ticket: its answer comes out as `Reply` with the same number.
- * Boundary: types only; `ClusterState` steps, `ClusterManager` feeds and carries out. */
+ * `now` is monotonic time in milliseconds. `ask` is a ticket that matches a request to its `Reply`. Senders include
+ * their boot ID, which distinguishes a restarted member from its previous process. */
 import type { Member, MemberId, Run } from "../../swim/Member.ts"
 import type { Message, Need } from "./HandoverMessage.ts"
 import type { Reign } from "./Reign.ts"
 import type { Collected, Entry } from "./RoutingTable.ts"
 
-/** A witness's answer to a claim. `hearing`: it still receives beats of its master. `refused`: the claim's epoch is too low
- * here. */
+/** A response to a claim. `hearing`: the current master is still sending heartbeats. `refused`: the claim's epoch is
+ * too low. */
 export type Support = "supported" | "hearing" | "refused" | "unreachable"
 
-/** Where to continue a look-up: `to` names the nodes to ask, each one only when those before it fail. */
+/** A lookup result or referral. `to` lists the nodes to try in order. */
 export type Where =
   | { readonly _tag: "Known"; readonly nodes: ReadonlyArray<Run> }
   | { readonly _tag: "AskReplica"; readonly to: ReadonlyArray<Run>; readonly live: number }
@@ -21,7 +19,7 @@ export type Where =
   | { readonly _tag: "Granted" }
   | { readonly _tag: "Wait"; readonly holder: Run }
 
-/** Why no handover took place, or why it was given up. */
+/** Why a handover was rejected or aborted. */
 export interface Refused {
   readonly reason: "not-a-member" | "not-alive" | "not-eligible" | "already-master" | "busy" | "aborted"
   readonly detail: string
@@ -34,39 +32,38 @@ export type Answer =
     readonly _tag: "Subscribed"
     readonly sequence: number
     readonly entries: ReadonlyArray<Entry>
-    /** what was dropped by then */
+    /** The garbage collection watermarks at the time of the snapshot. */
     readonly collected: ReadonlyArray<Collected>
   }
   | { readonly _tag: "Located"; readonly where: Where }
   | { readonly _tag: "Renewed"; readonly held: boolean }
   | { readonly _tag: "Acknowledged"; readonly reign: Reign | undefined }
-  /** a write may begin under this reign */
   | { readonly _tag: "Writable"; readonly reign: Reign }
   | {
     readonly _tag: "HandoverEnded"
-    /** the one that was granted */
+    /** The successor's reign, if the handover succeeded. */
     readonly reign: Reign | undefined
-    /** milliseconds for which writes waited */
+    /** How long writes were paused. */
     readonly closedMs: number
     readonly refused: Refused | undefined
   }
   | { readonly _tag: "NotMaster"; readonly reign: Reign | undefined }
   | { readonly _tag: "LowerReign"; readonly reign: Reign }
 
-/** One sequenced change of the master's table, or (with nothing in it) its digest. */
+/** A numbered routing table update. An empty one carries only the digest. */
 export interface Delta {
   readonly reign: Reign
   readonly sequence: number
   readonly entries: ReadonlyArray<Entry>
   readonly erased: ReadonlyArray<Run>
-  /** what was withdrawn long ago */
+  /** Watermarks up to which withdrawn entries can be dropped. */
   readonly collected: ReadonlyArray<Collected>
-  /** of the master's table after this change */
+  /** The size and hash describe the master's table after this update. */
   readonly size: number
   readonly hash: number
 }
 
-/** Support for a claim that is still to be made. */
+/** Advance support for an expected claim. */
 export interface Vote {
   readonly run: Run
   readonly epoch: number
@@ -78,9 +75,9 @@ export type Input =
   | { readonly _tag: "MemberChanged"; readonly now: number; readonly member: Member }
   | { readonly _tag: "MemberForgotten"; readonly now: number; readonly run: Run }
   | { readonly _tag: "Contacted"; readonly now: number }
-  /** `written`: the catalog has changes of this epoch, and a master must reign above it to make any */
+  /** `written` means that the catalog contains this epoch, so a master with a lower one must renew its reign. */
   | { readonly _tag: "EpochSeen"; readonly now: number; readonly epoch: number; readonly written: boolean }
-  /** `from` is set when a peer said so itself, not when gossip or a disk did */
+  /** `from` is set only if the reign came directly from a peer. */
   | { readonly _tag: "ReignHeard"; readonly now: number; readonly reign: Reign; readonly from: Run | undefined }
   | {
     readonly _tag: "Contested"
@@ -93,7 +90,7 @@ export type Input =
   | {
     readonly _tag: "BeatReceived"
     readonly now: number
-    /** when it arrived, if that was before `now` */
+    /** The arrival time, if earlier than `now`. */
     readonly at?: number
     readonly from: Run
     readonly reign: Reign
@@ -106,7 +103,7 @@ export type Input =
     readonly from: Run
     readonly reign: Reign
     readonly lost: boolean
-    /** the epoch for which it supports this node, should that claim it */
+    /** The epoch for which the sender supports this node in advance. */
     readonly vote: number | undefined
   }
   | {
@@ -133,17 +130,17 @@ export type Input =
     readonly from: Run
     readonly reign: Reign | undefined
     readonly entries: ReadonlyArray<Entry>
-    /** meant for whoever reigns right after `reign` */
+    /** Set if the entries are meant for the successor of `reign`. */
     readonly next?: boolean | undefined
   }
   | {
     readonly _tag: "RegisterAnswered"
     readonly now: number
-    /** those of `SendRegister`: an answer that is late is none to what was sent since */
+    /** The array from `SendRegister`, used to recognize stale responses. */
     readonly entries: ReadonlyArray<Entry>
-    /** the live entries the master has of this node; undefined when the call failed */
+    /** The master's count of this node's live entries, or undefined if the call failed. */
     readonly live: number | undefined
-    /** its process does not answer any more */
+    /** Set if the master's process appears to have exited. */
     readonly gone?: boolean | undefined
   }
   | {
@@ -161,7 +158,7 @@ export type Input =
     readonly sequence: number
     readonly entries: ReadonlyArray<Entry>
     readonly collected?: ReadonlyArray<Collected>
-    /** a snapshot comes in chunks; only the last completes it */
+    /** Marks the snapshot's final chunk. */
     readonly last: boolean
   }
   | { readonly _tag: "DeltaReceived"; readonly now: number; readonly from: Run; readonly delta: Delta }
@@ -173,7 +170,7 @@ export type Input =
     readonly ask: number
     readonly from: Run
     readonly version: string
-    /** how many live entries the asker has told of */
+    /** The number of live entries that the caller has registered. */
     readonly live: number
   }
   | {
@@ -191,48 +188,48 @@ export type Input =
     readonly version: string
   }
   | { readonly _tag: "LeaseEnded"; readonly now: number; readonly from: Run; readonly version: string }
-  /** may a write begin here? answered when a handover under way is decided */
+  /** Requests permission to write. The reply is deferred while a handover has paused writes. */
   | { readonly _tag: "WriteAsked"; readonly now: number; readonly ask: number }
   | { readonly _tag: "HandoverAsked"; readonly now: number; readonly ask: number; readonly to: MemberId }
   | { readonly _tag: "HandoverReceived"; readonly now: number; readonly from: Run; readonly message: Message }
-  /** nobody, or another, listens where this run of a member did: its process is gone */
+  /** The other party's process is no longer listening at its address. */
   | { readonly _tag: "HandoverLost"; readonly now: number; readonly run: Run }
-  /** the last writes of the other parts have finished */
+  /** All handover parts have drained their writes. */
   | { readonly _tag: "PartsClosed"; readonly now: number; readonly attempt: number; readonly marks: Need["marks"] }
   | {
     readonly _tag: "PartsLoaded"
     readonly now: number
     readonly attempt: number
     readonly sealed: boolean
-    /** undefined when all have what they need */
+    /** Undefined if all parts loaded. */
     readonly failure: string | undefined
   }
-  /** this node is about to leave */
+  /** This node is shutting down. */
   | { readonly _tag: "Retiring"; readonly now: number }
 
 type Unstamp<I> = I extends { readonly now: number } ? Omit<I, "now"> : never
-/** An input without its time, which the actor adds when it takes it. */
+/** An input before the actor adds its timestamp. */
 export type Unstamped = Unstamp<Input>
 
 export type Output =
-  /** One wake-up for the whole state; it replaces the one before. */
+  /** Replaces the state machine's single timer. */
   | { readonly _tag: "SetTimer"; readonly at: number }
   | { readonly _tag: "ViewChanged" }
   | { readonly _tag: "Log"; readonly message: string; readonly fields: Readonly<Record<string, string | number>> }
-  /** Write what must survive a restart; a `claim` waits for it and goes on with `Persisted`. */
+  /** Saves the epoch and reign. If `claim` is set, the actor responds with `Persisted`. */
   | {
     readonly _tag: "Persist"
     readonly floor: number
     readonly reign: Reign | undefined
     readonly claim: number | undefined
-    /** go on in a moment in which nobody writes, if there is one soon */
+    /** Waits briefly for a gap between writes before responding. */
     readonly calm?: true
   }
-  /** Hand the reign to gossip. */
+  /** Publishes the reign through gossip. */
   | { readonly _tag: "SetItem"; readonly reign: Reign }
   | { readonly _tag: "Announce"; readonly to: ReadonlyArray<Run>; readonly reign: Reign }
   | { readonly _tag: "Contest"; readonly to: Run; readonly reign: Reign }
-  /** Hold a heartbeat with this master, or with nobody. */
+  /** Subscribes to the target's heartbeats, or unsubscribes if it is undefined. */
   | { readonly _tag: "Watch"; readonly target: Run | undefined; readonly reign: Reign | undefined }
   | { readonly _tag: "Beat"; readonly reign: Reign; readonly witnesses: ReadonlyArray<MemberId> }
   | {
@@ -242,7 +239,7 @@ export type Output =
     readonly lost: boolean
     readonly vote: Vote | undefined
   }
-  /** Make sure that the way to these nodes is open and has been used, for the moment in which it has to be fast. */
+  /** Warms up connections to these nodes for a fast failover. */
   | { readonly _tag: "Greet"; readonly to: ReadonlyArray<Run>; readonly reign: Reign }
   | { readonly _tag: "AskSupport"; readonly to: ReadonlyArray<Run>; readonly claim: Reign }
   | {
@@ -250,17 +247,17 @@ export type Output =
     readonly to: Run
     readonly reign: Reign
     readonly entries: ReadonlyArray<Entry>
-    /** `to` is no master yet */
+    /** Set if `to` is the expected successor rather than the master. */
     readonly next?: true | undefined
   }
   | { readonly _tag: "SendReregister"; readonly to: Run; readonly reign: Reign }
   | { readonly _tag: "Publish"; readonly delta: Delta }
-  /** Subscribe to this master's table (anew, when it is the same), or to none. */
+  /** Starts a new subscription to the target's routing table, or unsubscribes if it is undefined. */
   | { readonly _tag: "Follow"; readonly target: Run | undefined; readonly reign: Reign | undefined }
   | { readonly _tag: "SendHandover"; readonly to: Run; readonly message: Message }
-  /** Let the other parts finish their writes and tell their marks. */
+  /** Drains the handover parts and collects their marks. */
   | { readonly _tag: "CloseParts"; readonly attempt: number }
-  /** Have the other parts get what this master has; the marks are known when it is closed. */
+  /** Loads the handover parts from the master. Marks are available once it has paused writes. */
   | {
     readonly _tag: "LoadParts"
     readonly from: Run
@@ -269,5 +266,5 @@ export type Output =
     readonly marks: Need["marks"]
   }
   | { readonly _tag: "Reply"; readonly ask: number; readonly answer: Answer }
-  /** Input that was refused or ignored, to be counted. */
+  /** Counts a rejected or ignored input. */
   | { readonly _tag: "Rejected"; readonly reason: string }

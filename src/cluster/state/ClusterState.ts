@@ -1,9 +1,7 @@
-/** The whole control plane of one node as a state machine: `step(state, input, out)`.
+/** A node's control plane as a deterministic state machine, combining topology, election, routing, handover and
+ * leases.
  *
- * PURE: mutable inside, deterministic outside; time comes with the input, randomness from the seed. It joins the parts:
- * `Topology` (members and roles), `Election` (the reign), `Replica` (the routing table and its copies), `Registrations`
- * (this node's own entries), `Succession` (the handover) and `Leases`; and answers look-ups.
- * Boundary: outputs are data; `ClusterManager` and `Replication` carry them out. Invariants: R1, R2, R5. */
+ * `step` mutates the state and emits outputs for `ClusterActor` to execute. Invariants: R1, R2, R5. */
 import type { MemberId, Run } from "../../swim/Member.ts"
 import * as Claim from "./Claim.ts"
 import type { Answer, Input, Output, Where } from "./ClusterMessage.ts"
@@ -26,17 +24,17 @@ export interface Options {
   readonly self: Run
   readonly now: number
   readonly seed: number
-  /** started with `--join` */
+  /** Whether the node was started with `--join`. */
   readonly joining: boolean
-  /** from disk: no claim is at or below this epoch */
+  /** The persisted epoch that every claim must exceed. */
   readonly floor: number
-  /** from disk: the reign this node obeyed last */
+  /** The last accepted reign, read from disk. */
   readonly reign: Reign.Reign | undefined
-  /** what the former state of this same run had registered */
+  /** Registrations carried over from before a defect. */
   readonly registrations?: Registrations.Registrations | undefined
-  /** the handover that state was in: a grant that is out stays out */
+  /** Handover state carried over from before a defect, since a grant cannot be revoked. */
   readonly succession?: HandoverDriver.HandoverDriver | undefined
-  /** a former state of this same run had a defect */
+  /** Set when rebuilding the state after a defect. */
   readonly rebuilt?: boolean | undefined
 }
 
@@ -50,13 +48,13 @@ export interface ClusterState {
   readonly succession: HandoverDriver.HandoverDriver
   readonly heir: PendingRegistrations.PendingRegistrations
   role: Role
-  /** the reign under which the own entries were last told in full */
+  /** The reign under which all local routes were last registered. */
   registeredUnder: Reign.Reign | undefined
-  /** the own reign in which another node has registered something */
+  /** The latest reign in which this master accepted a peer's registration. */
   servedUnder: Reign.Reign | undefined
   changed: boolean
   started: boolean
-  /** when each node was last asked to register again */
+  /** When each node was last asked to register again. */
   readonly reminded: Map<MemberId, number>
   timer: number
 }
@@ -81,23 +79,23 @@ export const make = (options: Options): ClusterState => ({
   timer: Number.POSITIVE_INFINITY
 })
 
-/** Entries in one message; more are refused. */
+/** The maximum number of entries accepted per message. */
 const maxEntries = 10_000
 
 export const step = (self: ClusterState, input: Input, out: Array<Output>): void => {
   const { now } = input
   if (!self.started) {
     self.started = true
-    // a reign from disk must be beaten by whoever reigns now, so everybody has to hear of it
+    // Gossip the persisted reign, so that the current master learns it must exceed it.
     if (self.election.reign !== undefined) out.push({ _tag: "SetItem", reign: self.election.reign })
   }
   if (now - self.election.expected > ElectionState.lateness && !HandoverDriver.isOpen(self.succession)) {
     HandoverDriver.cancel(self, "the process was paused", now, out)
   }
   apply(self, input, out)
-  if (isLookup(input)) return // changes nothing that has consequences
+  if (isLookup(input)) return // Lookups do not affect roles or timers.
   if (Topology.refresh(self.topology, self.election.reign, now)) self.changed = true
-  // a new reign is settled once more under its own roles
+  // A new reign changes the roles, so evaluate the election again.
   for (let turn = 0; turn < 3; turn++) {
     const reign = self.election.reign
     Election.settle(self.election, self.topology, now, out)
@@ -247,7 +245,7 @@ const applyElection = (
   }
 }
 
-/** R1: a control message under a lower reign is refused with the one known here; a higher one is heard first. */
+/** Processes a message's reign and returns whether it is now the current one. Invariants: R1. */
 const admit = (
   self: ClusterState,
   reign: Reign.Reign | undefined,
@@ -307,7 +305,7 @@ const applyRegistration = (
   }
 }
 
-/** From here on others write again: how long that took is what a failover costs them. */
+/** Logs a reign's first registration, which marks the end of a failover for other nodes. */
 const logFirst = (self: ClusterState, from: Run, now: number, out: Array<Output>): void => {
   const { reign, reignSince } = self.election
   if (reign === undefined || Reign.equals(self.servedUnder, reign)) return
@@ -316,7 +314,7 @@ const logFirst = (self: ClusterState, from: Run, now: number, out: Array<Output>
   out.push({ _tag: "Log", message: "accepted the first registration of its reign", fields })
 }
 
-/** H1: no write begins while this master is closed; it waits until it is clear who reigns. */
+/** Holds new writes while a handover is being committed. Invariants: H1. */
 const applyWrite = (self: ClusterState, input: Of<"WriteAsked">, out: Array<Output>): void => {
   const { reign } = self.election
   if (reign === undefined || !ElectionState.isMaster(self.election)) return refuse(self, input.ask, out)
@@ -365,8 +363,8 @@ const maxTargets = 3
 
 const toRun = ({ bootId, id }: Run): Run => ({ id, bootId })
 
-/** What a look-up finds in the state as it is: most end here, and need no turn of the manager. Undefined when a node has to
- * be granted a start, or reminded to register. `from` asks from elsewhere. */
+/** Resolves a lookup without changing state. Returns undefined if it needs a lease or a re-registration. `from` is
+ * the remote caller. */
 export const glance = (
   self: ClusterState,
   version: string,
@@ -378,7 +376,7 @@ export const glance = (
   return nodes.length === 0 ? undefined : { _tag: "Known", nodes }
 }
 
-/** Everybody but master and replicas has a replica to ask. */
+/** Worker nodes have no routing table, so they query a replica. */
 const askReplica = (self: ClusterState): Where => {
   const replicas = Rendezvous.order(self.self.id, Topology.keepers(self.topology), maxTargets)
   if (replicas.length === 0) return { _tag: "Granted" }
@@ -389,7 +387,7 @@ const where = (self: ClusterState, version: string, asker: Run, now: number): Wh
   const known = glance(self, version)
   if (known !== undefined) return known
   const homes = Rendezvous.order(version, Topology.keepers(self.topology), maxTargets)
-  // when those before this node fail, it is the home itself
+  // This node acts as the home if all higher-ranked ones fail.
   const others = homes.slice(0, homes.findIndex((home) => home.id === self.self.id) >>> 0)
   return others.length === 0 ? lease(self, version, asker, now) : { _tag: "AskHome", to: others.map(toRun) }
 }
@@ -411,7 +409,7 @@ const applyLookup = (
       return reply(out, input.ask, { _tag: "Located", where: where(self, version, self.self, now) })
     case "Query": {
       remind(self, input, out)
-      // asked as a keeper by somebody whose view differs: the lease is the best answer, never another detour
+      // If the caller mistook this worker for a replica, handle the lease here to avoid another hop.
       const found = self.role === "worker"
         ? lease(self, version, input.from, now)
         : where(self, version, input.from, now)
@@ -429,7 +427,7 @@ const applyLookup = (
   }
 }
 
-/** This table knows nothing of what the node has told the master. */
+/** Whether all of a node's registered routes are missing from this table. */
 const isForgotten = (self: ClusterState, { live, run }: { readonly run: Run; readonly live: number }): boolean =>
   live > 0 && RoutingTable.liveOf(self.replica.table, run) === 0
 
@@ -445,8 +443,6 @@ const remind = (self: ClusterState, { from, live, now }: Of<"Query">, out: Array
 
 const remindInterval = 5000
 const maxReminded = 4096
-
-// ---- consequences
 
 const jitter = (self: ClusterState, within: number): number => Math.floor(ElectionState.draw(self.election) * within)
 
@@ -473,7 +469,7 @@ const settleRole = (self: ClusterState, now: number, out: Array<Output>): void =
     self.role = role
     self.changed = true
   }
-  // whoever is to succeed follows the table like a replica, whatever its rank
+  // A handover target replicates the table regardless of its rank.
   const follows = role === "worker" && HandoverDriver.isFollowing(self.succession)
   Replica.assume(self.replica, follows ? "replica" : role, reign, now, out)
   if (reign !== undefined && !Reign.equals(reign, self.registeredUnder)) {
@@ -482,14 +478,14 @@ const settleRole = (self: ClusterState, now: number, out: Array<Output>): void =
       reign.predecessor.bootId === self.registeredUnder.bootId
     self.registeredUnder = reign
     self.changed = true
-    // a master by grant has everything that was acknowledged
+    // After a handover, the new master already has every acknowledged entry.
     if (handed) return Registrations.redirect(self.registrations, now)
     const delay = role === "master" ? 0 : jitter(self, Registrations.renewWithin)
     Registrations.renew(self.registrations, now + delay, now)
   }
 }
 
-/** Who is told of this node's own entries: the master or, while that seems to be gone, its heir. */
+/** Returns the node to register with: the master, or its likely successor if the master seems to be down. */
 const registrarOf = (self: ClusterState, now: number): Run | undefined => {
   const { master } = self.topology.assignment
   if (master === undefined || !Registrations.isOrphaned(self.registrations, now)) return master
@@ -521,8 +517,6 @@ const settleRegistrations = (self: ClusterState, now: number, out: Array<Output>
   }
 }
 
-// ---- reading
-
 export const view = (self: ClusterState): ClusterView => ({
   self: self.self.id,
   bootId: self.self.bootId,
@@ -533,13 +527,13 @@ export const view = (self: ClusterState): ClusterView => ({
   members: Topology.memberViews(self.topology)
 })
 
-/** How many entries count in this node's table. */
+/** Counts the live routes on active nodes. */
 export const routes = (self: ClusterState): number =>
   self.role === "worker"
     ? self.registrations.live
     : RoutingTable.count(self.replica.table, (run) => Topology.isActive(self.topology, run))
 
-/** The versions that this node knows to be warm somewhere (a worker: only its own), one after the other. */
+/** Iterates over the known versions. A worker node knows only its own. */
 export const versions = (self: ClusterState): Iterator<string> =>
   self.role === "worker" ? self.registrations.own.keys() : self.replica.table.versions.keys()
 
@@ -549,7 +543,7 @@ export interface Route {
   readonly nodes: ReadonlyArray<Run>
 }
 
-/** Where the next ones of `rest` are warm, in no order; fewer than `limit` versions are looked at only at the end. */
+/** Returns the routes for the next `limit` versions from `rest`. */
 export const someRoutes = (
   self: ClusterState,
   rest: Iterator<string>,

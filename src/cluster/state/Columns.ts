@@ -1,8 +1,4 @@
-/** Entries of the routing table as they travel: column by column, and what those of one run share only once. A table and its
- * changes travel as bytes, which a master makes once for all its replicas.
- *
- * PURE. A master takes, keeps and passes on many entries at a time; one by one, each would cost it several times as much.
- * Boundary: layout only. Whose entries are taken, and which numbers are none, is decided by who receives them. */
+/** A columnar wire encoding for routing entries, which is several times cheaper than encoding them one by one. PURE. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { MemberIdSchema, type Run } from "../../swim/Member.ts"
@@ -10,11 +6,11 @@ import * as Binary from "../../wire/Binary.ts"
 import * as Digests from "./Digests.ts"
 import type { Entry } from "./RoutingTable.ts"
 
-// checks halve the speed of the binary codec; the receiver checks ranges
+// Schema checks halve the codec's speed, so the receiver validates ranges instead.
 /* oxlint-disable effecttsgo/schema-number */
 
-/** Entries of a run that is known: first those whose version is a digest, then the others. There are as many counters as
- * versions; `withdrawn` has the places of those that are not live. */
+/** One process's entries, with digest versions first. Each entry has a counter, and `withdrawn` lists the indexes
+ * that are not live. */
 export const Columns = Schema.Struct({
   digests: Schema.Uint8Array,
   versions: Schema.Array(Schema.String),
@@ -23,13 +19,12 @@ export const Columns = Schema.Struct({
 })
 export type Columns = typeof Columns.Type
 
-/** Entries of one run, with its name. */
 const Written = Schema.Struct({ id: MemberIdSchema, bootId: Schema.Number, ...Columns.fields })
 type Written = typeof Written.Type
 
 const { decode, encode } = Binary.of(Schema.Array(Written))
 
-/** Of entries that all belong to one run. */
+/** Converts entries that all belong to one process. */
 export const ofOne = (entries: ReadonlyArray<Entry>): Columns => {
   const digests = new Uint8Array(entries.length * Digests.size)
   const counters: Array<number> = []
@@ -49,7 +44,7 @@ export const ofOne = (entries: ReadonlyArray<Entry>): Columns => {
   return { digests: digests.subarray(0, length), versions, counters, withdrawn }
 }
 
-/** Of any entries, in the order in which their runs come first. */
+/** Groups entries by process, in order of first appearance. */
 const ofMany = (entries: ReadonlyArray<Entry>): Array<Written> => {
   const runs: Array<Run & { readonly entries: Array<Entry> }> = []
   let recent: typeof runs[number] | undefined
@@ -65,7 +60,7 @@ const ofMany = (entries: ReadonlyArray<Entry>): Array<Written> => {
   return runs.map(({ bootId, entries, id }) => ({ id, bootId, ...ofOne(entries) }))
 }
 
-/** The entries again; undefined unless each has its counter. */
+/** Rebuilds the entries, or returns undefined if the column lengths differ. */
 export const toEntries = (
   { counters, digests, versions, withdrawn }: Columns,
   { bootId, id: node }: Run
@@ -83,10 +78,9 @@ export const toEntries = (
   }))
 }
 
-/** Entries of any runs as bytes. */
 export const pack = (entries: ReadonlyArray<Entry>): Uint8Array => encode(ofMany(entries))
 
-/** The entries again, those of a run together; undefined for bytes that are none. */
+/** Decodes entries grouped by process, or returns undefined for invalid input. */
 export const unpack = (bytes: Uint8Array): ReadonlyArray<Entry> | undefined => {
   const all = decode(bytes)
   if (Result.isFailure(all)) return undefined

@@ -1,18 +1,15 @@
-/** Digests as they travel: 32 bytes instead of the 64 digits that name a version.
- *
- * PURE. A table of 100,000 functions is half as long with them, and its master leaves half as much garbage.
- * Boundary: which texts are digests is said here; others travel as they are. */
+/** Packs 64-digit version hashes into 32 bytes, which halves the encoded size of a routing table. PURE. */
 const digits = "0123456789abcdef"
-/** Bytes of one. */
+/** Bytes per digest. */
 export const size = 32
 
-/** The value of every digit by its character code; -1 for what is none. */
+/** Maps character codes to hex values, or to -1 for other characters. */
 const values = new Int8Array(128).fill(-1)
 for (let value = 0; value < digits.length; value++) values[digits.charCodeAt(value)] = value
 
 const codes = Uint8Array.from(digits, (digit) => digit.charCodeAt(0))
 
-/** Writes the bytes of a digest at a place; false for a text that is none, which leaves anything there. */
+/** Writes a digest at offset `at`. Returns false if the text is not a digest, and may then leave garbage in `bytes`. */
 export const write = (text: string, bytes: Uint8Array, at: number): boolean => {
   if (text.length !== 2 * size) return false
   let seen = 0
@@ -24,7 +21,7 @@ export const write = (text: string, bytes: Uint8Array, at: number): boolean => {
   return seen >= 0
 }
 
-/** The texts again; bytes after the last whole one are none. */
+/** Decodes digests to hex, ignoring trailing bytes. */
 export const read = (bytes: Uint8Array): Array<string> => {
   const texts: Array<string> = []
   const text = Array.from({ length: 2 * size }, () => 0)

@@ -1,12 +1,9 @@
-/** Which reign this node obeys, and the evidence of its master's life.
+/** Decides which reign this node follows, and detects master failure. PURE.
  *
- * PURE. The witnesses of a master (its oldest others) hold a heartbeat with it. A witness that loses it tells the State.others;
- * at a majority the first eligible in rank claims the next epoch: it writes the epoch down, asks for support, and
- * announces. Where witnesses are missing, gossip's verdict (dead or left) stands in. A node that still hears its master
- * obeys no claim without a grant or a majority of witnesses, and tells its master instead. A beat counts for more than
- * gossip's word that the master is dead, which a node that was cut off may have brought; it is denied within moments.
- * Boundary: gossip decides who is alive; this module is stepped by `ClusterState` and returns outputs. Invariants: R1
- * and R2 (`obey` is the only place where the reign changes, and it only rises). */
+ * The oldest other nodes act as witnesses and receive the master's heartbeats. When a majority loses contact, the
+ * highest-ranked eligible node claims the next epoch. Without enough witnesses, gossip decides. A node that can
+ * still reach its master accepts a rival only after a handover or a witness majority. Heartbeats override gossip,
+ * which may be stale after a partition. Invariants: R1, R2 (the reign only increases). */
 import type { MemberId, Run } from "../../swim/Member.ts"
 import * as Claim from "./Claim.ts"
 import type { Answer, Output, Support, Vote } from "./ClusterMessage.ts"
@@ -16,19 +13,17 @@ import * as Reign from "./Reign.ts"
 import * as Role from "./Role.ts"
 import * as Topology from "./Topology.ts"
 
-// ---- what is heard
-
 export const see = (self: ElectionState, epoch: number): void => {
   if (Number.isSafeInteger(epoch) && epoch < Reign.limit - 1) self.floor = Math.max(self.floor, epoch)
 }
 
-/** What was written under a higher epoch hides all that this master writes, until it has renewed its reign. */
+/** Renews this master's reign if the catalog has a higher epoch, which would otherwise override its writes. */
 export const outgrow = (self: ElectionState, epoch: number): void => {
   see(self, epoch)
   if (State.isMaster(self) && self.reign !== undefined && self.reign.epoch < epoch) self.renewing = true
 }
 
-/** A reign received by gossip (`from` undefined) or from a peer directly. */
+/** Handles a reign received from a peer, or from gossip if `from` is undefined. */
 export const hear = (
   self: ElectionState,
   topology: Topology.Topology,
@@ -63,7 +58,7 @@ const suspend = (self: ElectionState, reign: Reign.Reign, now: number): void => 
   self.contestAt = now
 }
 
-/** R1, R2: the only place where the reign changes. */
+/** The only function that changes the reign. Invariants: R1, R2. */
 const obey = (
   self: ElectionState,
   topology: Topology.Topology,
@@ -95,7 +90,7 @@ const obey = (
     self.watch = undefined
     out.push({ _tag: "Watch", target: undefined, reign })
   }
-  // the epoch after it as well: whoever claims that one has it on disk already
+  // Reserve the next epoch too, so that claiming it needs no disk write.
   const next = Math.min(self.floor + 1, Reign.limit - 1)
   out.push(
     { _tag: "Persist", floor: next, reign, claim: next },
@@ -116,7 +111,7 @@ const obey = (
   if (State.isMaster(self) || wasMaster) out.push({ _tag: "Announce", to: State.others(self, topology), reign })
 }
 
-/** A reign by grant: this node's own when it was granted, or that which it granted. */
+/** Accepts the reign created by a handover, on either side. */
 export const grant = (
   self: ElectionState,
   topology: Topology.Topology,
@@ -133,8 +128,6 @@ export const contacted = (self: ElectionState, now: number): void => {
   self.notBefore = Math.min(self.notBefore, now)
   self.settleUntil = now + State.settleAfterContact
 }
-
-// ---- evidence
 
 export const beat = (
   self: ElectionState,
@@ -167,7 +160,7 @@ export const beat = (
   }
 }
 
-/** The heartbeat's connection ended; `refused` when no process, or another one, listens at its address now. */
+/** Handles a closed heartbeat connection. `refused` means that the master no longer listens at its address. */
 export const watchEnded = (self: ElectionState, target: Run, refused: boolean): void => {
   if (self.watch !== undefined && State.sameRun(self.watch.target, target) && refused) self.watch.refused = true
 }
@@ -204,8 +197,8 @@ const tell = (self: ElectionState, topology: Topology.Topology, lost: boolean, o
   out.push({ _tag: "SendVerdict", to, reign, lost, vote: lost ? vote(self, topology, to) : undefined })
 }
 
-/** Whoever loses the master supports its heir unasked, which spares that one a round of questions. The heir may be gone as
- * well: nothing here keeps this node from a claim of its own, above the epoch it has given away. */
+/** Votes for the likely successor in advance, saving a round trip. If it is also down, this node can still claim a
+ * higher epoch. */
 const vote = (self: ElectionState, topology: Topology.Topology, witnesses: ReadonlyArray<Run>): Vote | undefined => {
   const heir = Claim.heirs(self, topology)[0]
   if (heir === undefined || self.following || self.claim !== undefined) return undefined
@@ -221,9 +214,7 @@ const vote = (self: ElectionState, topology: Topology.Topology, witnesses: Reado
   return { run, epoch }
 }
 
-// ---- support
-
-/** Supports one claim per epoch, and none while beats of the own master arrive, unless it is the master that claims. */
+/** Supports at most one claim per epoch. While the master is reachable, only its own claims are supported. */
 export const support = (
   self: ElectionState,
   topology: Topology.Topology,
@@ -245,14 +236,14 @@ export const support = (
   if (!renewal && expectsVotes(self, topology, now)) return answer("refused")
   self.supported = { epoch: claim.epoch, run: { id: claim.id, bootId: claim.bootId } }
   see(self, claim.epoch)
-  // whoever was supported gets the time to finish
+  // Give the claimant time to finish.
   self.claim = undefined
   self.claimAt = undefined
   self.notBefore = Math.max(self.notBefore, now + State.supportTimeout)
   return answer("supported")
 }
 
-/** The first in rank has just lost its master: the other witnesses support it unasked, and their word is on its way. */
+/** Whether this node is next in line and has just lost the master, so that votes for it are probably in transit. */
 const expectsVotes = (self: ElectionState, topology: Topology.Topology, now: number): boolean => {
   const { following, retiring, watch } = self
   if (watch?.lost !== true || now - watch.lostAt >= State.supportTimeout || following || retiring) return false
@@ -260,8 +251,7 @@ const expectsVotes = (self: ElectionState, topology: Topology.Topology, now: num
   return heir !== undefined && State.sameRun(heir, self.self)
 }
 
-/** Of those that claim the same epoch at once the older goes on, and the younger gives up before its claim is decided. Two
- * masters that meet have another measure. */
+/** When two witnesses claim the same epoch, the younger one yields. */
 const yields = (own: State.Claim, other: Reign.Reign): boolean =>
   own.basis === "witnessed" && Role.compareAge(own.reign, other) > 0
 
@@ -283,9 +273,7 @@ export const supportAnswered = (
   claim.answers.set(message.from.id, message.support)
 }
 
-// ---- the turn after every input
-
-/** Draws the consequences of the last input and of the time that passed. */
+/** Advances the election after each input. */
 export const settle = (self: ElectionState, topology: Topology.Topology, now: number, out: Array<Output>): void => {
   checkLateness(self, now, out)
   followWitnesses(self, topology, now, out)
@@ -296,7 +284,7 @@ export const settle = (self: ElectionState, topology: Topology.Topology, now: nu
     if (decision !== undefined) decide(self, topology, decision, now, out)
   }
   conclude()
-  // a new claim may have its majority already
+  // Advance votes may already give a new claim its majority.
   if (Claim.consider(self, topology, now, out)) conclude()
   emitBeat(self, topology, now, out)
   greet(self, topology, now, out)
@@ -311,7 +299,7 @@ const decide = (
   out: Array<Output>
 ): void => Reign.isLower(self.reign, reign) ? obey(self, topology, reign, reason, now, out) : Claim.abandon(self, now)
 
-/** A process that stood still has not listened: what it took for silence is no evidence. */
+/** Discards failure evidence after a local pause, during which heartbeats could not be received. */
 const checkLateness = (self: ElectionState, now: number, out: Array<Output>): void => {
   if (now - self.expected <= State.lateness) return
   out.push({ _tag: "Rejected", reason: "own evidence after a late wake-up" })
@@ -335,7 +323,7 @@ const followWitnesses = (self: ElectionState, topology: Topology.Topology, now: 
     self.goneAt = undefined
   } else if (Topology.isSaidDead(topology, reign)) self.goneAt ??= now
   if (self.watch !== undefined && State.isLost(self.watch, topology, now)) self.goneAt = Number.NEGATIVE_INFINITY
-  // who watched a master that is gone stays the measure for its succession
+  // Keep a departed master's witnesses, since they decide its successor.
   const computed = present ? computeWitnesses(self, topology, reign.id) : self.witnesses
   if (!self.announced || State.isMaster(self)) self.witnesses = computed
   const watches = heard && !State.isMaster(self) &&
@@ -369,7 +357,7 @@ const judgeWatch = (self: ElectionState, topology: Topology.Topology, now: numbe
   watch.lost = true
   watch.lostAt = now
   tell(self, topology, true, out)
-  if (self.retiring) return // the master sends none to a node that has left
+  if (self.retiring) return // A departing node expects heartbeats to stop.
   out.push({
     _tag: "Log",
     message: "lost the master's heartbeat",
@@ -389,7 +377,7 @@ const settlePending = (self: ElectionState, topology: Topology.Topology, now: nu
     self.pending = undefined
     return
   }
-  if (State.isMaster(self)) return // they meet, see `Claim`
+  if (State.isMaster(self)) return // `Claim` resolves competing masters.
   if (!State.hearsMaster(self, topology, now)) return obey(self, topology, pending, "the master is silent", now, out)
   if (self.reign !== undefined && now >= self.contestAt) {
     self.contestAt = now + State.contestInterval
@@ -405,8 +393,7 @@ const emitBeat = (self: ElectionState, topology: Topology.Topology, now: number,
   out.push({ _tag: "Beat", reign: self.reign, witnesses: self.witnesses })
 }
 
-/** The next master is one of the witnesses: they keep a way open to everybody, and everybody to them, so that neither the news of
- * a reign nor the first writes have to wait for connections. Whoever joins is greeted a moment later. */
+/** Keeps connections open between witnesses and other nodes, so that a failover does not wait for handshakes. */
 const greet = (self: ElectionState, topology: Topology.Topology, now: number, out: Array<Output>): void => {
   const { greeted, reign } = self
   if (!greets(self, topology, reign)) return
@@ -435,7 +422,7 @@ const greets = (
   reign: Reign.Reign | undefined
 ): reign is Reign.Reign => reign !== undefined && !State.isMaster(self) && Topology.isActive(topology, reign)
 
-/** When time alone may change something next. A witness wakes when a beat is late, to notice when it woke late itself. */
+/** Returns the next timer deadline. A witness wakes before the heartbeat timeout in order to detect its own pauses. */
 export const nextWake = (self: ElectionState, topology: Topology.Topology, now: number): number => {
   let at = Number.POSITIVE_INFINITY
   const add = (candidate: number | undefined) => {

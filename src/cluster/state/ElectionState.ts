@@ -1,42 +1,40 @@
-/** What a node knows of its reign, its master and its own claim: the state that `Election` and `Claim` work on.
- *
- * PURE. Boundary: fields, their beginning, and what can be read from them; nothing here changes a reign. */
+/** The state and timing constants shared by `Election` and `Claim`. All durations are in milliseconds. PURE. */
 import type { BootId, MemberId, Run } from "../../swim/Member.ts"
 import type { Support } from "./ClusterMessage.ts"
 import * as Reign from "./Reign.ts"
 import * as Topology from "./Topology.ts"
 
-/** Between two heartbeats, by the number of active members: a few of them leave a master more time. */
+/** The heartbeat interval. Small clusters use a longer one. */
 export const beatInterval = (active: number): number => active < 10 ? 200 : 100
-/** Between two looks of a witness that misses a heartbeat. */
+/** How often a witness checks again while a heartbeat is overdue. */
 const lookAgain = 100
-/** One rank's head start before the next may claim. */
+/** The delay between claims by successive ranks. */
 export const rankDelay = 50
-/** A node that woke later than this knows nothing about the time in between. */
+/** A timer that fires this late indicates that the process was paused. */
 export const lateness = 200
 export const supportTimeout = 300
 export const retryDelay = 150
-/** How often the ways to and from the witnesses are used: idle connections are closed after 60 s. */
+/** The keepalive interval for witness connections, which close after 60 s of inactivity. */
 export const greetInterval = 30_000
-/** Members that a witness keeps a way open to, the oldest first. */
+/** The maximum number of connections that a witness keeps warm. */
 export const maxGreeted = 64
-/** What can wait leaves the first moments of a reign to the writes that have waited for it. */
+/** Delays background work at the start of a reign, so that pending writes go first. */
 export const settleTime = 1000
 export const contestInterval = 1000
-/** How long a reign of a member never seen is given the benefit of the doubt. */
+/** How long to trust a reign whose holder has not been seen alive. */
 export const unknownGrace = 2000
 export const meetingGrace = 1000
-/** How long a node that was reported dead has to refute that, before a node that did not watch it itself accepts it. */
+/** How long a master has to refute a death report before non-witnesses believe it. */
 export const denialGrace = 1000
-/** A node that has joined waits this long for the reign to arrive before it looks for the first claim. */
+/** How long a newly joined node waits to learn the reign before claiming one. */
 export const settleAfterContact = 200
 const joinTimeout = 3000
 const joinJitter = 1000
 
-/** Silence after which a master counts as lost, by the number of active members. */
+/** The heartbeat timeout for a given cluster size. */
 export const lostAfter = (active: number): number => active < 10 ? 900 : active < 32 ? 500 : 300
 
-/** When a witness looks what it has heard: early enough to tell the master's silence from a pause of its own. */
+/** Schedules a witness's next check early enough to distinguish a silent master from a local pause. */
 export const watchAgain = ({ lastBeat }: Watch, active: number, now: number): number => {
   const early = lastBeat + lostAfter(active) - lateness
   return early > now ? early : now + lookAgain
@@ -48,7 +46,6 @@ export interface Watch {
   heard: boolean
   refused: boolean
   lost: boolean
-  /** when it was lost last */
   lostAt: number
 }
 
@@ -59,57 +56,56 @@ export interface Claim {
   readonly basis: Basis
   readonly asked: Set<MemberId>
   readonly answers: Map<MemberId, Support>
-  /** `unwritten`: the disk refused its epoch */
+  /** `unwritten` means that the epoch could not be saved. */
   phase: "persisting" | "unwritten" | "asking"
   deadline: number
 }
 
 export interface ElectionState {
   readonly self: Run
-  /** The reign obeyed: what is known in R2. */
+  /** The accepted reign. Invariants: R2. */
   reign: Reign.Reign | undefined
   reignSince: number
-  /** since when this node reigns without a break, if it does */
+  /** When this node last became master. */
   masterSince: number
-  /** the holder was seen alive since: its death is news, not an old view */
+  /** Whether the master was seen alive during this reign. If not, a death report may be stale. */
   holderSeen: boolean
-  /** since when gossip holds it for dead; `-Infinity` when this node itself lost it before */
+  /** When gossip reported the master dead, or `-Infinity` if this node lost contact first. */
   goneAt: number | undefined
-  /** The highest epoch heard, claimed or found. */
+  /** The highest epoch seen or claimed. */
   floor: number
-  /** The highest epoch that the disk has: a claim up to it need not be written first. */
+  /** The highest persisted epoch. Claims up to it need no disk write. */
   reserved: number
-  /** A higher reign that is not obeyed, because the master is still heard. */
+  /** A higher reign that is on hold because the current master is still reachable. */
   pending: Reign.Reign | undefined
   pendingSince: number
   contestAt: number
   witnesses: ReadonlyArray<MemberId>
-  /** the witnesses by this node's own view, as of a revision of it */
+  /** The locally computed witness list, cached by topology revision. */
   computed: { readonly revision: number; readonly ids: ReadonlyArray<MemberId> }
-  /** the master itself named its witnesses */
+  /** Whether `witnesses` came from the master. */
   announced: boolean
   watch: Watch | undefined
-  /** witnesses that lost the master too, each with the epoch for which it supports this node unasked */
+  /** The witnesses that lost the master, with any advance vote for this node. */
   readonly verdicts: Map<MemberId, { readonly vote: number | undefined; readonly at: number }>
   supported: { readonly epoch: number; readonly run: Run } | undefined
   claim: Claim | undefined
   claimAt: number | undefined
   basis: Basis | undefined
-  /** this master goes on by a new epoch: its state was built anew, so that everybody has to register and subscribe again,
-   * or its own is below what is written in the catalog */
+  /** Set when this master needs a new epoch, because its state was rebuilt or the catalog has a higher one. */
   renewing: boolean
-  /** a grant of this master is out: it claims nothing until the target is known to have it, to refuse it or to be gone */
+  /** Set while a handover grant is outstanding, which prevents this master from claiming. */
   granted: boolean
-  /** this node is being handed the reign: its word is given */
+  /** Set while this node is a handover target, which prevents it from voting in advance. */
   following: boolean
-  /** this node is about to leave: it becomes master no more */
+  /** Set during shutdown, so that this node does not become master. */
   retiring: boolean
   notBefore: number
   contacted: boolean
   settleUntil: number
   nextBeat: number
   greetAt: number
-  /** the runs that this node greeted in this interval, its end, and the members it knew by then */
+  /** The processes contacted during the current keepalive interval. */
   readonly greeted: { readonly runs: Set<BootId>; until: number; revision: number }
   expected: number
   random: number
@@ -119,13 +115,12 @@ export const make = (options: {
   readonly self: Run
   readonly now: number
   readonly seed: number
-  /** started with `--join`: no claim before the first contact or 3 s */
+  /** Set with `--join`. The node then waits up to 3 s for first contact before claiming. */
   readonly joining: boolean
   readonly floor: number
   readonly reign: Reign.Reign | undefined
-  /** the state of this same run is built anew */
+  /** Set when rebuilding the state after a defect. */
   readonly rebuilt?: boolean | undefined
-  /** the node is about to leave */
   readonly retiring?: boolean | undefined
 }): ElectionState => {
   const self: ElectionState = {
@@ -166,7 +161,7 @@ export const make = (options: {
   return self
 }
 
-/** The next number in [0, 1) of the state's own generator. */
+/** Returns the next seeded random number in [0, 1). */
 export const draw = (self: { random: number }): number => {
   self.random = (self.random + 0x6d2b79f5) >>> 0
   let t = Math.imul(self.random ^ (self.random >>> 15), 1 | self.random)
@@ -174,12 +169,11 @@ export const draw = (self: { random: number }): number => {
   return ((t ^ (t >>> 14)) >>> 0) / 4294967296
 }
 
-/** The same run of the same member. */
 export const sameRun = (a: Run, b: Run): boolean => a.id === b.id && a.bootId === b.bootId
 
 export const isMaster = (self: ElectionState): boolean => Reign.isHeldBy(self.reign, self.self)
 
-/** Whether this node has fresh evidence that the holder of its reign lives. */
+/** Whether there is recent evidence that the master is alive. */
 export const hearsMaster = (self: ElectionState, topology: Topology.Topology, now: number): boolean => {
   if (self.reign === undefined) return false
   if (isMaster(self)) return true
@@ -194,24 +188,24 @@ export const hearsMaster = (self: ElectionState, topology: Topology.Topology, no
 export const isLost = (watch: Watch, topology: Topology.Topology, now: number): boolean =>
   watch.lost || watch.refused || now - watch.lastBeat > lostAfter(topology.active.length)
 
-/** A node that was cut off brings its own view with it, in which the master is dead, and the master denies it at once. */
+/** Whether the master still has time to refute a death report, which may come from a node that was partitioned. */
 const mayDeny = (self: ElectionState, topology: Topology.Topology, now: number): boolean =>
   self.reign !== undefined && self.goneAt !== undefined && now - self.goneAt < denialGrace &&
   Topology.isSaidDead(topology, self.reign)
 
-/** From when on this node may succeed a master that it did not lose itself: nodes that rank before it claim first. */
+/** The earliest time to claim on gossip evidence alone. The delay lets witnesses claim first. */
 export const mournedAt = (self: ElectionState): number =>
   self.goneAt === undefined ? Number.NEGATIVE_INFINITY : self.goneAt + denialGrace + 2 * retryDelay
 
-/** A beat outweighs every report of the master's death, but not its own announcement that it leaves. */
+/** Whether heartbeats contradict a report that the master is dead. They do not override a graceful leave. */
 export const isHeardInPerson = (self: ElectionState, topology: Topology.Topology, now: number): boolean => {
   const { reign, watch } = self
   return reign !== undefined && watch !== undefined && sameRun(watch.target, reign) && watch.heard &&
     !isLost(watch, topology, now) && Topology.isSaidDead(topology, reign)
 }
 
-/** Since when there is no master, as far as this node knows: the last beat for a witness, `now` for a node that learns of it.
- * Undefined while there is one, and before the first. */
+/** When the master was lost: its last heartbeat on a witness, or `now` elsewhere. Undefined if no master has been
+ * lost. */
 export const masterlessSince = (
   self: ElectionState,
   topology: Topology.Topology,

@@ -1,9 +1,7 @@
-/** The handover inside the control plane of one node: what `Handover` decides, in terms of members, reign and tables.
+/** Connects `HandoverState` to the control plane: validates the target, tracks loading and draining, and queues
+ * paused writes. PURE.
  *
- * PURE. It finds a target fit or says why not, watches whether the target's table and parts have what was asked for and
- * whether the last writes of a closed master have finished, and holds what asks to write until it is clear who reigns.
- * Boundary: `Handover` is the protocol, `Election` the only place where the reign changes; stepped by `ClusterState`.
- * Invariants: H1 (nothing that is held was acknowledged; nothing begins while closed). */
+ * Invariants: H1 (no write starts or is acknowledged while it is queued). */
 import type { MemberId, Run } from "../../swim/Member.ts"
 import type { Answer, Input, Output, Refused } from "./ClusterMessage.ts"
 import * as Election from "./Election.ts"
@@ -17,27 +15,27 @@ import type * as Replica from "./Replica.ts"
 import * as Topology from "./Topology.ts"
 
 type Of<Tag extends Input["_tag"]> = Extract<Input, { readonly _tag: Tag }>
-/** What waits while this master is closed. */
+/** A request that is queued while writes are paused. */
 export type Held = Of<"WriteAsked" | "RegisterReceived">
 
 export interface HandoverDriver {
   hand: HandoverState.Handover
-  /** who waits for the end of this node's attempt */
+  /** The request to respond to when the attempt ends. */
   asked: { readonly attempt: number; readonly ask: number } | undefined
-  /** as target: what is being loaded; `parts` when everything but the table is there */
+  /** The target's load in progress. `parts` is set once everything except the routing table has loaded. */
   loading: { readonly attempt: number; readonly sealed: boolean; readonly need: Need; parts: boolean } | undefined
-  /** as closed master: the marks of the parts when their last writes have finished */
+  /** The master's drain in progress. `marks` is set once all parts have finished writing. */
   closing: { readonly attempt: number; marks: Need["marks"] | undefined } | undefined
-  /** since when this closed master makes no write, and for how long it was so the last time: what a handover costs. A
-   * write that arrives while another is made would wait for that one anyway. */
+  /** When draining finished. The write pause is measured from here, since new writes would have waited for earlier
+   * ones anyway. */
   closedAt: number | undefined
   closedFor: number
   readonly held: Array<Held>
-  /** this node is about to leave: it takes nothing over any more */
+  /** Set during shutdown, so that this node rejects incoming handovers. */
   retiring: boolean
 }
 
-/** Requests that wait at most; more are refused as if another were master. */
+/** Requests beyond this queue limit fail with `NotMaster`. */
 const maxHeld = 10_000
 
 export const make = (self: Run, former?: HandoverDriver): HandoverDriver => ({
@@ -51,7 +49,7 @@ export const make = (self: Run, former?: HandoverDriver): HandoverDriver => ({
   retiring: former?.retiring ?? false
 })
 
-/** The parts of the state that this module reads and moves. */
+/** The subset of `ClusterState` that this module uses. */
 export interface Parts {
   readonly succession: HandoverDriver
   readonly topology: Topology.Topology
@@ -61,21 +59,19 @@ export interface Parts {
 
 export const isOpen = (self: HandoverDriver): boolean => HandoverState.isOpen(self.hand)
 
-/** Follows the master's table although it may be no replica. */
+/** Whether this node is replicating the routing table as a handover target. */
 export const isFollowing = (self: HandoverDriver): boolean => HandoverState.isFollowing(self.hand)
 
 const reply = (out: Array<Output>, ask: number, answer: Answer): void => void out.push({ _tag: "Reply", ask, answer })
 
-/** Keeps a request until the master is known; false when too many wait. */
+/** Queues a request until the handover is decided. Returns false if the queue is full. */
 export const hold = (self: HandoverDriver, input: Held): boolean =>
   self.held.length < maxHeld && self.held.push(input) > 0
 
-/** What was held, once this node is open again or another reigns. */
+/** Takes the queued requests once writes are no longer paused. */
 export const release = (self: HandoverDriver): ReadonlyArray<Held> => isOpen(self) ? self.held.splice(0) : []
 
-// ---- what is asked
-
-/** Whether this member can take over, and if not, why. */
+/** Returns the target's process, or the reason it cannot take over. */
 const fitness = ({ election, topology }: Parts, id: MemberId): Run | Refused => {
   const node = topology.nodes.get(id)
   if (id === election.self.id) return { reason: "already-master", detail: `${id} is already the master` }
@@ -149,17 +145,15 @@ const receive = (parts: Parts, { from, message, now }: Of<"HandoverReceived">, o
   })
 }
 
-/** Ends a handover because this process was paused, or supports another claim: its view may be outdated. */
+/** Cancels a handover after this node was paused or supported another claim, since its view may be stale. */
 export const cancel = (parts: Parts, reason: string, now: number, out: Array<Output>): void => {
   const { _tag } = parts.succession.hand.phase
   if (_tag !== "Idle") feed(parts, { _tag: "Cancel", reason }, now, out)
 }
 
-// ---- the turn after every input
-
 const settleEvent: HandoverEvent.Event = { _tag: "Settle" }
 
-/** Follows time, reign and members. */
+/** Advances the handover after each input. */
 export const settle = (parts: Parts, now: number, out: Array<Output>): void => {
   const { succession, topology } = parts
   if (succession.hand.phase._tag === "Idle") return
@@ -192,8 +186,6 @@ const checkDrained = (parts: Parts, now: number, out: Array<Output>): void => {
 }
 
 export const nextWake = (self: HandoverDriver): number => HandoverState.nextWake(self.hand)
-
-// ---- carrying out
 
 const feed = (parts: Parts, event: HandoverEvent.Event, now: number, out: Array<Output>): void => {
   const { election, succession, topology } = parts
@@ -269,7 +261,7 @@ const carryOut = (parts: Parts, output: HandoverEvent.Output, now: number, out: 
   }
 }
 
-/** The epoch of the grant, written or not. */
+/** Handles the result of persisting the successor's epoch. */
 export const persisted = (parts: Parts, input: Of<"Persisted">, out: Array<Output>): void => {
   const { phase } = parts.succession.hand
   if (phase._tag !== "Preparing" || !phase.reserving) return

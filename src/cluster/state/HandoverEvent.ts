@@ -1,33 +1,29 @@
-/** What goes into the machine of a handover and what comes out of it, as data.
- *
- * PURE. Boundary: types only; `Handover` steps, `Succession` feeds and carries out. */
+/** The inputs and outputs of `HandoverState`. PURE. */
 import type { Run } from "../../swim/Member.ts"
 import type { Message, Need } from "./HandoverMessage.ts"
 import type * as Reign from "./Reign.ts"
 
 export type Event =
-  /** this master is to hand over to this member, which the caller found fit */
+  /** Starts a handover to a target that the caller has validated. */
   | { readonly _tag: "Start"; readonly target: Run; readonly need: Need }
-  /** asked for, or (at the target) because it gave its word to another */
   | { readonly _tag: "Cancel"; readonly reason: string }
   | { readonly _tag: "Received"; readonly from: Run; readonly message: Message }
-  /** the target's parts have what was asked for, or cannot get it */
+  /** The target has loaded the required state. */
   | { readonly _tag: "Loaded"; readonly attempt: number; readonly sealed: boolean }
   | { readonly _tag: "LoadFailed"; readonly attempt: number; readonly reason: string }
-  /** the epoch of the grant is on disk */
+  /** Reports whether the successor's epoch was persisted. */
   | { readonly _tag: "Reserved"; readonly attempt: number; readonly epoch: number; readonly ok: boolean }
-  /** no write is in flight at the closed master any more */
+  /** The master's in-flight writes have finished. */
   | { readonly _tag: "Drained"; readonly attempt: number; readonly need: Need }
-  /** this run of a member is dead, left, or was followed by another */
+  /** A member died, left or restarted. */
   | { readonly _tag: "Gone"; readonly run: Run }
-  /** time passed, or the reign changed */
+  /** Time has passed or the reign has changed. */
   | { readonly _tag: "Settle" }
 
 export interface Context {
   readonly now: number
-  /** the reign that this node obeys */
   readonly reign: Reign.Reign | undefined
-  /** the start of the members that may be granted a reign */
+  /** Returns a member's start time, or undefined if it is not active. */
   readonly startOf: (run: Run) => number | undefined
 }
 
@@ -37,7 +33,7 @@ export type Outcome =
 
 export type Output =
   | { readonly _tag: "Send"; readonly to: Run; readonly message: Message }
-  /** Get what is needed from this master; answer `Loaded` or `LoadFailed`. */
+  /** Load state from the master, then report `Loaded` or `LoadFailed`. */
   | {
     readonly _tag: "Load"
     readonly from: Run
@@ -45,14 +41,13 @@ export type Output =
     readonly sealed: boolean
     readonly need: Need
   }
-  /** Write down an epoch above all that is known; answer `Reserved`. */
+  /** Persist an epoch above all known ones, then report `Reserved`. */
   | { readonly _tag: "Reserve"; readonly attempt: number }
-  /** Let no write begin, and finish those that have; answer `Drained`. */
+  /** Pause new writes and finish the pending ones, then report `Drained`. */
   | { readonly _tag: "Close"; readonly attempt: number }
-  /** Writes may begin again, here or (when the reign is another's by now) there. */
+  /** Resume writes on whichever node is now master. */
   | { readonly _tag: "Open" }
   | { readonly _tag: "Obey"; readonly reign: Reign.Reign }
   /** Claim a reign above this epoch. */
   | { readonly _tag: "Reclaim"; readonly above: number }
-  /** How the attempt of this master ended. */
   | { readonly _tag: "Ended"; readonly attempt: number; readonly outcome: Outcome }

@@ -1,35 +1,32 @@
-/** What two nodes say to each other about a handover, frozen: releases hand over to each other by it.
- *
- * PURE. Boundary: what a message does is `Handover`'s. Fields are only added, as optional ones; a fixture of every
- * message is compared byte for byte in the tests. */
+/** The handover wire messages. Different releases exchange them, so new fields must be optional. PURE. */
 import * as Schema from "effect/Schema"
 import * as Reign from "./Reign.ts"
 
 /* oxlint-disable effecttsgo/schema-number -- the receiver checks ranges, see `isValid` */
 
-/** What the target must have: the routing table up to a change, and of every other part a state with this mark. */
+/** The state that the target must reach: a routing table sequence number and a mark for each part. */
 export const Need = Schema.Struct({ sequence: Schema.Number, marks: Schema.Record(Schema.String, Schema.String) })
 export type Need = typeof Need.Type
 
-/** Every message names the reign under which the attempt runs, and the number of the attempt in it. */
+/** Every message identifies its handover by reign and attempt number. */
 const attempt = { reign: Reign.Wire, attempt: Schema.Number }
 
 export const Message = Schema.Union([
-  /** Load all of this and follow. */
+  /** Asks the target to load the master's state and follow its changes. */
   Schema.TaggedStruct("Prepare", { ...attempt, need: Need }),
-  /** The target has it. */
+  /** The target has caught up. */
   Schema.TaggedStruct("Ready", attempt),
-  /** The old master is closed, and this is the last of it: who has it reigns by the grant. */
+  /** The master has paused writes. The target takes over once it has loaded this final state. */
   Schema.TaggedStruct("Commit", { ...attempt, need: Need, grant: Reign.Wire }),
-  /** The target reigns. */
+  /** The target is now master. */
   Schema.TaggedStruct("Accepted", attempt),
-  /** From the old master: forget it. From the target: this attempt will never be obeyed. */
+  /** Cancels the attempt. A target that sends this promises never to accept it. */
   Schema.TaggedStruct("Abort", { ...attempt, reason: Schema.String })
 ])
 export type Message = typeof Message.Type
 /* oxlint-enable effecttsgo/schema-number */
 
-/** Whether everything in a message from the network is within its range. */
+/** Validates the field ranges of a received message. */
 export const isValid = (message: Message): boolean => {
   if (!Reign.isValid(message.reign) || !Number.isSafeInteger(message.attempt) || message.attempt < 1) return false
   if (message._tag === "Abort") return message.reason.length <= maxReason

@@ -1,47 +1,44 @@
-/** The planned change of master, both sides: who may accept writes at each step, and what every message does.
+/** The immutable state machine for both sides of a planned handover. PURE.
  *
- * PURE. Immutable: `step(state, event, context)` gives the next state and outputs as data. The old master prepares the
- * target while it serves on (`Prepare`, `Ready`), writes down the epoch it is going to grant, closes, lets the writes in
- * flight finish, and grants the target the reign for when that has loaded the rest (`Commit`, `Accepted`). Every message may
- * be lost, doubled, late or out of order: the old master repeats its last one, the target answers it again.
- * Boundary: loading, draining and the reign belong to others; `ClusterState` feeds this module and carries out.
- * Invariants: H1. Before `Commit` is sent the old master may abort and go on; afterwards it accepts nothing under this
- * reign unless the target, which keeps its word, refused, and claims a higher one only when the target is gone. The
- * target accepts nothing before `Commit`, and obeys no `Commit` of an attempt that it once let go. */
+ * The master keeps serving while the target catches up (`Prepare`, `Ready`). It then persists the new epoch, drains
+ * writes and grants the reign (`Commit`, `Accepted`). Messages may be lost, duplicated or reordered, so the master
+ * resends until it gets a response.
+ *
+ * Invariants: H1. The master may abort until it sends `Commit`. After that, it resumes only if the target rejects
+ * the grant, and claims a higher reign only if the target is gone. The target accepts no writes before `Commit` and
+ * never revives an abandoned attempt. */
 import type { Run } from "../../swim/Member.ts"
 import type { Context, Event, Outcome, Output } from "./HandoverEvent.ts"
 import type { Message, Need } from "./HandoverMessage.ts"
 import * as Reign from "./Reign.ts"
 
 export interface Params {
-  /** milliseconds until an unanswered message is repeated */
+  /** The resend interval. All durations are in milliseconds. */
   readonly resend: number
-  /** for the target to load everything while the old master serves on */
+  /** The timeout for the target's initial load. */
   readonly prepareWithin: number
-  /** for the writes in flight to finish, and then for the target to load the rest, while new writes wait */
+  /** The timeout for draining writes, and again for the target's final load. */
   readonly closeWithin: number
-  /** a target that hears nothing of its old master for so long lets the attempt go */
+  /** How long the target waits for a silent master before abandoning the attempt. */
   readonly silence: number
 }
 
 export const defaults: Params = { resend: 100, prepareWithin: 10_000, closeWithin: 500, silence: 2000 }
 
-// ---- states
-
-/** The old master prepares the target and serves on. */
+/** The master keeps serving while the target catches up. */
 export interface Preparing {
   readonly _tag: "Preparing"
   readonly target: Run
   readonly attempt: number
   readonly reign: Reign.Reign
   readonly need: Need
-  /** the target is ready and the epoch of the grant is being written down */
+  /** Set once the target is ready and the new epoch is being persisted. */
   readonly reserving: boolean
   readonly deadline: number
   readonly resendAt: number
 }
 
-/** The old master is closed but may still abort: the writes in flight finish. */
+/** The master is draining writes and can still abort. */
 export interface Closing {
   readonly _tag: "Closing"
   readonly target: Run
@@ -51,7 +48,7 @@ export interface Closing {
   readonly deadline: number
 }
 
-/** `Commit` was sent: closed until the target answers, refuses or is gone. */
+/** `Commit` has been sent. Writes stay paused until the target responds or is gone. */
 export interface Committing {
   readonly _tag: "Committing"
   readonly target: Run
@@ -62,7 +59,7 @@ export interface Committing {
   readonly resendAt: number
 }
 
-/** The target is gone after `Commit`: closed until this node reigns anew, by a claim above the grant, or obeys another. */
+/** The target disappeared after `Commit`. Writes stay paused until a new reign is established. */
 export interface Reclaiming {
   readonly _tag: "Reclaiming"
   readonly attempt: number
@@ -70,7 +67,7 @@ export interface Reclaiming {
   readonly grant: Reign.Reign
 }
 
-/** The target loads and follows; with a grant it loads the last of it, and then reigns. */
+/** The target is catching up. Once it has a grant, it loads the final changes and takes over. */
 export interface Following {
   readonly _tag: "Following"
   readonly from: Run
@@ -87,9 +84,9 @@ export interface Handover {
   readonly self: Run
   readonly params: Params
   readonly phase: Phase
-  /** the number of this node's last own attempt */
+  /** The number of attempts that this node has started. */
   readonly attempts: number
-  /** as target: attempts of this reign up to this one are over; the last one by its success, or not */
+  /** The last attempt that finished with this node as target. Earlier attempts in that reign are also finished. */
   readonly over: { readonly reign: Reign.Reign; readonly attempt: number; readonly accepted: boolean } | undefined
 }
 
@@ -101,7 +98,7 @@ export const make = (self: Run, params: Params = defaults): Handover => ({
   over: undefined
 })
 
-/** After a defect: a grant that is out stays out, what could be aborted is. */
+/** Restores the state after a defect, aborting the attempt unless the grant was already sent. */
 export const restore = (former: Handover): Handover => {
   const { phase } = former
   if (phase._tag === "Committing" || phase._tag === "Reclaiming") return former
@@ -111,16 +108,14 @@ export const restore = (former: Handover): Handover => {
   return { ...former, phase: { _tag: "Idle" }, over }
 }
 
-// ---- what others ask
-
-/** Whether a master may let writes begin. */
+/** Whether the master may start new writes. */
 export const isOpen = ({ phase }: Handover): boolean =>
   phase._tag !== "Closing" && phase._tag !== "Committing" && phase._tag !== "Reclaiming"
 
-/** Whether this node follows its master in order to succeed it. */
+/** Whether this node is the target of a handover. */
 export const isFollowing = ({ phase }: Handover): boolean => phase._tag === "Following"
 
-/** A grant is out: this master makes no claim of its own. */
+/** Whether a grant is outstanding, which prevents this master from claiming. */
 export const hasGranted = ({ phase }: Handover): boolean => phase._tag === "Committing"
 
 export const nextWake = ({ phase }: Handover): number => {
@@ -137,8 +132,6 @@ export const nextWake = ({ phase }: Handover): number => {
       return phase.deadline
   }
 }
-
-// ---- the machine
 
 export const step = (self: Handover, event: Event, context: Context, out: Array<Output>): Handover => {
   const settled = settle(self, context, out)
@@ -172,11 +165,11 @@ const sameRun = (a: Run, b: Run): boolean => a.id === b.id && a.bootId === b.boo
 
 const idle = (self: Handover): Handover => ({ ...self, phase: { _tag: "Idle" } })
 
-/** The old master's side of whatever `from` says about this attempt. */
+/** Whether a message comes from the target of the current attempt. */
 const isFrom = (phase: Preparing | Closing | Committing, from: Run, message: Message): boolean =>
   sameRun(phase.target, from) && phase.attempt === message.attempt && Reign.equals(phase.reign, message.reign)
 
-/** What the reign and the time alone decide. */
+/** Handles timeouts, resends and reign changes. */
 const settle = (self: Handover, context: Context, out: Array<Output>): Handover => {
   const { phase } = self
   if (phase._tag === "Idle") return self
@@ -198,7 +191,7 @@ const settle = (self: Handover, context: Context, out: Array<Output>): Handover 
   }
 }
 
-/** Another reign is obeyed now: the attempt is over, by its success or by somebody else's claim. */
+/** Ends the attempt after a reign change, whether caused by this handover or by another claim. */
 const superseded = (self: Handover, reign: Reign.Reign | undefined, out: Array<Output>): Handover => {
   const { phase } = self
   if (phase._tag === "Idle") return self
@@ -211,7 +204,7 @@ const superseded = (self: Handover, reign: Reign.Reign | undefined, out: Array<O
       reign !== undefined && Reign.equals(reign, phase.grant)
     ? { _tag: "Done", reign }
     : { _tag: "Aborted", reason: "another master took over" }
-  // of a reclaim the attempt's end was told already
+  // `Ended` was already emitted on entering `Reclaiming`.
   if (phase._tag !== "Reclaiming") out.push({ _tag: "Ended", attempt: phase.attempt, outcome })
   return idle(self)
 }
@@ -245,7 +238,7 @@ const start = (
   return repeat({ ...self, attempts: attempt }, phase, now, out)
 }
 
-/** Sends the phase's message (again). */
+/** Sends or resends the current phase's message. */
 const repeat = (self: Handover, phase: Preparing | Committing, now: number, out: Array<Output>): Handover => {
   const { attempt, need, reign } = phase
   const message: Message = phase._tag === "Committing"
@@ -259,7 +252,7 @@ const tellAbort = ({ attempt, reign, target }: Preparing | Closing, reason: stri
   out.push({ _tag: "Send", to: target, message: { _tag: "Abort", reign, attempt, reason } })
 }
 
-/** Goes on as master. Only before `Commit`: no grant has left this node. */
+/** Aborts the attempt and remains master. Has no effect after `Commit`. */
 const abort = (self: Handover, reason: string, out: Array<Output>): Handover => {
   const { phase } = self
   if (phase._tag !== "Preparing" && phase._tag !== "Closing") return self
@@ -288,7 +281,7 @@ const reserved = (
   }
 }
 
-/** The last point of return is behind: from here on only the target or its end decides. */
+/** Sends `Commit`, after which the master can no longer abort. */
 const drained = (
   self: Handover,
   { attempt: of, need }: Extract<Event, { readonly _tag: "Drained" }>,
@@ -347,7 +340,7 @@ const receive = (
       const { phase } = self
       if (phase._tag !== "Committing" || !isFrom(phase, from, message)) return self
       out.push({ _tag: "Obey", reign: phase.grant })
-      return self // ended when the grant is obeyed
+      return self // The attempt ends when the reign changes.
     }
     case "Abort":
       return aborted(self, from, message, out)
@@ -378,7 +371,7 @@ const aborted = (
       ? { ...idle(self), over: { reign: phase.reign, attempt: phase.attempt, accepted: false } }
       : self
   }
-  // it may have overtaken the message that began the attempt
+  // The `Abort` may have overtaken its `Prepare`.
   if (phase._tag === "Idle") return remember(self, message)
   if (phase._tag === "Reclaiming" || !isFrom(phase, from, message)) return self
   if (phase._tag !== "Preparing") out.push({ _tag: "Open" })
@@ -395,8 +388,8 @@ const isOf = (phase: Following, from: Run, message: Message): boolean =>
 const isOver = ({ over }: Handover, message: Message): boolean =>
   over !== undefined && Reign.equals(over.reign, message.reign) && message.attempt <= over.attempt
 
-/** This attempt will never be obeyed here, whatever of it is still under way. One that was obeyed is never refused:
- * the old master would go on. */
+/** Rejects an attempt permanently. An accepted attempt is confirmed again instead, or the old master would resume
+ * writing. */
 const refuse = (self: Handover, from: Run, message: Message, reason: string, out: Array<Output>): Handover => {
   const { attempt, reign } = message
   if (self.over?.accepted === true && self.over.attempt === attempt && Reign.equals(self.over.reign, reign)) {
@@ -407,7 +400,7 @@ const refuse = (self: Handover, from: Run, message: Message, reason: string, out
   return remember(self, message)
 }
 
-/** An attempt of a lower reign than that remembered is refused for its reign, and needs no remembering. */
+/** Records an attempt as finished. Attempts from older reigns are rejected anyway, so they are not recorded. */
 const remember = (self: Handover, message: Message): Handover => {
   const { attempt, reign } = message
   const { over } = self
@@ -445,7 +438,7 @@ const prepare = (
   if (!Reign.equals(message.reign, reign) || !Reign.isHeldBy(message.reign, from)) {
     return refuse(self, from, message, "the node follows another master", out)
   }
-  // a later attempt of the same master replaces the one before; its own attempts it makes only as master
+  // A newer attempt may replace an incoming handover, but not an outgoing one.
   if (phase._tag !== "Idle" && phase._tag !== "Following") {
     return refuse(self, from, message, "the node is busy with another handover", out)
   }
@@ -490,7 +483,7 @@ const committed = (
     return letGo(self, phase, "the grant is for another node", out)
   }
   out.push({ _tag: "Load", from, attempt, sealed: true, need })
-  // nobody writes meanwhile: however often it is repeated, there is no more time
+  // Writes are paused, so a resent `Commit` must not extend this deadline.
   return { ...self, phase: { ...phase, grant, deadline: now + self.params.closeWithin } }
 }
 
@@ -506,7 +499,7 @@ const loaded = (
     answerReady(phase, out)
     return { ...self, phase: { ...phase, loaded: true } }
   }
-  // the answer first: writes wait at the old master until it has it
+  // Respond first, because writes are waiting on the old master.
   out.push({ _tag: "Send", to: from, message: { _tag: "Accepted", reign, attempt } }, { _tag: "Obey", reign: grant })
   return { ...idle(self), over: { reign, attempt, accepted: true } }
 }

@@ -1,23 +1,20 @@
-/** Start leases at a function version's home: who may start it while nobody runs it.
+/** Start leases, which keep several nodes from cold-starting the same version. The version's home node grants them.
+ * PURE.
  *
- * PURE. One holder at a time for 300 ms; the holder renews every 100 ms and its registration ends the lease; everybody
- * else is told whom to wait for. When a lease runs out, the holder may have started and its registration be late: who asks next
- * is sent there once more before somebody else may start. So a new function under load starts once, and twice
- * only when a home is unreachable or a registration later still.
- * Boundary: which node is the home is decided by rendezvous in `Lookup`; a start without a lease is allowed when the
- * home does not answer. */
+ * A lease lasts 300 ms, is renewed every 100 ms, and ends when its holder registers the version. A duplicate start
+ * is possible only if the home node is unreachable or the registration misses the grace period. */
 import type { Run } from "../../swim/Member.ts"
 
 export const ttl = 300
-/** For as long the holder of a lease that has run out is still the one to try. */
+/** How long callers are still sent to an expired lease's holder, in milliseconds, in case its registration is late. */
 export const grace = 100
-/** Versions being started at the same time; beyond it every node may start. */
+/** Beyond this limit, starts are allowed without a lease. */
 export const maxLeases = 16_384
 
 interface Lease {
   readonly holder: Run
   readonly until: number
-  /** It has run out, and this is the grace. */
+  /** Set during the grace period. */
   readonly last?: true
 }
 
@@ -31,7 +28,7 @@ const granted: Answer = { _tag: "Granted" }
 
 const sameRun = (a: Run, b: Run): boolean => a.id === b.id && a.bootId === b.bootId
 
-/** Asks for the lease; `counts` is whether a run is still alive here, a lease of one that is not is void. */
+/** Requests a lease. An existing lease is ignored if `counts` reports that its holder is no longer active. */
 export const acquire = (
   self: Leases,
   version: string,
@@ -56,7 +53,7 @@ export const acquire = (
   return granted
 }
 
-/** False when another node has the lease now: the start continues, the next caller may find two. */
+/** Returns false if the lease cannot be renewed. The start continues regardless. */
 export const renew = (self: Leases, version: string, holder: Run, now: number): boolean => {
   const lease = self.get(version)
   if (lease !== undefined && lease.until > now && !sameRun(lease.holder, holder)) return false
@@ -65,7 +62,7 @@ export const renew = (self: Leases, version: string, holder: Run, now: number): 
   return true
 }
 
-/** Ended by the holder's registration, or because its start failed. */
+/** Releases a lease after its holder registers the version or fails to start it. */
 export const end = (self: Leases, version: string, holder: Run): void => {
   const lease = self.get(version)
   if (lease !== undefined && sameRun(lease.holder, holder)) self.delete(version)

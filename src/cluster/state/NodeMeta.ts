@@ -1,18 +1,16 @@
-/** What a node announces in its member metadata: where it listens, its release, whether it may become master.
+/** Encodes the metadata that a node advertises: its addresses, release and eligibility to become master. PURE.
  *
- * PURE. Boundary: gossip carries the bytes and knows nothing of them (membership limits them to 512); who becomes what
- * by them is decided in `Role`. Metadata comes from the network: decoding is total, what does not fit is `undefined`.
- *
- * The feature level takes no bytes, because tags and program metadata may already fill all 512. It is encoded in the order of the
- * JSON fields: `tags` comes first, which no release before 0.3.0 writes, and the permutation of the other five required fields is
- * the level, from 1 to 120. Code that rewrites metadata must preserve the order of these fields. */
+ * The feature level takes no bytes, because tags and program metadata may already fill all 512. It is encoded in
+ * the order of the JSON fields: `tags` comes first, which no release before 0.3.0 writes, and the permutation of
+ * the other five required fields is the level, from 1 to 120. Code that rewrites metadata must preserve the order
+ * of these fields. */
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "./FeatureLevel.ts"
 
 export const maxBytes = 512
 
-/** What a node announces to all members. */
+/** The metadata that a node advertises to all members. */
 export const NodeMeta = Schema.Struct({
   /** `HOST:PORT` of the HTTP listener. */
   http: Schema.String,
@@ -21,10 +19,10 @@ export const NodeMeta = Schema.Struct({
   /** `HOST:PORT` of the data connections between nodes. */
   data: Schema.String,
   release: Schema.String,
-  /** May become master. Canaries may not. */
+  /** Whether the node can become master. False for canaries. */
   eligible: Schema.Boolean,
   tags: Schema.Record(Schema.String, Schema.String),
-  /** Runs functions with files beside their code; nodes of release 0.1.0 do not. */
+  /** Whether the node supports function assets, which 0.1.0 does not. */
   files: Schema.optionalKey(Schema.Boolean)
 })
 export type NodeMeta = typeof NodeMeta.Type & {
@@ -62,8 +60,7 @@ const decodeJson = Schema.decodeUnknownExit(Schema.fromJsonString(Schema.Record(
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8")
 
-/** The bytes for `Membership.setMetadata`; undefined when they would be more than `maxBytes` (too many or long tags).
- * The level defaults to this release's. */
+/** Encodes metadata, or returns undefined if it exceeds `maxBytes`. The level defaults to this release's. */
 export const encode = (meta: NodeMeta): Uint8Array | undefined => {
   const exit = encodeFields(meta)
   if (!Exit.isSuccess(exit)) return undefined
@@ -72,7 +69,7 @@ export const encode = (meta: NodeMeta): Uint8Array | undefined => {
   return bytes.length > maxBytes ? undefined : bytes
 }
 
-/** Total: metadata of another program, or none, is undefined. */
+/** Returns undefined if the bytes are not node metadata. */
 export const decode = (bytes: Uint8Array): NodeMeta | undefined => {
   if (bytes.length === 0 || bytes.length > maxBytes) return undefined
   const json = decodeJson(decoder.decode(bytes))

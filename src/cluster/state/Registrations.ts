@@ -1,25 +1,22 @@
-/** What this node itself has told, or must still tell, the master: its own routing entries.
+/** Tracks this node's routing entries and which of them the master has acknowledged. PURE.
  *
- * PURE. This node is the one writer of these entries; its counter grows with every change. What the master has not
- * acknowledged is sent again, to the next one at once. Everything is sent again some time after a new reign (with jitter,
- * so that not all nodes do it at once) or when the master's count of them differs. While the master seems to be gone, its
- * heir is told instead.
- * Boundary: merging is `RoutingTable`'s, sending the shell's. */
+ * Unacknowledged entries are retried. All entries are resent after a failover, with jitter, or if the master's
+ * count differs. */
 import type { Run } from "../../swim/Member.ts"
 import type { Entry } from "./RoutingTable.ts"
 
-/** Entries in one call to the master. */
+/** The maximum number of entries per request. */
 export const maxBatch = 1000
-/** Withdrawn entries that are still repeated on a new reign. */
+/** The maximum number of withdrawn entries kept for resending to a new master. */
 export const maxWithdrawn = 1024
-/** Everything is registered anew within this time after a new reign. */
+/** The jitter window for registering with a new master, in milliseconds. */
 export const renewWithin = 500
-/** Longer than the call lasts: whatever became of its answer, the entries are told again. */
+/** Entries are resent if no result arrives in this time, which exceeds the RPC timeout. */
 const answerWithin = 3000
 const firstRetry = 100
 const lastRetry = 1000
 const repairInterval = 5000
-/** The heir is told for this long; then the master may have been there all the time. */
+/** How long to register with the likely successor before trying the master again. */
 const orphanedFor = 300
 
 export interface Registrations {
@@ -29,9 +26,9 @@ export interface Registrations {
   readonly unsent: Set<string>
   inFlight: { readonly entries: ReadonlyArray<Entry>; readonly until: number } | undefined
   sendAt: number
-  /** when everything is told again */
+  /** When to resend all entries. */
   renewAt: number
-  /** until when the master counts as gone */
+  /** The master is presumed down until this time. */
   orphanedUntil: number
   retry: number
   live: number
@@ -52,7 +49,7 @@ export const make = (run: Run): Registrations => ({
   repairedAt: Number.NEGATIVE_INFINITY
 })
 
-/** The same entries for a state that is built anew: registrations outlive a restart of the cluster manager. */
+/** Carries registrations over a restart of the cluster manager. */
 export const restore = (from: Registrations, now: number): Registrations => {
   const self = make(from.run)
   self.counter = from.counter
@@ -70,7 +67,7 @@ export const change = (self: Registrations, version: string, live: boolean, now:
   if ((known?.live ?? false) === live) return undefined
   self.counter++
   const entry: Entry = { version, node: self.run.id, bootId: self.run.bootId, counter: self.counter, live }
-  if (known !== undefined) self.own.delete(version) // the newest last
+  if (known !== undefined) self.own.delete(version) // Keep the map ordered by last change.
   self.own.set(version, entry)
   self.live += live ? 1 : -1
   self.unsent.add(version)
@@ -89,14 +86,14 @@ const forgetWithdrawn = (self: Registrations): void => {
   }
 }
 
-/** As if everything live had just begun: what the master remembers of it may be in the way. */
+/** Gives live entries new counters, so that they override any stale state on the master. */
 const restamp = (self: Registrations): void => {
   for (const [version, entry] of self.own) {
     if (entry.live) self.own.set(version, { ...entry, counter: ++self.counter })
   }
 }
 
-/** There is a master, perhaps another one: what is not acknowledged goes to it at once. */
+/** Schedules unacknowledged entries for immediate delivery to the current master. */
 export const redirect = (self: Registrations, now: number): void => {
   self.inFlight = undefined
   self.retry = firstRetry
@@ -104,7 +101,7 @@ export const redirect = (self: Registrations, now: number): void => {
   self.sendAt = self.unsent.size > 0 ? now : Number.POSITIVE_INFINITY
 }
 
-/** The same, and all entries are sent again at `at`. */
+/** Like `redirect`, but also schedules a full resend for `at`. */
 export const renew = (self: Registrations, at: number, now: number): void => {
   redirect(self, now)
   self.renewAt = self.own.size > 0 ? at : Number.POSITIVE_INFINITY
@@ -112,7 +109,7 @@ export const renew = (self: Registrations, at: number, now: number): void => {
 
 const isRenewing = (self: Registrations): boolean => self.renewAt < Number.POSITIVE_INFINITY
 
-/** The master's process is gone, as far as a call can show: its heir receives what waits for it. */
+/** Redirects pending entries to the likely successor after the master appears to have exited. */
 export const orphan = (self: Registrations, now: number): void => {
   if (isOrphaned(self, now)) return
   self.orphanedUntil = now + orphanedFor
@@ -121,7 +118,7 @@ export const orphan = (self: Registrations, now: number): void => {
 
 export const isOrphaned = (self: Registrations, now: number): boolean => now < self.orphanedUntil
 
-/** The entries to send now; none while a call is under way or nothing is due. */
+/** Returns the entries that are due, unless a request is already in flight. */
 export const take = (self: Registrations, now: number): ReadonlyArray<Entry> => {
   if (now >= self.renewAt) {
     for (const version of self.own.keys()) self.unsent.add(version)
@@ -142,13 +139,13 @@ export const take = (self: Registrations, now: number): ReadonlyArray<Entry> => 
   return entries
 }
 
-/** When something is due to be sent, if there is a master. */
+/** Returns when the next send is due. */
 export const nextWake = (self: Registrations): number => Math.min(self.inFlight?.until ?? self.sendAt, self.renewAt)
 
 /** How many live entries the master has acknowledged. */
 export const acknowledged = (self: Registrations): number => self.unsent.size > 0 || isRenewing(self) ? 0 : self.live
 
-/** The answer to what was taken: `live` is how many live entries the master has of this run, undefined a failure. */
+/** Handles the response to a batch. `live` is the master's count of this node's entries, or undefined on failure. */
 export const answered = (
   self: Registrations,
   entries: ReadonlyArray<Entry>,

@@ -1,25 +1,23 @@
-/** A reign: who is master, since which claim, on what evidence. It fences: every control message carries one.
+/** A reign is one node's term as master. Control messages carry it as a fencing token. PURE.
  *
- * PURE. Boundary: the order of reigns and their bytes; who may claim and who obeys is decided in `Election`.
- * Invariants: R1 (a total order: epoch, then granted before witnessed before plain, then the older holder, then the
- * smaller id, and the remaining fields so that two different reigns are never equal). `toBytes` is ordered like the
- * reigns themselves, because gossip keeps the higher of two items by comparing bytes. */
+ * Invariants: R1 (reigns are totally ordered by epoch, then kind, then older holder, then smaller ID, then the
+ * remaining fields). The encoding preserves this order, because gossip keeps the item with the higher bytes. */
 import * as Schema from "effect/Schema"
 import type { BootId, MemberId } from "../../swim/Member.ts"
 
-/** Largest encoded reign, bytes. */
+/** The maximum size of an encoded reign, in bytes. */
 export const maxBytes = 96
-/** Longest name of a member that may become master, bytes. */
+/** The maximum length of a master's name, in bytes. */
 export const maxIdBytes = 63
-/** Epochs, boot ids and start times are below this. */
+/** The exclusive upper bound for epochs, boot IDs and start times. */
 export const limit = 2 ** 48
 
-/** How a reign began: handed over by the previous master, supported by a majority of its witnesses, or without either. */
+/** How a reign began: by handover (`granted`), by a majority of witnesses (`witnessed`), or with neither (`plain`). */
 export type Kind = "granted" | "witnessed" | "plain"
 
-/** The time during which one run of one node is master. A higher reign replaces a lower one (`compare`). */
+/** One process's term as master. A higher reign replaces a lower one, as ordered by `compare`. */
 export interface Reign {
-  /** Counts reigns, from 1. */
+  /** Starts at 1 and increases with each reign. */
   readonly epoch: number
   /** The master. */
   readonly id: MemberId
@@ -28,13 +26,13 @@ export interface Reign {
   readonly startedAt: number
   /** The previous reign; undefined for the first. */
   readonly predecessor: { readonly epoch: number; readonly bootId: BootId } | undefined
-  /** `granted` by the predecessor itself, `witnessed` by a majority of its witnesses, or `plain` (nobody to ask). */
+  /** How the reign began. */
   readonly kind: Kind
   /** How many witnesses supported the claim, at most 255. */
   readonly witnesses: number
 }
 
-/** The reign as it travels in control messages. Free of checks (they halve the codec's speed): see `isValid`. */
+/** The wire schema. It omits range checks, which would halve the codec's speed, so validate with `isValid`. */
 /* oxlint-disable effecttsgo/schema-number */
 export const Wire = Schema.Struct({
   epoch: Schema.Number,
@@ -80,8 +78,8 @@ const get48 = (bytes: Uint8Array, offset: number): number => {
   return value
 }
 
-/** Encodes a reign in at most `maxBytes` bytes, whose lexicographic order is the order of the reigns. Older and smaller is greater,
- * so the start time and the id are complemented; the id ends with 0xff, which no complemented byte of it can be. */
+/** Encodes a reign so that byte order matches reign order. The start time and ID are complemented because lower
+ * values rank higher. The ID is terminated by 0xff, which cannot occur in it. */
 export const toBytes = (self: Reign): Uint8Array => {
   const id = encoder.encode(self.id)
   const bytes = new Uint8Array(33 + id.length)
@@ -97,7 +95,7 @@ export const toBytes = (self: Reign): Uint8Array => {
   return bytes
 }
 
-/** Decodes a reign; undefined for other bytes. */
+/** Decodes a reign, or returns undefined for invalid input. */
 export const fromBytes = (bytes: Uint8Array): Reign | undefined => {
   const end = bytes.indexOf(0xff, 13)
   if (end < 0 || bytes.length !== end + 20 || bytes.length > maxBytes) return undefined
@@ -146,7 +144,7 @@ export const equals = (a: Reign | undefined, b: Reign | undefined): boolean =>
 export const isLower = (a: Reign | undefined, b: Reign | undefined): boolean =>
   b !== undefined && (a === undefined || compare(a, b) < 0)
 
-/** The higher one; undefined is lower than any reign. */
+/** Returns the higher reign, treating undefined as the lowest. */
 export const max = (a: Reign | undefined, b: Reign | undefined): Reign | undefined => isLower(a, b) ? b : a
 
 /** Whether `self` directly follows `other`. */
@@ -154,7 +152,7 @@ export const isSuccessor = (self: Reign | undefined, other: Reign | undefined): 
   other !== undefined && self?.predecessor !== undefined && self.predecessor.epoch === other.epoch &&
   self.predecessor.bootId === other.bootId
 
-/** Whether this run of this member is the master. */
+/** Whether the given process is the reign's master. */
 export const isHeldBy = (
   self: Reign | undefined,
   holder: { readonly id: MemberId; readonly bootId: BootId }

@@ -1,10 +1,8 @@
-/** Rendezvous hashing: every node picks the same one of a few members for a key, and a change of the members moves only
- * the keys of the one that came or went.
- *
- * PURE. Boundary: which members are offered (master and replicas) is the caller's. */
+/** Rendezvous hashing. All nodes map a key to the same member, and adding or removing a member moves only that
+ * member's keys. PURE. */
 import { hash } from "../../swim/TextHash.ts"
 
-/** At most `count` candidates, the one that `pick` would give first, then those to ask when it does not answer. */
+/** Returns up to `count` candidates in order of preference. */
 export const order = <M extends { readonly id: string }>(
   key: string,
   candidates: ReadonlyArray<M>,
@@ -21,7 +19,7 @@ export const order = <M extends { readonly id: string }>(
   return out
 }
 
-/** The candidate with the highest score for the key; the smaller id on a tie. */
+/** Returns the highest-scoring candidate for the key. The smaller ID wins a tie. */
 export const pick = <M extends { readonly id: string }>(key: string, candidates: ReadonlyArray<M>): M | undefined => {
   const seed = hash(key)
   let best: M | undefined

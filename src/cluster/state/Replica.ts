@@ -1,10 +1,8 @@
-/** The copies of the routing table: the master's sequenced changes, and how a replica follows them.
+/** Replicates the routing table as a snapshot followed by numbered updates. A gap or digest mismatch triggers a new
+ * snapshot. PURE.
  *
- * PURE. The master numbers its changes and publishes them at most every 100 ms (a withdrawal at once); a replica takes a
- * snapshot, then every change in order. A gap, a lower reign or a digest that differs makes it subscribe anew. The first
- * snapshot under a reign is merged into what the replica has, because a new master may know less than its replicas
- * until everybody has registered again; later ones replace.
- * Boundary: who is master or replica is `Role`'s, moving the bytes `Replication`'s. Invariants: R1, R5. */
+ * Early in a reign, snapshots are merged into the replica's table instead of replacing it, because the new master
+ * may still be missing routes. Invariants: R1, R5. */
 import type { Run } from "../../swim/Member.ts"
 import type { Answer, Delta, Output } from "./ClusterMessage.ts"
 import type { Role } from "./ClusterView.ts"
@@ -13,18 +11,18 @@ import * as RoutingTable from "./RoutingTable.ts"
 import type { Collected, Entry } from "./RoutingTable.ts"
 import type * as Topology from "./Topology.ts"
 
-/** At most one batch in this time. */
+/** The minimum time between batches, in milliseconds. Withdrawals are published immediately. */
 export const batchInterval = 100
-/** Changes that arrive together travel together. */
+/** A short delay that lets concurrent changes share a batch. */
 const gather = 2
 const digestInterval = 1000
-/** A replica keeps what the new master does not know yet for this long after a new reign. */
+/** How long into a new reign a replica keeps routes that the master lacks. */
 export const mergeWindow = 2000
-/** A run that no member bears is erased after this time. */
+/** How long to keep the entries of a process that is no longer in the member list. */
 const eraseAfter = 10_000
-/** Withdrawn entries are dropped after one to two of these. */
+/** Withdrawn entries are dropped after one to two intervals. */
 export const collectInterval = 300_000
-/** Entries in one batch; more wait for the next. */
+/** The maximum number of entries per batch. */
 export const maxDelta = 4000
 
 export interface Replica {
@@ -33,11 +31,11 @@ export interface Replica {
   reign: Reign.Reign | undefined
   reignSince: number
   sequence: number
-  /** changes that are still to be published, of each entry the newest */
+  /** The latest unpublished change to each entry. */
   readonly buffer: Set<Entry>
   erased: Array<Run>
   collected: ReadonlyArray<Collected>
-  /** what will have been withdrawn for long enough at `collectAt` */
+  /** Withdrawals that will be old enough to drop at `collectAt`. */
   aging: ReadonlyArray<Collected>
   collectAt: number
   flushAt: number
@@ -46,9 +44,9 @@ export interface Replica {
   readonly absentSince: Map<string, number>
   follow: Run | undefined
   followAt: number
-  /** the sequence up to which the table is complete; undefined before the snapshot */
+  /** The last applied sequence number, or undefined until the snapshot is complete. */
   applied: number | undefined
-  /** when it was last in step with the master */
+  /** When the table was last in sync with the master. */
   inStepAt: number
   incoming: RoutingTable.RoutingTable | undefined
 }
@@ -77,7 +75,7 @@ export const make = (): Replica => ({
   incoming: undefined
 })
 
-/** Takes over the role under a reign. */
+/** Switches to a new role or reign. */
 export const assume = (
   self: Replica,
   role: Role,
@@ -126,7 +124,7 @@ const subscribe = (self: Replica, target: Run, now: number, out: Array<Output>):
 
 // ---- master
 
-/** Entries from their writer (or from this node itself). */
+/** Merges registered entries and schedules their publication. */
 export const accept = (
   self: Replica,
   entries: ReadonlyArray<Entry>,
@@ -155,7 +153,7 @@ export const snapshot = (self: Replica): Extract<Answer, { readonly _tag: "Subsc
   collected: RoutingTable.floors(self.table)
 })
 
-/** Erases the runs that no member bears any more. */
+/** Erases the entries of processes that are no longer in the member list. */
 const eraseAbsent = (self: Replica, topology: Topology.Topology, now: number): void => {
   for (const run of RoutingTable.runs(self.table)) {
     const key = RoutingTable.runKey(run)
@@ -175,7 +173,7 @@ const eraseAbsent = (self: Replica, topology: Topology.Topology, now: number): v
   }
 }
 
-/** Drops what was withdrawn before the last time, so that a run may have any number of versions one after the other. */
+/** Drops entries withdrawn before the previous collection, so that old versions do not fill the table. */
 const collect = (self: Replica, now: number): void => {
   if (now < self.collectAt) return
   self.collectAt = now + collectInterval
@@ -197,7 +195,7 @@ const flush = (self: Replica, reign: Reign.Reign, now: number, out: Array<Output
   self.lastFlush = now
   self.flushAt = self.buffer.size > 0 ? now + gather : never
   self.digestAt = now + digestInterval
-  // while more is waiting, the digest would not be that of this sequence
+  // The digest matches this sequence number only if no changes remain buffered.
   const { hash, size } = self.buffer.size > 0 ? unknownDigest : RoutingTable.digest(self.table)
   out.push({ _tag: "Publish", delta: { reign, sequence: self.sequence, entries, erased, collected, size, hash } })
 }
@@ -265,7 +263,7 @@ export const receiveDelta = (
   subscribe(self, self.follow, now, out)
 }
 
-/** The subscription ended: try again while the role lasts. */
+/** Schedules a retry after the subscription ends. */
 export const followEnded = (self: Replica, target: Run, now: number): void => {
   if (self.follow === undefined || self.follow.id !== target.id || self.follow.bootId !== target.bootId) return
   self.applied = undefined
@@ -286,7 +284,7 @@ export const settle = (self: Replica, topology: Topology.Topology, now: number, 
   } else if (now >= self.flushAt) flush(self, self.reign, now, out)
 }
 
-/** How long ago the table was last in step with the master's; 0 for a node that follows no master. */
+/** Milliseconds since this replica was last in sync, or 0 on other nodes. */
 export const lag = (self: Replica, now: number): number =>
   self.role === "replica" && self.follow !== undefined ? Math.max(0, now - self.inStepAt) : 0
 

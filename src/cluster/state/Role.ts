@@ -1,13 +1,11 @@
-/** Who is master, replica or worker, from the members and the reign alone.
+/** Assigns roles from the member list and the reign. PURE.
  *
- * PURE. Rank orders the members for succession: eligible first, then the older start, then the smaller id. The master
- * is whoever holds the obeyed reign, whatever its rank; the next k in rank are replicas, the rest workers.
- * Boundary: which reign is obeyed is decided in `Election`. Invariants: R3 (a restart is a later start). */
+ * Members rank by eligibility, then age, then ID. The reign's holder is master, the top k others are replicas, and
+ * the rest are workers. Invariants: R3 (a restart resets a member's age). */
 import type { BootId, MemberId } from "../../swim/Member.ts"
 import type { Role } from "./ClusterView.ts"
 import type { Reign } from "./Reign.ts"
 
-/** What rank needs to know of a member. */
 export interface Ranked {
   readonly id: MemberId
   readonly bootId: BootId
@@ -15,7 +13,7 @@ export interface Ranked {
   readonly eligible: boolean
 }
 
-/** The older of two members first; age alone, without eligibility. */
+/** Sorts older members first, ignoring eligibility. */
 export const compareAge = (
   a: { readonly startedAt: number; readonly id: string },
   b: { readonly startedAt: number; readonly id: string }
@@ -25,10 +23,10 @@ export const compareAge = (
 export const compareRank = (a: Ranked, b: Ranked): number =>
   Number(b.eligible) - Number(a.eligible) || compareAge(a, b) || a.bootId - b.bootId
 
-/** How many replicas `n` active members have: min(n - 1, round(sqrt n)). */
+/** The number of replicas for `n` active members. */
 export const replicaCount = (n: number): number => n < 1 ? 0 : Math.min(n - 1, Math.round(Math.sqrt(n)))
 
-/** How many witnesses a master has: max(3, k), as far as there are others. */
+/** One witness per replica, and at least three if the cluster is large enough. */
 export const witnessCount = (n: number): number => Math.max(0, Math.min(n - 1, Math.max(3, replicaCount(n))))
 
 export interface Assignment<M extends Ranked> {
@@ -39,7 +37,7 @@ export interface Assignment<M extends Ranked> {
   readonly workers: ReadonlyArray<M>
 }
 
-/** `members` are the alive and suspect ones in any order; `k` is the number of replicas, if not by their count. */
+/** Assigns roles to the active `members`, with `k` replicas. */
 export const assign = <M extends Ranked>(
   members: ReadonlyArray<M>,
   reign: Pick<Reign, "id" | "bootId"> | undefined,
@@ -55,20 +53,19 @@ export const assign = <M extends Ranked>(
 export const roleOf = <M extends Ranked>(self: Assignment<M>, id: MemberId): Role =>
   self.master?.id === id ? "master" : self.replicas.some((m) => m.id === id) ? "replica" : "worker"
 
-/** The nodes that watch a master: the oldest others, in rank order. */
+/** Returns the highest-ranked other nodes, which monitor the master. */
 export const witnesses = <M extends Ranked>(members: ReadonlyArray<M>, master: MemberId): ReadonlyArray<M> =>
   members.filter((m) => m.id !== master).toSorted(compareRank).slice(0, witnessCount(members.length))
 
-/** A majority of `n` witnesses. */
 export const majority = (n: number): number => Math.floor(n / 2) + 1
 
-/** Milliseconds that a smaller cluster must last before it has fewer replicas. */
+/** How long a cluster must stay smaller before its replica count drops, in milliseconds. */
 export const shrinkAfter = 30_000
 
-/** The number of replicas over time: it grows at once and shrinks after `shrinkAfter`. */
+/** The replica count, which grows immediately but shrinks only after `shrinkAfter`. */
 export interface Size {
   readonly k: number
-  /** when the count first asked for fewer */
+  /** When the target count first fell below `k`. */
   readonly smallerSince: number | undefined
 }
 

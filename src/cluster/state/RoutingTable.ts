@@ -1,11 +1,8 @@
-/** Where a function version is warm: a lattice with one writer per key.
+/** A CRDT that records where each function version is warm. PURE.
  *
- * PURE. Node `n` in its run `bootId` alone writes `(version, n, bootId)`, with a counter that only grows; the entry
- * with the newer counter wins, so merging is commutative, associative and idempotent. Entries are filtered by the
- * reader's view, not deleted: one counts only while its run is alive or suspect there. Those of a run whose tombstone
- * is gone are erased by the master, which tells its replicas; so are withdrawn ones after some minutes (`collect`), and
- * what is not newer than they were is not taken any more.
- * Boundary: who sends what to whom is decided in `Replica` and `Registrations`. Invariants: R5 (`digest`). */
+ * Each process writes only its own entries, and the higher counter wins a merge. Readers filter out inactive
+ * processes. The master eventually drops withdrawn entries, leaving a watermark that keeps them from reappearing.
+ * Invariants: R5 (`digest`). */
 import type { BootId, MemberId, Run } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 
@@ -13,44 +10,44 @@ export interface Entry {
   readonly version: string
   readonly node: MemberId
   readonly bootId: BootId
-  /** grows with every change the node makes to any of its entries */
+  /** Increases whenever the node changes any of its entries. */
   readonly counter: number
-  /** false: the node no longer runs it */
+  /** False once the node has stopped running the version. */
   readonly live: boolean
 }
 
 interface Writer {
-  /** one object for all versions: a look-up finds it in the processor's cache */
+  /** Shared by all versions, so that it stays in the CPU cache during lookups. */
   readonly run: Run
-  /** what the digest has of it in every entry */
+  /** The hash seed for this writer's entries. */
   readonly hash: number
   readonly entries: Map<string, Entry>
   readonly withdrawn: Set<string>
   live: number
-  /** the highest counter seen */
+  /** The highest counter seen. */
   newest: number
-  /** withdrawn entries up to this counter were dropped: an unknown one that is not newer may be one of them */
+  /** The garbage collection watermark. Unknown entries at or below it are ignored. */
   floor: number
 }
 
 export interface RoutingTable {
   readonly writers: Map<string, Writer>
-  /** Where each version is live; mostly that is one run, and a list around it would be one more place in memory to wait for. */
+  /** Where each version is live. A single process is stored without an array to avoid a cache miss. */
   readonly versions: Map<string, Run | Array<Run>>
-  /** the one that was written for last: entries come many of one run at a time */
+  /** Caches the last writer, since entries arrive grouped by process. */
   recent: Writer | undefined
   size: number
   hash: number
-  /** entries refused because the table was full */
+  /** The number of entries rejected because the table was full. */
   refused: number
 }
 
-/** All that a run withdrew up to a counter. */
+/** Covers a process's withdrawn entries up to `counter`. */
 export interface Collected extends Run {
   readonly counter: number
 }
 
-/** Entries a single run may have, and all of them together; more are refused. */
+/** Entries beyond the per-process or total limit are rejected. */
 export const maxPerWriter = 131_072
 export const maxEntries = 1_048_576
 
@@ -65,14 +62,13 @@ export const make = (): RoutingTable => ({
 
 export const runKey = (run: Run): string => `${run.bootId}/${run.id}`
 
-/** Of run, version, counter and state. */
 const entryHash = ({ hash }: Writer, { counter, live, version }: Entry): number => {
   const named = TextHash.finish(TextHash.absorb(version, hash))
-  const counted = TextHash.finish(named ^ counter) // its lower half
+  const counted = TextHash.finish(named ^ counter) // XOR uses the low 32 bits.
   return TextHash.finish(counted ^ (Math.floor(counter / 2 ** 32) * 2 + Number(live)))
 }
 
-/** Positive when `a` replaces `b`. One writer never gives a counter twice; if it did, the withdrawal wins. */
+/** Positive if `a` replaces `b`. Counters should never tie, but a withdrawal wins if they do. */
 export const compareEntry = (a: Entry, b: Entry): number => a.counter - b.counter || Number(b.live) - Number(a.live)
 
 const knownWriter = (self: RoutingTable, id: MemberId, bootId: BootId): Writer | undefined => {
@@ -97,7 +93,8 @@ const writerOf = (self: RoutingTable, { bootId, id }: Run): Writer => {
   return writer
 }
 
-/** Merges one entry; false when the table already knew it or a newer one, or is full. `replaced` is called with the older one. */
+/** Merges an entry, passing any previous one to `replaced`. Returns false if it is a duplicate, is stale or does not
+ * fit. */
 export const merge = (self: RoutingTable, entry: Entry, replaced?: (former: Entry) => void): boolean => {
   const before = knownWriter(self, entry.node, entry.bootId)
   const known = before?.entries.get(entry.version)
@@ -129,7 +126,7 @@ export const live = (self: RoutingTable, version: string): ReadonlyArray<Entry> 
   return (isList(row) ? row : [row]).flatMap((run) => self.writers.get(runKey(run))?.entries.get(version) ?? [])
 }
 
-/** The version is live at a run from now on, or no more. */
+/** Adds a process to the version index or removes it. */
 const index = (self: RoutingTable, version: string, run: Run, isLive: boolean): void => {
   const row = self.versions.get(version)
   if (isLive) {
@@ -144,14 +141,14 @@ const index = (self: RoutingTable, version: string, run: Run, isLive: boolean): 
   }
 }
 
-/** The entries that changed the table, for passing on. */
+/** Merges entries and returns those that changed the table. */
 export const mergeAll = (self: RoutingTable, entries: Iterable<Entry>): Array<Entry> => {
   const changed: Array<Entry> = []
   for (const entry of entries) if (merge(self, entry)) changed.push(entry)
   return changed
 }
 
-/** Forgets everything a run has written; false when there was nothing. */
+/** Removes all of a process's entries. Returns false if the process is unknown. */
 export const erase = (self: RoutingTable, run: Run): boolean => {
   const writer = self.writers.get(runKey(run))
   if (writer === undefined) return false
@@ -165,7 +162,7 @@ export const erase = (self: RoutingTable, run: Run): boolean => {
   return true
 }
 
-/** Drops what a run withdrew up to a counter; how many entries that were. */
+/** Drops a process's withdrawn entries up to `counter`, and returns how many were dropped. */
 export const collect = (self: RoutingTable, { counter, ...run }: Collected): number => {
   const writer = self.writers.get(runKey(run))
   if (writer === undefined) return 0
@@ -183,20 +180,20 @@ export const collect = (self: RoutingTable, { counter, ...run }: Collected): num
   return dropped
 }
 
-/** Up to which counter each run's withdrawn entries were dropped. */
+/** Returns each process's garbage collection watermark. */
 export const floors = (self: RoutingTable): Array<Collected> => {
   const out: Array<Collected> = []
   for (const { floor, run } of self.writers.values()) if (floor > 0) out.push({ ...run, counter: floor })
   return out
 }
 
-/** Takes that over from another table, after its entries: what was dropped there does not come back here. */
+/** Adopts another table's watermark. Call this after merging that table's entries. */
 export const raise = (self: RoutingTable, { counter, ...run }: Collected): void => {
   const writer = writerOf(self, run)
   writer.floor = Math.max(writer.floor, counter)
 }
 
-/** Every run that has withdrawn something, with its newest counter. */
+/** Returns the latest counter of each process that has withdrawn entries. */
 export const withdrawals = (self: RoutingTable): Array<Collected> => {
   const out: Array<Collected> = []
   for (const { newest, run, withdrawn } of self.writers.values()) {
@@ -205,7 +202,7 @@ export const withdrawals = (self: RoutingTable): Array<Collected> => {
   return out
 }
 
-/** The runs at which the version is warm, as far as `counts` lets them through, by id. */
+/** Returns the processes that have the version warm and satisfy `counts`, sorted by ID. */
 export const nodes = (self: RoutingTable, version: string, counts: (run: Run) => boolean): Array<Run> => {
   const row = self.versions.get(version)
   if (row === undefined) return []
@@ -213,26 +210,26 @@ export const nodes = (self: RoutingTable, version: string, counts: (run: Run) =>
   return row.filter(counts).sort((a, b) => a.id < b.id ? -1 : a.id > b.id ? 1 : a.bootId - b.bootId)
 }
 
-/** Live entries of the runs that count. */
+/** Counts the live entries of the processes that satisfy `counts`. */
 export const count = (self: RoutingTable, counts: (run: Run) => boolean): number => {
   let total = 0
   for (const writer of self.writers.values()) if (counts(writer.run)) total += writer.live
   return total
 }
 
-/** How many live entries a run has. */
+/** Counts one process's live entries. */
 export const liveOf = (self: RoutingTable, run: Run): number => self.writers.get(runKey(run))?.live ?? 0
 
 export const runs = (self: RoutingTable): Array<Run> => Array.from(self.writers.values(), ({ run }) => run)
 
-/** Equal for equal tables; different for different ones but for a chance of one in 2^32 (and the sizes). */
+/** A fingerprint for comparing tables, with a collision probability of 1 in 2^32. */
 export const digest = (self: RoutingTable): { readonly size: number; readonly hash: number } => ({
   size: self.size,
   hash: self.hash >>> 0
 })
 
-/** Every entry, live or withdrawn. A master copies its whole table like this between two messages: whole maps at a time take a
- * third of what their entries one by one do. */
+/** Returns all entries, including withdrawn ones. Copying whole maps is three times faster than copying entry by
+ * entry. */
 export const entries = (self: RoutingTable): Array<Entry> => {
   const none: Array<Entry> = []
   return none.concat(...Array.from(self.writers.values(), (writer) => [...writer.entries.values()]))

@@ -1,7 +1,4 @@
-/** The members as the control plane needs them: ranked, with their metadata read, and with the roles that follow.
- *
- * PURE. Boundary: which member is alive is gossip's word; which reign is obeyed is `Election`'s. A member without
- * readable metadata (a node of membership alone) takes no part: it has no role and no vote. */
+/** Tracks members with their decoded metadata, rank and role. Membership-only nodes have no role or vote. PURE. */
 import { isActive as isActiveStatus } from "../../swim/Member.ts"
 import { type Member, type MemberId, type Run, sameBytes } from "../../swim/Member.ts"
 import type { MemberView } from "./ClusterView.ts"
@@ -16,21 +13,21 @@ export interface Node extends Role.Ranked {
 
 export interface Topology {
   readonly nodes: Map<MemberId, Node>
-  /** Alive and suspect nodes that take part, in rank order. */
+  /** Alive and suspect nodes with valid metadata, in rank order. */
   active: ReadonlyArray<Node>
-  /** Those of them that may succeed and watch: all but a master that its witnesses lost. */
+  /** The active nodes, excluding a former master that witnesses found unreachable. */
   trusted: ReadonlyArray<Node>
   size: Role.Size
   assignment: Role.Assignment<Node>
-  /** grows whenever ranks or members changed */
+  /** Incremented whenever ranks are recomputed. */
   revision: number
   stale: boolean
   reign: Reign.Reign | undefined
-  /** until when the predecessor of a witnessed reign is passed over */
+  /** A failed master is excluded from `trusted` until this time. */
   shunUntil: number
 }
 
-/** A master that its witnesses lost is no replica for as long as gossip may need to see that it is dead. */
+/** Keeps a failed master from becoming a replica until gossip has had time to declare it dead. */
 const shunFor = 30_000
 
 export const make = (): Topology => ({
@@ -60,20 +57,20 @@ const toNode = (member: Member, known: Node | undefined): Node => {
   }
 }
 
-/** Applies a change of one member; the caller recomputes afterwards with `refresh`. */
+/** Updates one member. Call `refresh` afterward. */
 export const update = (self: Topology, member: Member): void => {
   self.nodes.set(member.id, toNode(member, self.nodes.get(member.id)))
   self.stale = true
 }
 
-/** Gossip knows nothing of this run any more. */
+/** Removes a process that gossip has forgotten. */
 export const forget = (self: Topology, run: Run): void => {
   if (self.nodes.get(run.id)?.bootId !== run.bootId) return
   self.nodes.delete(run.id)
   self.stale = true
 }
 
-/** Applies a whole snapshot: members that are not in it are forgotten. */
+/** Replaces all members with a snapshot. */
 export const replace = (self: Topology, members: ReadonlyArray<Member>): void => {
   const known = new Map(self.nodes)
   self.nodes.clear()
@@ -81,7 +78,7 @@ export const replace = (self: Topology, members: ReadonlyArray<Member>): void =>
   for (const member of members) self.nodes.set(member.id, toNode(member, known.get(member.id)))
 }
 
-/** Recomputes ranks and roles if members, reign or time ask for it; true when the roles or the `lost` master changed. */
+/** Recomputes ranks and roles if needed. Returns whether the roles or the `lost` master changed. */
 export const refresh = (self: Topology, reign: Reign.Reign | undefined, now: number): boolean => {
   if (!self.stale && self.reign === reign && now < nextChange(self, Number.NEGATIVE_INFINITY)) return false
   if (self.reign !== reign) {
@@ -113,7 +110,7 @@ export const refresh = (self: Topology, reign: Reign.Reign | undefined, now: num
     })
 }
 
-/** When time alone changes the roles, after `now`. */
+/** Returns when a timeout will next affect the roles. */
 export const nextChange = (self: Topology, now: number): number => {
   const shrinkAt = self.size.smallerSince === undefined
     ? Number.POSITIVE_INFINITY
@@ -122,7 +119,7 @@ export const nextChange = (self: Topology, now: number): number => {
   return Math.min(shrinkAt, shunUntil)
 }
 
-/** The node when this very run of it is alive or suspect. */
+/** Returns the node if its boot ID matches and it is alive or suspect. */
 export const activeRun = (self: Topology, run: Run): Node | undefined => {
   const node = self.nodes.get(run.id)
   return node !== undefined && node.bootId === run.bootId && isUp(node) ? node : undefined
@@ -130,16 +127,16 @@ export const activeRun = (self: Topology, run: Run): Node | undefined => {
 
 export const isActive = (self: Topology, run: Run): boolean => activeRun(self, run) !== undefined
 
-/** Alive without doubt: not even suspect. */
+/** Unlike `isActive`, excludes suspect nodes. */
 export const isAlive = (self: Topology, run: Run): boolean => activeRun(self, run)?.member.status === "alive"
 
-/** Whether this very run is reported dead and has not left by itself. */
+/** Whether gossip reports this process as dead, as opposed to having left. */
 export const isSaidDead = (self: Topology, run: Run): boolean => {
   const node = self.nodes.get(run.id)
   return node?.bootId === run.bootId && node.member.status === "dead"
 }
 
-/** The master that its witnesses lost and gossip still has. */
+/** Returns the failed master that gossip still considers active, if any. */
 export const lost = (self: Topology): Node | undefined =>
   self.trusted === self.active ? undefined : self.active.find((node) => !self.trusted.includes(node))
 

@@ -1,19 +1,18 @@
-/** What a reader of the log sees: lines, how many were lost, and nodes whose lines are missing. PURE.
- *
- * Boundary: programs read these as lines of JSON; later releases add fields and events. */
+/** The events in a log stream. Clients read them as JSON lines, and later releases may add fields and event types.
+ * PURE. */
 import * as Schema from "effect/Schema"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import * as Line from "./Line.ts"
 import * as Since from "./Since.ts"
 
 const place = {
-  /** ISO 8601, by the clock of the node */
+  /** An ISO 8601 timestamp from the node's clock. */
   at: Schema.String,
   node: Schema.String
 }
 
 export const Event = Schema.Union([
-  /** A function wrote it, or with `function` null the node itself. */
+  /** A log line. `function` is null for the node's own lines. */
   Schema.Struct({
     event: Schema.tag("line"),
     ...place,
@@ -22,17 +21,17 @@ export const Event = Schema.Union([
     version: Schema.NullOr(Schema.String),
     callId: Schema.NullOr(Schema.String),
     text: Schema.String,
-    /** what a node adds to its own lines */
+    /** Annotations on the node's own lines. */
     fields: Schema.optionalKey(Schema.Record(Schema.String, Schema.String))
   }),
-  /** Lines are missing before the next one: they came faster than they are kept, or than the reader takes them. */
+  /** Lines were dropped because they arrived faster than they could be stored or read. */
   Schema.Struct({
     event: Schema.tag("lost"),
     ...place,
     function: Schema.NullOr(Schema.String),
     lines: Schema.Finite
   }),
-  /** The lines of a node are missing, or end here. */
+  /** A node's log is unavailable or has ended. */
   Schema.Struct({ event: Schema.tag("node"), ...place, problem: Schema.String })
 ])
 export type Event = typeof Event.Type
@@ -47,7 +46,6 @@ export const lost = (
 ): ReadonlyArray<Event> =>
   lines <= 0 ? [] : [{ event: "lost", at: Since.format(at), node, function: more.function ?? null, lines }]
 
-/** Problems of a node. */
 export const [left, silent] = ["has left", "does not answer"] as const
 
 export const problem = (at: number, node: string, problem: string): Event => ({
@@ -57,7 +55,7 @@ export const problem = (at: number, node: string, problem: string): Event => ({
   problem
 })
 
-/** A line, behind what was lost before it. */
+/** Converts a line to an event, preceded by a `lost` event if lines were dropped. */
 export const ofLine = (line: Line.Line): ReadonlyArray<Event> => {
   const { at, callId = null, fields, level, lost: lines = 0, node, text, version = null } = line
   const before = lost({ at, node, lines, function: line.function })

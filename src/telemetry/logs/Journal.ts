@@ -1,26 +1,24 @@
-/** The lines that one run of a node has written, as far as they are kept. PURE.
+/** Buffers this process's recent log lines per function, so that a noisy function evicts only its own lines. PURE.
  *
- * Job: the last lines of each function and of the node itself, so that one that writes much drives out its own lines only; and
- * cursors, by which any number of readers take them at their own pace.
- * Boundary: no reader is known here. What one missed follows from its cursor, exactly.
- * Invariants: M5 (lines and characters of each function, and of all). */
+ * Readers hold cursors, which also reveal how many lines they missed. Invariants: M5 (per-function and total size
+ * limits). */
 import * as Line from "./Line.ts"
 
-/** Lines kept of each function, and of the node itself. */
+/** The line limit for each function and for the node's own log. */
 export const maxLines = 1000
-/** Characters of them. */
+/** The character limit per function. */
 const maxSize = 1024 * 1024
-/** Characters of all. */
+/** The character limit across all functions. */
 const maxWhole = 16 * 1024 * 1024
-/** Functions whose lines are kept. */
+/** The maximum number of functions with buffered lines. */
 const maxTopics = 1000
 
 class Topic {
   readonly name: string
   lines: Array<Line.Line> = []
-  /** where the kept ones begin */
+  /** The index of the oldest retained line. */
   start = 0
-  /** how many there have been before those */
+  /** The number of lines evicted so far. */
   gone = 0
   size = 0
 
@@ -32,7 +30,7 @@ class Topic {
     return this.lines.length - this.start
   }
 
-  /** Characters that are free again. */
+  /** Evicts the oldest line and returns the size freed. */
   drop(size: number): number {
     const line = this.lines[this.start]
     if (line === undefined) return 0
@@ -48,7 +46,7 @@ class Topic {
 
 const everything: Line.Limits = { most: Infinity, size: Infinity }
 
-/** What a reader gets: `next` is its cursor from then on, `lost` the lines between its last one and these that are gone. */
+/** A page of lines. `next` is the new cursor, and `lost` counts lines that were evicted before they were read. */
 export interface Read {
   readonly lines: ReadonlyArray<Line.Line>
   readonly next: number
@@ -67,7 +65,7 @@ export class Journal {
     this.#run = run
   }
 
-  /** Lines written so far; also the cursor behind all of them, for a reader of everything. */
+  /** The number of lines written, which is also the end cursor of the combined log. */
   get total(): number {
     return this.#total
   }
@@ -76,7 +74,7 @@ export class Journal {
     const line: Line.Line = { node: this.#node, run: this.#run, seq: this.#total++, ...draft }
     const name = line.function ?? ""
     const topic = this.#topics.get(name) ?? new Topic(name)
-    // The last one written is the last in the map.
+    // Keep the map ordered by last write.
     this.#topics.delete(name)
     this.#topics.set(name, topic)
     const size = Line.sizeOf(line)
@@ -98,7 +96,7 @@ export class Journal {
     if (line !== undefined) this.#size -= topic.drop(Line.sizeOf(line))
   }
 
-  /** Takes from those that have the most, a good deal at a time: it looks at all of them. */
+  /** Halves the largest buffers. Evicting in bulk amortizes the cost of scanning them all. */
   #relieve(): void {
     while (this.#size > maxWhole * 0.95) {
       let largest: Topic | undefined
@@ -109,7 +107,7 @@ export class Journal {
     }
   }
 
-  /** All that is kept of a function, or of each and the node itself, and the cursor behind it. */
+  /** Returns a function's retained lines, or all lines if `name` is undefined, along with the end cursor. */
   kept(name: string | undefined): { readonly lists: ReadonlyArray<ReadonlyArray<Line.Line>>; readonly next: number } {
     const topics = name === undefined
       ? [...this.#topics.values()]
@@ -119,14 +117,14 @@ export class Journal {
     return { lists, next: name === undefined ? this.#total : topic === undefined ? 0 : topic.gone + topic.count }
   }
 
-  /** The next lines of a function, or of all and the node itself, from a cursor or from the first that is kept. */
+  /** Reads from a cursor, or from the oldest retained line. An undefined `name` selects all lines. */
   read(name: string | undefined, from: number | undefined, limits: Line.Limits = everything): Read {
     return name === undefined ? this.#readAll(from, limits) : this.#readTopic(this.#topics.get(name), from, limits)
   }
 
   #readTopic(topic: Topic | undefined, from: number | undefined, limits: Line.Limits): Read {
     if (topic === undefined) return { lines: [], next: from ?? 0, lost: 0 }
-    // A function that was forgotten and writes again counts from the beginning.
+    // Numbering restarts if a function's buffer was evicted and recreated.
     const cursor = from === undefined || from > topic.gone + topic.count ? topic.gone : from
     const first = Math.max(cursor, topic.gone)
     const lines = Line.oldest(topic.lines.slice(topic.start + first - topic.gone), limits)

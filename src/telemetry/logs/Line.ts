@@ -1,6 +1,4 @@
-/** One line of the log of a cluster, and which lines a reader wants. PURE.
- *
- * Boundary: text stays as it was written, control characters included; whoever shows it cleans it. */
+/** Log lines and filters. Text is stored verbatim, so control characters must be sanitized before display. PURE. */
 import * as Schema from "effect/Schema"
 
 /** From the least to the most severe. */
@@ -8,34 +6,34 @@ export const levels = ["trace", "debug", "info", "warn", "error"] as const
 export const Level = Schema.Literals(levels)
 export type Level = typeof Level.Type
 
-/** A line as nodes keep it and send it to each other. */
+/** The stored and wire form of a log line. */
 export const Line = Schema.Struct({
-  /** the node that wrote it, which run of its process, and which of its lines it is */
+  /** The node name, boot ID and sequence number together identify a line. */
   node: Schema.String,
   run: Schema.Finite,
   seq: Schema.Finite,
-  /** milliseconds since the epoch, by the clock of that node */
+  /** Unix time in milliseconds, from the node's clock. */
   at: Schema.Finite,
   level: Level,
-  /** missing for what the node says of itself */
+  /** Absent on the node's own lines. */
   function: Schema.optionalKey(Schema.String),
   version: Schema.optionalKey(Schema.String),
   callId: Schema.optionalKey(Schema.String),
   text: Schema.String,
-  /** what a node adds to its own lines */
+  /** Annotations on the node's own lines. */
   fields: Schema.optionalKey(Schema.Record(Schema.String, Schema.String)),
-  /** lines of the function that were lost before this one, because it wrote too fast */
+  /** The number of preceding lines dropped because the function logged too fast. */
   lost: Schema.optionalKey(Schema.Finite)
 })
 export type Line = typeof Line.Type
 
-/** Which lines are wanted; what is missing restricts nothing. */
+/** Selects log lines. An omitted field matches everything. */
 export const Filter = Schema.Struct({
   function: Schema.optionalKey(Schema.String),
-  /** this one and the more severe ones */
+  /** The minimum severity. */
   level: Schema.optionalKey(Level),
   callId: Schema.optionalKey(Schema.String),
-  /** milliseconds since the epoch */
+  /** Unix time in milliseconds. */
   since: Schema.optionalKey(Schema.Finite)
 })
 export type Filter = typeof Filter.Type
@@ -46,40 +44,40 @@ export const matches = (filter: Filter, line: Line): boolean =>
   (filter.since === undefined || line.at >= filter.since) &&
   (filter.level === undefined || levels.indexOf(line.level) >= levels.indexOf(filter.level))
 
-/** By time; lines of one run stay in their order when its clock stands still. */
+/** Sorts by time, preserving each process's order when timestamps tie. */
 export const byTime = (a: Line, b: Line): number =>
   a.at - b.at || (a.node < b.node ? -1 : a.node > b.node ? 1 : a.run - b.run || a.seq - b.seq)
 
-/** The run of a node that wrote it. */
+/** Identifies the process that wrote a line. */
 export const runOf = ({ node, run }: Pick<Line, "node" | "run">): string => `${node}/${run}`
 
-/** The same for every copy of a line. */
+/** Identifies a line across replicas. */
 export const idOf = (line: Line): string => `${runOf(line)}/${line.seq}`
 
-/** Of every line, beside its text. */
+/** The fixed overhead per line, in characters. */
 const leastSize = 200
 
-/** What a line takes in memory, roughly, in characters. */
+/** Estimates a line's memory use in characters. */
 export const sizeOf = (line: Line): number => {
   let size = line.text.length + leastSize
   for (const key in line.fields) size += key.length + (line.fields[key]?.length ?? 0)
   return size
 }
 
-/** How many lines and characters. */
+/** The maximum line count and total characters. */
 export interface Limits {
   readonly most: number
   readonly size: number
 }
 
-/** Those at the beginning that fit; at least one. */
+/** Takes the oldest lines that fit the limits, but always at least one. */
 export const oldest = (lines: ReadonlyArray<Line>, { most, size }: Limits): ReadonlyArray<Line> => {
   let sum = 0
   const end = lines.findIndex((line, at) => at >= most || (sum += sizeOf(line)) > size)
   return end === -1 ? lines : lines.slice(0, Math.max(1, end))
 }
 
-/** Those at the end that fit. */
+/** Takes the newest lines that fit the limits. */
 export const newest = (lines: ReadonlyArray<Line>, { most, size }: Limits): ReadonlyArray<Line> => {
   let left = size
   let from = lines.length
@@ -91,11 +89,11 @@ export const newest = (lines: ReadonlyArray<Line>, { most, size }: Limits): Read
   return from === 0 ? lines : lines.slice(from)
 }
 
-/** Ages in steps of about two percent, so that recent lines are told apart in milliseconds and old ones are not. */
+/** Buckets a line's age logarithmically, in steps of about 2%. */
 const ageOf = (line: Line, now: number): number => Math.floor(32 * Math.log2(Math.max(0, now - line.at) + 1))
 const ages = 32 * 64
 
-/** Somewhat more than the newest `most`, without putting all in order: there may be a hundred times as many. */
+/** Narrows the input to slightly more than the newest `most` lines, to avoid sorting all of it. */
 const recent = (lines: ReadonlyArray<Line>, most: number): ReadonlyArray<Line> => {
   if (lines.length <= most) return lines
   const now = lines.reduce((latest, { at }) => Math.max(latest, at), 0)
@@ -106,7 +104,7 @@ const recent = (lines: ReadonlyArray<Line>, most: number): ReadonlyArray<Line> =
   return lines.filter((line) => ageOf(line, now) <= oldest)
 }
 
-/** The newest of many lists that match and fit, in order, and how many more match. */
+/** Returns the newest matching lines that fit `size`, sorted, and the number of matches left out. */
 export const select = (
   lists: Iterable<ReadonlyArray<Line>>,
   filter: Filter,
@@ -119,5 +117,5 @@ export const select = (
   return { lines, more: all.length - lines.length }
 }
 
-/** A line without its place in a log. */
+/** A line before the journal assigns its identity. */
 export type Draft = Omit<Line, "node" | "run" | "seq">

@@ -1,7 +1,5 @@
-/** The last lines of other runs: of nodes that may leave or fail, and of this one before it was started again. PURE.
- *
- * Boundary: who sends them, and when, is `Keeper`'s.
- * Invariants: M5 (runs, lines of each, characters of each and of all). */
+/** Holds recent log lines from other nodes and from this node's earlier processes. Invariants: M5 (count and size
+ * limits). PURE. */
 import * as Journal from "./Journal.ts"
 import * as Line from "./Line.ts"
 
@@ -18,7 +16,7 @@ export class LogReplicas {
   readonly #runs = new Map<string, Run>()
   #size = 0
 
-  /** Adds lines of one run, which come in their order; those that are known already are skipped. */
+  /** Appends ordered lines from one process, skipping duplicates. */
   add(lines: ReadonlyArray<Line.Line>): void {
     const [first] = lines
     if (first === undefined) return
@@ -28,7 +26,7 @@ export class LogReplicas {
     const all = [...before?.lines ?? [], ...lines.filter(({ seq }) => seq > last)]
     const kept = Line.newest(all, { most: Journal.maxLines, size: maxSize })
     const run = { lines: kept, size: kept.reduce((sum, line) => sum + Line.sizeOf(line), 0) }
-    // The last one that wrote is the last in the map.
+    // Keep the map ordered by last write.
     this.#forget(key)
     this.#runs.set(key, run)
     this.#size += run.size
@@ -43,7 +41,7 @@ export class LogReplicas {
     this.#runs.delete(key)
   }
 
-  /** Those of each run. */
+  /** The lines, grouped by process. */
   get lists(): ReadonlyArray<ReadonlyArray<Line.Line>> {
     return [...this.#runs.values()].map(({ lines }) => lines)
   }

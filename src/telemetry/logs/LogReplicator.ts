@@ -1,15 +1,12 @@
-/** Keeps the last lines of a node for the time after its end: at two other members, and on its own disk.
+/** Copies recent log lines to two peers every second and to disk every 30 seconds, so that they outlive the process.
  *
- * Job: sends what is new within a second and saves it every half minute; both once more when the node leaves. At the start
- * what was saved comes back.
- * Boundary: which lines are kept is up to `LogBook`. A disk or a member that does not take them costs old lines, nothing else.
- * Invariants: M5 (a batch is bounded in lines and characters). */
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
+ * Both copies are best effort and are flushed at shutdown. Invariants: M5 (bounded batches). */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import type * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as Rendezvous from "../../cluster/state/Rendezvous.ts"
 import * as Store from "../../cluster/Store.ts"
@@ -20,20 +17,18 @@ import { LogRpc } from "./LogRpc.ts"
 import { LogStore } from "./LogStore.ts"
 
 const copies = 2
-/** Lines that are written in this time travel together. */
 const gathering = "1 second"
-/** A disk need not take every line at once that other members have. */
+/** Saves can be infrequent, because peers already hold the latest lines. */
 const saveEvery = "30 seconds"
 const sendWithin = "2 seconds"
 const limits: Line.Limits = { most: Journal.maxLines, size: 512 * 1024 }
-/** Of all lines on the disk. */
 const savedLimits: Line.Limits = { most: 5000, size: 1024 * 1024 }
 const path = "logs/recent"
 
 const Saved = Schema.fromJsonString(Schema.Array(Line.Line))
 const encode = Schema.encodeEffect(Schema.fromJsonString(Schema.Unknown))
 
-/** What the last runs have saved; a damaged file is as good as none. */
+/** Loads the lines saved by earlier processes, ignoring a corrupt file. */
 const load = Effect.fnUntraced(function*(store: Store.Store["Service"]) {
   const file = Option.flatMap(yield* store.read(path), Store.unseal)
   if (Option.isNone(file)) return []
@@ -42,9 +37,9 @@ const load = Effect.fnUntraced(function*(store: Store.Store["Service"]) {
 }, Effect.orElseSucceed((): ReadonlyArray<Line.Line> => []))
 
 export interface LogReplicator {
-  /** Sends and saves again and again. */
+  /** Replicates and saves until interrupted. */
   readonly run: Effect.Effect<never>
-  /** Does both now. */
+  /** Replicates and saves immediately. */
   readonly flush: Effect.Effect<void>
 }
 
@@ -55,10 +50,10 @@ export const make = Effect.gen(function*() {
   const clients = yield* Peers.clientsOf(LogRpc)
   const former = yield* load(store)
   for (const lines of Map.groupBy(former, ({ node, run }) => `${node}/${run}`).values()) book.keep(lines)
-  /** How far each process has the lines; Infinity for one that keeps none. */
+  /** Each peer's cursor, or Infinity if the peer does not support log replication. */
   const sent = new Map<string, number>()
   let saved = 0
-  /** Up to here all members that should keep them have the lines. */
+  /** The cursor that all replicas have reached. */
   let kept = 0
 
   const send = Effect.fnUntraced(function*({ bootId, id, meta }: ClusterView.MemberView) {
@@ -82,7 +77,7 @@ export const make = Effect.gen(function*() {
     kept = Math.min(...cursors.map((cursor) => cursor === Infinity ? 0 : cursor))
   })
 
-  /** What others have left here is saved at the end only: it is a lot, and they may come back. */
+  /** Other nodes' lines are saved only at shutdown, because of their volume. */
   const save = Effect.fnUntraced(function*(others: ReadonlyArray<Line.Line>) {
     const { lines, next } = book.since(0, limits)
     if (next === saved) return
@@ -91,7 +86,7 @@ export const make = Effect.gen(function*() {
     saved = next
   }, (saving) => Effect.ignore(saving))
 
-  /** When the members change, others may have to keep the lines. */
+  /** Also wakes on membership changes, which may select different replicas. */
   const sending = Effect.gen(function*() {
     const view = yield* cluster.view
     yield* sendAll(view)

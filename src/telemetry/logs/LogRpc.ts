@@ -1,8 +1,4 @@
-/** What nodes ask each other about their logs, as Effect RPC on a control connection.
- *
- * Boundary: `LogBook` answers. Lines are pulled by whoever reads them; only copies for the time after a node's end are sent by the
- * node itself. The schemas are part of the protocol between releases: fields are only added, as optional ones. Nodes of release 0.1.0
- * know none of these calls. */
+/** RPCs for reading and replicating logs. New fields must be optional. Release 0.1.0 does not support these calls. */
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
@@ -15,28 +11,28 @@ import { Crowded, LogStore } from "./LogStore.ts"
 
 const Batch = Schema.Struct({
   lines: Schema.Array(Line.Line),
-  /** where the next one begins */
+  /** The cursor for the next batch. */
   next: Schema.Finite,
-  /** lines between the last one and this one that were lost */
+  /** The number of lines dropped since the previous batch. */
   lost: Schema.Finite
 })
 
 export class LogRpc extends RpcGroup.make(
-  /** The newest lines that you keep, also of others, up to a number of characters; `next` is for `LogFollow`. */
+  /** Returns up to `size` characters of recent lines, including replicated ones. Pass `next` to `LogFollow` to
+   * continue. */
   Rpc.make("LogHistory", {
     payload: { filter: Line.Filter, size: Schema.Finite },
     success: RpcSchema.Stream(Batch, Schema.Never)
   }),
-  /** What you write from there on. */
+  /** Streams the node's own lines from a cursor. */
   Rpc.make("LogFollow", {
     payload: { filter: Line.Filter, from: Schema.Finite },
     success: RpcSchema.Stream(Batch, Crowded)
   }),
-  /** Keep these lines of mine, in case that I am gone when they are asked for. */
+  /** Stores a copy of the caller's lines. */
   Rpc.make("LogKeep", { payload: { lines: Schema.Array(Line.Line).check(Schema.isMaxLength(Journal.maxLines)) } })
 ) {}
 
-/** For the RPC server of the node. */
 export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof LogRpc>>, never, LogStore> = LogRpc.toLayer(
   Effect.gen(function*() {
     const book = yield* LogStore

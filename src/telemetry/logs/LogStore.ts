@@ -1,9 +1,7 @@
-/** The log that one node keeps: its own lines, and copies for nodes that are gone.
+/** Stores a node's log lines and its copies of other nodes' lines.
  *
- * Job: takes lines as they are written, which never waits; gives them to readers at their own pace, together no faster than
- * `rate`, so that control connections stay free.
- * Boundary: knows no other node. `Journal` and `Copies` decide what is kept.
- * Invariants: M5 (a reader costs a cursor, and there are at most `maxReaders`). */
+ * Writes never block. Readers share a rate limit to avoid saturating control connections. Invariants: M5
+ * (`maxReaders` cursors). */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -16,52 +14,51 @@ import { Journal } from "./Journal.ts"
 import * as Line from "./Line.ts"
 import { LogReplicas } from "./LogReplicas.ts"
 
-/** Readers that follow the log of one node. */
+/** The maximum number of concurrent followers per node. */
 export const maxReaders = 512
-/** Characters for all of them together, each second. */
+/** Characters per second, shared by all followers. */
 const rate = 2 * 1024 * 1024
 const pauseMs = 100
 const batch: Line.Limits = { most: 500, size: 64 * 1024 }
 
-/** The node has as many readers as it can serve. Fault: none. State: unchanged. Retry: later. */
+/** The node has reached its limit on log readers. Nothing changed. Retry later. */
 export class Crowded extends Schema.TaggedError<Crowded>()("Crowded", { readers: Schema.Finite }) {}
 
-/** Lines that follow each other. */
 export interface Batch {
   readonly lines: ReadonlyArray<Line.Line>
-  /** the cursor behind them */
+  /** The cursor for the next batch. */
   readonly next: number
-  /** lines before these that were lost */
+  /** The number of lines dropped before this batch. */
   readonly lost: number
 }
 
 export class LogStore extends Context.Service<LogStore, {
   readonly write: (line: Line.Draft) => void
-  /** The newest lines that are kept, also of others, up to `size` characters; the last batch has the cursor for `follow`. */
+  /** Streams up to `size` characters of recent lines, including replicated ones. The last batch has the cursor for
+   * `follow`. */
   readonly history: (filter: Line.Filter, size: number) => Stream.Stream<Batch>
-  /** What this node writes from a cursor on. */
+  /** Streams this node's lines from a cursor. */
   readonly follow: (filter: Line.Filter, from: number) => Stream.Stream<Batch, Crowded>
-  /** Completes when there are lines behind a cursor. */
+  /** Waits until there are lines after the cursor. */
   readonly grown: (from: number) => Effect.Effect<void>
-  /** Everything from a cursor on, or its newest lines within the limits. */
+  /** Returns the newest lines after the cursor that fit the limits. */
   readonly since: (from: number, limits: Line.Limits) => Batch
-  /** Keeps lines of another run. */
+  /** Stores lines replicated from another process. */
   readonly keep: (lines: ReadonlyArray<Line.Line>) => void
-  /** The lines of other runs. */
+  /** Returns all replicated lines. */
   readonly copies: () => ReadonlyArray<Line.Line>
 }>()("shoal/telemetry/logs/LogStore") {}
 
-/** For one who asks only for the cursor. */
+/** The result for callers that need only the cursor. */
 const nothing = { lines: [], more: 0 }
 
 const lostIn = (lines: ReadonlyArray<Line.Line>): number => lines.reduce((sum, { lost = 0 }) => sum + lost, 0)
 
-/** An empty log for one run of a node. */
 export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"] => {
   const journal = new Journal(self)
   const copies = new LogReplicas()
   let readers = 0
-  /** When what was sent so far fits into the rate. */
+  /** When the rate limit next allows a send. */
   let busyUntil = 0
   let written: Deferred.Deferred<void> | undefined
 
@@ -84,11 +81,11 @@ export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"]
       )
     })
 
-  /** The next lines that match, however long that takes. */
+  /** Waits for the next matching lines. */
   const next = Effect.fnUntraced(function*(filter: Line.Filter, from: number) {
     let cursor = from
     while (true) {
-      // Before the journal is read: a line may come right behind.
+      // Subscribe before reading, so that no write is missed.
       const change = written ??= Deferred.makeUnsafe()
       const read = journal.read(filter.function, cursor, batch)
       const lines = read.lines.filter((line) => Line.matches(filter, line))
@@ -104,7 +101,7 @@ export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"]
       if (readers >= maxReaders) return yield* new Crowded({ readers })
       yield* Effect.acquireRelease(Effect.sync(() => readers++), () => Effect.sync(() => readers--))
       let pause = 0
-      // Only what is taken counts: readers that wait or take nothing cost the others nothing.
+      // Only delivered lines count toward the rate limit, so idle readers do not slow the others.
       const paced = Effect.fnUntraced(function*(cursor: number) {
         yield* Effect.sleep(pause)
         const read = yield* next(filter, cursor)

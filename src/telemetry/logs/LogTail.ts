@@ -1,8 +1,6 @@
-/** New lines of the cluster, in order, for all readers on this node that want the same: each line comes and is put in order once,
- * however many they are.
+/** Merges live log lines from all nodes into one ordered stream, shared by local readers with the same filter.
  *
- * Boundary: what was written before is `Logs`' business.
- * Invariants: M5 (`maxBatches` wait to be put in order, `kept` characters for readers, who miss what they are too slow for). */
+ * Invariants: M5 (buffers are bounded, so slow readers miss lines). */
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -22,24 +20,24 @@ import * as Sources from "./Sources.ts"
 
 const kept = 1024 * 1024
 const maxBatches = 4
-/** A line waits for one to two of these, for older ones of other nodes. */
+/** Lines are held for one to two intervals, so that older lines from other nodes can arrive. */
 const interval = "200 millis"
 const retryAfter = "1 second"
-/** So many attempts in a row may fail at a member that has just started, or has ended and is not given up yet. */
+/** Consecutive failures before a node is reported as unresponsive. It may just be starting or stopping. */
 const silentTries = 10
-/** For a member to say where its log ends now; one that does not sends all it has later. */
+/** The timeout for fetching a member's end cursor. On a timeout, its log is read from the start. */
 const startWithin = "1 second"
 
 interface Piece {
-  /** What is no line comes first. */
+  /** Events other than log lines, which are emitted first. */
   readonly others: ReadonlyArray<Event.Event>
   readonly lines: ReadonlyArray<Line.Line>
-  /** Both; the same array for every reader, so that it can be encoded once. */
+  /** All events. Readers share this array, so it is encoded only once. */
   readonly events: ReadonlyArray<Event.Event>
 }
 
 export interface LogTail {
-  /** Everything from now on, without lines that `isKnown`. */
+  /** Subscribes to new events, skipping lines that match `isKnown`. */
   readonly subscribe: Effect.Effect<
     (isKnown: (line: Line.Line) => boolean) => Stream.Stream<ReadonlyArray<Event.Event>>
   >
@@ -102,7 +100,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
 const without = ({ events, lines, others }: Piece, isKnown: (line: Line.Line) => boolean): ReadonlyArray<Event.Event> =>
   lines.some(isKnown) ? [...others, ...lines.filter((line) => !isKnown(line)).flatMap(Event.ofLine)] : events
 
-/** Follows every member, also those that come later. */
+/** Follows every member, including those that join later. */
 const watchAll = Effect.fnUntraced(function*(
   { cluster, filter, sourcesOf }: Options,
   arrivals: Queue.Enqueue<Arrival>
@@ -121,7 +119,7 @@ const watchAll = Effect.fnUntraced(function*(
     { concurrency: "unbounded", discard: true }
   )
 
-  /** Until the member is gone; a connection that breaks is made again, and once it is said. */
+  /** Follows a member until it is gone, reconnecting as needed and reporting each outage once. */
   const watch = Effect.fnUntraced(function*(source: Sources.Source) {
     const { key, node } = source
     let failures = 0

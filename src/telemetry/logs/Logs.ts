@@ -1,9 +1,7 @@
-/** The log of the cluster: the lines of all nodes in the order of their times, also of those that are gone.
+/** Reads the cluster's log by merging and deduplicating lines from all members. Unresponsive members are reported
+ * and skipped.
  *
- * Job: asks every member for what it keeps; `Feed` continues that. A line that several nodes have copies of comes once. A member that
- * does not answer is named, and holds up nobody.
- * Boundary: what is kept is up to each node's `LogBook`; nothing is stored here.
- * Invariants: M5 (past lines wait for readers up to `maxHistory`). */
+ * Invariants: M5 (`maxHistory` bounds the buffered history). */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -20,24 +18,23 @@ import type { LogStore } from "./LogStore.ts"
 import * as LogTail from "./LogTail.ts"
 import * as Sources from "./Sources.ts"
 
-/** Characters of past lines that wait for their readers, roughly; one reader gets a quarter of what is left of it. */
+/** The approximate history budget in characters. Each reader gets a quarter of the remainder. */
 const maxHistory = 16 * 1024 * 1024
-/** One reader among very many gets this. */
+/** The minimum budget per reader. */
 const leastHistory = 256 * 1024
 const historyWithin = "3 seconds"
 const atOnce = 16
 
-/** A log up to now, and what continues it. */
+/** The log history and the live stream that follows it. */
 export interface Reading {
-  /** The reader's own: it empties this as it goes, and calls `taken` at the end. */
+  /** The reader drains this array, then runs `taken` to release its budget. */
   readonly events: Array<Event.Event>
   readonly taken: Effect.Effect<void>
-  /** Endless, or nothing when it is not to be followed. */
+  /** The live events. Empty unless `follow` is set. */
   readonly rest: Stream.Stream<ReadonlyArray<Event.Event>>
 }
 
 export class Logs extends Context.Service<Logs, {
-  /** The scope is that of the reader. */
   readonly read: (
     filter: Line.Filter,
     options: { readonly follow: boolean }
@@ -62,7 +59,7 @@ const make = Effect.gen(function*() {
     { follow }: { readonly follow: boolean }
   ): Effect.fn.Return<Reading, never, Scope.Scope> {
     const { since: _, ...lasting } = filter
-    // Before the past is read: what comes meanwhile is in both, and shown once.
+    // Subscribe before reading the history. Lines that appear in both are deduplicated.
     const subscribed = follow
       ? yield* Effect.flatMap(RcMap.get(feeds, lasting), ({ subscribe }) => subscribe)
       : undefined
@@ -78,7 +75,7 @@ const make = Effect.gen(function*() {
     const all = yield* Effect.forEach(sources, (source) => historyOf(source, filter, size), { concurrency: atOnce })
     const now = yield* Clock.currentTimeMillis
     const lines = new Map<string, Line.Line>()
-    /** The last line of each run. */
+    /** The last sequence number seen from each process. */
     const last = new Map<string, number>()
     const before: Array<Event.Event> = []
     for (const { batches, source: { node } } of all) {

@@ -1,6 +1,5 @@
-/** Puts what a node logs of itself into its log book, beside the loggers that there are.
- *
- * Boundary: what functions write comes to the book directly, whatever level the node logs at. */
+/** Copies the node's own log messages to its `LogStore`. Function output goes there directly, regardless of the log
+ * level. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
@@ -22,7 +21,7 @@ const levels: Readonly<Record<LogLevel, Line.Level>> = {
   None: "trace"
 }
 
-/** Characters of one message or field. */
+/** The maximum length of a message or field. */
 const maxText = 8192
 
 const textOf = (value: unknown): string =>
@@ -48,14 +47,14 @@ const logger = (book: LogStore["Service"]) =>
     })
   })
 
-/** Runs `effect`, and everything that it forks, with that logger among the others. */
+/** Runs `effect` with an additional logger that writes to the store. */
 export const provide = <A, E, R>(effect: Effect.Effect<A, E, R>, book: LogStore["Service"]): Effect.Effect<A, E, R> =>
   Effect.flatMap(
     Logger.CurrentLoggers,
     (loggers) => Effect.provideService(effect, Logger.CurrentLoggers, new Set([...loggers, logger(book)]))
   )
 
-/** A line that a function wrote. */
+/** Converts function output to a log line. */
 export const written = ({ at, callId, dropped, level, name, text, version }: Executor.Log): Line.Draft => ({
   at,
   level,

@@ -1,7 +1,5 @@
-/** Puts lines that arrive from several nodes into the order of their times. PURE.
- *
- * Boundary: its shell calls `take` at even intervals. A line waits for one to two of them, in which those of other nodes that are
- * older may still arrive. */
+/** Sorts lines from several nodes by time. Call `take` at regular intervals: lines are held for up to two, to allow
+ * for late arrivals. PURE. */
 import * as Line from "./Line.ts"
 
 export class Ordering {
@@ -16,7 +14,7 @@ export class Ordering {
     return this.#waited.length + this.#arrived.length === 0
   }
 
-  /** The lines that have waited, and younger arrivals that belong between them. */
+  /** Returns the lines held since the previous call, plus any new arrivals that sort among them. */
   take(): ReadonlyArray<Line.Line> {
     let last = -Infinity
     for (const { at } of this.#waited) last = Math.max(last, at)

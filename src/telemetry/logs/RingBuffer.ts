@@ -1,20 +1,17 @@
-/** The last pieces of something that is read by many, each at its own pace. PURE.
- *
- * Boundary: knows no reader. One that comes back too late learns from its cursor how much it missed.
- * Invariants: M5 (the size of all pieces; the last one is always kept). */
+/** A ring buffer with independent read cursors. Invariants: M5 (total size is bounded, but the newest item is always
+ * kept). PURE. */
 export interface Piece<A> {
   readonly value: A
   readonly size: number
-  /** what a reader who missed it has missed */
+  /** How much this item adds to `missed` if a reader skips it. */
   readonly count: number
 }
 
 interface Kept<A> extends Piece<A> {
-  /** the counts of all before it */
+  /** The sum of all earlier items' counts. */
   readonly before: number
 }
 
-/** Where a reader is. */
 export interface Cursor {
   readonly at: number
   readonly count: number
@@ -23,7 +20,7 @@ export interface Cursor {
 export class RingBuffer<A> {
   readonly #most: number
   #pieces: Array<Kept<A>> = []
-  /** The number of the first piece that is kept. */
+  /** The sequence number of the oldest retained item. */
   #first = 0
   #size = 0
   #count = 0
@@ -32,7 +29,7 @@ export class RingBuffer<A> {
     this.#most = most
   }
 
-  /** Behind everything. */
+  /** The cursor after the newest item. */
   get end(): Cursor {
     return { at: this.#first + this.#pieces.length, count: this.#count }
   }
@@ -47,7 +44,7 @@ export class RingBuffer<A> {
     }
   }
 
-  /** The next piece, and how much was missed before it; undefined while there is none. */
+  /** Returns the next item and the count missed before it, or undefined if the reader has caught up. */
   next({ at, count }: Cursor): { readonly value: A; readonly cursor: Cursor; readonly missed: number } | undefined {
     const from = Math.max(at, this.#first)
     const piece = this.#pieces[from - this.#first]

@@ -1,14 +1,12 @@
-/** Where the lines of a cluster are: the log book of every member, this node's own without a way through the network.
- *
- * Boundary: what goes wrong with one becomes a short text for the reader of the log. */
-import { isActive } from "../../swim/Member.ts"
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
+/** Provides uniform access to local and remote log stores, turning failures into short messages for the reader. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Stream from "effect/Stream"
+import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import type * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as Peers from "../../peers/Peers.ts"
+import { isActive } from "../../swim/Member.ts"
 import * as Event from "./Event.ts"
 import type * as Line from "./Line.ts"
 import { LogRpc } from "./LogRpc.ts"
@@ -16,7 +14,7 @@ import { type Batch, LogStore } from "./LogStore.ts"
 
 type Client = Peers.Client<RpcGroup.Rpcs<typeof LogRpc>>
 
-/** One run of a member. */
+/** The log of one node process. */
 export interface Source {
   readonly node: string
   readonly key: string
@@ -30,7 +28,7 @@ const reasonOf = (cause: Cause.Cause<unknown>): string => {
   return text.includes("Crowded") ? "has too many readers" : Event.silent
 }
 
-/** Those of a view. */
+/** Creates a function that lists the log sources in a cluster view. */
 export const make = Effect.gen(function*() {
   const book = yield* LogStore
   const clients = yield* Peers.clientsOf(LogRpc)
@@ -56,12 +54,12 @@ export const make = Effect.gen(function*() {
 
 const cutOff = "has ended; its last lines may be missing"
 
-/** Members that failed: others have what they wrote until shortly before. */
+/** Reports failed members, whose last lines may not have been replicated. */
 export const failed = ({ members }: ClusterView.ClusterView, at: number): ReadonlyArray<Event.Event> =>
   members.filter(({ meta, status }) => meta !== undefined && status === "dead")
     .map(({ id }) => Event.problem(at, id, cutOff))
 
-/** What became of the run of a member; undefined while it is there. */
+/** Explains why a source ended, or returns undefined if it is still active. */
 export const endOf = ({ members }: ClusterView.ClusterView, { key, node }: Source): string | undefined => {
   const member = members.find(({ id }) => id === node)
   if (member !== undefined && isActive(member.status) && `${node}/${member.bootId}` === key) return undefined

@@ -1,8 +1,6 @@
-/** Effect's exporters for OpenTelemetry, as a node uses them: bounded, and with a log line when the collector takes nothing.
+/** Wraps Effect's OpenTelemetry exporters with request limits and failure logging. Loaded only if export is enabled.
  *
- * Boundary: loaded only when the `OTEL_*` variables ask for it. What is exported is up to the caller.
- * Invariants: M5 (`maxOpen` requests of each exporter, each with a timeout; what is beyond is dropped with a pause of a minute, which
- * is Effect's). */
+ * Invariants: M5 (at most `maxOpen` requests per exporter; beyond that, Effect drops data and pauses for a minute). */
 import * as ConfigProvider from "effect/ConfigProvider"
 import * as Effect from "effect/Effect"
 import * as HttpClient from "effect/http/HttpClient"
@@ -19,12 +17,11 @@ import * as Serialization from "./Serialization.ts"
 
 const maxOpen = 4
 
-/** Why the collector did not take something, and where it is. */
 type Complain = (trouble: { readonly collector: string; readonly cause: string }) => void
 
 export type Log = (message: string, fields: Readonly<Record<string, unknown>>) => void
 
-/** Says once a minute that a collector does not take what it is sent. */
+/** Logs export failures at most once per minute for each collector. */
 const complainer = (log: Log): Complain => {
   const complaints = new LogThrottle()
   return (trouble) => {
@@ -62,7 +59,7 @@ const causeOf = ({ reason }: HttpClientError.HttpClientError): string => {
   return SystemError.codeOf(cause instanceof Error ? cause.cause ?? cause : cause) ?? reason.description ?? reason._tag
 }
 
-/** Without a password that may stand in the address. */
+/** Strips credentials and the query string from a URL. */
 const placeOf = (url: string): string => URL.canParse(url) ? `${new URL(url).origin}${new URL(url).pathname}` : "-"
 
 const around = (settings: Settings, signal: Signal, protocol: Protocol, log: Log) =>
@@ -80,7 +77,7 @@ const resourceOf = ({ instance, release }: Settings) => ({
   resource: { serviceVersion: release, attributes: { "service.instance.id": instance } }
 })
 
-/** Exports the spans of the `Tracer` that it provides. */
+/** Provides a `Tracer` that exports its spans. */
 export const traces = (
   settings: Settings,
   protocol: Protocol,
@@ -88,7 +85,7 @@ export const traces = (
 ): Layer.Layer<OtlpExporter.Flusher> =>
   Layer.provide(OtlpTracer.layerFromConfig(resourceOf(settings)), around(settings, "TRACES", protocol, log))
 
-/** Exports every metric of the registry in its context, as often as the variables say. */
+/** Exports all registered metrics at the configured interval. */
 export const metrics = (
   settings: Settings,
   protocol: Protocol,

@@ -1,7 +1,4 @@
-/** What the `OTEL_*` variables of OpenTelemetry ask of a node. PURE.
- *
- * Job: says whether anything is exported, fills in the defaults of the specification, and finds what is wrong with a value.
- * Boundary: headers, times and sizes are read by Effect's exporters from the same variables. */
+/** Validates the `OTEL_*` environment variables and applies the OpenTelemetry defaults. PURE. */
 import * as Result from "effect/Result"
 
 export type Protocol = "http/protobuf" | "http/json"
@@ -10,7 +7,7 @@ export type Signal = "TRACES" | "METRICS"
 
 export interface Settings {
   readonly variables: Readonly<Record<string, string>>
-  /** Undefined: not exported. */
+  /** Undefined if traces are not exported. */
   readonly traces: Protocol | undefined
   readonly metrics: Protocol | undefined
   readonly sampling: Sampling
@@ -20,15 +17,14 @@ export interface Settings {
 }
 
 export interface Sampling {
-  /** Of the traces that begin here, or of all. */
+  /** The fraction of traces to sample. With `followsCaller`, it applies only to root spans. */
   readonly ratio: number
-  /** A caller that has a trace decides for its calls. */
+  /** Whether to honor the caller's sampling decision. */
   readonly followsCaller: boolean
 }
 
 type Variables = Readonly<Record<string, string | undefined>>
 
-/** Only the collector of this machine is there without being named. */
 const defaultEndpoint = "http://localhost:4318"
 
 interface Rule {
@@ -90,7 +86,7 @@ const rules: ReadonlyArray<Rule> = [
   }
 ]
 
-/** Names and values that are compared regardless of case, as the specification wants it. */
+/** Matches the variables whose values are case-insensitive. */
 const words = /(?:_EXPORTER|_COMPRESSION|_PROTOCOL|_PREFERENCE|_SAMPLER|_DISABLED)$/
 
 const given = (env: Variables): Record<string, string> => {

@@ -1,30 +1,28 @@
-/** How often functions are called in the whole cluster, and how long that takes.
+/** Aggregates call counts and latencies from all live nodes on demand, using cached values for slow nodes.
  *
- * Job: adds up what every living node has counted since its start. They are asked whenever somebody looks; what a node that is slow to
- * answer said last counts until it does.
- * Invariants: M5 (one question to each node at a time, about `maxNames` functions). */
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
+ * Invariants: M5 (one request per node at a time, for up to `maxNames` functions). */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Semaphore from "effect/Semaphore"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import type * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
 import * as Peers from "../../peers/Peers.ts"
 import { FigureBook, maxNames, StatsRpc } from "./StatsRpc.ts"
 
 export class Figures extends Context.Service<Figures, {
-  /** Of these functions; those that nobody called are missing. */
+  /** Returns statistics for the named functions, omitting those that were never called. */
   readonly of: (names: ReadonlyArray<string>) => Effect.Effect<ReadonlyMap<string, CallHistogram.Sum>>
 }>()("shoal/telemetry/stats/Figures") {}
 
 const answersWithin = "1 second"
-/** Nobody waits longer for the others. */
+/** How long to wait for peers before using cached values. */
 const waitsFor = "300 millis"
 
-/** What one run of a member said last. */
+/** A peer's most recent statistics. */
 interface Heard {
   readonly run: number
   readonly tallies: Map<string, CallHistogram.CallHistogram>
@@ -66,7 +64,7 @@ const make = Effect.gen(function*() {
   const of = Effect.fnUntraced(function*(names: ReadonlyArray<string>) {
     for (const name of names) if (wanted.size < maxNames) wanted.add(name)
     if (names.length > 0) {
-      // Who comes during a question waits for the next, which is about all that was wanted meanwhile.
+      // Requests that arrive during a refresh are batched into the next one.
       const refreshing = yield* Effect.forkIn(turn.withPermits(1)(refresh), scope)
       yield* Effect.timeoutOption(Fiber.await(refreshing), waitsFor)
     }

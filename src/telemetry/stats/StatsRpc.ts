@@ -1,7 +1,5 @@
-/** What nodes ask each other about calls, as Effect RPC on a control connection.
- *
- * Boundary: `Figures` asks, each node's `FigureBook` answers. The schemas are part of the protocol between releases. Nodes of release
- * 0.1.0 do not know this call. */
+/** The RPC for fetching a peer's call statistics. It must stay compatible across releases. Release 0.1.0 does not
+ * support it. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
@@ -10,10 +8,10 @@ import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import type { Tallies } from "../../functions/protocol/CallHistogram.ts"
 
-/** Functions that are asked about at a time. */
+/** The maximum number of functions per request. */
 export const maxNames = 1000
 
-/** Calls that clients made through this node. */
+/** Statistics for the calls that entered the cluster through this node. */
 export class FigureBook extends Context.Service<FigureBook, Tallies>()("shoal/telemetry/stats/FigureBook") {}
 
 const Tally = Schema.Struct({
@@ -30,7 +28,6 @@ export class StatsRpc extends RpcGroup.make(
   })
 ) {}
 
-/** For the RPC server of the node. */
 export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof StatsRpc>>, never, FigureBook> = StatsRpc.toLayer(
   Effect.gen(function*() {
     const book = yield* FigureBook
