@@ -1,6 +1,5 @@
 /** Tracks members with their decoded metadata, rank and role. Membership-only nodes have no role or vote. PURE. */
-import { isActive as isActiveStatus } from "../../swim/Member.ts"
-import { type Member, type MemberId, type Run, sameBytes } from "../../swim/Member.ts"
+import { isActive as isActiveStatus, type Member, type MemberId, type Run, sameBytes } from "../../swim/Member.ts"
 import type { MemberView } from "./ClusterView.ts"
 import * as NodeMeta from "./NodeMeta.ts"
 import * as Reign from "./Reign.ts"
