@@ -312,7 +312,7 @@ const feedMembership = (
     Effect.tapCause((cause) =>
       Cause.hasInterruptsOnly(cause)
         ? Effect.void
-        : Effect.logFatal("cluster manager receives no more membership changes").pipe(
+        : Effect.logFatal("cluster manager stopped receiving membership changes").pipe(
           Effect.annotateLogs({ cause: Cause.pretty(cause) })
         )
     )
@@ -427,7 +427,7 @@ const inBackground = (
     Effect.tapCause(effect, (cause) =>
       Cause.hasInterruptsOnly(cause)
         ? Effect.void
-        : Effect.logError("sending a message of the cluster manager failed with a defect").pipe(
+        : Effect.logError("cluster manager failed to send a message because of a defect").pipe(
           Effect.annotateLogs({ cause: Cause.pretty(cause) })
         )),
     shell.scope,

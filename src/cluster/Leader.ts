@@ -124,7 +124,7 @@ export const layerRun = <E, R>(
   Layer.effectDiscard(
     run(name, work).pipe(
       Effect.catchCauseIf((cause) => !Cause.hasInterruptsOnly(cause), (cause) =>
-        Effect.annotateLogs(Effect.logError("work of the leader failed"), {
+        Effect.annotateLogs(Effect.logError("leader task failed"), {
           election: name,
           cause: Cause.pretty(cause)
         })),
@@ -170,7 +170,7 @@ export class InvalidVoters extends Schema.TaggedError<InvalidVoters>()("InvalidV
   problem: Schema.String
 }) {
   override get message(): string {
-    return `the members cannot elect by these voters: ${this.problem}`
+    return `invalid voter configuration: ${this.problem}`
   }
 }
 
@@ -179,15 +179,15 @@ const longestLease = 600_000
 
 const problemOf = (voters: ReadonlyArray<string>, lease: number): string | undefined => {
   const twice = voters.find((voter, i) => voters.indexOf(voter) !== i)
-  if (twice !== undefined) return `"${twice}" is named twice; name three or five different members`
+  if (twice !== undefined) return `"${twice}" is listed twice; list three or five different members`
   if (![1, 3, 5].includes(voters.length)) {
-    return `${voters.length} are named; name three or five members, so that a majority remains when one fails, `
+    return `${voters.length} voters are listed; list three or five members, so that a majority remains when one fails, `
       + "or a single member for development"
   }
   const name = voters.find((voter) => voter.trim() !== voter || voter === "")
-  if (name !== undefined) return `"${name}" cannot be the name of a member; remove the spaces around it`
+  if (name !== undefined) return `"${name}" is not a valid member name; remove the spaces around it`
   const isLease = lease >= shortestLease && lease <= longestLease
-  return isLease ? undefined : `a lease of ${lease} ms is not possible; choose 1 second to 10 minutes`
+  return isLease ? undefined : `a lease of ${lease} ms is out of range; choose 1 second to 10 minutes`
 }
 
 /** Elects a leader by a majority of fixed voters, so that at most one member leads at a time.

@@ -7,17 +7,17 @@ export const inputs = Metric.counter("shoal_cluster_inputs_total", {
 })
 
 export const rejected = Metric.counter("shoal_cluster_rejected_total", {
-  description: "Control messages refused or ignored",
+  description: "Control messages rejected or ignored",
   incremental: true
 })
 
 export const reigns = Metric.counter("shoal_cluster_reign_changes_total", {
-  description: "Changes of reign accepted by this node",
+  description: "Reign changes accepted by this node",
   incremental: true
 })
 
 export const restarts = Metric.counter("shoal_cluster_restarts_total", {
-  description: "Restarts of the cluster manager after a defect",
+  description: "Cluster manager restarts caused by a defect",
   incremental: true
 })
 
@@ -63,7 +63,7 @@ export const replicaLag = Metric.gauge("shoal_cluster_replica_lag_milliseconds",
 })
 
 export const snapshots = Metric.counter("shoal_cluster_snapshots_total", {
-  description: "Snapshots of the routing table sent to replicas",
+  description: "Routing table snapshots sent to replicas",
   incremental: true
 })
 
@@ -74,7 +74,7 @@ export const snapshotBytes = Metric.counter("shoal_cluster_snapshot_bytes_total"
 
 /** Labeled by outcome: `done` or the failure reason. */
 export const handovers = Metric.histogram("shoal_cluster_handover_milliseconds", {
-  description: "How long handovers of this master took",
+  description: "Duration of handovers from this master",
   boundaries: [5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000]
 })
 

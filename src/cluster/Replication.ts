@@ -170,7 +170,7 @@ const listen = (
         Malformed: () => Effect.succeed<End>("silent"),
         Busy: () => Effect.succeed<End>("silent")
       }),
-      Effect.catchCause((cause) => closedBy(cause, "heartbeat stream of the master failed"))
+      Effect.catchCause((cause) => closedBy(cause, "heartbeat stream from the master failed"))
     )
   })
 

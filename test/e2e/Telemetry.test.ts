@@ -145,7 +145,7 @@ describe("telemetry", () => {
     if (node === undefined) throw new Error("a cluster of one")
     await deploy(node, "inner", inner)
     assert.strictEqual((await node.call("/function/inner")).status, 200)
-    await waitUntil("the log has it", () => node.stderr.includes("the collector of telemetry does not accept data"))
+    await waitUntil("the log has it", () => node.stderr.includes("could not export telemetry to the collector"))
     assert.include(node.stderr, `${collected.url}/v1/traces`)
     node.kill("SIGTERM")
     await ended(node)

@@ -84,7 +84,7 @@ const failureOf = (cause: Cause.Cause<unknown>): string => {
   const error = Option.getOrUndefined(Cause.findErrorOption(cause))
   if (Schema.is(KeyringError)(error)) return error.message
   if (Schema.is(Peers.PeerUnavailable)(error)) return error.detail
-  return Cause.hasInterruptsOnly(cause) ? "the connection was closed" : "no answer"
+  return Cause.hasInterruptsOnly(cause) ? "the connection was closed" : "no response"
 }
 
 const make = Effect.gen(function*() {
@@ -104,7 +104,7 @@ const make = Effect.gen(function*() {
       Effect.timeoutOrElse({
         duration: callTimeout,
         orElse: () =>
-          Effect.fail(new Peers.PeerUnavailable({ id: member.id, reason: "Timeout", detail: "no answer in time" }))
+          Effect.fail(new Peers.PeerUnavailable({ id: member.id, reason: "Timeout", detail: "timed out" }))
       })
     )
 

@@ -27,7 +27,7 @@ export class KeyringDamaged extends Schema.TaggedError<KeyringDamaged>()("Keyrin
 export const check = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey.Secret>): Effect.fn.Return<void> {
   for (const problem of given.map(ClusterKey.doubt)) {
     if (problem === undefined) continue
-    yield* Effect.annotateLogs(Effect.logWarning("the cluster key given at the start may be written down wrongly"), {
+    yield* Effect.annotateLogs(Effect.logWarning("the configured cluster key may be incorrectly encoded"), {
       problem
     })
   }
@@ -57,9 +57,9 @@ export const make = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey.
 })
 
 const sentences = {
-  installed: "installed a cluster key given at the start",
-  removed: "ignored a cluster key given at the start: it was removed from the keyring earlier",
-  full: "ignored a cluster key given at the start: the keyring is full"
+  installed: "installed a configured cluster key",
+  removed: "ignored a configured cluster key: it was removed from the keyring earlier",
+  full: "ignored a configured cluster key: the keyring is full"
 } as const
 
 const read = (bytes: Uint8Array): Option.Option<Keyring.Saved> =>

@@ -15,8 +15,8 @@ export class TooManyElections extends Schema.TaggedError<TooManyElections>()("To
   election: Schema.String
 }) {
   override get message(): string {
-    return `no member can lead "${this.election}": gossip carries 32 values in all, and names stay used until the whole cluster stops; `
-      + "run more work under one name, or elect by voters"
+    return `no member can lead "${this.election}": all 32 gossip items are in use, and they are freed only when the whole cluster stops; `
+      + "use fewer election names, or use Leader.layerVoters"
   }
 }
 
@@ -32,12 +32,12 @@ export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
   override get message(): string {
     const all = this.answered.length + this.missing.length
     const missing = this.missing.map(({ reason, voter }) => `"${voter}" (${causes[reason]})`).join(", ")
-    return `no member can lead "${this.election}": ${this.needed} of ${all} voters must answer, ${this.answered.length} `
-      + `${this.answered.length === 1 ? "does" : "do"}; missing: ${missing}. Start a missing voter again under its name`
+    return `no member can lead "${this.election}": ${this.needed} of ${all} voters must respond, but ${this.answered.length} `
+      + `${this.answered.length === 1 ? "does" : "do"}; missing: ${missing}. Restart a missing voter with the same name`
   }
 }
 
-const causes = { absent: "not running, or cut off", silent: "runs without these voters, or is overloaded" } as const
+const causes = { absent: "stopped or unreachable", silent: "not configured as a voter, or overloaded" } as const
 
 /** A voter has different settings, which could allow two majorities. Members that detect this cannot lead until the
  * settings match. */
@@ -46,7 +46,7 @@ export class OtherVoters extends Schema.TaggedError<OtherVoters>()("OtherVoters"
   voter: MemberIdSchema
 }) {
   override get message(): string {
-    return `no member can lead "${this.election}": the voter "${this.voter}" has another list of voters or another lease; `
+    return `no member can lead "${this.election}": the voter "${this.voter}" uses a different voter list or lease; `
       + "stop all members, then start them with the same settings"
   }
 }
@@ -57,8 +57,8 @@ export class NameInUse extends Schema.TaggedError<NameInUse>()("NameInUse", {
   address: Schema.String
 }) {
   override get message(): string {
-    return `this member neither leads nor votes: a living member at ${this.address} has its name "${this.name}"; `
-      + `end one of the two, or start this one under another name (${this._tag})`
+    return `this member cannot lead or vote: a live member at ${this.address} already uses the name "${this.name}"; `
+      + `stop one of them, or restart this one with a different name (${this._tag})`
   }
 }
 

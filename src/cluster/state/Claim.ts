@@ -28,7 +28,7 @@ export const persisted = (
   if (message.ok) self.reserved = Math.max(self.reserved, message.epoch)
   if (claim === undefined || claim.phase !== "persisting" || claim.reign.epoch !== message.epoch) return
   if (!message.ok) {
-    out.push({ _tag: "Log", message: "could not save the epoch of a claim", fields: { epoch: message.epoch } })
+    out.push({ _tag: "Log", message: "could not save the epoch for a master claim", fields: { epoch: message.epoch } })
     claim.phase = "unwritten"
     return
   }
@@ -203,7 +203,7 @@ export const progress = (
   }
   out.push({
     _tag: "Log",
-    message: "gave up a claim",
+    message: "abandoned a claim to become master",
     fields: { epoch: claim.reign.epoch, basis: claim.basis, answers: words.join(" ") }
   })
   abandon(self, now)
@@ -231,6 +231,6 @@ const reasons: Readonly<Record<State.Basis, string>> = {
   vacant: "there was no master",
   departed: "the master is gone",
   witnessed: "a majority of witnesses lost the master",
-  meeting: "two masters met",
+  meeting: "another master was discovered",
   renewal: "the master renewed its reign"
 }

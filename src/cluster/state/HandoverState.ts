@@ -185,7 +185,7 @@ const settle = (self: Handover, context: Context, out: Array<Output>): Handover 
       return now >= phase.resendAt ? repeat(self, phase, now, out) : self
     case "Following":
       if (now < phase.deadline) return self
-      return letGo(self, phase, phase.grant === undefined ? "the old master fell silent" : "loading took too long", out)
+      return letGo(self, phase, phase.grant === undefined ? "the old master stopped responding" : "loading took too long", out)
     case "Reclaiming":
       return self
   }
@@ -314,7 +314,7 @@ const gone = (self: Handover, run: Run, out: Array<Output>): Handover => {
   if (phase._tag !== "Committing") return abort(self, "the target is gone", out)
   const { attempt, grant, reign } = phase
   out.push(
-    { _tag: "Ended", attempt, outcome: { _tag: "Aborted", reason: "the target was gone before it answered" } },
+    { _tag: "Ended", attempt, outcome: { _tag: "Aborted", reason: "the target stopped before responding" } },
     { _tag: "Reclaim", above: grant.epoch }
   )
   return { ...self, phase: { _tag: "Reclaiming", attempt, reign, grant } }

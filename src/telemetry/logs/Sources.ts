@@ -24,7 +24,7 @@ export interface Source {
 
 const reasonOf = (cause: Cause.Cause<unknown>): string => {
   const text = Cause.pretty(cause)
-  if (text.includes("Unknown request tag")) return "runs an older release, which keeps no log"
+  if (text.includes("Unknown request tag")) return "runs an older release that does not store logs"
   return text.includes("Crowded") ? "has too many readers" : Event.silent
 }
 

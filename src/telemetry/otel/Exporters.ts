@@ -26,7 +26,7 @@ const complainer = (log: Log): Complain => {
   const complaints = new LogThrottle()
   return (trouble) => {
     if (complaints.due(trouble.collector, performance.now())) {
-      log("the collector of telemetry does not accept data", trouble)
+      log("could not export telemetry to the collector", trouble)
     }
   }
 }
@@ -39,7 +39,7 @@ const bounded = (client: HttpClient.HttpClient, within: number, complain: Compla
     if (open >= maxOpen) return Effect.fail(failed("the collector is too slow"))
     open++
     return response.pipe(
-      Effect.timeoutOrElse({ duration: within, orElse: () => Effect.fail(failed("no answer in time")) }),
+      Effect.timeoutOrElse({ duration: within, orElse: () => Effect.fail(failed("timed out")) }),
       Effect.tap(({ status }) =>
         status < 300
           ? Effect.void

@@ -67,7 +67,7 @@ describe("Leader by voters", () => {
     cluster.runFor(30)
     assert.deepStrictEqual(cluster.leaders(at), ["a", "b"], cluster.logs.join("\n"))
     assert.deepStrictEqual(cluster.leaders(at + 10), ["b"])
-    assert.match(reasons(cluster, "a"), /2 of 3 voters must answer, 1 does; missing: .*b.* \(not running, or cut off\)/)
+    assert.match(reasons(cluster, "a"), /2 of 3 voters must respond, but 1 does; missing: .*b.* \(stopped or unreachable\)/)
     cluster.net.heal()
     cluster.runFor(30)
     assert.deepStrictEqual(cluster.leaders(at + 10), ["b"])
@@ -81,7 +81,7 @@ describe("Leader by voters", () => {
     cluster.runFor(30)
     const at = cluster.world.now / 1000
     assert.deepStrictEqual(cluster.leaders(at - 20), [])
-    assert.match(reasons(cluster, "d"), /missing: .*b.*, .*c.*Start a missing voter again under its name/)
+    assert.match(reasons(cluster, "d"), /missing: .*b.*, .*c.*Restart a missing voter with the same name/)
     cluster.start("c")
     cluster.runFor(20)
     assert.lengthOf(cluster.leaders(at), 1, cluster.logs.join("\n"))
@@ -94,7 +94,7 @@ describe("Leader by voters", () => {
     cluster.kill("b")
     cluster.runFor(30)
     assert.notInclude(cluster.leaders(), "d")
-    assert.match(reasons(cluster, "d"), /the voter .*c.* has another list of voters or another lease/)
+    assert.match(reasons(cluster, "d"), /the voter .*c.* uses a different voter list or lease/)
   })
 
   it("lets a second process under the name of a voter neither lead nor vote", () => {
@@ -105,7 +105,7 @@ describe("Leader by voters", () => {
     cluster.kill("b")
     cluster.runFor(30)
     assert.deepStrictEqual(cluster.leaders(cluster.world.now / 1000 - 20), [], cluster.logs.join("\n"))
-    assert.match(reasons(cluster, "e"), /neither leads nor votes: a living member at .* has its name/)
+    assert.match(reasons(cluster, "e"), /cannot lead or vote: a live member at .* already uses the name/)
   })
 
   it("refuses voters that cannot elect", () => {
@@ -118,10 +118,10 @@ describe("Leader by voters", () => {
       const exit = world.join(world.fork(Effect.flip(Effect.scoped(Layer.build(layer)))), 10)
       return exit?._tag === "Success" ? exit.value.message : String(exit)
     }
-    assert.match(problem(["a", "b", "a"]), /"a" is named twice; name three or five different members/)
-    assert.match(problem(["a", "b"]), /2 are named; name three or five/)
-    assert.match(problem(["a", "b", "c "]), /"c " cannot be the name of a member/)
-    assert.match(problem(abc, "1 milli"), /a lease of 1 ms is not possible; choose 1 second to 10 minutes/)
+    assert.match(problem(["a", "b", "a"]), /"a" is listed twice; list three or five different members/)
+    assert.match(problem(["a", "b"]), /2 voters are listed; list three or five/)
+    assert.match(problem(["a", "b", "c "]), /"c " is not a valid member name/)
+    assert.match(problem(abc, "1 milli"), /a lease of 1 ms is out of range; choose 1 second to 10 minutes/)
   })
 
   it("never has two leaders while members are killed, paused and cut off, and clocks drift", () => {

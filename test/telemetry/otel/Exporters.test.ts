@@ -85,7 +85,7 @@ describe("Exporters", () => {
       yield* TestClock.adjust("29 seconds")
       assert.strictEqual(yield* Queue.size(logs), 0)
       yield* TestClock.adjust("1 second")
-      assert.strictEqual(yield* Queue.take(logs), "no answer in time")
+      assert.strictEqual(yield* Queue.take(logs), "timed out")
     }))
 
   it.effect("name an unreadable CA file and the resulting TLS error", () =>
