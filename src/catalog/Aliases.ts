@@ -1,9 +1,7 @@
-/** Names for versions that can be moved: `live` and others, each with its history. PURE.
+/** Aliases are movable names for versions, such as `live`. PURE.
  *
- * Job: the moves of one alias as a set of bounded size whose highest element is the
- * current one, and what a reference in a URL means.
- * Boundary: whether the version exists and who may move an alias is decided elsewhere. Merging keeps the highest
- * `maxHistory` of both sides: of two concurrent moves one wins, the other stays in the history of every node. */
+ * Each alias has a bounded history of moves, and the move with the highest stamp is current. When two moves are
+ * concurrent, the loser stays in the history. */
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"
 import { compare as compareStamps, isSameWrite, isTimed, Stamp } from "./Stamp.ts"
@@ -13,20 +11,20 @@ export { compareStamps, Stamp }
 export const Move = Schema.Struct({
   stamp: Stamp,
   version: Manifest.Digest,
-  /** when, milliseconds since the epoch */
+  /** Unix time in milliseconds. */
   at: Schema.Finite,
-  /** the move that the mover saw as current; two moves over the same one were concurrent */
+  /** The move that this one replaced. Two moves that replace the same move were concurrent. */
   over: Schema.optionalKey(Stamp)
 })
 export type Move = typeof Move.Type
 
-/** Highest first, never empty in a record. */
+/** Sorted by descending stamp. A record never stores an empty history. */
 export type History = ReadonlyArray<Move>
 
-/** The alias of the version that is, or was last, rolled out. */
+/** The alias that points to the canary of the latest rollout. */
 export const rollout = "rollout"
 
-/** Moves remembered per alias. */
+/** Maximum moves retained per alias. */
 export const maxHistory = 32
 
 const compareMoves = (a: Move, b: Move): number =>
@@ -36,14 +34,15 @@ const compareMoves = (a: Move, b: Move): number =>
 const isDuplicate = (a: Move, b: Move): boolean =>
   isTimed(a.stamp) ? isSameWrite(a.stamp, b.stamp) : compareMoves(a, b) === 0
 
-/** The union of both, without those at or before `removed`, the highest `maxHistory` of it. */
+/** Merges two histories, keeping the newest `maxHistory` moves after `removed`. */
 export const merge = (a: History, b: History, removed: Stamp | undefined): History => {
   const all = [...a, ...b].filter((move) => removed === undefined || compareStamps(move.stamp, removed) > 0)
   return all.sort(compareMoves).filter((move, i) => i === 0 || !isDuplicate(all[i - 1] ?? move, move))
     .slice(0, maxHistory)
 }
 
-/** The versions that were current one after another, the present one last. A return to an earlier one takes back those after it. */
+/** Returns the rollback stack, with the current version last. Returning to an earlier version pops the versions
+ * after it. */
 export const line = (history: History): ReadonlyArray<string> => {
   const versions: Array<string> = []
   for (const { version } of history.toReversed()) {
@@ -54,7 +53,7 @@ export const line = (history: History): ReadonlyArray<string> => {
   return versions
 }
 
-/** What a caller asks for: the version under an alias, or the one version that starts with these digits. */
+/** Selects a version by alias or by a unique prefix. */
 export type Reference =
   | { readonly _tag: "Alias"; readonly alias: string }
   | { readonly _tag: "Version"; readonly prefix: string }
@@ -62,7 +61,7 @@ export type Reference =
 const isAlias = Schema.is(Manifest.Alias)
 const versionPrefix = /^[0-9a-f]{6,64}$/
 
-/** `undefined` or empty: live; `alias` or `:alias`; `@version` or at least six of its first digits. Nothing else. */
+/** Parses `alias`, `:alias` or `@version` (at least six hex digits). An empty or missing reference means `live`. */
 export const parse = (reference: string | undefined): Reference | undefined => {
   if (reference === undefined || reference === "") return { _tag: "Alias", alias: Manifest.live }
   if (reference.startsWith("@")) {

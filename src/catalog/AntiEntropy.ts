@@ -1,10 +1,8 @@
-/** How the records of all nodes become the same.
+/** Keeps the catalog records of all nodes in sync.
  *
- * Job: every two seconds compares digests with a random member, or is compared, and pulls what differs; pulls from everybody when this
- * node becomes master, before its first write; takes prepared changes of earlier reigns to their end; runs the repair
- * of bundles; tells others of a change at once.
- * Boundary: records merge in any order (`CatalogState`), so nothing here needs to succeed at any one time. Pulling is a
- * read: it works between reigns and after a partition. Invariants: R4. */
+ * Changes are pushed immediately. Nodes also compare digests with a random peer every few seconds and pull any
+ * differences. Records merge in any order, so a failed exchange is harmless. Pulling works without a master.
+ * Invariants: R4. */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
@@ -25,41 +23,40 @@ import * as CatalogState from "./CatalogState.ts"
 import * as MasterCatchUp from "./MasterCatchUp.ts"
 import type { RecordStore } from "./RecordStore.ts"
 
-/** Between two comparisons, milliseconds, half of it random. */
+/** Maximum time between sync rounds. Jitter shortens it by up to half. */
 const intervalMs = 2000
 const callTimeout = "1 second"
-/** Records of one bucket; a node with many comes up in several seconds, not in one call. */
+/** Applies per bucket, so a large catalog can take longer to sync in total. */
 const bucketTimeout = "5 seconds"
 const arrivalPoll = "1 millis"
-/** Between two attempts to compare for the first time. */
+/** Retry interval for the initial sync. */
 const meetEvery = "50 millis"
-/** So long a node that found no other keeps back that it is ready. */
+/** How long a joining node waits for a peer before it reports ready anyway. */
 const aloneAfter = "10 seconds"
-/** Disks that a change must be on before it is acknowledged, if there are as many nodes. */
+/** Disks that must store a change before it is acknowledged. Smaller clusters use every node. */
 export const copies = 3
-/** Calls at once when all members are asked. */
 const breadth = 16
 
 export interface AntiEntropy {
-  /** Pulls the records that a member has and this node has not. */
+  /** Pulls missing records from a member and returns its number of prepared changes. */
   readonly pull: (id: string) => Effect.Effect<number, CatalogPeers.Unreachable>
-  /** Gets all that a master has before it hands over to this node; `mark` is its digest when it was closed. */
+  /** Syncs with the outgoing master during a handover. `mark` is its digest after it stopped accepting writes. */
   readonly load: (from: Run, mark: string | undefined) => Effect.Effect<void, CatalogPeers.Unreachable>
-  /** What a member answered that was told of this node's reign. */
+  /** Records a member's response to this node's reign announcement. */
   readonly heard: (from: Run, reign: Reign.Reign, heard: Heard) => Effect.Effect<void>
-  /** Completes when this node may add to the catalog in `reign` (`Gathering.ready`). */
+  /** Waits until this node may write in `reign`. */
   readonly ready: (reign: Reign.Reign) => Effect.Effect<void>
-  /** Completes when it knows all that was acknowledged: only then may it say that something is not there. */
+  /** Waits until this node has every acknowledged write, and can therefore report that a record does not exist. */
   readonly complete: (reign: Reign.Reign) => Effect.Effect<void>
-  /** Tells every member; those it does not reach find out by comparing. */
+  /** Pushes records to every member. Unreachable members catch up in a later sync round. */
   readonly spread: (records: ReadonlyArray<CatalogState.CatalogRecord>) => Effect.Effect<void>
-  /** Merges a prepared change of an earlier reign, unless it failed or is there. */
+  /** Commits a change prepared in an earlier reign, unless it was already committed or aborted. */
   readonly promote: (change: CatalogState.CatalogRecord) => Effect.Effect<void>
-  /** A member that compared itself with this node has other records. */
+  /** Schedules a pull from a member that reported a different digest. */
   readonly differs: (id: string) => void
-  /** Whether this node was compared with its cluster since it started: before, what it does not know may exist. */
+  /** Whether the initial sync has finished. Until then, a function that is missing locally may exist on other nodes. */
   readonly isCompared: () => boolean
-  /** Follows the members until it is interrupted. */
+  /** Runs the sync, repair and flush loops until interrupted. */
   readonly run: Effect.Effect<never>
 }
 
@@ -68,13 +65,12 @@ interface Parts {
   readonly peers: CatalogPeers.CatalogPeers["Service"]
   readonly ledger: RecordStore
   readonly bundles: Bundles
-  /** See `Repair`. */
   readonly repair: {
     readonly isNew: boolean
     readonly fill: Effect.Effect<void>
     readonly maintain: Effect.Effect<void>
   }
-  /** It was told of other members, so that there is a cluster to compare itself with. */
+  /** Whether the node was started with peers to join. */
   readonly joining: boolean
   readonly scope: Scope.Scope
 }
@@ -95,7 +91,7 @@ const pullBucket = Effect.fnUntraced(function*({ ledger, peers }: Parts, id: str
   )
 })
 
-/** How many prepared changes the member has, when its records are here. */
+/** Pulls a member's records and returns its number of prepared changes. */
 const pull = Effect.fnUntraced(function*(parts: Parts, id: string) {
   const { cluster, ledger, peers } = parts
   const { prepared, same } = yield* peers.call(
@@ -108,7 +104,7 @@ const pull = Effect.fnUntraced(function*(parts: Parts, id: string) {
     const digest = theirs.buckets[bucket]
     return digest !== CatalogState.emptyDigest && digest !== CatalogState.bucketDigest(ledger.state, bucket)
   }
-  // several pulls share the work: each has an order of its own and leaves out what has come meanwhile
+  // Shuffling lets concurrent pulls share the work, since each skips buckets that are already in sync.
   const differing = Array.from({ length: CatalogState.buckets }, (_, bucket) => bucket).filter(hasMore)
   yield* Effect.forEach(
     yield* Random.shuffle(differing),
@@ -119,7 +115,8 @@ const pull = Effect.fnUntraced(function*(parts: Parts, id: string) {
   return prepared
 })
 
-/** Begun in this reign, whose master sees to its end itself. Another reign may have had the same epoch. */
+/** Whether the current master started this write and will finish it. Two reigns can share an epoch, so the ID must
+ * match too. */
 const isUnderWay = (stamp: Aliases.Stamp, reign: Reign.Reign): boolean =>
   stamp.epoch === reign.epoch && stamp.master === reign.id
 
@@ -137,11 +134,11 @@ const promote = Effect.fnUntraced(function*({ ledger, peers }: Parts, change: Ca
   return yield* ledger.merge(change)
 })
 
-/** What this node has, in a few bytes: equal marks, equal records and no change whose end is open. */
+/** Summarizes the local catalog as its digest, followed by the number of pending changes if there are any. */
 export const markOf = (ledger: RecordStore): string =>
   `${CatalogState.digest(ledger.state)}${ledger.pending.length === 0 ? "" : ` ${ledger.pending.length}`}`
 
-/** The records and the prepared changes of one member. */
+/** Pulls a member's records and returns its prepared changes. */
 const pullAll = Effect.fnUntraced(function*(parts: Parts, id: string) {
   const prepared = yield* pull(parts, id)
   if (prepared === 0) return []
@@ -167,12 +164,12 @@ const spread = Effect.fnUntraced(function*(parts: Parts, records: ReadonlyArray<
       (batch) =>
         parts.peers.call({ id, within: callTimeout }, (client) => client.CatalogPush({ reign, records: batch }))
     ).pipe(Effect.ignore)
-  // it may live after all
+  // The master that was reported lost may still be alive.
   if (view.lost !== undefined && view.lost !== view.self) yield* Effect.forkIn(tell(view.lost), parts.scope)
   yield* Effect.forEach(CatalogPeers.others(view), tell, { concurrency: breadth, discard: true })
 })
 
-/** Prepared changes of reigns that are over go to the master, which sees to their end. */
+/** Sends changes left over from earlier reigns to the current master, which resolves them. */
 const settle = Effect.fnUntraced(function*(parts: Parts) {
   const { ledger, peers } = parts
   const { reign, self } = yield* peers.view
@@ -196,11 +193,10 @@ const collect = Effect.fnUntraced(function*({ bundles, ledger, repair }: Parts) 
   yield* bundles.sweep((digest) => needed.has(digest) || prepared.has(digest))
 })
 
-/** One comparison after the other. */
 const comparing = (parts: Parts) => {
   const { ledger, peers } = parts
   let other: string | undefined
-  /** Nothing was missing here the last time: the next comparison is left to a member that compares itself with this node. */
+  /** Set when the last round found nothing new. The next round is then skipped unless a peer reports a difference. */
   let isRested = false
   const compare = Effect.gen(function*() {
     const others = CatalogPeers.others(yield* peers.view)
@@ -223,7 +219,7 @@ const comparing = (parts: Parts) => {
 
 export const make = (parts: Parts): AntiEntropy => {
   const { cluster, ledger, peers } = parts
-  /** the closed master of which everything was loaded */
+  /** The outgoing master whose final state this node has loaded. */
   let loadedFrom: Run | undefined
   const isHanded = ({ kind, predecessor }: Reign.Reign) =>
     kind === "granted" && predecessor !== undefined && predecessor.bootId === loadedFrom?.bootId
@@ -245,11 +241,11 @@ export const make = (parts: Parts): AntiEntropy => {
     scope: parts.scope
   })
   const complete = gathering.complete
-  // who was granted its reign has all that its predecessor acknowledged; it still asks everybody, meanwhile
+  // After a handover, this node already has every acknowledged write, so it can catch up in the background.
   const ready = (reign: Reign.Reign) => isHanded(reign) ? Effect.void : gathering.ready(reign)
   const load = Effect.fnUntraced(function*(from: Run, mark: string | undefined) {
     const isHere = () => mark === CatalogState.digest(ledger.state)
-    // the last change of a closed master is on its way already: it may be here before it is pulled
+    // The outgoing master has already pushed its last change, which may arrive before the pull finishes.
     const arrives = Effect.gen(function*() {
       while (!isHere()) yield* Effect.sleep(arrivalPoll)
     })
@@ -258,12 +254,12 @@ export const make = (parts: Parts): AntiEntropy => {
     if (mark !== undefined) loadedFrom = from
   })
   const { compare, differs } = comparing(parts)
-  /** What this node has is looked at when it wakes to compare. */
+  /** Triggers repair and garbage collection on each sync round, so they need no timer of their own. */
   const isDue = Latch.makeUnsafe(false)
   const pause = Effect.flatMap(Random.nextIntBetween(intervalMs / 2, intervalMs), Effect.sleep)
   let met = false
-  /** At the start and at every new reign: the master asks everybody, the others ask the master. What is only checked
-   * (by those that were there before, and after a grant) leaves the first moments to the writes that waited. */
+  /** On startup and on each new reign, the master pulls from all members and they pull from the master. Pulls that
+   * are only a precaution are delayed so that queued writes go first. */
   const following = cluster.views.pipe(
     Stream.changesWith((a, b) => Reign.equals(a.reign, b.reign) && a.role === b.role),
     Stream.switchMap(({ reign, role }) => {
@@ -278,7 +274,7 @@ export const make = (parts: Parts): AntiEntropy => {
     Stream.runDrain
   )
   let compared = !parts.joining
-  /** Compares for the first time, the master after it has gathered what there is. */
+  /** Performs the initial sync, then marks the catalog as ready. */
   const meet = Effect.gen(function*() {
     while (!compared) {
       const view = yield* peers.view
@@ -325,7 +321,7 @@ export const make = (parts: Parts): AntiEntropy => {
         meet,
         alone,
         supervised("compare", Effect.forever(Effect.andThen(pause, Effect.andThen(isDue.open, compare)))),
-        // a node that joins gets very many bundles, and compares meanwhile
+        // Runs separately so that fetching many bundles after a join does not delay sync rounds.
         supervised("collect", Effect.andThen(parts.bundles.examine, Effect.forever(collecting))),
         supervised("follow", following),
         supervised("flush", ledger.flushing)

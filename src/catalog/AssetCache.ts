@@ -1,23 +1,21 @@
-/** Files of functions as they lie on this machine while the functions run.
- *
- * Boundary: a layer only lays out, compares and removes folders; which are needed and how many there may be is decided by
- * `Carried`. What is in a folder can be made again at any time, so nothing in it has to survive a crash. */
+/** Extracts function assets to local directories. The contents can always be recreated, so they need not survive a
+ * crash. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type { StoreError } from "../cluster/Store.ts"
 import type * as AssetIndex from "../functions/AssetIndex.ts"
 
-/** Gives a part, verified. */
+/** Reads an asset part and verifies its digest. */
 export type ReadPart<E> = (digest: string) => Effect.Effect<Uint8Array, E>
 
 export class AssetCache extends Context.Service<AssetCache, {
-  /** What native add-ons have to be made for to load here, such as `linux-x64-glibc`. */
+  /** The target that native add-ons must be built for, such as `linux-x64-glibc`. */
   readonly platform: string
-  /** Lays the files out below `name`. Others see the folder when it is whole, or not at all. */
+  /** Atomically extracts the assets into the directory `name`. */
   readonly make: <E>(name: string, index: AssetIndex.Index, read: ReadPart<E>) => Effect.Effect<void, E | StoreError>
-  /** Whether every file is there as it was laid out. */
+  /** Checks that no extracted file is missing or modified. */
   readonly isWhole: <E>(name: string, index: AssetIndex.Index, read: ReadPart<E>) => Effect.Effect<boolean, E>
   readonly remove: (name: string) => Effect.Effect<void>
-  /** How another program on this machine names a file in the folder. */
+  /** Returns a path that other local processes can use to open an extracted file. */
   readonly location: (name: string, path: string) => string
 }>()("shoal/catalog/AssetCache") {}

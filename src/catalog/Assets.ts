@@ -1,9 +1,7 @@
-/** What a function brings beside its code: how it gets into the cluster, and where it lies while the function runs.
+/** Manages the files that are deployed along with a function's code.
  *
- * Job: takes in parts before a deploy and puts each on min(N, 3) disks; lets a deploy pass only when every part is there and
- * every node knows such functions; lays the files out for the first instance on this node, and removes them when none has run
- * for a while.
- * Boundary: parts are kept by `Bundles`, folders made by `Folders`. Invariants: R4. */
+ * Assets are uploaded in parts, and each part must be on min(N, 3) disks before the deploy. A node extracts them
+ * when it starts the first instance and removes them when the function is idle. Invariants: R4. */
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -23,22 +21,19 @@ import { Invalid, maxKept, NoCopy, NotDurable } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import type { RecordStore } from "./RecordStore.ts"
 
-/** For as many parts as are asked for at once, and for one. */
+/** Timeouts for replicating a batch of parts and a single part. */
 const keepTimeout = "15 seconds"
 const keepOneTimeout = "5 seconds"
-/** Files asked for at once. */
 const breadth = 4
-/** Parts that no version needs, on one node: deploys that are under way or were given up. */
+/** Maximum unreferenced parts per node. These belong to unfinished or abandoned deploys. */
 const maxWaiting = 512
-/** A folder that no instance uses is kept this long. */
+/** How long unused assets stay extracted. */
 const idleMs = 10 * 60_000
-/** Between two looks at the folders. */
 const sweepMs = 60_000
-/** All folders of a node, bytes; above it those that no instance uses go at once. */
+/** Maximum bytes of extracted assets per node. Reaching it evicts all unused directories. */
 const maxLaidOut = 8 * 1024 * 1024 * 1024
 
-/** A node of release 0.1.0 would run the function without its files. Fault: the cluster, which is being changed to a new
- * release. State: unchanged. Retry: when that is done. */
+/** Some nodes run 0.1.0, which does not support assets. Nothing was changed. Retry after upgrading those nodes. */
 export class OldNodes extends Schema.TaggedError<OldNodes>()("OldNodes", { nodes: Schema.Array(Schema.String) }) {
   override get message(): string {
     return `${this.nodes.join(", ")} cannot run functions that have assets: ` +
@@ -47,19 +42,20 @@ export class OldNodes extends Schema.TaggedError<OldNodes>()("OldNodes", { nodes
 }
 
 export interface Assets {
-  /** Which of these parts have to be sent. */
+  /** Returns the parts that still need to be uploaded. */
   readonly missing: (digests: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<string>, OldNodes>
-  /** Takes in a part; done when it is on min(N, 3) disks. */
+  /** Stores a part on min(N, 3) disks. */
   readonly receive: (digest: string, bytes: Uint8Array) => Effect.Effect<void, Invalid | NotDurable | OldNodes>
-  /** Fails unless the files of a bundle that is here can be deployed, with what they need on enough disks. */
+  /** Checks that a bundle's assets can be deployed, and replicates their parts. */
   readonly admit: (name: string, bundle: Uint8Array) => Effect.Effect<void, Invalid | NotDurable>
-  /** Keeps parts for another node that counts on it. */
+  /** Stores durable copies of parts, fetching them from `holder`. */
   readonly keep: (digests: ReadonlyArray<string>, holder: string) => Effect.Effect<void, NoCopy>
-  /** The file that a function starts from, when it is not the bundle itself. */
+  /** Extracts a bundle's assets and returns the entry point, or undefined if the bundle has no assets. */
   readonly open: (bundle: string) => Effect.Effect<string | undefined, NoCopy>
-  /** After a function did not start: true if its files were changed, and will be laid out anew. */
+  /** Discards extracted assets that were modified, so that the next start extracts them again. Returns whether it
+   * did. */
   readonly repair: (bundle: string) => Effect.Effect<boolean, NoCopy>
-  /** Removes folders that nothing has used for a while, for as long as it runs. */
+  /** Periodically removes unused asset directories. */
   readonly run: Effect.Effect<never>
 }
 
@@ -69,7 +65,7 @@ interface Parts {
   readonly ledger: RecordStore
   readonly bundles: Bundles
   readonly digests: Digest.Digest["Service"]
-  /** Without it no function with files runs here. */
+  /** Required to run functions that have assets. */
   readonly folders: AssetCache["Service"] | undefined
 }
 
@@ -84,7 +80,7 @@ const ready = ({ peers }: Parts): Effect.Effect<void, OldNodes> =>
     return nodes.length === 0 ? Effect.void : Effect.fail(new OldNodes({ nodes }))
   })
 
-/** Asks others, in the order in which a master asks them for copies, until enough have these parts. */
+/** Copies parts to peers, in rank order, until enough disks have them. */
 const replicate = Effect.fnUntraced(function*({ peers }: Parts, name: string, digests: ReadonlyArray<string>) {
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
@@ -113,7 +109,7 @@ const replicate = Effect.fnUntraced(function*({ peers }: Parts, name: string, di
   if (made < needed) return yield* new NotDurable({ name, copies: made, needed, detail: reasons.join("; ") })
 })
 
-/** Parts on this disk that no bundle on it needs. */
+/** Counts the local parts that no local bundle references. */
 const waiting = ({ bundles }: Parts): number => {
   const needed = bundles.neededParts()
   let count = 0
@@ -148,7 +144,7 @@ const admit = Effect.fnUntraced(function*(parts: Parts, name: string, bundle: Ui
   yield* replicate(parts, name, digests)
 })
 
-/** The folders of this node and when each was last asked for. */
+/** Tracks the extracted asset directories and when each was last used. */
 class LaidOut {
   private readonly used = new Map<string, { readonly bytes: number; at: number }>()
   private readonly one = Semaphore.makeUnsafe(1)
@@ -163,7 +159,7 @@ class LaidOut {
     yield* bundles.parts.ensure(digest)
     const bytes = yield* bundles.parts.shelf.read(digest)
     if (Option.isSome(bytes)) return bytes.value
-    // it was damaged, and is set aside now
+    // The read found a corrupt file and set it aside, so fetch the part again.
     yield* bundles.parts.ensure(digest)
     const again = yield* bundles.parts.shelf.read(digest)
     return Option.isSome(again) ? again.value : yield* new NoCopy({ detail: "cannot read an asset part" })
@@ -220,7 +216,7 @@ class LaidOut {
     return this.parts.folders?.remove(bundle) ?? Effect.void
   }
 
-  /** The bundles of which an instance runs here. */
+  /** The bundles that have a running instance on this node. */
   private readonly running = Effect.gen({ self: this }, function*() {
     const { cluster, ledger, peers } = this.parts
     const { bootId } = yield* peers.view
@@ -237,7 +233,7 @@ class LaidOut {
     return bundles
   })
 
-  /** Removes the folders that were last asked for before `since`, unless an instance runs. */
+  /** Removes directories that were last used before `since` and have no running instance. */
   private clear(since: number): Effect.Effect<void> {
     return Effect.gen({ self: this }, function*() {
       const idle = [...this.used].filter(([, { at }]) => at < since)

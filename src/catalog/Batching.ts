@@ -1,10 +1,6 @@
-/** Work on very many functions in turns, between which the event loop continues: a listing of all of them must not hold up
- * the control plane.
- *
- * Boundary: order and text only; what is listed, and how each looks, is the caller's. */
+/** Sorts and encodes long function lists in batches, yielding in between so that the control plane stays responsive. */
 import * as Effect from "effect/Effect"
 
-/** Functions that are handled in one turn; merging is cheaper than the rest. */
 const turn = 256
 
 interface Named {
@@ -23,7 +19,7 @@ const merge = <A extends Named>(a: ReadonlyArray<A>, b: ReadonlyArray<A>): Reado
   return merged.concat(b.slice(j))
 }
 
-/** All of some groups, by name. */
+/** Merges the groups into one list, sorted by name. */
 export const sorted = Effect.fnUntraced(function*<A extends Named>(groups: Iterable<ReadonlyArray<A>>) {
   let runs: Array<ReadonlyArray<A>> = []
   for (const group of groups) {
@@ -41,7 +37,7 @@ export const sorted = Effect.fnUntraced(function*<A extends Named>(groups: Itera
   return runs[0] ?? []
 })
 
-/** A JSON array of all `items`; `encode` gives that of some. */
+/** Encodes `items` as a single JSON array. `encode` must return the JSON array for one batch. */
 export const jsonArray = Effect.fnUntraced(function*<A>(
   items: ReadonlyArray<A>,
   encode: (some: ReadonlyArray<A>) => Effect.Effect<string>

@@ -1,11 +1,7 @@
-/** Files named after their SHA-256, in one folder of the disk, with what is missing fetched from other nodes.
+/** A directory of files addressed by SHA-256. Missing or corrupt files are fetched from peers.
  *
- * Job: takes files in, reads them verified, fetches those that are not here from the nodes that may have them (one fetch per
- * file at a time, verified before it counts), and removes what nothing needs any more after a while. A file that is not
- * what its name says is set aside, named in the log and fetched anew.
- * When the disk is full, files that this node wants to run or to pass on are kept elsewhere for as long as the process lives;
- * such a file is no copy that others may count on.
- * Boundary: which files are needed, and what they mean, is the knowledge of whoever owns the folder. */
+ * When the disk is full, files go to a temporary overflow store. They can still be run and served to peers, but do
+ * not count as durable copies. */
 import * as Cache from "effect/Cache"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -24,26 +20,25 @@ import * as CatalogPeers from "./CatalogPeers.ts"
 import { NoCopy, pieceBytes } from "./CatalogRpc.ts"
 import { setAside } from "./RecordStore.ts"
 
-/** What nothing needs is kept this long: a deploy may be under way, an instance may be starting. */
+/** Grace period before an unreferenced file is deleted, in case a deploy or a starting instance still needs it. */
 const graceMs = 10 * 60_000
-/** A file that was found whole is not looked at again for this long. */
+/** How long a verified file is trusted without being hashed again. */
 const freshMs = 60_000
 const fetchTimeout = "10 seconds"
-/** Nodes asked for one file. */
+/** Maximum peers to try for one file. */
 const maxAsked = 8
 
-/** Files that are examined without a pause. */
+/** Number of files to verify between pauses. */
 const looksAtOnce = 64
 const betweenLooks = "100 millis"
 
-/** What is kept elsewhere at most, bytes. */
+/** Capacity of the overflow store, in bytes. */
 const maxSpare = 256 * 1024 * 1024
-/** How often the disk is tried again. */
+/** Interval between attempts to move overflow files to the disk. */
 const retryMs = 10_000
 
 const isDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text)
 
-/** Joins pieces, unless they are more than a bundle may be. */
 const join = (pieces: ReadonlyArray<Uint8Array>): Uint8Array => {
   const whole = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.length, 0))
   let at = 0
@@ -60,7 +55,7 @@ export const split = (bytes: Uint8Array): ReadonlyArray<Uint8Array> =>
     (_, i) => bytes.subarray(i * pieceBytes, (i + 1) * pieceBytes)
   )
 
-/** One peer's copy, verified. */
+/** Fetches a file from one peer and verifies its digest. */
 const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {
   const peers = yield* CatalogPeers.CatalogPeers
   const digests = yield* Digest.Digest
@@ -78,7 +73,7 @@ const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {
   return yield* new NoCopy({ detail: `${id} sent a corrupt bundle` })
 })
 
-/** Asks one node after another. */
+/** Tries peers in turn, starting with `holder`. */
 const fetch = Effect.fnUntraced(function*(digest: string, holder: string | undefined) {
   const peers = yield* CatalogPeers.CatalogPeers
   const view = yield* peers.view
@@ -104,15 +99,15 @@ const fetch = Effect.fnUntraced(function*(digest: string, holder: string | undef
   })
 })
 
-/** The files of this node: which are here, and that they are what their names say. One change of a file at a time. */
+/** Tracks and verifies local files. Operations on the same file are serialized. */
 export class BlobStore {
-  /** when the file was last found to be what its name says */
+  /** When each file was last verified. */
   readonly seen = new Map<string, number>()
-  /** files that were here, damaged or gone, and have not come back */
+  /** Files that were corrupted or deleted and have not been restored. */
   readonly lost = new Set<string>()
-  /** files that are here and were not looked at since the start */
+  /** Files that have not been verified since startup. */
   readonly unread = new Set<string>()
-  /** since when nothing needs it */
+  /** When each file became unreferenced. */
   private readonly unneeded = new Map<string, number>()
   private readonly locks = Array.from({ length: 64 }, () => Semaphore.makeUnsafe(1))
   private readonly store: Store["Service"]
@@ -120,11 +115,11 @@ export class BlobStore {
   private readonly folder: string
   private readonly learn: (digest: string, bytes: Uint8Array) => void
   private readonly spare: Store["Service"] | undefined
-  /** The sizes of the files in it. */
+  /** The size of each file in the overflow store. */
   private readonly spared = new Map<string, number>()
   private retryAt = 0
 
-  /** `learn` is told of every file that was found whole. */
+  /** `learn` is called with each file that is stored or verified. */
   constructor(parts: {
     readonly store: Store["Service"]
     readonly digests: Digest.Digest["Service"]
@@ -169,12 +164,11 @@ export class BlobStore {
     yield* Effect.forEach(gone, (digest) => this.check(digest), { discard: true })
   }).pipe(Effect.ignore)
 
-  /** It was looked at a moment ago. */
   isFresh(digest: string, now: number): boolean {
     return now - (this.seen.get(digest) ?? -Infinity) < freshMs
   }
 
-  /** The bundle, if its file is here and whole; a damaged one is set aside. */
+  /** Reads and verifies a file, setting it aside if it is corrupt. */
   private look(digest: string): Effect.Effect<Option.Option<Uint8Array>> {
     return Effect.flatMap(Effect.result(this.home(digest).read(this.at(digest))), (read) => this.judge(digest, read))
   }
@@ -205,7 +199,7 @@ export class BlobStore {
     })
   }
 
-  /** The bundle, if it is here; its file is looked at again unless that was a moment ago. */
+  /** Reads a local file, verifying it unless it was verified recently. */
   read(digest: string): Effect.Effect<Option.Option<Uint8Array>> {
     return this.lock(
       digest,
@@ -218,7 +212,7 @@ export class BlobStore {
     )
   }
 
-  /** Looks at the file again, if there was one; true if it is here and whole. */
+  /** Verifies a known file again and returns whether it is intact. */
   check(digest: string): Effect.Effect<boolean> {
     return Effect.suspend(() =>
       this.seen.has(digest) || this.lost.has(digest)
@@ -227,7 +221,7 @@ export class BlobStore {
     )
   }
 
-  /** Looks at every file there is. */
+  /** Verifies every file in the directory. */
   readonly open: Effect.Effect<void, StoreError> = Effect.suspend(() =>
     Effect.flatMap(
       this.store.list(this.folder),
@@ -240,21 +234,21 @@ export class BlobStore {
     )
   )
 
-  /** Notes every file there is; each is looked at before it is relied on. */
+  /** Indexes the directory without reading any files. */
   readonly note: Effect.Effect<void, StoreError> = Effect.suspend(() =>
     Effect.map(this.store.list(this.folder), (paths) => {
       for (const path of paths) this.seen.set(path.slice(this.folder.length), -Infinity)
     })
   )
 
-  /** The same, where what is in the files matters: they are unread until `examine`, or until somebody needs them. */
+  /** Indexes the directory and queues each file for verification, either in the background or on first use. */
   readonly postpone: Effect.Effect<void, StoreError> = Effect.suspend(() =>
     Effect.map(this.note, () => {
       for (const digest of this.seen.keys()) this.unread.add(digest)
     })
   )
 
-  /** Looks at the files that are unread, without haste. */
+  /** Verifies the queued files in throttled batches. */
   readonly examine: Effect.Effect<void> = Effect.suspend(() => {
     let looks = 0
     return readEach(this.store, [...this.unread].map((digest) => this.at(digest)), (path, read) => {
@@ -279,7 +273,7 @@ export class BlobStore {
     )
   }
 
-  /** Keeps it elsewhere, as the disk refused it. */
+  /** Falls back to the overflow store after a failed disk write. */
   private save(digest: string, bytes: Uint8Array, refusal: StoreError): Effect.Effect<void, StoreError> {
     const total = [...this.spared.values()].reduce((sum, size) => sum + size, bytes.length)
     if (this.spare === undefined || total > maxSpare) return refusal
@@ -289,7 +283,7 @@ export class BlobStore {
     )
   }
 
-  /** Brings a file to the disk that was kept elsewhere. */
+  /** Moves a file from the overflow store to the disk. */
   keep(digest: string): Effect.Effect<void, StoreError> {
     const { spare, spared } = this
     if (spare === undefined || !spared.has(digest)) return Effect.void
@@ -306,12 +300,12 @@ export class BlobStore {
     )
   }
 
-  /** Somebody counts on it. */
+  /** Cancels a file's pending garbage collection. */
   use(digest: string): void {
     this.unneeded.delete(digest)
   }
 
-  /** Removes what has not been needed for a while. */
+  /** Deletes files that have been unreferenced for longer than the grace period. */
   readonly sweep = Effect.fnUntraced({ self: this }, function*(this: BlobStore, isNeeded: (digest: string) => boolean) {
     const now = yield* monotonicTime
     for (const digest of this.lost) if (!isNeeded(digest)) this.lost.delete(digest)
@@ -324,7 +318,7 @@ export class BlobStore {
     yield* Effect.ignore(Effect.forEach([...this.spared.keys()], (digest) => this.keep(digest), { discard: true }))
   })
 
-  /** Removes it if it has not been needed for a while, and nobody takes it up meanwhile. */
+  /** Deletes a file after its grace period, unless it is used again before the lock is acquired. */
   private expire(digest: string, now: number): Effect.Effect<void> {
     const since = this.unneeded.get(digest) ?? now
     this.unneeded.set(digest, since)
@@ -343,11 +337,11 @@ export class BlobStore {
   }
 }
 
-/** A shelf whose missing files come from other nodes. */
+/** A blob store that fetches missing files from peers. */
 export interface Stock {
   readonly shelf: BlobStore
-  /** The file is here, fetched if need be. With a `holder`, who is asked first, a copy is about to be counted on: then the
-   * file is looked at too. */
+  /** Fetches the file if it is missing. Passing `holder` tries that node first and also requires a verified, durable
+   * copy. */
   readonly ensure: (digest: string, holder?: string) => Effect.Effect<void, NoCopy>
 }
 

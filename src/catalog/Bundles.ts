@@ -1,10 +1,7 @@
-/** The code of the functions: bundles, and the parts that the files of a function are made of.
+/** Stores function bundles in `bundles/SHA256` and their asset parts in `files/SHA256`.
  *
- * Job: what is needed of a bundle is one thing here, though it may be many files: a bundle that is an index (`Files`) is here
- * when all its parts are. Bundles are verified soon after the start, before they are used for the first time, before a deploy or
- * a peer relies on them, and when a function did not start; parts as well, except at the start.
- * Boundary: which bundles are needed is the catalog's knowledge, how files are kept and fetched is in `Shelf`. Files:
- * `bundles/SHA256`, `files/SHA256`. Invariants: R4 (a bundle is on the disk before its version is). */
+ * A bundle is present only when all its parts are. Files are verified before first use, before they count as a
+ * copy, and after a function fails to start. Invariants: R4 (a bundle is stored before its version). */
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -15,7 +12,6 @@ import * as AssetIndex from "../functions/AssetIndex.ts"
 import { BlobStore, split, type Stock, stock } from "./BlobStore.ts"
 import { NoCopy } from "./CatalogRpc.ts"
 
-/** Files fetched at once. */
 const breadth = 4
 
 export interface Bundles {
@@ -23,26 +19,26 @@ export interface Bundles {
   readonly holds: (digest: string) => boolean
   /** Detects files that another program has deleted. */
   readonly audit: Effect.Effect<void>
-  /** The file on this machine; only after `holds` or `ensure`. */
+  /** The bundle's local path. Valid only after `holds` or `ensure` has succeeded. */
   readonly location: (digest: string) => string
-  /** Takes in a bundle; its digest. With a full disk it is kept elsewhere for a while. */
+  /** Stores a bundle and returns its digest. Uses the overflow store if the disk is full. */
   readonly put: (bytes: Uint8Array) => Effect.Effect<string, StoreError>
-  /** The bundle or part in pieces, for a peer. */
+  /** Streams a bundle or asset part in chunks for a peer. */
   readonly pieces: (digest: string) => Stream.Stream<Uint8Array, NoCopy>
-  /** The bundle is here, fetched if need be. With a `holder`, who is asked first, a copy is about to be counted on: then
-   * the file is looked at too. */
+  /** Fetches the bundle if it is missing. Passing `holder` tries that node first and also requires a verified,
+   * durable copy. */
   readonly ensure: (digest: string, holder?: string) => Effect.Effect<void, NoCopy>
-  /** After something failed that used the file: true if it was damaged or gone, and is here again. */
+  /** Verifies a bundle and refetches any corrupt or missing files. Returns whether a repair was needed. */
   readonly repair: (digest: string) => Effect.Effect<boolean, NoCopy>
-  /** It was here, was found damaged or gone, and has not come back. */
+  /** Whether the bundle was corrupted or deleted and has not been restored. */
   readonly isLost: (digest: string) => boolean
-  /** Looks at the files that the start has left for later. */
+  /** Verifies the files that were skipped at startup. */
   readonly examine: Effect.Effect<void>
-  /** Removes what has not been needed for a while. */
+  /** Deletes files that have been unreferenced for longer than the grace period. */
   readonly sweep: (isNeeded: (digest: string) => boolean) => Effect.Effect<void>
-  /** The parts that the bundles here need. */
+  /** Returns the asset parts that local bundles reference. */
   readonly neededParts: () => ReadonlySet<string>
-  /** The index that a bundle is, if it is one. */
+  /** Returns the bundle's asset index, if it has one. */
   readonly index: (digest: string) => Effect.Effect<AssetIndex.Index | undefined, NoCopy>
   readonly parts: Stock
 }
@@ -59,7 +55,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?:
   const whole = yield* stock(new BlobStore({ store, digests, folder: "bundles/", learn, spare }))
   const parts = yield* stock(new BlobStore({ store, digests, folder: "files/" }))
   yield* parts.shelf.note
-  // Which parts are needed stands in the bundles.
+  // If there are parts, read the bundles now to find out which parts are still referenced.
   yield* parts.shelf.seen.size > 0 ? whole.shelf.open : whole.shelf.postpone
   const { seen } = whole.shelf
   const partsOf = (digest: string) => made.get(digest) ?? noParts

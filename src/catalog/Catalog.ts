@@ -1,9 +1,7 @@
-/** Which functions exist, for everybody on this node: deploy, remove, look up, fetch.
+/** The replicated catalog of deployed functions.
  *
- * Job: takes a deploy or removal to the current master, wherever it is asked; answers look-ups from this node's records
- * and asks the master and two others before it says that there is no such function; hands out the file of a bundle.
- * Boundary: the master's protocol is in `CatalogWriter`, the spreading in `CatalogSync`, the records and their order in
- * `CatalogState`. Invariants: R4. */
+ * Writes are forwarded to the master. Lookups use local records, and query the master and two other nodes before
+ * reporting that a function does not exist. Invariants: R4. */
 import * as Cache from "effect/Cache"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -38,51 +36,55 @@ export { Invalid, NoCopy, NotDurable, NotErased, NotFound, type Warm } from "./C
 export type { FunctionRecord } from "./CatalogState.ts"
 export { FeatureUnavailable } from "./FeatureGate.ts"
 
-/** What is deployed. The bundle is one ESM file; what is left out has its default. */
+/** A function to deploy. `bundle` is a single ES module. Omitted limits use their defaults. */
 export interface Deployment {
   readonly name: string
   readonly bundle: Uint8Array
   readonly env?: Readonly<Record<string, string>> | undefined
   readonly limits?: Manifest.PartialLimits | undefined
-  /** moved to the new version; `live` by default */
+  /** The alias to point to the new version. Defaults to `live`. */
   readonly alias?: string | undefined
 }
 
-/** A deployment whose bundle is on this node's disk, and nothing else of it anywhere. */
+/** A deployment whose bundle is stored locally but has not been published. */
 export interface Staged {
-  /** what it will be */
+  /** The manifest that `publish` will write. */
   readonly manifest: Manifest.Manifest
-  /** Makes it durable and live, as `deploy` does. */
+  /** Replicates the version and moves its alias, completing the deploy. */
   readonly publish: Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
 }
 
-/** The functions of the cluster, from any of its nodes. */
+/** Deploys, removes and looks up functions from any node in the cluster. */
 export class Catalog extends Context.Service<Catalog, {
-  /** Completes when the version is on min(N, 3) disks and its alias is moved; a failure leaves everything as it was. */
+  /** Stores a version on min(N, 3) disks and moves its alias. Fails with `Invalid` for bad input, `NotDurable` if
+   * too few disks store it, or `NoMaster` after 10 seconds without a master. Retrying is safe. */
   readonly deploy: (deployment: Deployment) => Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
-  /** The first half of `deploy`, for callers that look at the version before others see it. */
+  /** Validates and stores a deployment without publishing it, so that the caller can test it first. */
   readonly stage: (deployment: Deployment) => Effect.Effect<Staged, Invalid | NotDurable>
-  /** Moves an alias to another version that the function has, with its code, files, limits and environment. Durable as a deploy. */
+  /** Points an alias (`live` by default) to an existing version, with the same durability as a deploy. */
   readonly point: (options: {
     readonly manifest: Manifest.Manifest
     readonly alias?: string | undefined
-    /** only if the alias was moved by this write last */
+    /** Makes the move conditional: it fails with `Invalid` unless this is the stamp of the alias's current move. */
     readonly over?: Aliases.Stamp
     /** @internal Ranks the move at this stamp sequence instead of the current time. */
     readonly asOf?: number
   }) => Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
-  /** Completes when every node serves by what this one knows of a function or of a value of this name, or after 2 seconds with those that do not, or are not
-   * known to. */
+  /** Waits up to 2 seconds for every gateway to apply this node's records for `name`. Returns the nodes that did not
+   * confirm. */
   readonly follow: (name: string) => Effect.Effect<ReadonlyArray<string>>
-  /** Gets what the master has, if it answers, before something is decided by what this node knows. */
+  /** Pulls the latest records from the master. Does nothing if the master is unreachable. */
   readonly refresh: Effect.Effect<void>
-  /** @internal The value of a kind under a name, as this node has it. */
+  /** Reads a value from the local catalog.
+   * @internal */
   readonly value: <A>(kind: Kind.Kind<A>, name: string) => Effect.Effect<Option.Option<A>>
-  /** @internal All values of a kind, as this node has them. */
+  /** Lists all values of a kind in the local catalog.
+   * @internal */
   readonly values: <A>(
     kind: Kind.Kind<A>
   ) => Effect.Effect<ReadonlyArray<readonly [name: Manifest.FunctionName, value: A]>>
-  /** @internal Writes what `change` makes of the value as the master has it; durable as a deploy. `change` may be asked again. */
+  /** Updates a value with a durable compare-and-swap on the master. `change` is called again after a conflict.
+   * @internal */
   readonly update: <A, E>(
     kind: Kind.Kind<A>,
     name: Manifest.FunctionName,
@@ -94,25 +96,28 @@ export class Catalog extends Context.Service<Catalog, {
   readonly erase: (
     target: { readonly name: string; readonly version: string }
   ) => Effect.Effect<string, NotFound | NotErased | FeatureUnavailable | Invalid | NotDurable | NoMaster>
-  /** The record of a function, as this node has it, if anything of it can be called. */
+  /** Returns the local record of a function, unless it is unknown or removed. */
   readonly describe: (name: string) => Effect.Effect<Option.Option<CatalogState.FunctionRecord>>
-  /** All that can be called, by name. */
+  /** Lists all callable functions, sorted by name. */
   readonly list: Effect.Effect<ReadonlyArray<CatalogState.FunctionRecord>>
-  /** @internal The functions that can be called, in pieces, then what has changed. */
+  /** Streams all callable functions in batches, followed by each change.
+   * @internal */
   readonly changes: Stream.Stream<Link.Functions>
-  /** @internal A reader of `changes` has taken in the piece of this number. */
+  /** Acknowledges a batch from `changes`.
+   * @internal */
   readonly taken: (piece: number) => Effect.Effect<void>
-  /** How many functions can be called. */
+  /** The number of callable functions. */
   readonly count: Effect.Effect<number>
-  /** Where versions are warm, in the whole cluster: a worker asks its master or a replica. */
+  /** Lists the nodes that have warm instances of each version. Worker nodes query the master or a replica. */
   readonly warm: Effect.Effect<ReadonlyArray<Warm>>
-  /** How many entries that are. */
+  /** The number of entries in the cluster's routing table. */
   readonly routes: Effect.Effect<number>
-  /** The version that a reference means (`Aliases.parse`). */
+  /** Resolves `alias`, `:alias` or `@version` (at least six hex digits) to a manifest. Defaults to the live version. */
   readonly resolve: (name: string, reference: string | undefined) => Effect.Effect<Manifest.Manifest, NotFound>
-  /** The file of a bundle on this machine, fetched from another node if need be. */
+  /** Returns the local path of a bundle's entry point, fetching the bundle if necessary. */
   readonly bundlePath: (digest: string) => Effect.Effect<string, NoCopy>
-  /** After a function did not start from the file: true if it was damaged or gone and has been fetched anew. */
+  /** Verifies a bundle after a failed start and restores corrupt or missing files. Returns whether a repair was
+   * needed. */
   readonly repairBundle: (digest: string) => Effect.Effect<boolean, NoCopy>
   /** @internal The result of the latest count of copies; undefined before the first. */
   readonly redundancy: Effect.Effect<Redundancy | undefined>
@@ -120,9 +125,9 @@ export class Catalog extends Context.Service<Catalog, {
   readonly inspect: Effect.Effect<Redundancy>
   /** @internal Copies everything that would be under-replicated without this node to the nodes that stay. */
   readonly handOver: Effect.Effect<void>
-  /** Which parts of files (`Files`) the cluster lacks. */
+  /** Returns the asset parts that still need to be uploaded. */
   readonly missingParts: Assets["missing"]
-  /** Takes in a part, before the deploy that needs it. */
+  /** Uploads an asset part. Call this before the deploy that references it. */
   readonly receivePart: Assets["receive"]
   /** @internal */
   readonly backup: CatalogBackup.CatalogBackup
@@ -131,12 +136,12 @@ export class Catalog extends Context.Service<Catalog, {
 const masterTimeout = "10 seconds"
 const warmTimeout = "500 millis"
 const lookupTimeout = "1 second"
-/** For a node to follow a change. */
+/** How long a node has to confirm a change. */
 const followTimeout = "2 seconds"
 const lookAgainAfter = "50 millis"
-/** Nodes asked for an unknown function: the master and two others. */
+/** Nodes to query for an unknown function: the master and two others. */
 const asked = 3
-/** How long "nobody knows it" holds. */
+/** How long a failed lookup is cached. */
 const unknownFor = "1 second"
 
 const isName = Schema.is(Manifest.FunctionName)
@@ -149,7 +154,7 @@ const Input = Schema.Struct({
 })
 const decodeInput = Schema.decodeUnknownEffect(Input)
 
-/** What others know of a function, merged here: how many of the asked answered, none if there was nobody to ask. */
+/** Merges the peers' records of a function, and returns how many peers were queried and how many responded. */
 const ask = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: string) {
   const others = CatalogPeers.others(yield* node.peers.view).slice(0, asked)
   const answers = yield* Effect.forEach(
@@ -164,7 +169,7 @@ const ask = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: stri
   return { asked: others.length, answered: answers.filter(Option.isSome).length }
 })
 
-/** What the table of the master or of a replica says; this node's own if it is one of them, or if none answers. */
+/** On a worker node, queries the routing table of the master or a replica. Falls back to the local table. */
 const fromTable = Effect.fnUntraced(function*<A, E>(
   node: CatalogNode["Service"],
   ask: (client: CatalogPeers.Client) => Effect.Effect<A, E>,
@@ -188,7 +193,7 @@ const resolveLocal = (
   return record === undefined ? Option.none() : CatalogState.resolve(record, reference)
 }
 
-/** Whoever wrote through this node finds the change here, also when the master's push has not come yet. */
+/** Provides read-your-writes consistency by pulling from the master if its push has not arrived yet. */
 const seen = (
   node: CatalogNode["Service"],
   master: string,
@@ -200,20 +205,19 @@ const seen = (
     return record !== undefined && isDone(record) ? Effect.void : Effect.ignore(node.sync.pull(master))
   })
 
-/** The master stayed out of reach to the end. */
 const noMaster = (node: CatalogNode["Service"]): Effect.Effect<never, NoMaster> =>
   Effect.flatMap(node.peers.view, ({ reign }) => new NoMaster({ reign }))
 
 interface Publication {
   readonly draft: Manifest.Draft
   readonly alias: string
-  /** a node that has the bundle */
+  /** A node that has the bundle. */
   readonly holder: string
   readonly over?: Aliases.Stamp
   readonly asOf?: number
 }
 
-/** Has the master make the version durable and move the alias to it. */
+/** Sends a deploy to the master, retrying across master changes. */
 const publish = (
   node: CatalogNode["Service"],
   cluster: ClusterManager["Service"],
@@ -240,14 +244,15 @@ const publish = (
       { within: masterTimeout, retryOn: (error) => error._tag === "Unreachable" }
     )).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
 
-/** The function of this name, and the values beside it. */
+/** Returns the function record and all values with this name. */
 const recordsOf = (
   ledger: CatalogNode["Service"]["ledger"],
   name: string
 ): ReadonlyArray<CatalogState.CatalogRecord> =>
   [name, ...Array.from(ledger.state.kinds.keys(), (kind) => `${kind}/${name}`)].flatMap((id) => ledger.get(id) ?? [])
 
-/** Whether a node serves by this record in time. One of release 0.1.0 is asked what it has, which its gateway follows at once. */
+/** Waits for a node to apply a record. Nodes on 0.1.0 do not support `CatalogFollow`, so their catalog is polled
+ * instead. */
 const isFollowedAt = (
   { ledger, peers }: CatalogNode["Service"],
   { hasFollow, id, name }: {
@@ -293,7 +298,7 @@ const follow = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: s
 const valueIn = <A>(kind: Kind.Kind<A>, record: CatalogState.CatalogRecord | undefined): Option.Option<A> =>
   record?.value === undefined ? Option.none() : kind.decode(record.value.text)
 
-/** Attempts to change a value that others change too. */
+/** Maximum compare-and-swap attempts per update. */
 const maxAttempts = 20
 
 const update = Effect.fnUntraced(function*<A, E>(
@@ -469,5 +474,6 @@ const make = Effect.gen(function*() {
   })
 })
 
-/** @internal `Node.layer` provides it. */
+/** Provided by `Node.layer`.
+ * @internal */
 export const layer: Layer.Layer<Catalog, never, CatalogNode | ClusterManager> = Layer.effect(Catalog, make)

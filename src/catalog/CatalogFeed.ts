@@ -1,10 +1,8 @@
-/** Tells readers which functions can be called: first all of them, in pieces, then what changed.
+/** Streams the catalog to gateways: a batched snapshot first, then each change.
  *
- * Job: one change costs each reader one function, however many there are; a slow reader gets the newest of each. Between
- * two pieces the event loop turns. A reader says which piece it has taken in, so that others can wait until every reader follows
- * a change.
- * Boundary: the records are `CatalogLedger`'s, which says what it touched. Invariants: M5 (a reader is owed every function
- * at most once). */
+ * Changes are coalesced per function, so a slow reader receives only the latest state. Readers acknowledge each
+ * batch, which lets writers wait for a change to take effect. Invariants: M5 (each function is queued at most once
+ * per reader). */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -13,31 +11,31 @@ import * as Stream from "effect/Stream"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as CatalogState from "./CatalogState.ts"
 
-/** Functions in one piece. */
+/** Maximum functions per batch. */
 export const pieceSize = 256
 
-/** Somebody waits until a reader follows the last change of a function. */
+/** A caller waiting for a reader to acknowledge a function's latest change. */
 interface Waiting {
   readonly name: string
-  /** the piece that has it, once it is sent */
+  /** The batch that contains the change, once it has been sent. */
   piece: number | undefined
   readonly done: Deferred.Deferred<void>
 }
 
 interface Reader {
-  /** the functions it has not been told of yet, from the time it came */
+  /** The rest of the initial snapshot. */
   readonly first: Iterator<string>
   isWhole: boolean
-  /** what changed since it was told */
+  /** Functions that have changed since they were last sent. */
   readonly changed: Set<string>
   readonly news: Latch.Latch
-  /** the last piece that it was sent, and whether it has taken it in */
+  /** The number of the last batch sent. `isTaken` is set when the reader acknowledges it. */
   sent: number
   isTaken: boolean
   readonly waiting: Set<Waiting>
 }
 
-/** How a running rollout divides the calls of a function. */
+/** Returns the traffic split of a function's active rollout. */
 export const splitOf = (state: CatalogState.CatalogState, name: string): Link.Split | undefined => {
   for (const kind of state.kinds.values()) {
     const text = state.values.get(`${kind.name}/${name}`)?.value?.text
@@ -74,7 +72,7 @@ export class CatalogFeed {
     this.state = state
   }
 
-  /** This node has what its cluster has, as far as it can find out: from now on readers are told that they know all. */
+  /** Marks the initial sync as finished, so that readers can treat their function list as complete. */
   complete(): void {
     this.isComplete = true
     for (const reader of this.readers) reader.news.openUnsafe()
@@ -87,7 +85,7 @@ export class CatalogFeed {
     for (const reader of this.readers) reader.news.openUnsafe()
   }
 
-  /** Something of this function has changed. */
+  /** Queues a changed function for every reader. */
   touch(name: string): void {
     for (const reader of this.readers) {
       reader.changed.add(name)
@@ -95,7 +93,7 @@ export class CatalogFeed {
     }
   }
 
-  /** A reader has taken in the piece of this number. */
+  /** Acknowledges a batch. */
   taken(piece: number): void {
     for (const reader of this.readers) {
       if (reader.sent === piece) reader.isTaken = true
@@ -103,7 +101,7 @@ export class CatalogFeed {
     }
   }
 
-  /** Completes when every reader there is now follows what is known of the function now. */
+  /** Waits until all current readers have acknowledged the function's current state. */
   followed(name: string): Effect.Effect<void> {
     return Effect.suspend(() => {
       const all = Array.from(this.readers, (reader): Effect.Effect<void> => {
@@ -117,7 +115,6 @@ export class CatalogFeed {
     })
   }
 
-  /** All that can be called, then every change. */
   readonly changes: Stream.Stream<Link.Functions> = Stream.unwrap(Effect.gen({ self: this }, function*() {
     const reader: Reader = {
       first: CatalogState.names(this.state),

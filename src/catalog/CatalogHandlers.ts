@@ -1,9 +1,8 @@
-/** What a node does when another node's catalog calls.
+/** Handles catalog RPCs from other nodes.
  *
- * Job: the handlers of `CatalogRpc`. Control messages pass the reign's door before they touch anything, and a prepared
- * change passes it again after it was written, because a higher reign may have arrived meanwhile.
- * Boundary: everything is done by the parts of `CatalogNode`. Invariants: R1 (a lower reign is refused), R4 (an answer to
- * `CatalogPrepare` means bundle and change are on the disk). */
+ * A prepare checks the sender's reign both before and after the disk write, because a new master may take over in
+ * between. Invariants: R1 (lower reigns are rejected), R4 (a successful prepare means that the bundle and the
+ * change are on disk). */
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -20,7 +19,7 @@ import { CatalogRpc, NoCopy, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Erasure from "./Erasure.ts"
 
-/** The reign's door. */
+/** Rejects requests from an invalid or outdated reign. */
 const admit = Effect.fnUntraced(function*(reign: Reign.Reign): Effect.fn.Return<
   void,
   LowerReign | Malformed,
@@ -31,7 +30,7 @@ const admit = Effect.fnUntraced(function*(reign: Reign.Reign): Effect.fn.Return<
   yield* cluster.admit(reign)
 })
 
-/** Fails when this node does not reign as it did when it was asked. */
+/** Fails unless this node is still the master in the epoch that the caller addressed. */
 const stillMaster = (cluster: ClusterManager["Service"], epoch: number | undefined): Effect.Effect<void, NotMaster> =>
   Effect.flatMap(
     cluster.mastership,
@@ -86,7 +85,7 @@ const digestOf = Effect.fnUntraced(function*() {
   }
 })
 
-/** The records of some buckets that the caller does not have. */
+/** Returns the records in `buckets` that differ from the caller's. */
 const unknownTo = (
   { state }: CatalogNode["Service"]["ledger"],
   { buckets, known, values }: {
@@ -103,10 +102,10 @@ const unknownTo = (
   })
 }
 
-/** Versions in one message, each with at most 16 KiB of environment, and values, with at most 32 KiB. */
+/** Versions or values per message. A version has up to 16 KiB of environment variables, and a value is up to 32 KiB. */
 const perMessage = 64
 
-/** Records as they travel together: some small ones, or one that is large. */
+/** Groups records into messages. An oversized record gets its own message. */
 const inMessages = (
   records: ReadonlyArray<CatalogState.CatalogRecord>
 ): ReadonlyArray<ReadonlyArray<CatalogState.CatalogRecord>> => {
@@ -124,7 +123,7 @@ const inMessages = (
   return messages
 }
 
-/** What this node's table says. */
+/** Lists the warm versions in the local routing table. */
 export const warmHere = (cluster: ClusterManager["Service"]): Effect.Effect<ReadonlyArray<Warm>> =>
   Effect.map(
     cluster.routesOf,
@@ -179,7 +178,6 @@ const layerOf = Effect.gen(function*() {
   })
 })
 
-/** For the RPC server of the node, beside the handlers of the other groups. */
 export const layer: Layer.Layer<
   Rpc.ToHandler<RpcGroup.Rpcs<typeof CatalogRpc>>,
   never,

@@ -1,6 +1,4 @@
-/** What the catalog counts.
- *
- * Boundary: handles only; labels are of small, fixed sets. */
+/** Catalog metrics. Every label has a small, fixed set of values. */
 import * as Metric from "effect/Metric"
 
 export const functions = Metric.gauge("shoal_catalog_functions", {
@@ -19,7 +17,7 @@ export const unavailable = Metric.gauge("shoal_catalog_unavailable_versions", {
   description: "Retained versions whose code no reachable node has"
 })
 
-/** Changes this node wrote as master, by outcome: durable, not-durable. */
+/** Labeled by `outcome`: `durable` or `not-durable`. */
 export const writes = Metric.counter("shoal_catalog_writes_total", {
   description: "Catalog writes by this node as master",
   incremental: true
@@ -35,13 +33,12 @@ export const promoted = Metric.counter("shoal_catalog_promoted_total", {
   incremental: true
 })
 
-/** Records that came by comparing digests, not by a push. */
 export const pulled = Metric.counter("shoal_catalog_pulled_total", {
   description: "Catalog records pulled from peers during anti-entropy",
   incremental: true
 })
 
-/** Bundles fetched from peers, by outcome: ok, failed. */
+/** Labeled by `outcome`: `ok` or `failed`. */
 export const fetches = Metric.counter("shoal_catalog_fetches_total", {
   description: "Attempts to fetch a bundle from a peer",
   incremental: true
@@ -52,7 +49,7 @@ export const setAside = Metric.counter("shoal_catalog_set_aside_total", {
   incremental: true
 })
 
-/** By whoever sent them; they would win over every later write. */
+/** An out-of-range stamp would outrank every later write. */
 export const refused = Metric.counter("shoal_catalog_refused_total", {
   description: "Catalog records rejected because of an out-of-range stamp",
   incremental: true

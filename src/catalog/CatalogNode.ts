@@ -1,6 +1,4 @@
-/** The parts of the catalog of one node, opened from its disk and kept in step with the others.
- *
- * Boundary: `Catalog` is what the rest of the node uses, `CatalogHandlers` what other nodes reach; both stand on this. */
+/** Assembles the catalog components that `Catalog` and `CatalogHandlers` share. */
 import * as Context from "effect/Context"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -32,18 +30,18 @@ export class CatalogNode extends Context.Service<CatalogNode, {
   readonly peers: CatalogPeers.CatalogPeers["Service"]
 }>()("shoal/catalog/CatalogNode") {}
 
-/** A node that ends takes this long to write what it learned from others. */
+/** Time allowed for the final flush at shutdown. */
 const lastFlush = "5 seconds"
 
-/** Whether the node was told of other members when it started. */
+/** Whether the node was started with peers to join. */
 export const Joining = Context.Reference<boolean>("shoal/catalog/Joining", { defaultValue: () => false })
 
-/** Takes the bundles that a full disk refuses: files that need not survive the process. */
+/** Temporary storage for bundles when the disk is full. */
 export const Spare = Context.Reference<Store["Service"] | undefined>("shoal/catalog/Spare", {
   defaultValue: () => undefined
 })
 
-/** The kinds of values that this node's program reads. */
+/** The value kinds that this release understands. */
 export const Kinds = Context.Reference<ReadonlyArray<Kind.Known>>("shoal/catalog/Kinds", {
   defaultValue: () => []
 })
@@ -74,14 +72,14 @@ const open = Effect.gen(function*() {
     close: Effect.map(writer.idle, () => CatalogState.digest(ledger.state)),
     load: ({ from, mark }) => sync.load(from, mark)
   })
-  // what is not written by then is on other disks, and may be very much
+  // The backlog can be large, and other nodes already store those records, so the flush may be cut short.
   yield* Effect.addFinalizer(() => Effect.timeoutOption(Effect.interruptible(ledger.flush), lastFlush))
   yield* Effect.forkScoped(sync.run)
   yield* Effect.forkScoped(carried.run)
   return CatalogNode.of({ ledger, bundles, carried, repair, departure, sync, writer, peers })
 })
 
-/** Opens the catalog and follows the others until the scope closes. */
+/** Opens the catalog and keeps it in sync until the scope closes. */
 export const layer: Layer.Layer<
   CatalogNode,
   StoreError,

@@ -1,7 +1,4 @@
-/** The other nodes as the catalog needs them: who they are now, and a call that ends.
- *
- * Boundary: the one place where the catalog meets `ClusterManager` and `Peers`. Every call has a deadline, and whatever
- * keeps it from being answered is one error. */
+/** Lists the catalog's peers and sends them RPCs with a timeout. */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
@@ -19,8 +16,7 @@ import * as Peers from "../peers/Peers.ts"
 import * as Member from "../swim/Member.ts"
 import { CatalogRpc } from "./CatalogRpc.ts"
 
-/** A node did not answer: not a member, not reachable, gone or too slow. Fault: the network or the node. State: unknown
- * there. Retry: safe for everything that merges. */
+/** A peer was unknown, unreachable or too slow. It may have processed the request. Merges are safe to retry. */
 export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable", {
   id: Schema.String,
   detail: Schema.String
@@ -33,7 +29,8 @@ export type Client = Peers.Client<RpcGroup.Rpcs<typeof CatalogRpc>>
 
 export class CatalogPeers extends Context.Service<CatalogPeers, {
   readonly view: Effect.Effect<ClusterView.ClusterView>
-  /** Runs `use` with a client of the member. Its typed failures pass; everything else is `Unreachable`. */
+  /** Runs `use` with an RPC client for the member. Typed errors pass through, and all other failures become
+   * `Unreachable`. */
   readonly call: <A, E>(
     options: { readonly id: string; readonly within: Duration.Input },
     use: (client: Client) => Effect.Effect<A, E>
@@ -43,7 +40,7 @@ export class CatalogPeers extends Context.Service<CatalogPeers, {
 const isTransport = Schema.is(RpcClientError)
 const isTyped = <E>(error: E): error is Exclude<E, RpcClientError> => !isTransport(error)
 
-/** The member's process as `Peers` wants it. A member that has just left may still be handing over bundles. */
+/** Includes members that have just left, because they may still be handing over bundles. */
 const peerOf = (view: ClusterView.ClusterView, id: string): Peers.Peer | undefined => {
   const member = view.members.find((one) => one.id === id && one.status !== "dead")
   const rpc = member?.meta === undefined ? undefined : Discovery.parseAddress(member.meta.rpc)
@@ -52,8 +49,8 @@ const peerOf = (view: ClusterView.ClusterView, id: string): Peers.Peer | undefin
     : { id, bootId: member.bootId, rpc: rpc.success }
 }
 
-/** The alive and suspect members that take part, but for this node: replicas first, then the rest, the suspects last. One
- * of membership alone has no disk for a copy, and a master that its witnesses lost is not waited for. */
+/** Lists active peers in rank order: the master, replicas, workers, then suspects. Excludes membership-only agents,
+ * which store no data, and a master that has been reported lost. */
 export const others = (view: ClusterView.ClusterView): ReadonlyArray<Member.MemberId> => {
   const place = (member: ClusterView.MemberView): number => {
     if (member.status === "suspect") return Number.MAX_SAFE_INTEGER
@@ -66,7 +63,7 @@ export const others = (view: ClusterView.ClusterView): ReadonlyArray<Member.Memb
   return view.members.filter(counts).sort((a, b) => place(a) - place(b)).map((member) => member.id)
 }
 
-/** Whether a member keeps values of other kinds than functions: nodes of release 0.1.0 do not. */
+/** Whether a member supports catalog values. Nodes on 0.1.0 store only functions. */
 export const hasValues = ({ members }: ClusterView.ClusterView, id: string): boolean =>
   members.find((member) => member.id === id)?.meta?.files === true
 

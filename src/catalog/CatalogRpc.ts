@@ -1,10 +1,7 @@
-/** What the catalogs of two nodes say to each other, as Effect RPC on a control connection.
+/** The catalog's node-to-node RPCs and their errors.
  *
- * Job: the calls, their payloads and their typed failures. Bundles travel as streams of pieces of at most
- * `pieceBytes`, always pulled by the node that needs them; records travel one by one.
- * Boundary: what a call does is in `CatalogHandlers`. Control messages (`CatalogPrepare`, `CatalogPush`) carry the
- * reign they are sent under; reads and offers do not need one. The schemas are part of the protocol between releases:
- * fields are only added, as optional ones. Invariants: R1, R4. */
+ * Different releases share these schemas, so the only allowed change is adding an optional field. Invariants: R1,
+ * R4. */
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"
@@ -18,17 +15,16 @@ import { FeatureUnavailable } from "./FeatureGate.ts"
 import * as Kind from "./Kind.ts"
 import { Outcome, Snapshot } from "./Snapshot.ts"
 
-/** Bytes of a bundle in one message, well below the largest frame. */
+/** Chunk size for bundle transfers, well below the frame size limit. */
 export const pieceBytes = 256 * 1024
-/** Parts of files in one request to keep them. */
+/** Maximum asset parts per `CatalogKeep` request. */
 export const maxKept = 8
 /** Bundles in one inventory request. */
 export const maxInventory = 2048
-/** Records in one push. */
+/** Maximum records per push. */
 export const maxPushed = 16
 
-/** A write did not reach enough disks in time. Fault: too few reachable nodes, or their disks. State: unchanged.
- * Retry: safe. */
+/** A write did not reach enough disks in time and was aborted. Retrying is safe. */
 export class NotDurable extends Schema.TaggedError<NotDurable>()("NotDurable", {
   name: Schema.String,
   copies: Schema.Finite,
@@ -40,37 +36,36 @@ export class NotDurable extends Schema.TaggedError<NotDurable>()("NotDurable", {
   }
 }
 
-/** What was to be deployed or removed is not acceptable. Fault: the caller's. State: unchanged. Retry: useless. */
+/** The request was invalid and nothing was changed. Correct it before retrying. */
 export class Invalid extends Schema.TaggedError<Invalid>()("Invalid", { detail: Schema.String }) {
   override get message(): string {
     return this.detail
   }
 }
 
-/** A value was written by somebody else meanwhile. Fault: nobody's. State: unchanged. Retry: from the value as it is. */
+/** A compare-and-swap lost to a concurrent write and changed nothing. Retry with the current value. */
 export class Changed extends Schema.TaggedError<Changed>()("Changed", {
-  /** as it is */
+  /** The current record. */
   record: Schema.optionalKey(CatalogRecord)
 }) {}
 
-/** No function or version of that name. Fault: the caller's, unless `unavailable`: then nobody who would know answered.
- * State: unchanged. Retry: if `unavailable`. */
+/** The function or version was not found. If `unavailable` is set, the node could not confirm this with its peers,
+ * so a retry may succeed. */
 export class NotFound extends Schema.TaggedError<NotFound>()("NotFound", {
   name: Schema.String,
   unavailable: Schema.Boolean
 }) {}
 
-/** A node could not take its copy of a write, or has no such bundle. Fault: its disk, or the way to the bundle. State:
- * unchanged there. Retry: at another node. */
+/** A node could not store or supply a copy. Its state is unchanged, and another node may succeed. */
 export class NoCopy extends Schema.TaggedError<NoCopy>()("NoCopy", {
   detail: Schema.String,
-  /** It is the disk that refused. */
+  /** Set if the disk write failed. */
   disk: Schema.optionalKey(Schema.Boolean),
   /** A node that may have the bundle did not respond. */
   transient: Schema.optionalKey(Schema.Boolean)
 }) {}
 
-/** A version does not exist or is still in use. State: unchanged. Retry: after following the advice in `detail`. */
+/** A version does not exist or is still in use. Nothing was changed, and `detail` explains how to proceed. */
 export class NotErased extends Schema.TaggedError<NotErased>()("NotErased", {
   reason: Schema.Literals(["no-version", "in-use"]),
   detail: Schema.String
@@ -88,7 +83,7 @@ export const Draft = Schema.Struct({
   env: Manifest.Manifest.fields.env
 })
 
-/** A value to write, in place of the one of the write `over`; without it, of none. */
+/** A compare-and-swap write. `over` is the expected current stamp, and is omitted if the value must not exist yet. */
 export const Put = Schema.Struct({
   kind: Kind.Name,
   name: Manifest.FunctionName,
@@ -97,36 +92,36 @@ export const Put = Schema.Struct({
 })
 export type Put = typeof Put.Type
 
-/** The nodes that have a version warm. */
+/** The nodes that have a warm instance of a version. */
 export const Warm = Schema.Struct({ version: Schema.String, nodes: Schema.Array(Schema.String) })
 export type Warm = typeof Warm.Type
 
-/** The epoch of the reign in which the master was asked. A question that comes late, when it reigns anew, is refused: whoever asked
- * has asked another master meanwhile. Nodes of older releases do not tell it. */
+/** The epoch of the master that the caller addressed. A request from an earlier epoch is rejected, because the
+ * caller has since retried with another master. Older releases omit this field. */
 const asked = { epoch: Schema.optionalKey(Schema.Finite) }
 
 export class CatalogRpc extends RpcGroup.make(
-  /** To the master: make a version of this and move the alias to it. `holder` has the bundle. */
+  /** Asks the master to create a version and move the alias to it. `holder` has the bundle. */
   Rpc.make("CatalogDeploy", {
     payload: {
       draft: Draft,
       alias: Manifest.Alias,
       holder: Schema.String,
-      /** only if the alias was moved by this write last; a master of release 0.1.0 does not look */
+      /** The expected stamp of the alias's current move. Masters on 0.1.0 ignore it. */
       over: Schema.optionalKey(Aliases.Stamp),
-      /** the sequence to backdate the move to; masters before 0.3.0 ignore it */
+      /** The sequence to backdate the move to. Masters before 0.3.0 ignore it. */
       asOf: Schema.optionalKey(Schema.Int),
       ...asked
     },
     success: Manifest.Manifest,
     error: Schema.Union([NotMaster, NotDurable, Invalid])
   }),
-  /** To the master. */
+  /** Asks the master to remove a function. */
   Rpc.make("CatalogRemove", {
     payload: { name: Manifest.FunctionName, ...asked },
     error: Schema.Union([NotMaster, NotDurable, NotFound])
   }),
-  /** To the master, from feature level 1: erase the version with this prefix. Returns the full version. */
+  /** Asks the master to erase the version with this prefix, and returns the full version. Requires feature level 1. */
   Rpc.make("CatalogErase", {
     payload: { name: Manifest.FunctionName, prefix: Schema.String, ...asked },
     success: Schema.String,
@@ -138,58 +133,58 @@ export class CatalogRpc extends RpcGroup.make(
     success: Outcome,
     error: Schema.Union([NotMaster, NotDurable, Invalid])
   }),
-  /** To the master: write this value, if the present one is of the write `over`. Nodes of release 0.1.0 have no values. */
+  /** Asks the master to compare and swap a value. Since 0.2.0. */
   Rpc.make("CatalogPut", {
     payload: { ...Put.fields, ...asked },
     success: CatalogRecord,
     error: Schema.Union([NotMaster, NotDurable, Changed])
   }),
-  /** From the master: put this change and its bundle (which `holder` has) on your disk, but do not show it yet. */
+  /** Stores a change and its bundle without making the change visible. Sent by the master. */
   Rpc.make("CatalogPrepare", {
     payload: { reign: Reign.Wire, change: CatalogRecord, holder: Schema.String },
     error: Schema.Union([LowerReign, Malformed, NoCopy])
   }),
-  /** From the master: these records are new. */
+  /** Delivers new records from the master. */
   Rpc.make("CatalogPush", {
     payload: { reign: Reign.Wire, records: Schema.Array(CatalogRecord).check(Schema.isMaxLength(maxPushed)) },
     error: Schema.Union([LowerReign, Malformed])
   }),
-  /** To the master, from who holds a prepared change of an earlier reign: see that it takes effect, unless it failed. */
+  /** Asks the master to commit a change prepared in an earlier reign, unless it was aborted. */
   Rpc.make("CatalogPromote", { payload: { change: CatalogRecord }, error: Schema.Union([NotMaster, NotDurable]) }),
-  /** Are your records mine, and how many changes have you prepared and know neither as taken nor as failed? */
+  /** Compares catalog digests and returns the receiver's number of pending changes. */
   Rpc.make("CatalogCompare", {
     payload: { whole: Schema.String },
     success: Schema.Struct({ same: Schema.Boolean, prepared: Schema.Finite })
   }),
-  /** How do your records differ from mine? */
+  /** Returns the digest of the catalog and of each bucket. */
   Rpc.make("CatalogDigest", {
     success: Schema.Struct({ whole: Schema.String, buckets: Schema.Array(Schema.String) })
   }),
-  /** Your records of these buckets, but for those that I have with the same digest. */
+  /** Streams the records in `buckets`, except those whose digest matches `known`. */
   Rpc.make("CatalogRecords", {
     payload: {
       buckets: Schema.Array(Schema.Finite),
       known: Schema.Record(Schema.String, Schema.String),
-      /** Values of other kinds too; nodes of release 0.1.0 know none. */
+      /** Whether to include values, which 0.1.0 does not support. */
       values: Schema.optionalKey(Schema.Boolean)
     },
     success: RpcSchema.Stream(CatalogRecord, Schema.Never)
   }),
-  /** Those prepared changes. */
+  /** Streams the receiver's pending changes. */
   Rpc.make("CatalogPrepared", { success: RpcSchema.Stream(CatalogRecord, Schema.Never) }),
   Rpc.make("CatalogLookup", {
     payload: { name: Schema.String },
     success: Schema.Struct({ record: Schema.optionalKey(FunctionRecord) })
   }),
-  /** Take in these records, and answer when your gateway serves by them. Nodes of release 0.1.0 have no answer. */
+  /** Merges records and responds once the receiver's gateway has applied them. Since 0.2.0. */
   Rpc.make("CatalogFollow", {
     payload: { records: Schema.Array(CatalogRecord).check(Schema.isMaxLength(maxPushed)) }
   }),
-  /** Where versions are warm, as far as you know: for a worker, whose own table has only itself. */
+  /** Streams the routing table. Used by worker nodes, which know only their own instances. */
   Rpc.make("CatalogWarm", { success: RpcSchema.Stream(Warm, Schema.Never) }),
-  /** How many entries that are. */
+  /** Returns the number of entries in the routing table. */
   Rpc.make("CatalogRoutes", { success: Schema.Finite }),
-  /** Have these parts of files on your disk; `holder` has them, and counts on your copy. */
+  /** Stores durable copies of asset parts, fetching them from `holder`. */
   Rpc.make("CatalogKeep", {
     payload: { digests: Schema.Array(Manifest.Digest).check(Schema.isMaxLength(maxKept)), holder: Schema.String },
     error: NoCopy
@@ -216,7 +211,7 @@ export class CatalogRpc extends RpcGroup.make(
     payload: { holder: Schema.String, digest: Schema.optionalKey(Manifest.Digest) },
     error: NoCopy
   }),
-  /** A bundle, or a part of files. */
+  /** Streams a bundle or an asset part. */
   Rpc.make("CatalogBundle", {
     payload: { digest: Manifest.Digest },
     success: RpcSchema.Stream(Schema.Uint8Array, NoCopy)

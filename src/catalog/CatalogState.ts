@@ -1,15 +1,11 @@
-/** Which functions exist, in which versions, under which aliases, and which were removed; and values of other kinds. PURE.
+/** The catalog's replicated data type. PURE.
  *
- * Job: one record per function as a lattice. A version is present or erased, whichever is later; aliases are last-writer-wins with history, a
- * removal covers everything stamped at or before it; so records merge in any order, any number of times, to the same.
- * A change is a record too, with just what it adds, and takes effect by being merged. A value of another kind (`Kind`) is a record
- * with nothing but that. Digests (per function, per bucket,
- * whole) let two nodes find out what differs.
- * Boundary: who may write, where the records are kept and where bundles come from is `Catalog`'s business. Invariant: R4
- * (what was merged stays, until removed or out of retention: the aliased versions and the last `keptVersions`).
+ * Each function has one record, and a change is a partial record. Merging is commutative, associative and
+ * idempotent: aliases are last-writer-wins with history, and a removal hides everything up to its stamp. Nodes find
+ * differences by comparing digests.
  *
- * Retention does not break the laws: a version is dropped only if it is neither under an alias nor among the highest
- * stamps of a union, and then it is neither in any larger union that does not itself bring the alias that needs it. */
+ * Retention keeps aliased versions and the newest `keptVersions`. This preserves the merge laws, because a dropped
+ * version is only needed again by a record that aliases it, and that record includes it. Invariants: R4. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"
@@ -17,7 +13,7 @@ import * as Aliases from "./Aliases.ts"
 import * as Kind from "./Kind.ts"
 import * as Stamp from "./Stamp.ts"
 
-/** A version and the write that added it, or that last deployed it. */
+/** A version and the stamp of its latest deploy. */
 export const Entry = Schema.Struct({ stamp: Stamp.Stamp, manifest: Manifest.Manifest })
 export type Entry = typeof Entry.Type
 
@@ -33,23 +29,23 @@ const Observed = Schema.Struct({
 })
 export type Observed = typeof Observed.Type
 
-/** Everything about one function. Lists are sorted, highest stamp first. */
+/** A function's versions and aliases. All lists are sorted by descending stamp. */
 export const FunctionRecord = Schema.Struct({
   name: Manifest.FunctionName,
-  /** the last removal: nothing at or before it counts */
+  /** The latest removal, which hides all writes up to and including this stamp. */
   removed: Schema.optionalKey(Stamp.Stamp),
-  /** belongs to `removed`; not part of the digest, because older releases drop it */
+  /** The deploys that the removal saw. Excluded from the digest because older releases drop this field. */
   observed: Schema.optionalKey(Observed),
   versions: Schema.Array(Entry).check(Schema.isMaxLength(256)),
-  /** from feature level 1; absent if empty */
+  /** Requires feature level 1. Omitted when empty. */
   erased: Schema.optionalKey(Schema.Array(Tombstone).check(Schema.isMaxLength(256))),
   aliases: Schema.Record(Schema.String, Schema.Array(Aliases.Move).check(Schema.isMaxLength(256))),
-  /** writes that failed for lack of copies: a prepared copy of them must never take effect; also markers (`Stamp.marker`) */
+  /** Aborted writes, whose prepared copies must never be committed. Also holds markers (see `Stamp.marker`). */
   aborted: Schema.Array(Stamp.Stamp).check(Schema.isMaxLength(256))
 })
 export type FunctionRecord = typeof FunctionRecord.Type
 
-/** A record of any kind; without one, of a function. Nodes of release 0.1.0 leave out what it has beside a function's. */
+/** A function record, or a value record if `kind` is set. Nodes on 0.1.0 drop `kind` and `value`. */
 export const CatalogRecord = Schema.Struct({
   ...FunctionRecord.fields,
   kind: Schema.optionalKey(Kind.Name),
@@ -57,14 +53,13 @@ export const CatalogRecord = Schema.Struct({
 })
 export type CatalogRecord = typeof CatalogRecord.Type
 
-/** What a record is kept under: a function under its name. */
 export const idOf = ({ kind, name }: Pick<CatalogRecord, "kind" | "name">): string =>
   kind === undefined ? name : `${kind}/${name}`
 
-/** Versions kept besides those under an alias. */
+/** Number of recent versions to retain. Aliased versions are always retained. */
 export const keptVersions = 10
 const keptAborted = 64
-/** Removed functions that are remembered: those removed last. Every node forgets the same ones. */
+/** Number of recent removals to remember. Every node evicts the same ones. */
 export const keptRemoved = 10_000
 export const maxAliases = 32
 
@@ -72,7 +67,7 @@ const stampKey = (stamp: Stamp.Stamp): string => JSON.stringify([stamp.epoch, st
 
 export const empty = (name: Manifest.FunctionName): FunctionRecord => ({ name, versions: [], aliases: {}, aborted: [] })
 
-/** A record of the same thing, with nothing in it. */
+/** Returns an empty record with the same ID. */
 export const emptyOf = ({ kind, name }: CatalogRecord): CatalogRecord =>
   kind === undefined ? empty(name) : { ...empty(name), kind }
 
@@ -123,7 +118,7 @@ const mergeAliases = (
 
 const noKinds: Kind.Kinds = new Map()
 
-/** The least record that has what both have. Both are of the same function, or of the same value, whose kind may have its own merge. */
+/** Merges two records with the same ID, using the kind's merge function for values. */
 export const mergeBy = (kinds: Kind.Kinds, a: CatalogRecord, b: CatalogRecord): CatalogRecord => {
   const merged = mergeFunctions(a, b)
   const { kind } = a
@@ -163,7 +158,7 @@ const mergeFunctions = (a: FunctionRecord, b: FunctionRecord): FunctionRecord =>
   }
 }
 
-/** The change that adds a version and moves an alias to it. */
+/** Builds a change that adds a version and points an alias to it. */
 export const deployment = (options: {
   readonly manifest: Manifest.Manifest
   readonly alias: string
@@ -178,27 +173,27 @@ export const deployment = (options: {
   return { ...empty(manifest.name), versions: [{ stamp, manifest }], aliases: { [alias]: [move] } }
 }
 
-/** The change that removes a function with everything it has. */
+/** Builds a change that removes a function and all its versions. */
 export const removal = (name: Manifest.FunctionName, stamp: Stamp.Stamp): FunctionRecord => ({
   ...empty(name),
   removed: stamp
 })
 
-/** The change that says that a write failed, of a function or a value of this kind. */
+/** Builds a change that marks a write as aborted. */
 export const abortion = (name: Manifest.FunctionName, stamp: Stamp.Stamp, kind?: string): CatalogRecord => ({
   ...empty(name),
   ...(kind === undefined ? {} : { kind }),
   aborted: [stamp]
 })
 
-/** The change that writes a value. */
+/** Builds a change that writes a value. */
 export const valuation = (kind: string, name: Manifest.FunctionName, value: Kind.Value): CatalogRecord => ({
   ...empty(name),
   kind,
   value
 })
 
-/** The stamp of a change: the highest in it. */
+/** Returns the highest stamp in a change, which identifies it. */
 export const stampOf = (change: CatalogRecord): Stamp.Stamp | undefined => {
   let highest = Stamp.max(change.removed, change.value?.stamp)
   for (const { stamp } of [...change.versions, ...change.erased ?? []]) highest = Stamp.max(highest, stamp)
@@ -206,7 +201,7 @@ export const stampOf = (change: CatalogRecord): Stamp.Stamp | undefined => {
   return highest
 }
 
-/** Whether all stamps are within their range; a record that has another is not taken. */
+/** Whether all of a record's stamps are in range. */
 export const isValid = (record: CatalogRecord): boolean =>
   (record.value === undefined || (record.kind !== undefined && Stamp.isValid(record.value.stamp))) &&
   (record.removed === undefined || Stamp.isValid(record.removed)) &&
@@ -214,13 +209,13 @@ export const isValid = (record: CatalogRecord): boolean =>
   [...record.versions, ...record.erased ?? []].every(({ stamp }) => Stamp.isValid(stamp)) &&
   Object.values(record.aliases).every((history) => history.every(({ stamp }) => Stamp.isValid(stamp)))
 
-/** A short name for a change, the same wherever it is kept. */
+/** Returns a short key for a change that is the same on every node. */
 export const keyOf = (change: CatalogRecord): string => {
   const stamp = stampOf(change)
   return hex(hash(stamp === undefined ? "" : stampKey(stamp)))
 }
 
-/** Whether a record already has a write, or knows that it failed. */
+/** Reports whether a write has been applied to the record, has been aborted, or is unknown. */
 export const verdict = (record: CatalogRecord | undefined, stamp: Stamp.Stamp): "taken" | "aborted" | "unknown" => {
   if (record === undefined) return "unknown"
   const same = (other: Stamp.Stamp): boolean => Stamp.isSameWrite(other, stamp)
@@ -231,7 +226,7 @@ export const verdict = (record: CatalogRecord | undefined, stamp: Stamp.Stamp): 
   return covered || moved || slotsOf(record).some((entry) => same(entry.stamp)) ? "taken" : "unknown"
 }
 
-/** Whether a record has all that another has. */
+/** Whether `by` already contains everything in `record`. */
 export const isCovered = (record: CatalogRecord, by: CatalogRecord): boolean =>
   canonical(merge(by, record)) === canonical(by)
 
@@ -254,19 +249,18 @@ export const targets = (record: FunctionRecord): Record<string, string> =>
     })
   )
 
-/** The version that an alias pointed to before the present one, of those that are kept; a version that was left for an earlier one
- * does not count. */
+/** Returns the newest retained version that an alias previously pointed to, skipping versions that were rolled back. */
 export const previous = (record: FunctionRecord, alias: string): Manifest.Manifest | undefined =>
   Aliases.line(record.aliases[alias] ?? []).filter((version) => version !== current(record, alias)?.version).reverse()
     .map((version) => manifestOf(record, version)).find((manifest) => manifest !== undefined)
 
-/** Something of the function can be called. */
+/** Whether the function is callable, which requires at least one alias. */
 export const isVisible = (record: FunctionRecord): boolean => Object.keys(record.aliases).length > 0
 
 export const manifestOf = (record: FunctionRecord, version: string): Manifest.Manifest | undefined =>
   record.versions.find((entry) => entry.manifest.version === version)?.manifest
 
-/** The version a reference means; a prefix must fit exactly one. */
+/** Resolves a reference to a manifest. A prefix must match exactly one version. */
 export const resolve = (record: FunctionRecord, reference: Aliases.Reference): Option.Option<Manifest.Manifest> => {
   if (!isVisible(record)) return Option.none()
   if (reference._tag === "Alias") {
@@ -277,7 +271,7 @@ export const resolve = (record: FunctionRecord, reference: Aliases.Reference): O
   return Option.fromUndefinedOr(fitting.length === 1 ? fitting[0]?.manifest : undefined)
 }
 
-/** The text of a record: equal records, equal text. */
+/** Serializes a record deterministically, for hashing and comparison. */
 export const canonical = (record: CatalogRecord): string => {
   const stamp = (s: Stamp.Stamp | undefined) => s === undefined ? 0 : [s.epoch, s.sequence, s.master]
   return JSON.stringify([
@@ -299,10 +293,10 @@ export const canonical = (record: CatalogRecord): string => {
   ])
 }
 
-/** 128 bits as four words. */
+/** A 128-bit hash as four 32-bit words. */
 type Words = Uint32Array
 
-/** cyrb128: four interleaved multiplicative hashes over UTF-16 units. For finding differences, not for trust. */
+/** The cyrb128 hash over UTF-16 code units. It detects differences but is not cryptographic. */
 const hash = (text: string): Words => {
   let h1 = 1779033703
   let h2 = 3144134277
@@ -328,7 +322,7 @@ const toggle = (target: Words | undefined, words: Words): void => {
   for (let i = 0; i < 4; i++) if (target !== undefined) target[i] = (target[i] ?? 0) ^ (words[i] ?? 0)
 }
 
-/** Functions fall into this many buckets by name. */
+/** Number of hash buckets that records are divided into. */
 export const buckets = 64
 
 export const bucketOf = (name: string): number => (hash(name)[0] ?? 0) % buckets
@@ -338,26 +332,26 @@ interface Kept {
   readonly digest: Words
 }
 
-/** All records of a node. Mutable inside; changed by `apply` only. */
+/** A node's in-memory records. Modify them only through `apply`. */
 export interface CatalogState {
   readonly kinds: Kind.Kinds
-  /** by bucket and id */
+  /** Records indexed by bucket, then by ID. */
   readonly kept: ReadonlyArray<Map<string, Kept>>
-  /** the records of other kinds than functions, by id */
+  /** Value records by ID. */
   readonly values: Map<string, CatalogRecord>
-  /** how many versions of visible functions need a bundle, by its digest */
+  /** The number of retained versions that reference each bundle digest. */
   readonly needed: Map<string, number>
-  /** the functions of which nothing can be called, the values that are over, and the last that is known of each */
+  /** The last stamp of each removed function or finished value. */
   readonly gone: Map<string, Stamp.Stamp | undefined>
   readonly bucketDigests: ReadonlyArray<Words>
-  /** of everything, while nothing has changed since it was asked for */
+  /** The cached digest of the whole catalog, cleared on every change. */
   digest: string | undefined
   readonly keptRemoved: number
   highest: Stamp.Stamp | undefined
-  /** the highest stamp in the order of older releases, and the name of its record */
+  /** The highest stamp in the epoch order that older releases use, and the name of its record. */
   highestByEpoch: { readonly stamp: Stamp.Stamp; readonly name: Manifest.FunctionName } | undefined
   visible: number
-  /** ids that were forgotten and not yet asked for (`takeForgotten`) */
+  /** IDs evicted since the last call to `takeForgotten`. */
   forgotten: Array<string>
 }
 
@@ -378,27 +372,27 @@ export const make = (
   forgotten: []
 })
 
-/** The ids forgotten since the last time this was asked. */
+/** Returns and clears the list of evicted IDs. */
 export const takeForgotten = (self: CatalogState): ReadonlyArray<string> => self.forgotten.splice(0)
 
-/** Takes a record into the digests, or out of them again. */
+/** XORs a record's digest into its bucket, which either adds or removes it. */
 const toggleRecord = (self: CatalogState, bucket: number, digest: Words): void => {
   toggle(self.bucketDigests[bucket], digest)
   self.digest = undefined
 }
 
-/** The last that is known of a record that is gone. */
+/** Returns a record's highest stamp, including aborted writes. */
 const lastOf = (record: CatalogRecord): Stamp.Stamp | undefined =>
   record.aborted.reduce<Stamp.Stamp | undefined>(Stamp.max, stampOf(record))
 
-/** Something can be called, or follows. */
+/** Whether a record holds a callable function or an unfinished value. */
 const isPresent = ({ kinds }: CatalogState, record: CatalogRecord): boolean =>
   record.kind === undefined
     ? isVisible(record)
     : record.value !== undefined && kinds.get(record.kind)?.isOver(record.value.text) !== true
 
-/** Forgets the function that was removed first, when there are too many. A node that still has it, because it was away
- * while so many others were removed, brings it back. */
+/** Evicts the oldest removal once there are more than `keptRemoved`. A node that has been offline since before that
+ * removal can then resurrect the function. */
 const forget = (self: CatalogState): void => {
   if (self.gone.size <= self.keptRemoved) return
   let first: string | undefined
@@ -425,10 +419,10 @@ function* all(self: CatalogState): Generator<Kept, undefined> {
 
 const keptOf = (self: CatalogState, id: string): Kept | undefined => self.kept[bucketOf(id)]?.get(id)
 
-/** The record of this id (`idOf`): of a function, its name. */
+/** Looks up a record by ID. A function's ID is its name. */
 export const get = (self: CatalogState, id: string): CatalogRecord | undefined => keptOf(self, id)?.record
 
-/** Adds (or with -1 takes away) what a record needs. */
+/** Adjusts the reference counts of a record's bundles. */
 const count = (self: CatalogState, record: FunctionRecord | undefined, by: 1 | -1): void => {
   if (record === undefined || !isVisible(record)) return
   for (const { manifest: { bundle } } of record.versions) {
@@ -445,7 +439,7 @@ const observe = (self: CatalogState, name: Manifest.FunctionName, stamp: Stamp.S
   }
 }
 
-/** Merges a record or a change; the resulting record if it is another than before. */
+/** Merges a record into the state. Returns the result, or undefined if nothing changed. */
 export const apply = (self: CatalogState, record: CatalogRecord): CatalogRecord | undefined => {
   const id = idOf(record)
   const bucket = bucketOf(id)
@@ -469,7 +463,7 @@ export const apply = (self: CatalogState, record: CatalogRecord): CatalogRecord 
   return merged
 }
 
-/** The stamp of the next write of a master in its reign, above every stamp this state has seen. With `now` it is timed. */
+/** Returns a stamp above every stamp seen so far. Passing `now` makes it a timed stamp. */
 export const nextStamp = (
   self: CatalogState,
   { above, epoch, master, now }: {
@@ -491,10 +485,9 @@ export const digestOf = (self: CatalogState, id: string): string | undefined => 
 export const bucketDigest = (self: CatalogState, bucket: number): string =>
   hex(self.bucketDigests[bucket] ?? new Uint32Array(4))
 
-/** The digest of a bucket without records. */
 export const emptyDigest = hex(new Uint32Array(4))
 
-/** The digests of the records of a bucket, by id. */
+/** Returns the digest of each record in a bucket, by ID. */
 export const digestsIn = (self: CatalogState, bucket: number): Record<string, string> =>
   Object.fromEntries(Array.from(self.kept[bucket] ?? [], ([id, { digest }]) => [id, hex(digest)]))
 
@@ -507,25 +500,24 @@ const digestAll = (self: CatalogState): string => {
   return hex(whole)
 }
 
-/** Every record, removed functions too. */
+/** Lists all records, including those of removed functions. */
 export const records = (self: CatalogState): ReadonlyArray<CatalogRecord> =>
   self.kept.flatMap((_, bucket) => recordsIn(self, bucket))
 
-/** Those of one bucket. */
 export const recordsIn = (self: CatalogState, bucket: number): ReadonlyArray<CatalogRecord> =>
   Array.from(self.kept[bucket]?.values() ?? [], toRecord)
 
 const toRecord = ({ record }: Kept): CatalogRecord => record
 
-/** The functions that can be called, bucket by bucket. */
+/** Yields the callable functions one bucket at a time. */
 export function* visibleIn(self: CatalogState): Generator<ReadonlyArray<FunctionRecord>, undefined> {
   for (let bucket = 0; bucket < buckets; bucket++) yield recordsIn(self, bucket).filter(isVisible)
 }
 
-/** The names of the functions that can be called, one after another while the state goes on changing. */
+/** Yields the names of callable functions. The state may change during iteration. */
 export function* names(self: CatalogState): Generator<string, undefined> {
   for (const { record } of all(self)) if (isVisible(record)) yield record.name
 }
 
-/** The digests of all bundles that a kept version needs, always current. */
+/** Returns a live view of the bundle reference counts. */
 export const bundles = (self: CatalogState): ReadonlyMap<string, number> => self.needed

@@ -1,13 +1,10 @@
-/** The master's hand: how a change becomes durable before anybody sees it.
+/** The master's write path, which makes each change durable before it becomes visible.
  *
- * Job: one change at a time gets its stamp, is prepared on this disk and on those of enough others (each has the bundle
- * and the change synced and obeys no higher reign), and only then is merged, which shows it; then everybody is told.
- * When copies are missing at the deadline the change is marked as failed here and everywhere: a prepared copy of it
- * that turns up later takes no effect.
- * A master whose own disk refuses what others took hands over to one of those.
- * Boundary: `CatalogSync` makes the records complete before the first write of a reign and ends what an earlier master
- * left prepared. A master that dies between preparing and answering leaves it to its successor whether the change takes
- * effect; its caller has no answer. Invariants: R1, R4 (acknowledged means on min(N, 3) disks, the master's among them). */
+ * Writes run one at a time. Each is stamped, prepared on enough disks, merged, and pushed to all nodes. A write
+ * that gets too few copies is marked as aborted so that its prepared copies are never committed. If the master
+ * crashes after preparing a write, its successor decides the outcome.
+ *
+ * Invariants: R1, R4 (an acknowledged write is on min(N, 3) disks, including the master's). */
 import * as Clock from "effect/Clock"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -37,14 +34,13 @@ import * as FeatureGate from "./FeatureGate.ts"
 import type { RecordStore } from "./RecordStore.ts"
 import * as Stamp from "./Stamp.ts"
 
-/** For the copies to be made. */
+/** Time allowed for replicating a change. */
 const deadline = "2 seconds"
 const hedgeMs = 200
-/** An acknowledgement waits this long for everybody to be told, so that a caller finds its change at any node. */
+/** How long the response waits for the push to all nodes, so that callers can usually read their write anywhere. */
 const spreadPatience = "100 millis"
-/** Nodes asked beyond those that must answer. */
+/** Maximum extra nodes to try beyond the required number. */
 const maxHedges = 6
-/** Functions a catalog has at most. */
 export const maxFunctions = 100_000
 
 /** Builds a change from the current record. `nextStamp` returns strictly increasing stamps. */
@@ -54,7 +50,7 @@ type Build<E> = (
 ) => Effect.Effect<CatalogState.FunctionRecord, E>
 
 export interface CatalogWriter {
-  /** The version that a deploy of this draft has. */
+  /** Returns the manifest that deploying this draft would produce. */
   readonly manifest: (draft: Manifest.Draft) => Effect.Effect<Manifest.Manifest>
   readonly deploy: (options: {
     readonly draft: Manifest.Draft
@@ -69,13 +65,13 @@ export interface CatalogWriter {
     name: Manifest.FunctionName,
     build: Build<E>
   ) => Effect.Effect<void, E | NotMaster | NotDurable | Invalid>
-  /** Writes a value of another kind; the record it is in. */
+  /** Writes a value and returns its record. */
   readonly put: (put: Put) => Effect.Effect<CatalogState.CatalogRecord, NotMaster | NotDurable | Changed>
-  /** Completes when no change is being made; whoever asks has closed the node to new ones (H1). */
+  /** Waits for the current write to finish. The caller must already have blocked new writes (H1). */
   readonly idle: Effect.Effect<void>
-  /** Completes when, beside that, everybody was told of the last change and nobody waits for the next. */
+  /** Waits until no write is queued, running or being pushed. */
   readonly calm: Effect.Effect<void>
-  /** A prepared change of an earlier reign, brought by its holder. */
+  /** Commits a change that a peer prepared in an earlier reign. */
   readonly promote: (change: CatalogState.CatalogRecord) => Effect.Effect<void, NotMaster>
 }
 
@@ -92,21 +88,22 @@ interface Parts {
 interface Change {
   readonly reign: Reign.Reign
   readonly record: CatalogState.CatalogRecord
-  /** Has the bundle. */
+  /** A node that has the bundle. */
   readonly holder: string
-  /** Why this node's disk refused the bundle. */
+  /** The error from the local disk, if it could not store the bundle. */
   readonly refusal?: string | undefined
 }
 
-/** This master's disk refuses a change that another one took. Fault: the disk. State: unchanged. Retry: when `to` reigns. */
+/** The master's disk rejected a change that node `to` could store. The write was aborted, and can be retried once
+ * `to` is master. */
 class GivesWay extends Schema.TaggedError<GivesWay>()("GivesWay", {
   to: MemberIdSchema,
-  /** of the record that was to be changed */
+  /** The ID of the affected record. */
   id: Schema.String,
   failure: NotDurable
 }) {}
 
-/** One copy at another node, or why not. A node that obeys a higher reign tells us of it. */
+/** Prepares a change on one peer. If the peer reports a higher reign, this node adopts it. */
 const copyAt = Effect.fnUntraced(function*(parts: Parts, { holder, record, reign }: Change, id: string) {
   const { cluster, peers } = parts
   return yield* peers.call(
@@ -119,8 +116,8 @@ const copyAt = Effect.fnUntraced(function*(parts: Parts, { holder, record, reign
   )
 })
 
-/** Asks the others for copies: as many at once as are missing and one more, then one more every `hedgeMs`, so that a
- * node that hangs does not use up the time, and for each that refuses at once. Stops as soon as there are enough. */
+/** Replicates a change with hedged requests, so that one hung peer cannot use up the deadline. Starts with `missing
+ * + 1` peers, and adds another after each failure or `hedgeMs`. */
 const replicate = Effect.fnUntraced(function*(parts: Parts, change: Change, missing: number) {
   const reasons: Array<string> = []
   const holders: Array<MemberId> = []
@@ -171,8 +168,8 @@ const detailOf = (error: { readonly _tag: string; readonly detail?: string }): s
   return error._tag === "LowerReign" ? "follows a newer master" : error._tag
 }
 
-/** Marks the change as failed, on disk before the caller hears of it, and tells the others. A caller whose master lost
- * its reign meanwhile is sent to the next. */
+/** Records and broadcasts an abort. Fails with `NotMaster` if the reign has changed, so that the caller retries with
+ * the new master. */
 const abort = Effect.fnUntraced(function*(parts: Parts, { record, reign }: Change, failure: NotDurable) {
   const stamp = CatalogState.stampOf(record)
   yield* Metric.update(Metric.withAttributes(CatalogMetrics.writes, { outcome: "not-durable" }), 1)
@@ -223,21 +220,21 @@ const write = Effect.fnUntraced(function*(parts: Parts, change: Change) {
   if (made + 1 < needed) return yield* abort(parts, change, failure(made + 1, reasons.join("; ") || "too few nodes"))
   const still = yield* cluster.mastership
   if (!Reign.equals(still, reign)) return yield* new NotMaster({ reign: still })
-  // it is on this disk as well, prepared
+  // The prepared file already makes the change durable on this node.
   yield* ledger.learn(record)
   yield* Metric.update(Metric.withAttributes(CatalogMetrics.writes, { outcome: "durable" }), 1)
-  // the change alone: whoever lacks what was before it finds out when it compares
+  // Push only the change. Nodes that missed earlier changes get them through anti-entropy.
   return yield* Effect.forkIn(sync.spread([record]), scope)
 })
 
-/** What a change gave, and those who are being told of it. */
+/** The result of a write, and the fiber that is pushing it to other nodes. */
 interface Done<A> {
   readonly value: A
   readonly told: Fiber.Fiber<void>
 }
 
-/** The reign in which a write begins now: enough is known here of what was acknowledged, and nothing here has a later
- * stamp than what this reign gives. Else the master renews its reign, and whoever asked comes again. */
+/** Waits for the master to catch up and returns its reign. If the catalog contains a higher epoch, triggers a reign
+ * renewal and fails with `NotMaster` so that the caller retries. */
 const begin = Effect.fnUntraced(function*({ cluster, ledger, sync }: Parts, needs: "ready" | "complete") {
   const reign = yield* cluster.mastership
   yield* sync[needs](reign)
@@ -307,7 +304,7 @@ const deploy = Effect.fnUntraced(function*(parts: Parts, options: Parameters<Cat
   const stamp = yield* freshStamp(parts, reign)
   const change = Changes.deploy(before, { manifest, alias, fresh: stamp, at, asOf })
   const extended = Changes.keepRollbackTarget(before, change, stamp)
-  // a rollback target whose bundle is lost must not block the deploy
+  // A rollback target whose bundle is lost must not block the deploy.
   const isAvailable = yield* Effect.isSuccess(
     Effect.forEach(extended.versions.slice(1), (entry) => bundles.ensure(entry.manifest.bundle))
   )
@@ -368,7 +365,8 @@ const put = Effect.fnUntraced(function*(parts: Parts, { kind, name, over, text }
   return { value: ledger.get(CatalogState.idOf(record)) ?? record, told }
 })
 
-/** Lets the node reign that has room for what this one's disk refuses: whoever asked comes again, to the next master. */
+/** Hands over the master role when the local disk rejects a write that a peer stored. The caller then retries with
+ * that peer. */
 const givingWay = ({ cluster, ledger, peers, sync }: Parts) => {
   const one = Semaphore.makeUnsafe(1)
   const handOver = Effect.fnUntraced(function*({ failure, id, to }: GivesWay) {
@@ -376,7 +374,7 @@ const givingWay = ({ cluster, ledger, peers, sync }: Parts) => {
       yield* Effect.logWarning("cannot write to disk; handing over the master role to another node").pipe(
         Effect.annotateLogs({ to, cause: failure.detail })
       )
-      // The next master would finish what it holds prepared, unless it knows that this has failed.
+      // Push the abort first, or the next master would commit its prepared copy.
       const record = ledger.get(id)
       if (record !== undefined) yield* Effect.timeoutOption(sync.spread([record]), spreadPatience)
       yield* Effect.ignore(cluster.handover(to))
@@ -404,9 +402,8 @@ export const make = (parts: Parts): CatalogWriter => {
   const leave = Effect.sync(() => {
     if (--callers === 0) calm.openUnsafe()
   })
-  /** A change begins only while this master is open (H1); one whose turn comes when it is closed waits again. It begins
-   * only in the time of office in which it was asked for: when another reigned meanwhile, whoever asked has asked there too,
-   * and what was done since must not be undone. */
+  /** Runs a write once the master is accepting writes (H1). Fails if another node was master while the write was
+   * queued: the caller has already retried there, and repeating the write could undo newer changes. */
   const turn = <A, E>(effect: Effect.Effect<A, E>): Effect.Effect<A, E | NotMaster> =>
     Effect.flatMap(cluster.tenure, (asked) => {
       const begun = Effect.gen(function*() {
@@ -419,8 +416,8 @@ export const make = (parts: Parts): CatalogWriter => {
       )
       return waiting
     })
-  /** A caller that goes away does not leave a change half written. It waits a moment for everybody to be told, while the
-   * next change is made. */
+  /** Forks the write so that interrupting the caller cannot leave it half done, then waits briefly for the push
+   * without holding the lock. */
   const whole = <A, E>(effect: Effect.Effect<Done<A>, E>): Effect.Effect<A, E | NotMaster> =>
     Effect.acquireUseRelease(
       enter,

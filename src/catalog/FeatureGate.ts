@@ -7,7 +7,8 @@ import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as CatalogState from "./CatalogState.ts"
 
-/** A feature was requested before the whole cluster supports it. State: unchanged. Retry: after the upgrade is finalized. */
+/** A feature was requested before the whole cluster supports it. Nothing was changed. Retry after the upgrade is
+ * finalized. */
 export class FeatureUnavailable extends Schema.TaggedError<FeatureUnavailable>()("FeatureUnavailable", {
   feature: Schema.String,
   since: Schema.String,

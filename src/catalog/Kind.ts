@@ -1,39 +1,36 @@
-/** What the catalog keeps beside functions: values of any kind that has a schema and a merge. PURE.
+/** Defines the kinds of values that the catalog replicates in addition to functions, such as rollout state. PURE.
  *
- * Job: a value travels and lies on disk as the JSON of its kind, with the stamp of the write that made it. Every node keeps what
- * it gets, also values of a kind that it does not know, as another release has one: of those the later write counts.
- * Boundary: stamps, copies, comparisons and what a new master asks the others are the same for functions and values, and belong to
- * the catalog. Who may write what is decided by the owner of the kind.
- * Invariants: R4 (a `merge` is associative, commutative and idempotent, so that nodes agree in whatever order they learn). */
+ * Values are stored and sent as stamped JSON. Nodes keep values of unknown kinds and merge them by last write wins.
+ * Invariants: R4 (every `merge` must be associative, commutative and idempotent). */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as Aliases from "./Aliases.ts"
 
-/** Characters of one value. */
+/** Maximum length of an encoded value, in characters. */
 export const maxLength = 32 * 1024
 
 export const Name = Schema.String.check(Schema.isPattern(/^[a-z]{1,20}$/))
 
-/** A value as it is kept and sent. */
+/** The stored and wire form of a value. */
 export const Value = Schema.Struct({
-  /** the highest write that is in it */
+  /** The stamp of the latest write merged into this value. */
   stamp: Aliases.Stamp,
   text: Schema.String.check(Schema.isMaxLength(maxLength))
 })
 export type Value = typeof Value.Type
 
-/** What the catalog needs of a kind whose values it does not read. */
+/** The operations that the catalog performs on encoded values. */
 export interface Known {
   readonly name: string
-  /** of two different texts */
+  /** Merges two different values. Returning undefined falls back to last write wins. */
   readonly merge: (a: string, b: string) => string | undefined
-  /** Nothing will follow: it may be forgotten when there are very many. */
+  /** Whether the value is final, which makes it eligible for eviction. */
   readonly isOver: (text: string) => boolean
-  /** How it divides the calls of the function of its name. */
+  /** Returns the traffic split for the function with the same name. */
   readonly splitOf: (text: string) => Link.Split | undefined
-  /** The name of the one value that divides all calls between two releases of Shoal, and how it does. */
+  /** Identifies and reads the value that splits traffic between nodes during an upgrade. */
   readonly canaries: Dividing<string> | undefined
 }
 
@@ -52,7 +49,7 @@ export interface Kind<A> extends Known {
 export const make = <A, I>(options: {
   readonly name: string
   readonly schema: Schema.Codec<A, I>
-  /** Without it the later write counts. */
+  /** Defaults to last write wins. */
   readonly merge?: (a: A, b: A) => A
   readonly isOver?: (value: A) => boolean
   readonly splitOf?: (value: A) => Link.Split | undefined
@@ -83,13 +80,12 @@ export const make = <A, I>(options: {
   }
 }
 
-/** The later of two writes; of one write, the greater text. */
+/** Picks the later write, breaking ties by comparing the text. */
 const later = (a: Value, b: Value): Value => {
   const order = Aliases.compareStamps(a.stamp, b.stamp)
   return order > 0 || (order === 0 && a.text >= b.text) ? a : b
 }
 
-/** What two nodes know of one value, together. */
 export const merge = (kind: Known | undefined, a: Value | undefined, b: Value | undefined): Value | undefined => {
   if (a === undefined || b === undefined) return a ?? b
   const last = later(a, b)

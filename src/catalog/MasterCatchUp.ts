@@ -1,10 +1,7 @@
-/** What a new master learns from the others before it writes.
+/** Brings a new master's catalog up to date, once per reign.
  *
- * Job: hears what everybody has that was told of the reign, and gets what is missing here. Each change was acknowledged
- * on several disks, those of the oldest others first: a master that succeeds one that its witnesses lost may add to the
- * catalog when it has heard the oldest, and knows all of it when it has heard everybody.
- * Boundary: what is got, and how, is `CatalogSync`'s. A reign is gathered for once, also when nobody waits any more.
- * Invariants: R4 (a master knows what was acknowledged), and that what it writes is above what was there. */
+ * Writes are replicated to the oldest peers first. After a witnessed failover, the new master may therefore write
+ * as soon as it has synced with those peers. Invariants: R4 (a master knows every acknowledged write). */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -14,42 +11,41 @@ import type { Heard } from "../cluster/HandoverParts.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import type { Run } from "../swim/Member.ts"
 
-/** A new master waits this long for all; after it for all but fewer than have each change. */
+/** How long to wait for all peers before settling for enough of them to cover every write. */
 const latePatience = "100 millis"
-/** Calls at once when all members are asked. */
 const breadth = 16
-/** When too few have answered, all are asked again after it: what those know who do not answer may be with others by then. */
+/** Retry interval when too few peers respond. All peers are queried again, since the missing writes may have spread. */
 const againAfter = "1 second"
 
 export interface MasterCatchUp {
-  /** What a member answered that was told of this node's reign. */
+  /** Records a member's response to this node's reign announcement. */
   readonly heard: (from: Run, reign: Reign.Reign, heard: Heard) => Effect.Effect<void>
-  /** Completes when this node may add to the catalog in `reign`. */
+  /** Waits until this node may write in `reign`. */
   readonly ready: (reign: Reign.Reign) => Effect.Effect<void>
-  /** Completes when all were heard that can be reached; a few that do not answer hold it up for a moment only. */
+  /** Waits until this node has synced with all reachable peers. A few unresponsive peers delay it only briefly. */
   readonly complete: (reign: Reign.Reign) => Effect.Effect<void>
 }
 
 export interface Options<E> {
-  /** The other members, those first that copies are made at first. */
+  /** The other members, in replication order. */
   readonly others: Effect.Effect<ReadonlyArray<string>>
-  /** The reign that this node obeys. */
+  /** The reign that this node currently follows. */
   readonly reign: Effect.Effect<Reign.Reign | undefined>
-  /** Ends what is prepared on this node. */
+  /** Resolves this node's own prepared changes. */
   readonly own: Effect.Effect<void>
-  /** Whether a member with this mark has nothing that is not here. */
+  /** Whether a member with this mark is already in sync with this node. */
   readonly isSame: (mark: string) => boolean
-  /** Gets all that a member has. */
+  /** Pulls a member's records and prepared changes. */
   readonly pull: (id: string) => Effect.Effect<void, E>
-  /** Disks that a change is on when it is acknowledged. */
+  /** The replication factor. */
   readonly copies: number
   readonly scope: Scope.Scope
 }
 
-/** What is known in one reign of this node. */
+/** Catch-up progress for one reign. */
 interface Round {
   readonly reign: Reign.Reign
-  /** by member */
+  /** Announcement responses by member ID. */
   readonly answers: Map<string, Deferred.Deferred<Heard>>
   readonly ready: Deferred.Deferred<void>
   readonly complete: Deferred.Deferred<void>
@@ -72,12 +68,12 @@ const answerOf = ({ answers }: Round, id: string): Deferred.Deferred<Heard> => {
   return answer
 }
 
-/** This node was a witness of the master before it, and so were the oldest others. */
+/** Whether this reign began with a witnessed failover from another process. */
 const succeeds = ({ bootId, kind, predecessor }: Reign.Reign): boolean =>
   kind === "witnessed" && predecessor !== undefined && predecessor.bootId !== bootId
 
-/** How many members need not be heard for each change to be. One of its copies was the former master's, which is asked only when
- * it has handed over; or it was this node. */
+/** Returns how many peers can be skipped without missing a write. The previous master's copy counts only if it
+ * handed over or was this node. */
 const spared = ({ bootId, kind, predecessor }: Reign.Reign, copies: number): number =>
   copies - (kind === "granted" || predecessor?.bootId === bootId ? 1 : 2)
 
@@ -91,7 +87,7 @@ const gather = Effect.fnUntraced(function*<E>(options: Options<E>, round: Round)
     const answer = Option.getOrUndefined(
       yield* Effect.timeoutOption(Deferred.await(answerOf(round, id)), latePatience)
     )
-    // whoever could not be reached just now is not asked again; whoever answered is, also if it does not obey yet
+    // Skip peers that were just unreachable, but pull from those that responded without accepting the reign yet.
     if (answer?._tag === "Unreachable") return
     if (answer?._tag !== "Obeys" || !isSame(answer.mark)) yield* pull(id)
     heard.add(id)
@@ -111,7 +107,7 @@ const gather = Effect.fnUntraced(function*<E>(options: Options<E>, round: Round)
   return { asked: ids.length, heard }
 })
 
-/** Asks everybody again and again until enough were heard, for as long as the reign lasts. */
+/** Keeps pulling from all peers until enough have responded or the reign ends. */
 const catchUp = Effect.fnUntraced(function*<E>(options: Options<E>, reign: Reign.Reign, heard: Set<string>) {
   const { copies, others, pull } = options
   while (Reign.equals(yield* options.reign, reign)) {
@@ -125,7 +121,7 @@ const catchUp = Effect.fnUntraced(function*<E>(options: Options<E>, reign: Reign
 
 export const make = <E>(options: Options<E>): MasterCatchUp => {
   let latest: Round | undefined
-  /** The round of a reign; of the latest, if that is a higher one: this node reigns in no lower any more. */
+  /** Returns the round for `reign`, or the latest round if `reign` has been superseded. */
   const roundOf = (reign: Reign.Reign): Round => {
     if (latest === undefined || Reign.isLower(latest.reign, reign)) latest = makeRound(reign)
     return latest

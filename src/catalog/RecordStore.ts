@@ -1,12 +1,10 @@
-/** The records of this node: in memory, on its disk, and the stream of what they mean.
+/** Holds this node's catalog records in memory and on disk.
  *
- * Job: loads the records at the start; merges what arrives: own writes are on the disk before they are seen, what others
- * have is seen at once and on the disk a moment later (`flushing`); keeps prepared changes, which are on disk and not seen
- * until they are merged or known to have failed. A file that does not open is set aside under `aside/` and named in the
- * log; its record comes back from another node.
- * Boundary: whose writes to merge is decided above. When the disk refuses a record that other nodes have, the node
- * serves it from memory and tries to write it again. Files: `records/NAME` and `prepared/KEY` of functions, which every release
- * reads, and `values/KIND/NAME` and `values-prepared/KEY` of other kinds, which release 0.1.0 leaves alone.
+ * Local commits are written before they become visible. Records from peers are visible immediately and flushed
+ * shortly afterward. Prepared changes stay hidden until they are merged. Corrupt files are moved to `aside/`, and
+ * failed writes are retried.
+ *
+ * Functions use `records/` and `prepared/`. Values use `values/` and `values-prepared/`, which 0.1.0 ignores.
  * Invariants: R4. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -26,7 +24,6 @@ import * as EpochOrder from "./EpochOrder.ts"
 import type * as Kind from "./Kind.ts"
 import * as Stamp from "./Stamp.ts"
 
-/** Prepared changes a node keeps at most. */
 const maxPrepared = 1024
 const flushAfter = "200 millis"
 const aside = "aside/"
@@ -41,7 +38,7 @@ const preparedFile = (change: CatalogState.CatalogRecord): string =>
 
 const Text = Schema.fromJsonString(CatalogState.CatalogRecord)
 const encode = Schema.encodeUnknownExit(Text)
-/** What JSON says of a record is the record. */
+/** Records are plain JSON, so they need validation but no decoding. */
 const isRecord = Schema.is(CatalogState.CatalogRecord)
 
 const toFile = (record: CatalogState.CatalogRecord): Uint8Array => {
@@ -55,15 +52,14 @@ const decoder = new TextDecoder()
 const fromFile = (bytes: Uint8Array): CatalogState.CatalogRecord | undefined => {
   const text = unseal(bytes)
   if (Option.isNone(text)) return undefined
-  // the schema of a text starts a fiber for each
+  // Decoding with `Text` would start a fiber for every record.
   const json = Result.try((): unknown => JSON.parse(decoder.decode(text.value)))
   return Result.isSuccess(json) && isRecord(json.success) ? json.success : undefined
 }
 
 const turnedAway = Effect.as(Metric.update(CatalogMetrics.refused, 1), false)
 
-/** Moves a file that is not what it should be out of the way. Where even that is refused it stays until the right one
- * takes its place. */
+/** Moves a corrupt file to `aside/`. If that fails, the file stays until a good copy overwrites it. */
 export const setAside = Effect.fnUntraced(function*(store: Store["Service"], path: string, reason: string) {
   const at = yield* Clock.currentTimeMillis
   const to = `${aside}${path.replaceAll("/", "-")}-${at}`
@@ -106,9 +102,9 @@ export class RecordStore {
   readonly feed: CatalogFeed
   private readonly store: Store["Service"]
   private readonly prepared = new Map<string, CatalogState.CatalogRecord>()
-  /** Records whose file is older than they are. */
+  /** IDs of records with changes that are not on disk yet. */
   private readonly unwritten = new Set<string>()
-  /** Ids whose record is on the disk and that may have prepared changes to forget. */
+  /** IDs of flushed records whose prepared files may now be obsolete. */
   private readonly unsettled = new Set<string>()
   private readonly refused = new Set<string>()
   private readonly dirty = Latch.makeUnsafe(false)
@@ -122,7 +118,7 @@ export class RecordStore {
     this.feed = new CatalogFeed(this.state)
   }
 
-  /** Opens the records on the disk. */
+  /** Loads all records and prepared changes from disk. */
   static readonly open: (
     store: Store["Service"],
     kinds?: Kind.Kinds
@@ -139,7 +135,7 @@ export class RecordStore {
     }
   )
 
-  /** Reads records; a file without one is set aside. */
+  /** Reads record files, setting aside any that are invalid. */
   private load(
     paths: ReadonlyArray<string>,
     use: (record: CatalogState.CatalogRecord, path: string) => void
@@ -155,17 +151,17 @@ export class RecordStore {
     })
   }
 
-  /** The record of this id (`CatalogState.idOf`): of a function, its name. */
+  /** Looks up a record by ID. A function's ID is its name. */
   get(id: string): CatalogState.CatalogRecord | undefined {
     return CatalogState.get(this.state, id)
   }
 
-  /** The stamp for the next write in a reign, above all that were merged or prepared here. */
+  /** Returns a stamp above every change merged or prepared on this node. */
   nextStamp(epoch: number, master: string, now?: number): Stamp.Stamp {
     return CatalogState.nextStamp(this.state, { epoch, master, above: this.sequence, now })
   }
 
-  /** The highest epoch that wrote here. */
+  /** The highest epoch of any merged or prepared change. */
   get epoch(): number {
     const epochs = [...this.prepared.values()].map((change) => CatalogState.stampOf(change)?.epoch ?? 0)
     return Math.max(this.state.highestByEpoch?.stamp.epoch ?? 0, ...epochs)
@@ -176,7 +172,7 @@ export class RecordStore {
     return lock === undefined ? effect : Effect.uninterruptible(lock.withPermit(effect))
   }
 
-  /** Merges what other nodes have on their disks; true if it was news. It waits for nothing, however many come. */
+  /** Merges a record that is already durable, without waiting for the disk. Returns whether anything changed. */
   learn(record: CatalogState.CatalogRecord): Effect.Effect<boolean> {
     return Effect.suspend(() => {
       if (!CatalogState.isValid(record)) return turnedAway
@@ -189,7 +185,7 @@ export class RecordStore {
     })
   }
 
-  /** Merges a write of our own: it is seen only if it is on the disk. True if it was news. */
+  /** Writes a change to disk, then makes it visible. Returns whether anything changed. */
   commit(change: CatalogState.CatalogRecord): Effect.Effect<boolean, StoreError> {
     const id = CatalogState.idOf(change)
     if (!CatalogState.isValid(change)) return turnedAway
@@ -220,7 +216,7 @@ export class RecordStore {
     )
   }
 
-  /** The file has what `record` has; if more was learned meanwhile, it is written again. */
+  /** Marks a record as flushed, unless it changed again during the write. */
   private written(id: string, record: CatalogState.CatalogRecord | undefined): void {
     if (this.get(id) !== record) {
       this.unwritten.add(id)
@@ -230,7 +226,7 @@ export class RecordStore {
     this.unsettled.add(id)
   }
 
-  /** Merges what has to be known from now on, on the disk first unless the disk refuses. True if it was news. */
+  /** Like `commit`, but falls back to merging in memory if the disk write fails. */
   merge(record: CatalogState.CatalogRecord): Effect.Effect<boolean> {
     return Effect.catch(
       this.commit(record),
@@ -263,7 +259,7 @@ export class RecordStore {
     return Effect.catch(this.lock(id, write), (error) => this.complain(id, error))
   }
 
-  /** Brings the disk up to date; what it refuses stays for the next time. */
+  /** Writes all changed records to disk. Failed writes are retried on the next flush. */
   readonly flush: Effect.Effect<void> = this.flushes.withPermit(Effect.suspend(() => {
     this.dirty.closeUnsafe()
     const marker = EpochOrder.clockMarker(this.state)
@@ -278,12 +274,13 @@ export class RecordStore {
     )
   }))
 
-  /** Brings the disk up to date a moment after each change, when whoever waits for the change has been answered. */
+  /** Flushes shortly after each change. The delay keeps the disk write off the request path. */
   readonly flushing: Effect.Effect<never> = Effect.forever(
     this.dirty.await.pipe(Effect.andThen(Effect.sleep(flushAfter)), Effect.andThen(this.flush))
   )
 
-  /** Puts a change on the disk without showing it; false if it is known to have failed or been taken already. */
+  /** Stores a change without making it visible. Returns false if it is invalid or already resolved, or if too many
+   * are pending. */
   prepare(change: CatalogState.CatalogRecord): Effect.Effect<boolean, StoreError> {
     const stamp = CatalogState.stampOf(change)
     const path = preparedFile(change)
@@ -307,18 +304,18 @@ export class RecordStore {
     this.sequence = Math.max(this.sequence, CatalogState.stampOf(change)?.sequence ?? 0)
   }
 
-  /** The prepared changes whose end is not known. */
+  /** Prepared changes that have been neither committed nor aborted. */
   get pending(): ReadonlyArray<CatalogState.CatalogRecord> {
     return [...this.prepared.values()].filter((change) => !this.isOver(change))
   }
 
-  /** The change was taken or has failed. */
+  /** Whether the change has been committed or aborted. */
   private isOver(change: CatalogState.CatalogRecord): boolean {
     const stamp = CatalogState.stampOf(change)
     return stamp === undefined || CatalogState.verdict(this.get(CatalogState.idOf(change)), stamp) !== "unknown"
   }
 
-  /** Forgets a prepared change. */
+  /** Deletes a prepared change. */
   discard(change: CatalogState.CatalogRecord): Effect.Effect<void> {
     const path = preparedFile(change)
     this.prepared.delete(path)
@@ -328,7 +325,7 @@ export class RecordStore {
     )
   }
 
-  /** Forgets the prepared changes (of `ids`) that were taken or have failed, if that is on the disk. */
+  /** Deletes prepared changes whose outcome is on disk, optionally only for the records in `ids`. */
   private settle(ids?: ReadonlySet<string>): Effect.Effect<void> {
     const isWritten = (id: string) => ids === undefined || (ids.has(id) && !this.unwritten.has(id))
     const done = [...this.prepared.values()].filter((change) =>

@@ -1,20 +1,20 @@
-/** Whether a version does worse than the one it is to replace, by calls of the same time. PURE.
+/** Compares the error rates of a canary and its baseline over the same period. PURE.
  *
- * Few calls say little: a difference counts only when chance alone hardly ever makes it (four standard errors of two shares), and
- * nothing is called good before it has answered enough. Errors that both have are no reason to keep the former version. */
+ * The canary fails only if its rate is more than four standard errors higher (a two-proportion z-test). Errors that
+ * affect both versions equally do not count against it. */
 import * as Schema from "effect/Schema"
 
 export const Counts = Schema.Struct({ calls: Schema.Finite, errors: Schema.Finite })
 export type Counts = typeof Counts.Type
 
-/** What was counted while both served. */
+/** Counts for the baseline (`former`) and the canary (`next`). */
 export const Numbers = Schema.Struct({ former: Counts, next: Counts })
 export type Numbers = typeof Numbers.Type
 
 export const none: Numbers = { former: { calls: 0, errors: 0 }, next: { calls: 0, errors: 0 } }
 
 const certainty = 4
-/** Fewer errors, or a smaller difference of the shares, never stop a version. */
+/** A canary fails only with at least this many errors and more than this increase in error rate. */
 const leastErrors = 3
 const leastExcess = 0.01
 
@@ -28,6 +28,7 @@ const isWorse = ({ former, next }: Numbers): boolean => {
   return excess > certainty * error
 }
 
-/** `open` until the new version has answered `least` calls. */
+/** Evaluates the canary. Unless it is clearly worse, the result is `open` until it has handled the minimum number of
+ * calls. */
 export const of = (numbers: Numbers, least: number): "worse" | "good" | "open" =>
   isWorse(numbers) ? "worse" : numbers.next.calls >= least ? "good" : "open"

@@ -1,9 +1,6 @@
-/** The way back: a function returns to an earlier version.
+/** Rolls a function back to an earlier version, including its assets, limits and environment.
  *
- * Job: finds the version to return to, has it started where that can be tried, makes it live, and waits until every node serves it.
- * A version is code, files, limits and environment together, so all of them return.
- * A function that is being released in steps returns to the version that still serves the other calls.
- * Boundary: the catalog makes the change durable. Calls that have begun finish on the version they began on.
+ * During a rollout, the default target is the baseline. In-flight calls finish on the version they started on.
  * Invariants: F3. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -17,12 +14,12 @@ import * as Manifest from "../functions/Manifest.ts"
 import type { Starter } from "../functions/StartupCheck.ts"
 import type { RolloutController } from "./RolloutController.ts"
 
-/** There is no version to return to. Fault: the caller's. State: unchanged. Retry: with one of the versions that are kept. */
+/** The rollback target is missing or ambiguous. The live version is unchanged. Retry with a retained version. */
 export class NoVersion extends Schema.TaggedError<NoVersion>()("NoVersion", {
   name: Schema.String,
-  /** what was asked for; undefined: the one before */
+  /** The requested prefix. Absent if the caller wanted the previous version. */
   wanted: Schema.optionalKey(Schema.String),
-  /** how many versions it could be */
+  /** The number of matching versions. */
   fitting: Schema.Finite
 }) {
   override get message(): string {
@@ -36,13 +33,12 @@ export class NoVersion extends Schema.TaggedError<NoVersion>()("NoVersion", {
 
 export interface RolledBack {
   readonly manifest: Manifest.Manifest
-  /** the version that served before */
+  /** The version that was serving before the rollback. */
   readonly former: string | undefined
-  /** nodes that have not said in time that they serve it */
+  /** Nodes that did not confirm the rollback in time. */
   readonly unconfirmed: ReadonlyArray<string>
 }
 
-/** The digits that a person gives of a version. */
 const digits = /^[0-9a-f]{1,64}$/
 
 const targetOf = (
@@ -62,18 +58,18 @@ const targetOf = (
     : Result.succeed(only.manifest)
 }
 
-/** The record of a function as the master has it now. */
+/** Reads a function's record after syncing with the master. */
 const current = Effect.fnUntraced(function*(name: string) {
   const catalog = yield* Catalog
   yield* catalog.refresh
   const record = yield* catalog.describe(name)
   if (Option.isSome(record)) return record.value
-  yield* catalog.resolve(name, undefined) // knows whether there was anybody to ask
+  yield* catalog.resolve(name, undefined) // Reports `unavailable` if no peer responds.
   return yield* new NotFound({ name, unavailable: false })
 })
 
-/** Returns to the version before the present one, or to the one whose digest begins with `version`. Without a `starter`, or where the
- * node has no room to try it, the version is not started first: it has served before. */
+/** Rolls back to the version with the prefix `version`, or to the previous one. The startup check is skipped if
+ * there is no `starter` or no capacity, since the version has run before. */
 export const rollback = Effect.fn("Rollback.rollback")(function*(options: {
   readonly name: string
   readonly version?: string | undefined
@@ -91,7 +87,7 @@ export const rollback = Effect.fn("Rollback.rollback")(function*(options: {
   )
   const former = next !== undefined && manifest.version === live ? next : live
   const dismissesConflict = version !== undefined && Conflicts.of(record).length > 0
-  // a promotion that was decided may be about to make the new version live: this write comes before it, and it is refused
+  // Write even if the target is already live, so that a pending promotion fails its compare-and-swap.
   if (live !== manifest.version || ended?.verdict?.outcome === "promoted" || dismissesConflict) {
     const publish = catalog.point({ manifest })
     yield* starter === undefined ? publish : starter(manifest, () => publish).pipe(

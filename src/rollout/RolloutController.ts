@@ -1,10 +1,7 @@
-/** Functions that are released in steps.
+/** Runs canary rollouts by executing the actions that `RolloutState` chooses.
  *
- * Job: begins a rollout, passes on what people say of it, and carries out what `Release` decides: writes it down, makes a version
- * live, and finds out whether every gateway divides the calls as it says. The master looks at all of them every second; the node that
- * was asked for something does not wait for that.
- * Boundary: nothing is decided here. The master may end between any two steps: the next one goes on from what is written.
- * Invariants: F3, D1 to D5 (`Release`). */
+ * The master reconciles active rollouts every second, and a node that receives a command reconciles immediately.
+ * Every step is persisted, so a new master can resume at any point. Invariants: F3, D1 to D5. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -24,7 +21,7 @@ import * as Reconcile from "./Reconcile.ts"
 import * as RolloutRecord from "./RolloutRecord.ts"
 import * as RolloutState from "./RolloutState.ts"
 
-/** A rollout is not begun or not changed. Fault: the caller's. State: unchanged. Retry: when what `detail` names has changed. */
+/** A rollout command was rejected and nothing was changed. Resolve the problem in `detail` before retrying. */
 export class RolloutRefused extends Schema.TaggedError<RolloutRefused>()("RolloutRefused", {
   reason: Schema.Literals(["no-rollout", "running", "decided", "not-ready"]),
   detail: Schema.String
@@ -34,31 +31,30 @@ export class RolloutRefused extends Schema.TaggedError<RolloutRefused>()("Rollou
   }
 }
 
-/** A rollout with what was counted on its present share. */
+/** A rollout and the call counts for its current stage. */
 export interface Seen {
   readonly release: RolloutState.RolloutState
   readonly numbers: CanaryAnalysis.Numbers
 }
 
 export class RolloutController extends Context.Service<RolloutController, {
-  /** Fails where no rollout can begin now; undefined where there is no version yet that another could take the place of. */
+  /** Checks that a rollout can start. Returns the live version, if there is one. */
   readonly check: (name: string) => Effect.Effect<string | undefined, RolloutRefused>
-  /** Begins to give calls to a version that the catalog has; done when every gateway does. */
+  /** Starts a rollout of a deployed version and waits for the gateways to apply it. */
   readonly begin: (
     options: { readonly name: Manifest.FunctionName; readonly to: string; readonly plan: RolloutState.Plan }
   ) => Effect.Effect<Seen, RolloutRefused | Unwritten>
-  /** What a person says; done when every gateway does it. */
+  /** Executes an operator's command and waits for the gateways to apply it. */
   readonly tell: (name: string, command: RolloutState.Command) => Effect.Effect<Seen, RolloutRefused | Unwritten>
-  /** Ends a rollout at once, whatever was decided; the one that was running, if any. */
+  /** Ends the active rollout immediately, regardless of its verdict, and returns it. */
   readonly end: (name: string) => Effect.Effect<Option.Option<RolloutState.RolloutState>, Unwritten>
-  /** The last rollout of a function. */
+  /** Returns a function's latest rollout. */
   readonly read: (name: string) => Effect.Effect<Option.Option<Seen>>
 }>()("shoal/rollout/RolloutController") {}
 
 type Unwritten = Effect.Error<ReturnType<Catalog["Service"]["point"]>>
 
 const tickEvery = "1 second"
-/** Rollouts that are looked at at once. */
 const breadth = 8
 
 const isName = Schema.is(Manifest.FunctionName)
@@ -78,7 +74,7 @@ const recordAbort = Effect.fnUntraced(
     const manifest = CatalogState.manifestOf(record, release.to)
     if (manifest === undefined || deploy?.version !== release.to || !Stamp.isTimed(deploy.stamp)) return
     const asOf = Stamp.following(deploy.stamp, "abort")
-    // the abort itself is already durable
+    // Failure can be ignored because the abort itself is already durable.
     yield* Effect.ignore(catalog.point({ manifest, alias: RolloutRecord.alias, over: deploy.stamp, asOf }))
   }
 )
@@ -87,7 +83,7 @@ const make = Effect.gen(function*() {
   const catalog = yield* Catalog
   const cluster = yield* ClusterManager
   const figures = yield* Figures
-  /** What every gateway has confirmed last, by function. */
+  /** The last state that all gateways confirmed, by function name. */
   const applied = new Map<string, string>()
 
   const numbersOf = (release: RolloutState.RolloutState) => Reconcile.numbersOf(figures, release)
@@ -113,7 +109,7 @@ const make = Effect.gen(function*() {
         ? Result.succeed(after)
         : Result.fail(new RolloutRefused({ reason: "decided", detail: "the rollout was modified concurrently" })))
 
-  /** Unless the live version was moved by somebody else than `over` meanwhile: who returns to the former version has the last word. */
+  /** Makes a version live unless the alias has moved since `over`, so that a concurrent rollback wins. */
   const serve = Effect.fnUntraced(
     function*(name: string, release: RolloutState.RolloutState, version: string, over: Stamp.Stamp | undefined) {
       const record = Option.getOrUndefined(yield* catalog.describe(name))
@@ -123,7 +119,7 @@ const make = Effect.gen(function*() {
     }
   )
 
-  /** Takes the steps that can be taken now. */
+  /** Advances a rollout until it has to wait. */
   const drive = (name: Manifest.FunctionName) =>
     Reconcile.run(Effect.gen(function*() {
       const release = Option.getOrUndefined(yield* catalog.value(RolloutRecord.kind, name))
@@ -139,7 +135,7 @@ const make = Effect.gen(function*() {
   const seen = (release: RolloutState.RolloutState): Effect.Effect<Seen> =>
     Effect.map(numbersOf(release), (numbers) => ({ release, numbers }))
 
-  /** Carries out what was written just now; what does not succeed at once is the master's to repeat. */
+  /** Reconciles immediately after a write. The master retries any step that fails here. */
   const settled = Effect.fnUntraced(function*(name: Manifest.FunctionName, written: RolloutState.RolloutState) {
     yield* report(name, written)
     yield* Effect.ignore(drive(name))
@@ -241,7 +237,6 @@ const isRunning = (name: string): RolloutRefused =>
       `${name} already has a rollout in progress: finish it with \`shoal rollout ${name} promote\` or \`abort\` first`
   })
 
-/** One line for each step. */
 const report = (name: string, release: RolloutState.RolloutState): Effect.Effect<void> => {
   const { paused, phase, to, verdict } = release
   return Effect.annotateLogs(Effect.logInfo("rollout changed"), {

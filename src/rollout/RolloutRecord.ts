@@ -1,6 +1,4 @@
-/** The release of a function: a value of the catalog beside the function, by which every gateway divides its calls. PURE.
- *
- * Boundary: `Release` decides, `Rollouts` carries out. */
+/** Stores a function's rollout as a catalog value, from which gateways derive the traffic split. PURE. */
 import * as Aliases from "../catalog/Aliases.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Kind from "../catalog/Kind.ts"
@@ -9,7 +7,7 @@ import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as RolloutState from "./RolloutState.ts"
 
-/** Points to the version that is, or was last, released in steps: it can be called by it before and after. */
+/** Points to the latest canary, so that it can be called directly, even after the rollout. */
 export const alias = Aliases.rollout
 
 /** Begins a rollout. Its serial follows the clock, so the later of two concurrent rollouts wins on nodes of every release. */
@@ -37,11 +35,11 @@ export const rankOf = (record: CatalogState.FunctionRecord, release: RolloutStat
   return release.verdict?.reason === "by-hand" ? Math.max(began, Stamp.sequenceAt(release.verdict.at)) : began
 }
 
-/** What is counted together: the calls while one share lasts. */
+/** Returns the key that groups call statistics for the current stage. */
 export const stageOf = ({ serial, stage, to }: RolloutState.RolloutState): string =>
   `${to.slice(0, 32)}/${serial}/${stage}`
 
-/** Under which names gateways count the calls of a stage. */
+/** Returns the names of a stage's baseline and canary counters. */
 export const countsOf = (stage: string): readonly [former: string, next: string] => [`${stage}/former`, `${stage}/next`]
 
 const splitOf = (release: RolloutState.RolloutState): Link.Split | undefined => {

@@ -1,17 +1,16 @@
-/** How one version takes the place of another: by growing shares of the calls, with a way back at every step. PURE.
+/** The canary state machine shared by function rollouts and cluster upgrades. PURE.
  *
- * Job: `step` takes what is wanted (the release), what is observed and the time, and gives one action. An action is carried out and
- * observed before the next: whoever carries them out may end at any point, and another one goes on from the release as written.
- * Boundary: knows nothing of functions or nodes. What a version is, how calls are divided and how one is made to serve is the
- * caller's; functions are released so, and a program of the whole cluster can be.
- * Invariants: D1 a release that grows is left by its deadline, by the clock alone; D2 a verdict is written once, before it is acted
- * on; D3 no version gets all calls without enough good answers or a person's word; D4 only a version that can serve gets the calls
- * back; D5 the share of one release never falls but to nothing. */
+ * `step` chooses one action from the stored state, an observation and the time, so any node can resume after a
+ * crash.
+ *
+ * Invariants: D1 (the growing phase ends by the deadline), D2 (a verdict is written once, before it is acted on),
+ * D3 (promotion requires enough healthy calls or an operator's command), D4 (traffic only returns to a baseline
+ * that can serve), D5 (the canary's share only increases or drops to zero). */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as CanaryAnalysis from "./CanaryAnalysis.ts"
 
-/** Shares are counted in ten-thousandths. */
+/** All traffic, in basis points. */
 export const whole = 10_000
 export const maxShares = 20
 
@@ -29,9 +28,8 @@ const Millis = Schema.Finite.check(
   )
 )
 
-/** What was asked for. */
 export const Plan = Schema.Struct({
-  /** the shares that the new version has one after another, before it has all */
+  /** The canary's traffic share at each stage before promotion, in basis points. */
   shares: Schema.Array(Share).check(
     Schema.makeFilter((shares: ReadonlyArray<number>) =>
       shares.length > 0 && shares.length <= maxShares &&
@@ -40,17 +38,17 @@ export const Plan = Schema.Struct({
         : `expected 1 to ${maxShares} shares in increasing order`
     )
   ),
-  /** the least time on each share */
+  /** Minimum duration of each stage. */
   holdMs: Millis,
-  /** the least number of calls that it has to answer on each share; 0: time is enough, unless calls fail */
+  /** Minimum canary calls per stage. With 0, a stage can pass without traffic. */
   calls: Schema.Finite.check(
     Schema.makeFilter((calls: number) =>
       Number.isSafeInteger(calls) && calls >= 0 ? undefined : "expected a number of calls"
     )
   ),
-  /** each share waits for a person */
+  /** Whether each stage waits for manual promotion. */
   byHand: Schema.Boolean,
-  /** for all of it */
+  /** Time limit for the whole rollout. */
   deadlineMs: Millis
 })
 export type Plan = typeof Plan.Type
@@ -60,7 +58,7 @@ export const reasons = ["judged", "by-hand", "errors", "deadline", "superseded"]
 export const Verdict = Schema.Struct({
   outcome: Schema.Literals(["promoted", "returned", "superseded"]),
   reason: Schema.Literals(reasons),
-  /** when it was decided, milliseconds since the epoch */
+  /** Unix time of the decision, in milliseconds. */
   at: Schema.Finite,
   numbers: CanaryAnalysis.Numbers
 })
@@ -68,19 +66,19 @@ export type Verdict = typeof Verdict.Type
 
 export const pauses = ["by-hand", "no-traffic", "cannot-roll-back"] as const
 
-/** One release as it is written down. */
+/** The persisted state of a rollout. */
 export const RolloutState = Schema.Struct({
   from: Schema.String,
   to: Schema.String,
   plan: Plan,
-  /** increases with each release of one thing; the higher one wins a merge */
+  /** Increases with each new rollout. The higher serial wins a merge. */
   serial: Schema.Finite,
-  /** counts the writes of this one */
+  /** Increases with each write to this rollout. */
   revision: Schema.Finite,
   startedAt: Schema.Finite,
-  /** the deadline, milliseconds since the epoch */
+  /** The deadline, as Unix time in milliseconds. */
   until: Schema.Finite,
-  /** which of the shares it has, and since when */
+  /** The current index into `plan.shares`. `since` is when this stage began. */
   stage: Schema.Finite,
   since: Schema.Finite,
   phase: Schema.Literals(["growing", "paused", "promoting", "returning", "over"]),
@@ -90,23 +88,23 @@ export const RolloutState = Schema.Struct({
 export type RolloutState = typeof RolloutState.Type
 
 export interface Observed {
-  /** the version that gets the calls which are not divided */
+  /** The version that receives all traffic outside the canary's share. */
   readonly live: string | undefined
-  /** the former version was deployed again after the release began */
+  /** Whether the baseline was redeployed after the rollout began. */
   readonly isOverruled?: boolean
-  /** everybody who divides calls does so as the release says now */
+  /** Whether every gateway has applied the current traffic split. */
   readonly isApplied: boolean
-  /** the former version can serve at this moment */
+  /** Whether the baseline is currently able to serve. */
   readonly canReturn: boolean
-  /** of the present share */
+  /** Call counts for the current stage. */
   readonly numbers: CanaryAnalysis.Numbers
 }
 
 export type Action =
   | { readonly _tag: "Wait" }
-  /** Write this down, durably. */
+  /** Persist the new state. */
   | { readonly _tag: "Write"; readonly release: RolloutState }
-  /** Make this version serve all calls that are not divided. */
+  /** Make this version live. */
   | { readonly _tag: "Serve"; readonly version: string }
 
 export const begin = (options: {
@@ -133,13 +131,13 @@ export const begin = (options: {
 
 export const isOver = ({ phase }: RolloutState): boolean => phase === "over"
 
-/** The part of the calls that the new version has, beside those that it gets because it is live. */
+/** Returns the share of traffic that the rollout diverts to the canary, in basis points. */
 export const shareOf = ({ phase, plan, stage }: RolloutState): number =>
   phase === "returning" || phase === "over" ? 0 : plan.shares[stage] ?? 0
 
 const wait: Action = { _tag: "Wait" }
 
-/** The release with what has changed; `paused` goes with its phase. */
+/** Applies a change and increments the revision. Clears `paused` unless the change sets it. */
 const changed = (release: RolloutState, change: Partial<RolloutState>): RolloutState => {
   const { paused: _, ...rest } = release
   return { ...rest, ...change, revision: release.revision + 1 }
@@ -155,13 +153,13 @@ const decided = (
   verdict: Verdict
 ): Pick<RolloutState, "phase" | "verdict"> => ({ phase, verdict })
 
-/** The next share, or all calls behind the last. */
+/** Advances to the next stage, or promotes the canary after the last stage. */
 const onward = (release: RolloutState, verdict: Verdict): Partial<RolloutState> =>
   release.stage + 1 < release.plan.shares.length
     ? { phase: "growing", stage: release.stage + 1, since: verdict.at }
     : decided("promoting", verdict)
 
-/** Back to the former version, or a pause where that one cannot serve: calls are not sent to nobody. */
+/** Rolls back, or pauses if the baseline cannot serve. */
 export const back = (
   release: RolloutState,
   reason: "errors" | "deadline",
@@ -172,13 +170,13 @@ export const back = (
     ? write(release, decided("returning", { outcome: "returned", reason, at, numbers }))
     : write(release, { phase: "paused", paused: "cannot-roll-back" })
 
-/** What was decided is carried out, then written off. */
+/** Makes the chosen version live, then ends the rollout once the gateways confirm or the deadline passes. */
 const carryOut = (release: RolloutState, version: string, { isApplied, live }: Observed, now: number): Action => {
   if (live !== version) return { _tag: "Serve", version }
   return isApplied || now >= release.until ? write(release, { phase: "over" }) : wait
 }
 
-/** What to do next. */
+/** Chooses the next action. */
 export const step = (release: RolloutState, observed: Observed, now: number): Action => {
   const { from, paused, phase, plan, since, to, until } = release
   const { isApplied, live, numbers } = observed
@@ -189,7 +187,7 @@ export const step = (release: RolloutState, observed: Observed, now: number): Ac
   }
   if (phase === "promoting") return carryOut(release, to, observed, now)
   if (phase === "returning") return carryOut(release, from, observed, now)
-  // somebody has made it live meanwhile
+  // The canary was made live outside the rollout.
   if (live === to) return write(release, decided("over", { outcome: "promoted", reason: "by-hand", at: now, numbers }))
   if (phase === "paused" && paused !== "by-hand") return wait
   const judgement = CanaryAnalysis.of(numbers, plan.calls)
@@ -204,9 +202,9 @@ export const step = (release: RolloutState, observed: Observed, now: number): Ac
   return write(release, onward(release, { outcome: "promoted", reason: "judged", at: now, numbers }))
 }
 
-/** What a person may say. */
+/** An operator's command. */
 export type Command =
-  /** the next share, a certain one, or all calls */
+  /** Advances to `share`, or to the next stage by default. */
   | { readonly _tag: "promote"; readonly share?: number | undefined }
   | { readonly _tag: "pause" }
   | { readonly _tag: "resume" }
@@ -235,7 +233,7 @@ const commanded = (
   numbers: CanaryAnalysis.Numbers
 ): Result.Result<Partial<RolloutState>, string> => {
   const { phase, plan, until } = release
-  // whoever goes on behind the deadline gets the time once more
+  // Continuing after the deadline restarts the time limit.
   const more = phase === "paused" && now >= until ? { until: now + plan.deadlineMs } : {}
   switch (command._tag) {
     case "abort":
@@ -256,7 +254,7 @@ const commanded = (
   }
 }
 
-/** The release after a person's word, or why that cannot be. */
+/** Applies an operator's command, or returns the reason for rejecting it. */
 export const tell = (
   release: RolloutState,
   command: Command,
@@ -270,13 +268,13 @@ export const tell = (
   return Result.map(commanded(release, command, now, numbers), (change) => changed(release, change))
 }
 
-/** The release with nothing left to do, because a person chose another version. What was decided before stays. */
+/** Ends a rollout immediately, keeping its verdict if it has one. */
 export const end = (release: RolloutState, now: number, numbers: CanaryAnalysis.Numbers): RolloutState => {
   const { verdict = { outcome: "returned", reason: "by-hand", at: now, numbers } } = release
   return changed(release, decided("over", verdict))
 }
 
-/** What is further prevails: a verdict over none, and of two the one that gave the new version all calls. */
+/** Ranks states for merging. Any verdict beats none, and a promotion beats other verdicts. */
 const progress = ({ phase, verdict }: RolloutState): number => {
   const rank = verdict === undefined ? 0 : verdict.outcome === "returned" ? 1 : verdict.outcome === "superseded" ? 2 : 3
   return rank * 2 + (phase === "over" ? 1 : 0)
@@ -286,7 +284,7 @@ const order = (a: RolloutState, b: RolloutState): number =>
   a.serial - b.serial || a.startedAt - b.startedAt || (a.to < b.to ? -1 : a.to > b.to ? 1 : 0) ||
   progress(a) - progress(b) || a.revision - b.revision || a.since - b.since
 
-/** What two sides of a partition know of the releases of one thing. */
+/** Deterministically picks one of two divergent states, such as after a partition. */
 export const merge = (a: RolloutState, b: RolloutState): RolloutState => {
   const which = order(a, b)
   if (which !== 0) return which > 0 ? a : b

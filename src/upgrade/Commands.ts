@@ -1,6 +1,5 @@
-/** What people may say of the releases of the platform, and what that makes of the record. PURE.
- *
- * Invariants: D2 (`Release`); a program that has failed begins again by `retry` only. */
+/** Applies operator commands to the upgrade record. Invariants: D2. A failed release is only attempted again through
+ * `retry`. PURE. */
 import * as Result from "effect/Result"
 import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
@@ -9,36 +8,36 @@ import * as Upgrade from "./Upgrade.ts"
 import * as UpgradeRecord from "./UpgradeRecord.ts"
 
 export type Command =
-  /** Releases what the source has: this version of it, or whatever it is. */
+  /** Upgrades to `version`, or to the newest allowed release by default. */
   | { readonly _tag: "apply"; readonly version?: string | undefined }
-  /** Tries again what has failed: nodes that could not be replaced, else the last program that was given up. */
+  /** Retries the nodes that could not be replaced, or else the last failed upgrade. */
   | { readonly _tag: "retry" }
-  /** Ends the time in which there is a way back. */
+  /** Closes the rollback window. */
   | { readonly _tag: "finalize" }
   | { readonly _tag: "promote" }
   | { readonly _tag: "pause" }
   | { readonly _tag: "resume" }
-  /** The way back, at every step until it is final. */
+  /** Rolls back. Allowed at any point until the upgrade is finalized. */
   | { readonly _tag: "abort" }
 
 export interface Refused {
-  /** `no-release`: there is nothing that this could be about; `running`: another release is; `decided`: it is too late */
+  /** `no-release`: nothing to act on. `running`: an upgrade is in progress. `decided`: the upgrade's state no longer
+   * allows the command. */
   readonly reason: "no-release" | "running" | "decided"
   readonly detail: string
 }
 
 export interface Now {
   readonly at: number
-  /** of the present share */
+  /** Call counts for the current stage. */
   readonly numbers: CanaryAnalysis.Numbers
-  /** an old node has answered within the last second */
+  /** Whether a node on the previous version is responding. */
   readonly canReturn: boolean
-  /** the version of the node that decides */
+  /** The version of the node that handles the command. */
   readonly running: string
   readonly plan: RolloutState.Plan
-  /** the name of the master */
   readonly master: string | undefined
-  /** the number of nodes */
+  /** The number of nodes in the cluster. */
   readonly size: number
 }
 
@@ -54,7 +53,7 @@ const nothing = "no upgrade is in progress"
 
 const maxEarlier = 16
 
-/** Writes down that a program is to take the place of the running one. */
+/** Records the start of an upgrade. */
 export const begin = (
   platform: UpgradeRecord.UpgradeRecord,
   program: Release.Release,
@@ -77,14 +76,14 @@ export const begin = (
   return { ...rest, upgrade: Upgrade.noted(upgrade, at, `upgrading from ${running} to ${program.version}`) }
 }
 
-/** For one node to be replaced, beside what the plan allows. */
+/** Extra time allowed per node, on top of the plan's deadline. */
 const nodeWithinMs = 10_000
 
-/** To replace all nodes takes its own time. */
+/** Resets the deadline on promotion to allow time for replacing every node. */
 export const timed = (release: RolloutState.RolloutState, at: number, size: number): RolloutState.RolloutState =>
   release.phase === "promoting" ? { ...release, until: at + release.plan.deadlineMs + size * nodeWithinMs } : release
 
-/** The program is not released again by itself. */
+/** Marks a release as failed so that it is not retried automatically. */
 export const given = (platform: UpgradeRecord.UpgradeRecord, program: Release.Release, at: number, reason: string) => ({
   ...platform,
   failed: [
@@ -93,7 +92,7 @@ export const given = (platform: UpgradeRecord.UpgradeRecord, program: Release.Re
   ].slice(-UpgradeRecord.maxFailures)
 })
 
-/** The former program takes the place of the new one, node after node, as that one did. */
+/** Rolls back by starting an upgrade to the previous release, with no canary phase. */
 const reversed = (
   platform: UpgradeRecord.UpgradeRecord,
   upgrade: Upgrade.Upgrade,
@@ -110,9 +109,9 @@ const reversed = (
     former: program,
     ...(upgrade.earlier === undefined ? {} : { earlier: upgrade.earlier }),
     release: timed({ ...begun, phase: "promoting", verdict }, at, upgrade.size),
-    // those that restart at this moment
+    // Keep tracking nodes that are in the middle of restarting.
     launches: upgrade.launches.filter((launch) => launch.name === launch.replaces && launch.state === "asked"),
-    // they may have begun to leave
+    // These nodes may have started to leave already.
     leaving: upgrade.leaving,
     size: upgrade.size,
     ...(master === undefined ? {} : { last: master }),
@@ -160,12 +159,12 @@ const apply = (platform: UpgradeRecord.UpgradeRecord, version: string | undefine
     )
 }
 
-/** The release goes on where it was over: what was decided stays, and there is time again to replace nodes. */
+/** Reopens a finished upgrade with the same verdict and a new deadline, to replace the remaining nodes. */
 export const reopened = (upgrade: Upgrade.Upgrade, at: number): Upgrade.Upgrade => {
   const { left: _, ...rest } = upgrade
   const { plan, serial, verdict } = upgrade.release
   const phase = verdict?.outcome === "promoted" ? "promoting" : "returning"
-  // with a higher serial it prevails over what is written, which is further
+  // Without a higher serial, the finished state would win the merge.
   const release = { ...upgrade.release, serial: serial + 1, phase, until: at + plan.deadlineMs } as const
   return {
     ...rest,
@@ -230,7 +229,7 @@ const finalize = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrad
   })
 }
 
-/** The record after a person's word, or why that cannot be. */
+/** Applies an operator's command, or returns the reason for rejecting it. */
 export const tell = (platform: UpgradeRecord.UpgradeRecord, command: Command, now: Now): Changed => {
   const { upgrade } = platform
   if (command._tag === "apply") return apply(platform, command.version, now)

@@ -1,6 +1,5 @@
-/** What the master does for a release of the platform: reads the source, and carries out what `Order` decides.
- *
- * Boundary: every node runs this and is idle unless it is master. */
+/** Polls the release source and executes the actions that `Planner` chooses. Runs on every node, but only acts on
+ * the master. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -20,14 +19,14 @@ import { ReleaseSource } from "./ReleaseSource.ts"
 import type { UpgradeStore } from "./UpgradeStore.ts"
 
 export interface Settings {
-  /** A release that was found waits for a person. */
+  /** Whether to report new releases without upgrading automatically. */
   readonly announce: boolean
   readonly plan: RolloutState.Plan
 }
 
-/** While a release is under way, and otherwise. */
+/** Poll intervals during and between upgrades. */
 const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
-/** Nodes that can be started in one step. */
+/** Maximum launches per step. */
 const maxIds = 8
 
 const id = Effect.map(
@@ -35,7 +34,7 @@ const id = Effect.map(
   (halves) => halves.map((half) => half.toString(16).padStart(8, "0")).join("")
 )
 
-/** Takes the steps that can be taken now, once and again. */
+/** Runs the master's reconcile loop until interrupted. */
 export const orders = Effect.fnUntraced(function*(book: UpgradeStore) {
   const cluster = yield* ClusterManager
   const infrastructure = yield* Infrastructure
@@ -97,7 +96,8 @@ export const orders = Effect.fnUntraced(function*(book: UpgradeStore) {
   }))
 })
 
-/** Asks the source for a higher release, again and again. Two equal answers in a row count: one may come from an old copy. */
+/** Polls for a newer release. Acts only on two identical results in a row, because one could come from a stale
+ * cache. */
 export const looks = Effect.fnUntraced(function*(book: UpgradeStore, settings: Settings) {
   const cluster = yield* ClusterManager
   const source = yield* ReleaseSource

@@ -1,30 +1,29 @@
-/** Where nodes come from. */
+/** The driver interface for starting and stopping nodes during an upgrade. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { Installed } from "./ReleaseSource.ts"
 
-/** A node that is to be started in the place of another one. */
+/** A request to start a replacement node. */
 export interface Launch {
-  /** 16 lower-case hex digits; the node announces it, and a second launch with it starts nothing */
+  /** An idempotency key of 16 lowercase hex digits, which the new node reports back. */
   readonly id: string
-  /** the node whose place it takes */
+  /** The name of the node to replace. */
   readonly replaces: string
-  /** the name of the new one; the same where a node restarts in place */
+  /** The new node's name. Equals `replaces` for an in-place restart. */
   readonly name: string
   readonly installed: Installed
 }
 
-/** What the infrastructure has of a launch. */
+/** The status of a launch, as reported by the driver. */
 export interface Launched {
   readonly id: string
   readonly state: "running" | "ended"
-  /** why it ended, with its last words */
+  /** The exit reason, including the node's last output. */
   readonly detail?: string | undefined
 }
 
-/** The infrastructure refuses, is not reached, or answers what is not understood; `message` says which. State: a launch may have
- * happened all the same: `list` tells. Retry: yes. */
+/** A driver operation failed. A launch may have succeeded anyway, which `list` will show. Retrying is safe. */
 export class InfrastructureError extends Schema.TaggedError<InfrastructureError>()("InfrastructureError", {
   reason: Schema.Literals(["refused", "unreachable", "malformed", "unsupported"]),
   message: Schema.String
@@ -32,13 +31,13 @@ export class InfrastructureError extends Schema.TaggedError<InfrastructureError>
 
 export class Infrastructure extends Context.Service<Infrastructure, {
   readonly name: string
-  /** Who starts the successor of a node: that node, on its own machine, or the master for all. */
+  /** Whether each node launches its own replacement or the master launches all of them. */
   readonly by: "node" | "master"
-  /** The name of the node that takes the place of this one: another one, as both are there for a while, or the same. */
+  /** Returns the name of a node's replacement. The names differ if both nodes run at the same time. */
   readonly successor: (name: string) => string
   readonly launch: (launch: Launch) => Effect.Effect<void, InfrastructureError>
-  /** Of the launches of this infrastructure, also those of a master that is gone. */
+  /** Lists the driver's launches, including those made by previous masters. */
   readonly list: Effect.Effect<ReadonlyArray<Launched>, InfrastructureError>
-  /** Makes it leave and end; one that is gone is no error. */
+  /** Stops a launched node gracefully. Succeeds if it has already exited. */
   readonly end: (id: string) => Effect.Effect<void, InfrastructureError>
 }>()("shoal/upgrade/Infrastructure") {}

@@ -1,35 +1,35 @@
-/** What a release asks of the node that it runs in. */
+/** The interface through which an upgrade controls the local node. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type { Installed } from "./ReleaseSource.ts"
 import type * as Upgrade from "./Upgrade.ts"
 
 export interface Announced extends Upgrade.Step {
-  /** that is being released */
+  /** The upgrade's target version. */
   readonly version: string
 }
 
 export class LocalNode extends Context.Service<LocalNode, {
   readonly name: string
-  /** the version of this program */
+  /** The running version of Shoal. */
   readonly version: string
-  /** The release that somebody installed on this machine, which a node runs where no other was taken: there is a way back to it though no
-   * source has it. */
+  /** The release that the operator installed on this machine. It is available for rollback even if the source does
+   * not list it. */
   readonly installed: Installed
-  /** by which it was launched; undefined for a node that somebody started */
+  /** The ID of the launch that started this node. Undefined if an operator started it. */
   readonly launch: string | undefined
   /** The version that this node fell back from at startup, because it kept crashing. */
   readonly crashed?: string | undefined
   /** Updates the node's files after an upgrade has ended. Returns false if it must be called again later. */
   readonly settle?: (upgrade: { readonly final: boolean }) => Effect.Effect<boolean>
-  /** Takes calls: functions can start here. */
+  /** Whether the node can start functions and accept calls. */
   readonly isReady: Effect.Effect<boolean>
-  /** Whether it may become master. */
+  /** Sets whether the node may become master. */
   readonly setEligible: (eligible: boolean) => Effect.Effect<void>
-  /** Takes calls at the address of the node that it replaces, beside that one. Again: nothing. */
+  /** Starts accepting calls on the address of the node being replaced, which keeps serving too. Idempotent. */
   readonly takeAddress: Effect.Effect<void>
-  /** Sends a step of a release to all members, for programs and commands that wait for it. */
+  /** Broadcasts an upgrade step to all members as an event. */
   readonly announce: (step: Announced) => Effect.Effect<void>
-  /** Leaves without losing a call, and ends the process. */
+  /** Drains in-flight calls, leaves the cluster and exits. */
   readonly leave: Effect.Effect<void>
 }>()("shoal/upgrade/LocalNode") {}

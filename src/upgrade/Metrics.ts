@@ -1,4 +1,4 @@
-/** What releases of the platform count. Handles only. */
+/** Upgrade metrics. */
 import * as Metric from "effect/Metric"
 
 export const steps = Metric.counter("shoal_release_steps_total", {

@@ -1,6 +1,4 @@
-/** What one node does for a release of the platform: carries out its `Duties`.
- *
- * Boundary: nothing is decided here. A node that is started is followed until it serves or was given up. */
+/** Executes the upgrade tasks that `NodeTasks` assigns to this node. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -18,7 +16,7 @@ import type { UpgradeStore } from "./UpgradeStore.ts"
 import * as Upkeep from "./Upkeep.ts"
 
 const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
-/** Between two looks at a node that was started. */
+/** Poll interval for the status of a launch. */
 const followEvery = "1 second"
 /** Exponential backoff that also honors the source's `Retry-After`, up to one minute. */
 const fetchBackoff = Schedule.exponential("1 second").pipe(
@@ -30,7 +28,7 @@ const fetchBackoff = Schedule.exponential("1 second").pipe(
 
 const isTransient = ({ reason }: SourceError): boolean => reason === "unreachable" || reason === "rate-limited"
 
-/** Brings the program here: a source that is out of reach for a moment is asked again. */
+/** Returns a function that installs a release locally, retrying transient errors. */
 const fetched = Effect.gen(function*() {
   const source = yield* ReleaseSource
   const own = yield* LocalNode
@@ -61,20 +59,20 @@ const tell = (book: UpgradeStore, id: string, state: Upgrade.Launch["state"], de
       )
   )
 
-/** Until it is written down: whoever reads that it is asked for begins again. */
+/** Retries until the failure is recorded, because a launch that still looks pending would be started again. */
 const tellFailure = (book: UpgradeStore, id: string, detail: string): Effect.Effect<void> =>
   tell(book, id, "failed", detail).pipe(
     Effect.retry({ schedule: Schedule.spaced(followEvery), while: (error) => error !== "known" }),
     Effect.ignore
   )
 
-/** Starts a node and follows it. */
+/** Returns a function that launches a node and monitors it until it is serving or has failed. */
 const starts = Effect.fnUntraced(function*(book: UpgradeStore) {
   const infrastructure = yield* Infrastructure
   const own = yield* LocalNode
   const fetch = yield* fetched
 
-  /** True once there is nothing more to follow. */
+  /** Checks a launch and returns whether monitoring can stop. */
   const follow = Effect.fnUntraced(function*({ id }: Upgrade.Launch) {
     const launch = (yield* book.read).upgrade?.launches.find((one) => one.id === id)
     if (launch === undefined || launch.state === "serving" || launch.state === "failed") return true

@@ -1,21 +1,20 @@
-/** What a release of the platform asks of one node. PURE.
+/** Derives a node's tasks from the upgrade record. A task is repeated until the record shows that it is done. PURE.
  *
- * Job: each node reads the record and does its own part, again until the record says that it is done.
- * Boundary: what is wanted is `Order`'s.
- * Invariants: P5 (a node that the record does not name ends itself), P6 (a canary is not master while a former node is there). */
+ * Invariants: P5 (a launched node exits if the record does not list it), P6 (a canary cannot be master while a
+ * baseline node is present). */
 import * as Result from "effect/Result"
 import type { Release } from "./Release.ts"
 import type { Node } from "./Replacement.ts"
 import * as Upgrade from "./Upgrade.ts"
 import type * as UpgradeRecord from "./UpgradeRecord.ts"
 
-/** What a node remembers as long as its process runs. */
+/** In-memory state that lasts until the process exits. */
 export interface Memory {
-  /** it has taken the address of the node that it replaces */
+  /** Whether this node is serving on the address of the node it replaces. */
   readonly hasAddress: boolean
-  /** since when the record has not named it; its start, at first */
+  /** When the record last listed this node's launch. Initially the process start time. */
   readonly unnamedSince: number
-  /** since when it has seen no node of another version that it leaves the lead to */
+  /** When this node stopped seeing any node on another version that should be master instead. */
   readonly aloneSince: number | undefined
 }
 
@@ -24,7 +23,7 @@ export interface Own extends Memory {
   readonly run: number
   readonly version: string
   readonly launch: string | undefined
-  /** takes the place of another node without being one beside it */
+  /** Whether this node upgrades by restarting in place. */
   readonly isInPlace: boolean
   readonly isMaster: boolean
 }
@@ -32,24 +31,25 @@ export interface Own extends Memory {
 export interface Seen {
   readonly at: number
   readonly nodes: ReadonlyArray<Node>
-  /** who starts the successor of a node */
+  /** Whether each node launches its own replacement or the master launches all of them. */
   readonly by: "node" | "master"
 }
 
 export type Duty =
   | { readonly _tag: "Launch"; readonly launch: Upgrade.Launch; readonly program: Release }
-  /** Write down that it is ready. */
+  /** Record that this node is ready. */
   | { readonly _tag: "Ready"; readonly id: string }
-  /** Take the address, then write that down. */
+  /** Start serving on the replaced node's address, then record that. */
   | { readonly _tag: "Serve"; readonly id: string }
-  /** End what was started by it, if it still runs. */
+  /** Stop the node from this launch if it is still running. */
   | { readonly _tag: "End"; readonly id: string }
   | { readonly _tag: "Leave"; readonly why: string }
 
-/** For the record to reach a node that was started by it. */
+/** How long a launched node waits to see its launch in the record. */
 export const namedWithinMs = 10_000
 const aloneForMs = 5000
-/** A node that was given up leaves by itself; one that cannot is ended. Others may still hear of it behind a partition. */
+/** How long a canceled node has to leave before the driver stops it. The delay lets a partitioned node learn of the
+ * cancellation. */
 const leftWithinMs = 60_000
 
 export const launchOf = (
@@ -57,7 +57,8 @@ export const launchOf = (
   { launch }: Pick<Own, "launch">
 ): Upgrade.Launch | undefined => launch === undefined ? undefined : upgrade?.launches.find(({ id }) => id === launch)
 
-/** Of two versions that have no node to lead them, the wanted one does. */
+/** Whether this node should leave the master role to `node`. If neither is eligible, the target version takes
+ * precedence. */
 const isLeftTo =
   ({ upgrade }: UpgradeRecord.UpgradeRecord, { version }: Pick<Own, "version">) => (node: Node): boolean =>
     node.version !== version &&
@@ -65,7 +66,7 @@ const isLeftTo =
 
 export const start = (at: number): Memory => ({ hasAddress: false, unnamedSince: at, aloneSince: undefined })
 
-/** What it remembers after a look at the record and the others. */
+/** Updates the in-memory state from the latest record and member list. */
 export const remembered = (
   platform: UpgradeRecord.UpgradeRecord,
   own: Memory & Pick<Own, "launch" | "version">,
@@ -76,7 +77,7 @@ export const remembered = (
   aloneSince: nodes.some(isLeftTo(platform, own)) ? undefined : own.aloneSince ?? at
 })
 
-/** No node of another version is there to do what this one would. */
+/** Whether nodes on other versions have been absent long enough for this node to take over. */
 const isAlone = ({ upgrade }: UpgradeRecord.UpgradeRecord, { aloneSince, isInPlace }: Own, at: number): boolean =>
   aloneSince !== undefined && (at - aloneSince >= aloneForMs || (isInPlace && upgrade?.size === 1))
 
@@ -122,7 +123,7 @@ const launches = ({ upgrade }: UpgradeRecord.UpgradeRecord, own: Own, { at, by, 
   ]
 }
 
-/** What this node is to do now. */
+/** Returns this node's current tasks. */
 export const of = (platform: UpgradeRecord.UpgradeRecord, own: Own, seen: Seen): ReadonlyArray<Duty> => {
   const why = leaving(platform, own, seen)
   if (why !== undefined) return [{ _tag: "Leave", why }]
@@ -137,7 +138,7 @@ export const of = (platform: UpgradeRecord.UpgradeRecord, own: Own, seen: Seen):
 
 const order = ["asked", "ready", "serving", "failed"] as const
 
-/** The record with what has become of a launch; fails where it says that or more already. */
+/** Records a launch's new state. Fails with `known` if the launch is not listed or has already reached that state. */
 export const told = (
   platform: UpgradeRecord.UpgradeRecord,
   news: Pick<Upgrade.Launch, "id" | "state" | "at" | "detail">

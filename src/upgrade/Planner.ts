@@ -1,10 +1,8 @@
-/** What the master does next for a release of the platform. PURE.
+/** Chooses the master's next upgrade action. Decisions are stored in the upgrade record, so a new master can resume
+ * at any point. PURE.
  *
- * Job: `step` takes the record, what is observed and the time, and gives one action. What is written is carried out by every node
- * (`Duties`). The master may end at any point: the next one goes on from the record.
- * Boundary: shares and verdict are decided by `Release`, who takes whose place by `Places`.
- * Invariants: D1 to D5 (`Release`), P1, P2 (`Places`), P3 (only a release that was judged, or that a person wants, gets all nodes), P4
- * (every state is left by the deadline). */
+ * Invariants: D1 to D5 (see `RolloutState`), P1 and P2 (see `Replacement`), P3 (a release reaches all nodes only
+ * after canary analysis or manual promotion), P4 (every active phase ends by its deadline). */
 import * as Result from "effect/Result"
 import type * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
@@ -16,34 +14,34 @@ import type * as UpgradeRecord from "./UpgradeRecord.ts"
 
 export interface Observed extends Replacement.Seen {
   readonly at: number
-  /** the name of this node, which is master */
+  /** The name of this node, which is the master. */
   readonly self: string
-  /** of the present share */
+  /** Call counts for the current stage. */
   readonly numbers: CanaryAnalysis.Numbers
-  /** a node of the former release has answered within the last second */
+  /** Whether a node on the previous version is responding. */
   readonly canReturn: boolean
-  /** for the next nodes that are to be started, each used once */
+  /** Unused IDs for new launches. */
   readonly ids: ReadonlyArray<string>
-  /** when a handover was refused last */
+  /** When a handover last failed. */
   readonly refusedAt?: number | undefined
 }
 
 export type Action =
   | { readonly _tag: "Wait" }
-  /** Write this down, durably, if nobody else has changed the record. */
+  /** Persist the record, unless it was modified concurrently. */
   | { readonly _tag: "Write"; readonly platform: UpgradeRecord.UpgradeRecord }
-  /** Make this node master. */
+  /** Hand over the master role to the node `to`. */
   | { readonly _tag: "HandOver"; readonly to: string }
 
-/** There is a way back for so long after the last node was replaced. */
+/** How long a rollback remains possible after the last node is replaced. */
 export const soakMs = 3_600_000
-/** For a node to be fetched, to start and to be a member. */
+/** Time allowed to download the release, start a node and join the cluster. */
 const startWithinMs = 300_000
-/** Gossip may be behind the record. */
+/** Grace period for gossip to catch up with the record. */
 const seenWithinMs = 10_000
-/** Before a refused handover is tried again. */
+/** Delay before retrying a failed handover. */
 const askAgainMs = 10_000
-/** What was decided at the deadline still takes a moment. */
+/** Minimum time allowed for a rollback, even if it starts at the deadline. */
 const clearWithinMs = 300_000
 
 const wait: Action = { _tag: "Wait" }
@@ -57,9 +55,9 @@ const write = ({ at, platform }: At, upgrade: Upgrade.Upgrade, ...texts: Readonl
   platform: { ...platform, upgrade: texts.reduce((all, text) => Upgrade.noted(all, at, text), upgrade) }
 })
 
-// ---- what has become of the nodes that were begun
+// Launch tracking
 
-/** Why a launch has failed, if it has. */
+/** Returns the reason a launch failed, or undefined if it has not. */
 const failureOf = (launch: Upgrade.Launch, seen: At): string | undefined => {
   const { at, nodes } = seen
   const { name, replaces, state, version } = launch
@@ -71,15 +69,15 @@ const failureOf = (launch: Upgrade.Launch, seen: At): string | undefined => {
   return isAlone && age >= seenWithinMs ? `${replaces} exited before its replacement joined` : undefined
 }
 
-/** Nothing more is to be done for it. */
+/** Whether a launched node has fully replaced its predecessor. */
 const isFinished = ({ name, replaces, state }: Upgrade.Launch, { nodes, platform }: At): boolean =>
   state === "serving" && platform.upgrade?.release.verdict !== undefined &&
   (name === replaces || !nodes.some((node) => node.name === replaces))
 
-/** It is not wanted any more, and has left; or, in place, is there again with whatever it runs. */
+/** Whether a launch is no longer needed and can be dropped from the record. */
 const isGivenUp = (launch: Upgrade.Launch, upgrade: Upgrade.Upgrade, { nodes }: At): boolean => {
   const { name, replaces, version } = launch
-  // the node whose place it was to take is there again, with the same version
+  // The node to be replaced has rejoined and already runs the launch's version.
   if (
     name !== replaces && Replacement.isPending(launch) &&
     nodes.some((node) => node.name === replaces && node.version === version)
@@ -91,7 +89,7 @@ const isGivenUp = (launch: Upgrade.Launch, upgrade: Upgrade.Upgrade, { nodes }: 
     : !nodes.some((node) => node.name === name && node.version === version)
 }
 
-/** It is still there, and there is reason for it to leave. */
+/** Whether a node that was marked as leaving is still a member and should still leave. */
 const isToLeave = (
   { name, run }: Pick<Replacement.Node, "name" | "run">,
   upgrade: Upgrade.Upgrade,
@@ -104,7 +102,7 @@ const isToLeave = (
 
 const maxFailed = 10
 
-/** The record without what is past, if something is. */
+/** Records failed launches and prunes finished ones. Returns undefined if nothing changed. */
 const tidied = (upgrade: Upgrade.Upgrade, seen: At): Action | undefined => {
   const texts: Array<string> = []
   const finished = new Set<string>()
@@ -134,7 +132,7 @@ const tidied = (upgrade: Upgrade.Upgrade, seen: At): Action | undefined => {
   return isSame ? undefined : write(seen, { ...upgrade, launches: rest, leaving }, ...texts)
 }
 
-// ---- canaries
+// Canary phase
 
 const launched = (seen: At, upgrade: Upgrade.Upgrade, version: string, nodes: ReadonlyArray<Replacement.Node>) => {
   const begun = nodes.flatMap((node, i): ReadonlyArray<Upgrade.Launch> => {
@@ -156,7 +154,7 @@ const percent = (release: RolloutState.RolloutState): string => `${RolloutState.
 
 const countsText = ({ calls, errors }: CanaryAnalysis.Counts): string => `${errors} of ${calls} calls failed`
 
-/** The text of a change that `Release` decided, and the record with its effects. */
+/** Writes a rollout state transition along with its history entry. */
 const decided = (seen: At, upgrade: Upgrade.Upgrade, release: RolloutState.RolloutState, why?: string): Action => {
   const { at, numbers, platform } = seen
   const { from, paused, phase, to } = release
@@ -183,7 +181,7 @@ const decided = (seen: At, upgrade: Upgrade.Upgrade, release: RolloutState.Rollo
   return write(seen, { ...upgrade, release }, text)
 }
 
-/** The nodes beside which the new release is to be tried next; that of the master only if there is no other. */
+/** Picks the nodes to launch canaries for. The master is only picked in a single-node cluster. */
 const canaries = (seen: At, upgrade: Upgrade.Upgrade): ReadonlyArray<Replacement.Node> => {
   const { launches, last, release } = upgrade
   const failed = launches.filter(({ state }) => state === "failed")
@@ -215,13 +213,13 @@ const grow = (seen: At, upgrade: Upgrade.Upgrade): Action => {
   const more = canaries(seen, upgrade)
   if (more.length > 0) return write(seen, launched(seen, upgrade, to, more), startText(seen, to, more))
   if (ready.length === 0) return wait
-  // a share lasts from the time when there was somebody to have it
+  // The hold time does not start until the first canary is ready.
   const since = Math.max(release.since, Math.min(...ready.map((launch) => launch.at)))
   const action = RolloutState.step({ ...release, since }, observed, at)
   return action._tag === "Write" ? decided(seen, upgrade, action.release) : wait
 }
 
-// ---- all nodes
+// Replacement phase
 
 const successorOf = (version: string, upgrade: Upgrade.Upgrade, { nodes, refusedAt, at, self }: At) => {
   if (nodes.find(({ name }) => name === self)?.version === version) return undefined
@@ -241,7 +239,7 @@ const settled = (
 ): Action => {
   const { at, numbers, platform } = seen
   const release = RolloutState.end(upgrade.release, at, numbers)
-  // after a way back there is no other way
+  // A rollback cannot itself be rolled back.
   const final = upgrade.final || release.verdict?.outcome !== "promoted" ||
     platform.failed.some(({ digest }) => digest === upgrade.former.digest)
   const launches = upgrade.launches.filter(({ state }) => state === "failed")
@@ -253,7 +251,7 @@ const settled = (
   return write(seen, { ...upgrade, launches, release, settledAt, final, left: others.length }, text)
 }
 
-/** Brings every node to one version. */
+/** Chooses the next action toward running `version` on every node. */
 const replace = (seen: At, upgrade: Upgrade.Upgrade, version: string, until: number): Action => {
   const others = Replacement.othersThan(version, upgrade, seen)
   const isStarting = upgrade.launches.some((launch) =>
@@ -280,7 +278,7 @@ const isLateCanary = (node: Replacement.Node, { dismissed = [] }: Upgrade.Upgrad
     name === node.name && name !== replaces && nodes.some((other) => other.name === replaces)
   )
 
-/** Once it is over: a node of the other version may come back, after a partition or from a machine that was off. */
+/** Finalizes a finished upgrade after the rollback window, or reopens it if a node rejoins with the wrong version. */
 const rest = (seen: At, upgrade: Upgrade.Upgrade): Action => {
   const { final, left = 0, release, settledAt = release.since } = upgrade
   const others = Replacement.othersThan(Upgrade.wantedBy(upgrade) ?? release.from, upgrade, seen)
@@ -297,7 +295,7 @@ const rest = (seen: At, upgrade: Upgrade.Upgrade): Action => {
   )
 }
 
-/** What to do next. */
+/** Chooses the next action. */
 export const step = (platform: UpgradeRecord.UpgradeRecord, observed: Observed): Action => {
   const { upgrade } = platform
   if (upgrade === undefined) return wait
@@ -311,7 +309,7 @@ export const step = (platform: UpgradeRecord.UpgradeRecord, observed: Observed):
   return grow(seen, upgrade)
 }
 
-/** The record with the reason why the source cannot be read; fails where it says so already. */
+/** Records an error from the release source. Fails with `known` if it is already recorded. */
 export const troubled = (
   platform: UpgradeRecord.UpgradeRecord,
   message: string
@@ -320,7 +318,7 @@ export const troubled = (
   return platform.problem === problem ? Result.fail("known") : Result.succeed({ ...platform, problem })
 }
 
-/** The record after the source has named a release twice in a row; undefined where that changes nothing. */
+/** Records a confirmed poll result and starts an upgrade if allowed. Returns undefined if nothing changed. */
 export const found = (
   platform: UpgradeRecord.UpgradeRecord,
   program: Release | undefined,

@@ -1,21 +1,21 @@
-/** A release of Shoal as a thing that can be fetched and started. PURE. */
+/** Identifies a published version of Shoal and where to download it. PURE. */
 import * as Schema from "effect/Schema"
 
 export const Release = Schema.Struct({
-  /** semantic version */
+  /** A semantic version. */
   version: Schema.String.check(Schema.isMaxLength(64)),
-  /** `sha256:` and lower-case hex of what is fetched; the same everywhere */
+  /** The digest of the package or image. */
   digest: Schema.String.check(Schema.isPattern(/^sha256:[0-9a-f]{64}$/)),
-  /** where every machine fetches it: in the words of its source, without secrets */
+  /** The path or URL that every node downloads from. Must not contain credentials. */
   location: Schema.String.check(Schema.isMaxLength(1000)),
-  /** Ed25519 over version and digest, in base64; absent where its source has none */
+  /** A base64 Ed25519 signature of the version and digest, if the source provides one. */
   signature: Schema.optionalKey(Schema.String.check(Schema.isMaxLength(88)))
 })
 export type Release = typeof Release.Type
 
 const none = `sha256:${"0".repeat(64)}`
 
-/** The release that somebody installed on each machine (`OwnNode.installed`): no source has it. */
+/** Returns a placeholder for the release that the operator installed on each machine (see `LocalNode.installed`). */
 export const installed = (version: string): Release => ({
   version,
   digest: none,

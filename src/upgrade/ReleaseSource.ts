@@ -1,4 +1,4 @@
-/** Where releases come from. */
+/** The interface for finding and installing Shoal releases. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Option from "effect/Option"
@@ -6,8 +6,8 @@ import * as Schema from "effect/Schema"
 import type { Release } from "./Release.ts"
 import type * as Poll from "./sources/Poll.ts"
 
-/** A release could not be found or brought here; `message` names cause and remedy. Fault: the source or its settings. State: what was
- * installed before stays. Retry: yes, later; `waitMs` is what the source asks for. */
+/** A release could not be found or installed. Installed releases are unaffected and retrying is safe. `waitMs` is
+ * the delay that the server requested. */
 export class SourceError extends Schema.TaggedError<SourceError>()("SourceError", {
   reason: Schema.Literals([
     "unreachable",
@@ -23,24 +23,24 @@ export class SourceError extends Schema.TaggedError<SourceError>()("SourceError"
   waitMs: Schema.optionalKey(Schema.Finite)
 }) {}
 
-/** A program on this machine that was checked and can be started. */
+/** A verified release that is ready to start on this machine. */
 export interface Installed {
   readonly program: Release
-  /** its `shoal.js`, or the reference of its image */
+  /** The path to `shoal.js`, or an image reference. */
   readonly entry: string
 }
 
 export class ReleaseSource extends Context.Service<ReleaseSource, {
-  /** For people, without secrets. */
+  /** A display name that contains no credentials. */
   readonly name: string
-  /** The pause until the next look, in ms: longer for a server than for a folder, and after failures. */
+  /** Returns the delay before the next poll, which is longer for remote sources and after failures. */
   readonly pauseMs: (looked: Poll.Looked) => number
-  /** The highest release that the policy allows beside the running one; none when that is the highest. */
+  /** Finds the newest release above `running` that the policy allows. */
   readonly newest: (running: string) => Effect.Effect<Option.Option<Release>, SourceError>
-  /** A certain release, whatever the policy says; none when the source does not have it. */
+  /** Finds a specific version, ignoring the policy. */
   readonly find: (version: string) => Effect.Effect<Option.Option<Release>, SourceError>
-  /** Brings it to this machine. Again: the same, at once. */
+  /** Downloads, verifies and installs a release, unless it is already cached. */
   readonly install: (program: Release) => Effect.Effect<Installed, SourceError>
-  /** Removes all that was installed on this machine except these; what cannot be removed stays for the next time. */
+  /** Deletes all cached releases except these. Failed deletions are left for the next call. */
   readonly keep: (programs: ReadonlyArray<Release>) => Effect.Effect<void>
 }>()("shoal/upgrade/ReleaseSource") {}

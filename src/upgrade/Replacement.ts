@@ -1,29 +1,27 @@
-/** Which node takes the place of which, until every node runs one certain version. PURE.
+/** Chooses which nodes to launch and retire next, for both upgrades and rollbacks. PURE.
  *
- * Job: looks for the next nodes to start and for those that may leave, from what the record says and which nodes there are. It is the same
- * for the way forth and the way back.
- * Invariants: P1 (a node leaves only when another one serves in its place), P2 (the node that was master leaves last). */
+ * Invariants: P1 (a node leaves only once its replacement is serving), P2 (the original master leaves last). */
 import * as Upgrade from "./Upgrade.ts"
 
-/** A node that serves functions, as the master sees it. */
+/** The master's view of a node. */
 export interface Node {
   readonly name: string
   readonly run: number
   readonly version: string
-  /** may become master */
+  /** Whether the node may become master. */
   readonly eligible: boolean
-  /** false for one that does not answer at the moment */
+  /** False while the node is suspect. */
   readonly isAlive: boolean
 }
 
 export interface Seen {
   readonly at: number
   readonly nodes: ReadonlyArray<Node>
-  /** the name of the node that takes the place of this one */
+  /** Returns the name of a node's replacement. */
   readonly successor: (name: string) => string
 }
 
-/** Attempts to replace a node, until somebody says retry. */
+/** Maximum attempts to replace a node before an operator must retry. */
 export const maxTries = 3
 const tryAgainMs = 5000
 
@@ -40,7 +38,7 @@ export const othersThan = (version: string, upgrade: Upgrade.Upgrade, { nodes }:
   return nodes.filter((node) => node.version !== version && known.includes(node.version))
 }
 
-/** Whether a node of the wanted version serves where this one does. */
+/** Whether the node has a replacement that is serving on the target version. */
 const isReplaced = (node: Node, version: string, upgrade: Upgrade.Upgrade, seen: Seen): boolean =>
   seen.nodes.some((other) => {
     if (other.name === node.name || other.version !== version || !other.isAlive || isLeaving(upgrade, other)) {
@@ -48,7 +46,8 @@ const isReplaced = (node: Node, version: string, upgrade: Upgrade.Upgrade, seen:
     }
     const { launches } = upgrade
     const launch = launches.findLast(({ name, version }) => name === other.name && version === other.version)
-    // a node that was launched may not be master before it serves: this tells of one that the record has forgotten
+    // If the launch was pruned from the record, use eligibility instead: launched nodes become eligible once they are
+    // serving.
     if (launch === undefined ? !other.eligible : launch.state !== "serving") return false
     return seen.successor(node.name) === other.name ||
       launches.some(({ name, replaces }) =>
@@ -59,23 +58,23 @@ const isReplaced = (node: Node, version: string, upgrade: Upgrade.Upgrade, seen:
 const failedOf = ({ launches }: Upgrade.Upgrade, { name }: Node, version: string): ReadonlyArray<Upgrade.Launch> =>
   launches.filter((launch) => launch.replaces === name && launch.version === version && launch.state === "failed")
 
-/** After a failure nothing is started again at once; each time twice as late. */
+/** Whether the exponential backoff after failed launches is still in effect. */
 export const isTooSoon = (failed: ReadonlyArray<Upgrade.Launch>, now: number): boolean =>
   failed.length > 0 && now < Math.max(...failed.map(({ at }) => at)) + tryAgainMs * 2 ** (failed.length - 1)
 
-/** The node that was master goes last; the others by name. */
+/** Sorts nodes by name, with the original master last. */
 const inOrder = ({ last }: Upgrade.Upgrade, nodes: ReadonlyArray<Node>): ReadonlyArray<Node> =>
   [...nodes].sort((a, b) =>
     Number(a.name === last) - Number(b.name === last) || (a.name < b.name ? -1 : a.name > b.name ? 1 : 0)
   )
 
-/** Nodes that are replaced at the same time. */
+/** Returns how many nodes may be replaced at once. */
 const breadth = (upgrade: Upgrade.Upgrade, seen: Seen): number =>
   seen.nodes.some(({ name }) => isInPlace(seen, name))
     ? Math.max(1, Math.floor(upgrade.size / 5))
     : Math.min(8, Math.max(2, Math.ceil(upgrade.size / 5)))
 
-/** Nodes of which nobody has begun to start a successor, and that can have one. */
+/** Lists the nodes whose replacements can be launched now. */
 export const toLaunch = (version: string, upgrade: Upgrade.Upgrade, seen: Seen): ReadonlyArray<Node> =>
   inOrder(upgrade, othersThan(version, upgrade, seen)).filter((node) => {
     const name = seen.successor(node.name)
@@ -88,15 +87,15 @@ export const toLaunch = (version: string, upgrade: Upgrade.Upgrade, seen: Seen):
       (name === node.name || !seen.nodes.some((other) => other.name === name))
   })
 
-/** It has been tried often enough. */
+/** Whether all attempts to replace the node have failed. */
 export const isStuck = (node: Node, version: string, upgrade: Upgrade.Upgrade): boolean =>
   failedOf(upgrade, node, version).length >= maxTries
 
-/** How many nodes can be begun now. */
+/** Returns how many more launches the concurrency limit allows. */
 export const roomFor = (version: string, upgrade: Upgrade.Upgrade, seen: Seen): number => {
   const begun = upgrade.launches.filter((launch) => {
     if (launch.name !== launch.replaces) {
-      // a canary that is ready waits for the verdict
+      // A ready canary that is waiting for the verdict does not count toward the limit.
       return launch.version === version && isPending(launch) &&
         (launch.state === "asked" || upgrade.release.verdict !== undefined)
     }
@@ -106,7 +105,7 @@ export const roomFor = (version: string, upgrade: Upgrade.Upgrade, seen: Seen): 
   return Math.max(0, breadth(upgrade, seen) - begun.length)
 }
 
-/** What to do next so that every node runs this version. */
+/** Returns the nodes that need a replacement launched and the nodes that may leave. */
 export const next = (version: string, upgrade: Upgrade.Upgrade, seen: Seen): {
   readonly launch: ReadonlyArray<Node>
   readonly leave: ReadonlyArray<Node>

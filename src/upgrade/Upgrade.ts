@@ -1,8 +1,7 @@
-/** The release of one program to the whole cluster, as it is written down. PURE.
+/** The persisted state of one cluster upgrade. PURE.
  *
- * Job: says what is wanted and what was begun: each node reads it and does its own part. It is written before anything happens, so any
- * process may end between two steps.
- * Boundary: shares, judgement and verdict are `Release`'s. Invariants: M5 (it fits into a value of the catalog). */
+ * Each step is recorded before it is executed, so any process can safely crash between steps. Invariants: M5 (the
+ * state fits in one catalog value). */
 import * as Schema from "effect/Schema"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
@@ -10,32 +9,30 @@ import { Release } from "./Release.ts"
 
 const Text = Schema.String.check(Schema.isMaxLength(300))
 
-/** One node that takes the place of another. */
+/** Tracks one replacement node. */
 export const Launch = Schema.Struct({
-  /** 16 lower-case hex digits */
   id: Schema.String.check(Schema.isPattern(/^[0-9a-f]{16}$/)),
-  /** the node whose place it takes */
+  /** The name of the node to replace. */
   replaces: Text,
-  /** its own name; the same where a node restarts in place */
+  /** The new node's name. Equals `replaces` for an in-place restart. */
   name: Text,
-  /** the version that it runs */
   version: Schema.String,
-  /** when its state changed last, milliseconds since the epoch */
+  /** Unix time of the last state change, in milliseconds. */
   at: Schema.Finite,
-  /** `ready`: a member that can run calls; `serving`: it has taken the address of the other one */
+  /** A `ready` node has joined and can run calls. A `serving` node also listens on the replaced node's address. */
   state: Schema.Literals(["asked", "ready", "serving", "failed"]),
   detail: Schema.optionalKey(Text)
 })
 export type Launch = typeof Launch.Type
 
-/** What was started by a launch that was given up, and may still run. */
+/** A canceled launch whose node may still be running. */
 const Dismissed = Schema.Struct({
   id: Launch.fields.id,
   replaces: Text,
   name: Text,
-  /** the member of this name was started by a later launch */
+  /** Whether the current member with this name comes from a later launch. */
   isOther: Schema.Boolean,
-  /** when it was given up */
+  /** When the launch was canceled. */
   at: Schema.Finite
 })
 
@@ -47,32 +44,32 @@ export const Upgrade = Schema.Struct({
   former: Release,
   /** Versions from earlier upgrades. A node that still runs one of them is replaced too. */
   earlier: Schema.optionalKey(Schema.Array(Release.fields.version)),
-  /** `from` and `to` are the versions of the two programs */
+  /** The canary state, in which `from` and `to` are Shoal versions. */
   release: RolloutState.RolloutState,
-  /** those under way, those that have failed, and canaries */
+  /** Launches that are in progress or have failed, including canaries. */
   launches: Schema.Array(Launch),
-  /** those that were given up, for a while */
+  /** Recently canceled launches. */
   dismissed: Schema.optionalKey(Schema.Array(Dismissed)),
-  /** the nodes that are to leave now, each with the run of its process: a later one of the same name stays */
+  /** Nodes that should leave now. `run` is the boot ID, so a restarted node with the same name is not affected. */
   leaving: Schema.Array(Schema.Struct({ name: Text, run: Schema.Finite })),
-  /** the number of nodes at the beginning */
+  /** The number of nodes when the upgrade began. */
   size: Schema.Finite,
-  /** the node that was master at the beginning: it leaves last */
+  /** The original master, which is replaced last. */
   last: Schema.optionalKey(Text),
-  /** what has happened, the last ones */
+  /** The most recent history entries. */
   steps: Schema.Array(Step),
-  /** when the last node was replaced */
+  /** When the last node was replaced. */
   settledAt: Schema.optionalKey(Schema.Finite),
-  /** the number of nodes that could not be replaced in time: they wait for a person */
+  /** The number of nodes that could not be replaced and need a manual retry. */
   left: Schema.optionalKey(Schema.Finite),
-  /** there is no way back any more */
+  /** Whether the rollback window has closed. */
   final: Schema.Boolean
 })
 export type Upgrade = typeof Upgrade.Type
 
 export const maxSteps = 50
 
-/** The version that all nodes are to have, once that is decided. */
+/** Returns the version that all nodes should run, or undefined before the verdict. */
 export const wantedBy = ({ release }: Upgrade): string | undefined =>
   release.verdict === undefined ? undefined : release.verdict.outcome === "promoted" ? release.to : release.from
 
@@ -83,7 +80,7 @@ export const knownVersions = ({ earlier = [], former, program }: Upgrade): Reado
   program.version
 ]
 
-/** The upgrade with a further line of what has happened. */
+/** Appends an entry to the upgrade's history. */
 export const noted = (upgrade: Upgrade, at: number, text: string): Upgrade => ({
   ...upgrade,
   steps: [...upgrade.steps, { at, text: text.slice(0, 300) }].slice(-maxSteps)
@@ -92,7 +89,7 @@ export const noted = (upgrade: Upgrade, at: number, text: string): Upgrade => ({
 const maxDismissed = 30
 const dismissedForMs = 600_000
 
-/** The next record with every launch that it gives up, so that nothing which was begun is forgotten. */
+/** Adds the launches that an update cancels to `dismissed`, so that their nodes are not orphaned. */
 export const accounted = (before: Upgrade | undefined, after: Upgrade | undefined, at: number): Upgrade | undefined => {
   if (before === undefined || after === undefined) return after
   const isGivenUp = ({ id, state }: Launch) =>
@@ -108,18 +105,17 @@ export const accounted = (before: Upgrade | undefined, after: Upgrade | undefine
   return dismissed.length === 0 ? rest : { ...rest, dismissed }
 }
 
-/** A part of all calls runs on the nodes of the new release. */
+/** The traffic split between canary nodes and the rest of the cluster. */
 export interface Canaries {
-  /** the names of the nodes that are ready */
+  /** The names of the canaries that are ready. */
   readonly nodes: ReadonlyArray<string>
-  /** ten-thousandths of the calls */
+  /** The canaries' share of traffic, in basis points. */
   readonly share: number
-  /** what is counted together: another one begins at zero. `Rollout.countsOf` has the two names of its counts: `next` is what ran on one
-   * of `nodes`, `former` the rest. */
+  /** The key that groups call statistics for this stage (see `RolloutRecord.countsOf`). */
   readonly stage: string
 }
 
-/** How many nodes are to run a share of all calls: none gets much more of them than a node had before. */
+/** Returns how many canaries are needed to handle the current share at a normal load per node. */
 export const canariesFor = ({ release, size }: Upgrade): number =>
   Math.max(1, Math.ceil(size * RolloutState.shareOf(release) / RolloutState.whole))
 

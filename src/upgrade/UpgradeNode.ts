@@ -1,6 +1,4 @@
-/** The cluster releases itself: the shell around what `Order`, `Duties` and `Commands` decide.
- *
- * Boundary: nothing is decided here. Every node runs this; what is wanted stands in one record of the catalog. */
+/** Implements the `Upgrades` service and starts the upgrade loops on each node. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -20,7 +18,7 @@ import { UpgradeRefused, Upgrades } from "./Upgrades.ts"
 import * as UpgradeStore from "./UpgradeStore.ts"
 
 export interface Settings extends Coordinator.Settings {
-  /** in the words of the setting, for people */
+  /** The release policy, formatted for display. */
   readonly policy: string
 }
 
@@ -40,7 +38,7 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
     return { running: own.version, source: source.name, policy, found, problem, failed, upgrade, numbers }
   })
 
-  /** What `apply` is about, if the record does not have it: people need not wait until the source was read twice. */
+  /** Looks up the release for `apply` directly, so that the operator does not have to wait for two polls. */
   const wanted = Effect.fnUntraced(function*(command: Commands.Command, { found }: UpgradeRecord.UpgradeRecord) {
     if (command._tag !== "apply") return undefined
     const { version } = command

@@ -1,4 +1,4 @@
-/** What the cluster knows of releases of its own program: one value of the catalog. PURE. */
+/** The catalog value that holds the cluster's upgrade state. PURE. */
 import * as Schema from "effect/Schema"
 import * as Kind from "../catalog/Kind.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -7,7 +7,7 @@ import * as RolloutState from "../rollout/RolloutState.ts"
 import { Release } from "./Release.ts"
 import * as Upgrade from "./Upgrade.ts"
 
-/** A program that is not released again until somebody asks for it. */
+/** A failed release, which is skipped until an operator retries it. */
 export const Failure = Schema.Struct({
   version: Schema.String,
   digest: Schema.String,
@@ -19,30 +19,30 @@ export type Failure = typeof Failure.Type
 export const maxFailures = 10
 
 export const UpgradeRecord = Schema.Struct({
-  /** counts the writes */
+  /** Increases with each write. */
   revision: Schema.Finite,
-  /** the release that the source has, if it is higher than the running one */
+  /** A newer release that is available from the source. */
   found: Schema.optionalKey(Release),
-  /** why the source cannot be read */
+  /** The current error from the release source. */
   problem: Schema.optionalKey(Schema.String.check(Schema.isMaxLength(300))),
   failed: Schema.Array(Failure),
-  /** the last one, also when it is over */
+  /** The latest upgrade, which may have finished. */
   upgrade: Schema.optionalKey(Upgrade.Upgrade)
 })
 export type UpgradeRecord = typeof UpgradeRecord.Type
 
 export const empty: UpgradeRecord = { revision: 0, failed: [] }
 
-/** What is written over a record. */
+/** Prepares an update for writing by tracking canceled launches and incrementing the revision. */
 export const next = (before: UpgradeRecord, after: UpgradeRecord, at: number): UpgradeRecord => {
   const upgrade = Upgrade.accounted(before.upgrade, after.upgrade, at)
   return { ...after, ...(upgrade === undefined ? {} : { upgrade }), revision: before.revision + 1 }
 }
 
-/** The only one there is. */
+/** The name of the cluster's only upgrade record. */
 export const name = Manifest.FunctionName.make("shoal")
 
-/** What is further in its release prevails, then the later write. */
+/** Picks the record whose upgrade has progressed further, breaking ties by revision. */
 const merge = (a: UpgradeRecord, b: UpgradeRecord): UpgradeRecord => {
   const [one, other] = [a.upgrade?.release, b.upgrade?.release]
   if (one === undefined || other === undefined) {
@@ -52,7 +52,7 @@ const merge = (a: UpgradeRecord, b: UpgradeRecord): UpgradeRecord => {
   return JSON.stringify(a) >= JSON.stringify(b) ? a : b
 }
 
-/** How gateways divide all calls. */
+/** Returns the traffic split that gateways should apply. */
 const canariesOf = ({ upgrade }: UpgradeRecord): Link.Canaries | undefined => {
   if (upgrade === undefined) return undefined
   const { from, phase, to } = upgrade.release
@@ -62,7 +62,7 @@ const canariesOf = ({ upgrade }: UpgradeRecord): Link.Canaries | undefined => {
     case "promoting":
       return { nodes: [], share: RolloutState.shareOf(upgrade.release), release: to, isPromoted: true }
     case "returning":
-      // Nothing runs on what is given up any more.
+      // Route all traffic away from the aborted release.
       return { nodes: [], share: RolloutState.whole, release: from, isPromoted: true }
     default: {
       const canaries = Upgrade.canariesOf(upgrade)
@@ -73,7 +73,7 @@ const canariesOf = ({ upgrade }: UpgradeRecord): Link.Canaries | undefined => {
 
 const base = Kind.make({ name: "platform", schema: UpgradeRecord, merge, canaries: { name, of: canariesOf } })
 
-/** The oldest steps are forgotten where the value would be longer than the catalog takes. */
+/** Drops the oldest history entries until the value fits the catalog's size limit. */
 const encode = (value: UpgradeRecord): string => {
   const text = base.encode(value)
   const { upgrade } = value

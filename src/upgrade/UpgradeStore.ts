@@ -1,7 +1,4 @@
-/** The record of the platform, as one node reads and changes it, with what the node sees of the cluster.
- *
- * Job: every change is a write to the catalog; each step that it brings is a line of the log, counted, and an event.
- * Boundary: nothing is decided here. */
+/** Reads and updates the upgrade record. Each new step is logged, counted and broadcast as an event. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -63,7 +60,7 @@ export const make = Effect.gen(function*() {
       Option.getOrElse(() => UpgradeRecord.empty)
     ),
     refresh: catalog.refresh,
-    /** `change` may be asked again, with what others have written meanwhile. */
+    /** `change` is called again if a concurrent write modified the record. */
     update: Effect.fnUntraced(function*<E>(
       change: (platform: UpgradeRecord.UpgradeRecord) => Result.Result<UpgradeRecord.UpgradeRecord, E>
     ) {
@@ -76,7 +73,7 @@ export const make = Effect.gen(function*() {
       yield* report(former, after)
       return after
     }),
-    /** The nodes that are members, and whether they answer. */
+    /** The alive and suspect nodes. */
     nodes: Effect.map(
       cluster.view,
       ({ members }) =>
@@ -90,10 +87,10 @@ export const make = Effect.gen(function*() {
           }]
         )
     ),
-    /** Calls and errors on the present share. */
+    /** Reads the call and error counts for the current stage. */
     numbersOf: ({ upgrade }: UpgradeRecord.UpgradeRecord) =>
       upgrade === undefined ? Effect.succeed(CanaryAnalysis.none) : Reconcile.numbersOf(figures, upgrade.release),
-    /** Whether a node of this version answers at this moment. */
+    /** Whether any node on this version is responding. */
     answers: Effect.fnUntraced(function*(version: string) {
       const { members, self } = yield* cluster.view
       const ofVersion = members.filter(({ meta, status }) => meta?.release === version && status === "alive")

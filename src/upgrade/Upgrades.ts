@@ -1,4 +1,4 @@
-/** What people see of releases of Shoal, and how they steer them. `UpgradeNode` carries it out. */
+/** The service for inspecting and controlling upgrades, implemented by `UpgradeNode`. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -8,8 +8,8 @@ import type { Release } from "./Release.ts"
 import type * as Upgrade from "./Upgrade.ts"
 import type * as UpgradeRecord from "./UpgradeRecord.ts"
 
-/** A command is not carried out. Fault: the caller's, but for `not-written`: no master, or too few copies. State: unchanged. Retry: when
- * what `detail` names has changed. */
+/** An upgrade command was rejected, or could not be stored (`not-written`). Resolve the problem in `detail`, then
+ * retry. */
 export class UpgradeRefused extends Schema.TaggedError<UpgradeRefused>()("UpgradeRefused", {
   reason: Schema.Literals(["no-release", "running", "decided", "not-written"]),
   detail: Schema.String
@@ -20,24 +20,24 @@ export class UpgradeRefused extends Schema.TaggedError<UpgradeRefused>()("Upgrad
 }
 
 export interface Status {
-  /** the version of the node that answers */
+  /** The version of the responding node. */
   readonly running: string
   readonly source?: string | undefined
   readonly policy: string
-  /** a higher release that is not being released */
+  /** A newer release that has not been applied. */
   readonly found?: Release | undefined
-  /** why the source cannot be read */
+  /** The current error from the release source. */
   readonly problem?: string | undefined
-  /** what is not released again by itself */
+  /** Failed releases, which are not retried automatically. */
   readonly failed: ReadonlyArray<UpgradeRecord.Failure>
-  /** the last one, also when it is over */
+  /** The latest upgrade, which may have finished. */
   readonly upgrade?: Upgrade.Upgrade | undefined
-  /** calls and errors on the present share */
+  /** Call and error counts for the current stage. */
   readonly numbers: CanaryAnalysis.Numbers
 }
 
 export class Upgrades extends Context.Service<Upgrades, {
   readonly status: Effect.Effect<Status>
-  /** Done when it is written down. */
+  /** Records a command without waiting for the nodes to act on it. */
   readonly tell: (command: Commands.Command) => Effect.Effect<Status, UpgradeRefused>
 }>()("shoal/upgrade/Upgrades") {}

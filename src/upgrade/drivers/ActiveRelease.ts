@@ -1,6 +1,5 @@
-/** Which node served last for one that somebody started: after a reboot the same arguments start it again, with its program.
- *
- * Boundary: stands in the data folder that those arguments name. Releases that do not know it start the node that is named there. */
+/** Records the active release and node identity in `served.json`, so that the original command line resumes the
+ * upgraded node after a reboot. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as SemVer from "effect/SemVer"
@@ -13,10 +12,10 @@ import * as Policy from "../sources/Policy.ts"
 export const ActiveRelease = Schema.Struct({
   name: Schema.String,
   dataDir: Schema.String,
-  /** the program that it runs, and its `shoal.js` */
+  /** The running version. `entry` is the path to its `shoal.js`. */
   version: Schema.String,
   entry: Schema.String,
-  /** the launch by which it has come: when it starts again with the same environment, that is over */
+  /** The ID of the completed launch, so that a restart with the same environment does not repeat it. */
   launch: Schema.optionalKey(Schema.String),
   /** The release to start if this one keeps crashing. Removed when the upgrade is finalized. */
   fallback: Schema.optionalKey(Schema.Struct({ version: Schema.String, entry: Schema.String })),
@@ -37,10 +36,9 @@ const decode = Schema.decodeUnknownOption(Text)
 
 const fileOf = (home: string): string => Path.join(home, "served.json")
 
-/** Whether there may be something to read. */
 export const exists = (home: string): boolean => existsSync(fileOf(home))
 
-/** Undefined where no other node has taken the place of the one that is started there. */
+/** Returns undefined if the node has never been replaced or the file is unreadable. */
 export const read = async (home: string): Promise<ActiveRelease | undefined> => {
   const text = await Fs.readFile(fileOf(home), "utf8").catch(() => "")
   const stored = Option.getOrUndefined(decode(text))

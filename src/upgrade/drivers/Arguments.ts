@@ -1,11 +1,9 @@
-/** The arguments of `shoal up` for the node that takes the place of this one. PURE.
- *
- * Boundary: knows the form of flags, not what they mean. */
+/** Rewrites the `shoal up` arguments for a replacement node. PURE. */
 
-/** Flags without a value; every other one has one, behind `=` or as the next argument. */
+/** Boolean flags. All other flags take a value, either after `=` or as the next argument. */
 const toggles = new Set(["json", "die-with-parent"])
 
-/** Without the flags `names`, and their values. */
+/** Removes the named flags and their values. */
 export const without = (args: ReadonlyArray<string>, names: ReadonlySet<string>): ReadonlyArray<string> => {
   const kept: Array<string> = []
   for (let at = 0; at < args.length; at++) {
@@ -18,7 +16,7 @@ export const without = (args: ReadonlyArray<string>, names: ReadonlySet<string>)
   return kept
 }
 
-/** With `settings` in place of what was given for them. */
+/** Sets the flags in `settings`, replacing any existing values. */
 export const replace = (
   args: ReadonlyArray<string>,
   settings: Readonly<Record<string, string>>

@@ -1,8 +1,6 @@
-/** Nodes that a command of the operator starts, wherever it likes.
+/** An upgrade driver that runs an operator's script as `COMMAND launch`, `COMMAND list` and `COMMAND end`.
  *
- * Job: runs `COMMAND launch`, `COMMAND list` and `COMMAND end`, and reads what it writes. Nodes are launched one after the other, and none for
- * an id that is listed, so that a simple script is enough.
- * Boundary: what it starts in a session of its own outlasts it. The words are explained in `docs/release-nodes.md`. */
+ * Launches are serialized and deduplicated here so that the script can stay simple. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { spawn } from "node:child_process"
@@ -21,29 +19,29 @@ export interface Own extends LaunchEnv.Own {
 
 type Verb = "launch" | "list" | "end"
 
-/** A node that ends finishes its calls before. */
+/** `end` has a long timeout because the node drains its calls first. */
 const within = { launch: "2 minutes", list: "30 seconds", end: "20 minutes" } as const
 const maxOutput = 1024 * 1024
 
 const lastLine = (text: string): string =>
   text.trim().split("\n").at(-1)?.replace(/\p{Cc}/gu, " ").trim().slice(0, 200) ?? ""
 
-/** Its own settings are not those of the new node. */
+/** Omits this node's settings so that the new node does not inherit them. */
 const environment = (): Readonly<Record<string, string | undefined>> =>
   Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !name.startsWith("SHOAL_") && !name.startsWith("npm_"))
   )
 
-/** With all that it has started in its session. */
+/** Kills the script's whole process group. */
 const kill = (pid: number | undefined): void => {
   try {
     if (pid !== undefined) process.kill(-pid, "SIGKILL")
   } catch {
-    // it has just ended
+    // The process has already exited.
   }
 }
 
-/** Output goes to files, because what it leaves running may keep it open. */
+/** Captures output in files, because a background process could keep a pipe open after the script exits. */
 const run = async (
   { command, folder, variables, verb }: {
     readonly command: string
@@ -86,7 +84,7 @@ const run = async (
   }
 }
 
-/** A line for each node: `ID running`, or `ID ended REASON`. */
+/** Parses the output of `list`, which has one line per node: `ID running` or `ID ended REASON`. */
 const read = (text: string, command: string): ReadonlyArray<Launched> =>
   text.split("\n").map((line) => line.trim()).filter((line) => line !== "").map((line): Launched => {
     const [, id, state, detail] = /^([0-9a-f]{16}) (running|ended)(?: (.*))?$/.exec(line) ?? []

@@ -1,7 +1,7 @@
-/** Requests to what runs containers: JSON over a socket of this machine or over TLS.
+/** A JSON client for the Docker and Kubernetes APIs.
  *
- * Job: bounded in size and time; what does not answer, or asks to be left alone for a moment, is asked again after a pause that grows.
- * Boundary: what an answer means is for each infrastructure. Each request here may be repeated. */
+ * Connection errors, timeouts, 429 and 5xx responses are retried with backoff, so every request must be safe to
+ * repeat. */
 import * as NodeStream from "@effect/platform-node/NodeStream"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -15,18 +15,18 @@ import * as SystemError from "../../os/SystemError.ts"
 import { InfrastructureError } from "../Infrastructure.ts"
 
 const maxBytes = 16 * 1024 * 1024
-/** After the first try; the pauses between them are 0.25, 0.5, 1 and 2 s. */
+/** Retries wait 0.25, 0.5, 1 and 2 seconds. */
 const moreTries = 4
 
 export interface Server {
-  /** for people */
+  /** The name to show in errors. */
   readonly name: string
-  /** what to do when it does not answer */
+  /** Advice to show when the server is unreachable. */
   readonly remedy: string
   readonly options: Http.RequestOptions & { readonly ca?: string | undefined }
-  /** without it there is no TLS */
+  /** Whether to use TLS. */
   readonly isSecure: boolean
-  /** read for each request, since they may change */
+  /** Called for each request, because tokens can rotate. */
   readonly headers: () => Promise<Readonly<Record<string, string>>>
 }
 
@@ -36,7 +36,7 @@ export interface Request {
   readonly body?: unknown
   readonly type?: string
   readonly headers?: Readonly<Record<string, string>>
-  /** for the whole answer; default: 30 s */
+  /** Timeout per attempt, including the response body. Defaults to 30 seconds. */
   readonly within?: Duration.Input
 }
 
@@ -65,7 +65,7 @@ const exchange = async (
 
 const Message = Schema.fromJsonString(Schema.Struct({ message: Schema.String }))
 
-/** What the server says of a refusal. */
+/** Formats the message and status of an error response. */
 const wordsOf = ({ bytes, status }: Answer): string => {
   const found = Schema.decodeExit(Message)(Buffer.from(bytes).toString())
   return `${found._tag === "Success" ? found.value.message.trim().slice(0, 200) : "no error message"} (${status})`
@@ -102,7 +102,7 @@ export const make = (server: Server): Ask => {
     Effect.retry(once(request), Schedule.exponential("250 millis").pipe(Schedule.upTo({ times: moreTries })))
 }
 
-/** The content of a successful answer. */
+/** Decodes a successful response, and fails on any other status. */
 export const read = <A>(
   { name }: Server,
   schema: Schema.Codec<A, unknown>,

@@ -1,6 +1,6 @@
-/** The container of the next node, as Docker's API takes it: like that of this node, with another image and other variables. PURE.
+/** Builds a Docker create request that clones this node's container with a new image and environment. PURE.
  *
- * Boundary: what the image of this node brought along is left out, so that the new image brings its own. */
+ * Settings inherited from the old image are omitted so that the new image's defaults apply. */
 import * as Schema from "effect/Schema"
 import * as Arguments from "./Arguments.ts"
 
@@ -16,11 +16,11 @@ const Config = Schema.StructWithRest(
   [Record]
 )
 
-/** An image, of which only its defaults count. */
+/** The default settings from an image inspect response. */
 export const Image = Schema.Struct({ Config: Schema.optionalKey(Schema.NullOr(Config)) })
 export type Image = typeof Image.Type
 
-/** A container, as it was found. */
+/** A container inspect response. */
 export const Container = Schema.Struct({
   Id: Schema.String,
   Name: Schema.String,
@@ -46,7 +46,7 @@ const omitted = new Set([
   "AttachStderr",
   "AttachStdin",
   "AttachStdout",
-  "AutoRemove", // the logs of a failed launch must outlive it
+  "AutoRemove", // Keep the logs of a failed launch.
   "Cmd",
   "ConsoleSize",
   "ContainerIDFile",
@@ -66,7 +66,7 @@ const isSet = (value: unknown): boolean =>
 const Ulimits = Schema.Array(Schema.Struct({ Name: Schema.String, Soft: Schema.Finite, Hard: Schema.Finite }))
 const isUlimits = Schema.is(Ulimits)
 
-/** Podman gives them other names than it takes. */
+/** Podman reports ulimits as `RLIMIT_NOFILE` but accepts them as `nofile`. */
 const ulimits = (given: unknown) =>
   isUlimits(given) && given.length > 0
     ? { Ulimits: given.map((one) => ({ ...one, Name: one.Name.replace(/^RLIMIT_/, "").toLowerCase() })) }
@@ -85,9 +85,9 @@ const hostConfigOf = (given: Container["HostConfig"]): Container["HostConfig"] =
 
 const same = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b)
 
-/** Why there cannot be two of it, if so. */
+/** Returns the reason a clone cannot run alongside this container, if there is one. */
 export const obstacle = ({ HostConfig, Name }: Container): string | undefined => {
-  // Podman names those that the image only exposes, too
+  // Podman also lists ports that are exposed but not published.
   const isPublished = Object.values(HostConfig["PortBindings"] ?? {}).some(isSet)
   if (!isPublished && HostConfig["NetworkMode"] !== "host") return undefined
   return `the container ${
@@ -110,7 +110,7 @@ export const copy = ({ Config: own, HostConfig, Id, NetworkSettings }: Container
       return [one.slice(0, at), one.slice(at + 1)] as const
     })
   )
-  for (const name of ["HOSTNAME", "container"]) given.delete(name) // set by the engine
+  for (const name of ["HOSTNAME", "container"]) given.delete(name) // The engine sets these.
   for (const [name, value] of Object.entries(next.env)) given.set(name, value)
   const changed = Object.fromEntries(
     Object.entries(own).filter(([name, value]) => !omitted.has(name) && isSet(value) && !same(value, defaults[name]))

@@ -1,8 +1,7 @@
-/** Nodes in containers of Docker or Podman, each started by the node whose place it takes, on the same machine.
+/** An upgrade driver for Docker and Podman. Each node clones its own container with the new image.
  *
- * Job: starts a copy of this node's own container with the image of the release. The name of a container has the id of its launch, so that
- * the engine itself refuses a second one; containers that have ended stay for a while, with their logs.
- * Boundary: clients reach nodes through a proxy in their network: a published port belongs to one container only. */
+ * Container names include the launch ID, so the engine rejects duplicates. Two containers cannot publish the same
+ * port, so clients must connect through a proxy. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -20,16 +19,16 @@ import { attempt } from "./DriverError.ts"
 import * as LaunchEnv from "./LaunchEnv.ts"
 
 export interface Own extends LaunchEnv.Own {
-  /** the socket of the engine */
+  /** The path to the engine's socket. */
   readonly socket: string
-  /** the container in which this node runs, by id or name */
+  /** The ID or name of this node's container. */
   readonly container: string
   /** How long a node may take to leave before it is killed. */
   readonly patienceMs: number
 }
 
 const label = "shoal.launch"
-/** Containers that have ended and are still told of. */
+/** Number of exited containers to keep for their logs. */
 const remembered = 8
 
 const nameOf = (id: string): string => `shoal-launch-${id}`
@@ -53,13 +52,13 @@ const State = Schema.Struct({
   RestartCount: Schema.optionalKey(Schema.Finite)
 })
 
-/** The last line of a log, which has 8 bytes before each part. */
+/** Returns the last line of a Docker log stream, in which each frame has an 8-byte header. */
 export const lastWords = (log: Uint8Array): string => {
   const parts: Array<Uint8Array> = []
   const view = new DataView(log.buffer, log.byteOffset, log.byteLength)
   for (let at = 0; at < log.length;) {
     if (at + 8 > log.length || (log[at] ?? 3) > 2 || log[at + 1] !== 0) {
-      parts.push(log.subarray(at)) // of a container with a terminal
+      parts.push(log.subarray(at)) // Containers with a TTY have unframed logs.
       break
     }
     const length = view.getUint32(at + 4)
@@ -81,7 +80,7 @@ const make = (own: Own): Infrastructure["Service"] => {
       path: `/containers/${name}/stop?t=${Math.ceil(own.patienceMs / 1000)}`,
       within: Duration.millis(own.patienceMs + 30_000)
     })
-  /** Statuses that mean that it is so. */
+  /** Fails unless the status is 2xx or one of `others`. */
   const must = (answer: ContainerApi.Answer, ...others: ReadonlyArray<number>) =>
     (answer.status >= 200 && answer.status < 300) || others.includes(answer.status)
       ? Effect.void
@@ -93,7 +92,7 @@ const make = (own: Own): Infrastructure["Service"] => {
     (all) =>
       all.flatMap(({ Created, Id, Labels, State }) => {
         const id = Labels[label]
-        // one that was not started yet is launched again
+        // Omit containers that never started, so that their launch is retried.
         return id === undefined || State === "created" ? [] : [{ id, container: Id, at: Created, state: State }]
       }).toSorted((a, b) => b.at - a.at)
   )
@@ -126,7 +125,7 @@ const make = (own: Own): Infrastructure["Service"] => {
         within: "10 minutes"
       })
       yield* must(answer)
-      // what fails after the beginning stands in the text of a success
+      // Errors during a pull are reported in the body of a 200 response.
       const error = /"error":\s*"((?:[^"\\]|\\.)*)"/.exec(Buffer.from(answer.bytes).toString())?.[1]
       if (error !== undefined) {
         return yield* new InfrastructureError({
@@ -176,7 +175,7 @@ const make = (own: Own): Infrastructure["Service"] => {
 
 export const layer = (own: Own): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))
 
-/** Ends this node through the engine, which would start it again if it ended by itself. */
+/** Stops this node through the engine, because simply exiting would trigger the container's restart policy. */
 export const end = (
   own: Pick<Own, "container" | "patienceMs" | "socket">
 ): Effect.Effect<void, InfrastructureError> =>
@@ -188,7 +187,7 @@ export const end = (
     })
   )
 
-/** The container of this process: its engine mounts files from a folder with its id. */
+/** Finds this container's ID in the paths of the files that the engine mounts. Falls back to the host name. */
 export const ownContainer: Effect.Effect<string> = Effect.promise(async () => {
   const mounts = await Fs.readFile("/proc/self/mountinfo", "utf8").catch(() => "")
   return /\/([0-9a-f]{64})\/(?:userdata\/)?(?:hostname|hosts|resolv\.conf) /.exec(mounts)?.[1] ?? hostname()

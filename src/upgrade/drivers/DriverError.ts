@@ -1,4 +1,4 @@
-/** What goes wrong with files and processes of this machine, as an error of the infrastructure. */
+/** Converts file system and process errors to `InfrastructureError`. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SystemError from "../../os/SystemError.ts"
@@ -8,7 +8,7 @@ export const refuse = (message: string) => new InfrastructureError({ reason: "re
 
 const isRefusal = Schema.is(InfrastructureError)
 
-/** `path` is named where a file is the reason. */
+/** Runs an async operation, including `path` in the message of any file system error. */
 export const attempt = <A>(
   run: (signal: AbortSignal) => Promise<A>,
   path = ""

@@ -1,4 +1,4 @@
-/** What starts nodes on machines or in containers of their own, as the settings name it. */
+/** Selects the Docker, Kubernetes or command driver from the settings. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import process from "node:process"
@@ -15,14 +15,14 @@ import * as Processes from "./Processes.ts"
 
 export interface External {
   readonly layer: Layer.Layer<Infrastructure>
-  /** Asks it to end the node of this process: it would start that again if it ended by itself. */
+  /** Stops this node through its orchestrator, which would restart it if it simply exited. */
   readonly end?: Effect.Effect<void, InfrastructureError>
 }
 
 const dockerSocket = (): string =>
   /^unix:\/\/(\/.+)$/.exec(process.env["DOCKER_HOST"] ?? "")?.[1] ?? "/var/run/docker.sock"
 
-/** Says why when it is needed: until then a node serves without it. */
+/** Defers a setup error until the driver is used, so that the node can still serve. */
 const unable = (error: InfrastructureError): Layer.Layer<Infrastructure> => {
   const failed = Effect.fail(error)
   const { successor } = Processes
@@ -32,7 +32,7 @@ const unable = (error: InfrastructureError): Layer.Layer<Infrastructure> => {
   )
 }
 
-/** Undefined for the kinds that start processes on this machine. */
+/** Returns undefined for the drivers that run local processes. */
 export const of = (
   kind: Releases["infrastructure"],
   own: LaunchEnv.Own & { readonly patienceMs: number }
@@ -50,7 +50,8 @@ export const of = (
   return command === undefined ? undefined : { layer: Command.layer({ ...own, command }) }
 }
 
-/** What this node was launched for. A pod of Kubernetes asks; one that serves already does not depend on the answer. */
+/** Reads this node's launch information. A new pod queries the Kubernetes API, but a pod that has served before does
+ * not need to. */
 export const launched = (
   env: typeof process.env,
   dataDir: string

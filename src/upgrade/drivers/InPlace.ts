@@ -1,9 +1,7 @@
-/** A node that restarts with another program, in the same process: below a service manager or as the first process of a container, which
- * would end with it whatever it had started, and in a terminal.
+/** An upgrade driver that restarts the node in the same process, keeping its listening socket open.
  *
- * Job: looks whether the program starts at all, writes down by which launch this process goes on, and keeps the socket on which clients
- * connect. When the node has left, `Successor` becomes the other program.
- * Boundary: whoever started this process starts the node again when it ends; `Resume` finds the program then. */
+ * It is used where a second process could not outlive the first: under a service manager, as a container's main
+ * process, or in a terminal. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Fs from "node:fs"
@@ -21,29 +19,28 @@ import * as LaunchInfo from "./LaunchInfo.ts"
 import * as Preflight from "./Preflight.ts"
 import * as Reexec from "./Reexec.ts"
 
-/** What this process becomes when its node has left. */
+/** The action to take after the node has left the cluster. */
 export interface Successor {
   /** The error to exit with instead, for a replacement node that could not join. */
   failure?: string | undefined
   next?: { readonly id: string; readonly begin: () => Promise<never> } | undefined
 }
 
-/** The node that restarts. */
 export interface Own {
   readonly config: NodeConfig
   readonly home: LaunchInfo.Home
-  /** where others reach it: it stays there, also where its settings take any port */
+  /** The bound gossip address. Its port is reused even if the configured port is 0. */
   readonly gossip: Address
-  /** the launch by which it runs its present program */
+  /** The ID of the launch that started the running release. */
   readonly launch: string | undefined
-  /** The descriptor of the socket on which clients reach it now. */
+  /** Returns the file descriptor of the HTTP listening socket. */
   readonly http: () => number | undefined
-  /** What the environment had of a service manager when this process began. */
+  /** The service manager's environment variables, captured at startup. */
   readonly manager: typeof process.env
   readonly successor: Successor
 }
 
-/** Launches that are still told of. */
+/** Number of past launches to keep. */
 const remembered = 16
 
 const begin = async (own: Own, entry: string, file: string, give: (() => Promise<boolean>) | undefined) => {

@@ -1,8 +1,7 @@
-/** Nodes in pods of Kubernetes: two Deployments take turns, and the master moves the number of pods from one to the other.
+/** An upgrade driver that shifts replicas between two Kubernetes Deployments.
  *
- * Job: create, get, list, patch and delete, and no watch. Every change names the version that it is based on; where somebody else was faster
- * it is made again.
- * Boundary: `KubernetesObjects` says what is written. Services find the pods of both Deployments by the labels that they share. */
+ * Updates use optimistic concurrency and are retried on conflict. Services select the pods of both Deployments by
+ * their shared labels. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -23,18 +22,18 @@ import type * as LaunchInfo from "./LaunchInfo.ts"
 export interface Place {
   readonly server: ContainerApi.Server
   readonly namespace: string
-  /** the pod of this node */
+  /** The name of this node's pod. */
   readonly pod: string
 }
 
-/** A change that somebody else was faster with: made again after a pause that grows. */
+/** Backoff for update conflicts. */
 const again = Schedule.exponential("50 millis").pipe(Schedule.jittered, Schedule.upTo({ times: 8 }))
-/** After which a pod that was to end looks whether another one did in its place. */
+/** How long a leaving pod waits before scaling down again, in case Kubernetes terminated a different pod. */
 const endsWithin = "60 seconds"
 
 const folder = "/var/run/secrets/kubernetes.io/serviceaccount"
 
-/** As Kubernetes tells the containers of a pod. */
+/** Reads the in-cluster API configuration from the pod's environment and service account. */
 export const here = (env: typeof process.env): Effect.Effect<Place, InfrastructureError> =>
   Effect.tryPromise({
     try: async () => {
@@ -60,7 +59,7 @@ export const here = (env: typeof process.env): Effect.Effect<Place, Infrastructu
       })
   })
 
-/** What this module asks for, each with its answer as it came: what is not understood is kept. */
+/** Validates responses without decoding them, so that unknown fields are preserved. */
 const client = ({ namespace, server }: Place) => {
   const ask = ContainerApi.make(server)
   const pods = `/api/v1/namespaces/${namespace}/pods`
@@ -85,7 +84,7 @@ const client = ({ namespace, server }: Place) => {
       )
     },
     markPod: (name: string) => patch(`${pods}/${name}`, Objects.expendable),
-    /** Undefined where there is none. */
+    /** Returns undefined if the Deployment does not exist. */
     deployment: (name: string) =>
       Effect.flatMap(
         ask({ method: "GET", path: `${deployments}/${name}` }),
@@ -104,7 +103,7 @@ const client = ({ namespace, server }: Place) => {
 
 class Changed extends Schema.TaggedError<Changed>()("Changed", {}) {}
 
-/** Done, or to be made again because the object has changed meanwhile. */
+/** Checks the response to a write, mapping a 409 conflict to `Changed`. */
 const written =
   ({ server }: Place) => (answer: ContainerApi.Answer): Effect.Effect<void, Changed | InfrastructureError> =>
     answer.status === 409 ?
@@ -195,7 +194,7 @@ const make = (own: LaunchEnv.Own, place: Place): Infrastructure["Service"] => {
       }
     }))
 
-  // Both change the same two Deployments.
+  // Serializes `launch` and `end`, which modify the same Deployments.
   const turns = Semaphore.makeUnsafe(1)
   return LaunchEnv.infrastructure({
     name: "kubernetes",
@@ -208,7 +207,7 @@ const make = (own: LaunchEnv.Own, place: Place): Infrastructure["Service"] => {
 
 const parts = (place: Place) => {
   const api = client(place)
-  /** The pod of this node, and its Deployment. */
+  /** Fetches this node's pod and its Deployment. */
   const self = Effect.gen(function*() {
     const pod = yield* api.pod(place.pod)
     const name = Objects.deploymentOf(pod)
@@ -217,7 +216,8 @@ const parts = (place: Place) => {
       ? yield* refuse(`the pod ${place.pod} is not managed by a Deployment`)
       : { pod, deployment }
   })
-  /** One pod less: this one, if it is there. What a release has made goes with its last pod. */
+  /** Scales down by one, preferring to terminate `pod`. A Deployment that Shoal created is deleted with its last
+   * pod. */
   const shrink = (deployment: Objects.Deployment, pod: string | undefined, id?: string) =>
     Effect.gen(function*() {
       const { name } = deployment.metadata
@@ -235,7 +235,7 @@ const parts = (place: Place) => {
 export const layer = (own: LaunchEnv.Own, place: Place): Layer.Layer<Infrastructure> =>
   Layer.sync(Infrastructure, () => make(own, place))
 
-/** Ends the pod of this node, which would be started again if the node ended by itself. */
+/** Terminates this node's pod by scaling down, because Kubernetes would restart a node that simply exited. */
 export const end = (place: Place): Effect.Effect<never, InfrastructureError> => {
   const { self, shrink } = parts(place)
   const once = repeated(Effect.gen(function*() {
@@ -246,7 +246,8 @@ export const end = (place: Place): Effect.Effect<never, InfrastructureError> => 
   return Effect.forever(Effect.andThen(once, Effect.sleep(endsWithin)))
 }
 
-/** Which node this pod is to become: it takes the first entry that no other pod has. None for one that only replaces a lost pod. */
+/** Claims the first unclaimed launch for this pod. Returns undefined if there is none, as when the pod replaces a
+ * lost one. */
 export const claim = (place: Place): Effect.Effect<LaunchInfo.LaunchInfo | undefined, InfrastructureError> => {
   const api = client(place)
   const { self } = parts(place)

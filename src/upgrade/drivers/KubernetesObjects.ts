@@ -1,8 +1,7 @@
-/** The objects of Kubernetes that a release reads and writes. PURE.
+/** Schemas and patches for the Kubernetes objects that an upgrade uses. PURE.
  *
- * Job: two Deployments take turns, one with the pods of each release. They differ by the label `turn`. Which pod is which node stands in an
- * annotation of its Deployment: each takes one entry when it starts.
- * Boundary: objects keep what is not understood here, because they are written back. */
+ * Upgrades alternate between two Deployments, distinguished by the `turn` label. A Deployment lists its launches in
+ * an annotation, and each new pod claims one. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 
@@ -74,13 +73,13 @@ export type Pod = typeof Pod.Type
 
 export const Pods = Schema.Struct({ items: Schema.Array(Pod) })
 
-/** A node that was launched into a Deployment. */
+/** A launch, as stored in the Deployment's annotation. */
 export const Entry = Schema.Struct({
   id: Schema.String,
   replaces: Schema.String,
   name: Schema.String,
   installed: Schema.Struct({ version: Schema.String, entry: Schema.String }),
-  /** the one that has become this node */
+  /** The pod that claimed this launch. */
   pod: Schema.optionalKey(Schema.String)
 })
 export type Entry = typeof Entry.Type
@@ -96,13 +95,13 @@ const annotated = (entries: ReadonlyArray<Entry>) => ({ [annotation]: JSON.strin
 
 const suffix = "-next"
 
-/** The other of the two. */
+/** Returns the name of the other Deployment in the pair. */
 export const other = (name: string): string => isNext(name) ? name.slice(0, -suffix.length) : `${name}${suffix}`
 
-/** Made by a release, and not by people. */
+/** Whether this is the Deployment that Shoal creates, rather than the operator's original. */
 export const isNext = (name: string): boolean => name.endsWith(suffix)
 
-/** The Deployment of a pod: its ReplicaSet is named after that and the hash of the template. */
+/** Derives the Deployment's name from the pod's ReplicaSet, which is named `DEPLOYMENT-HASH`. */
 export const deploymentOf = ({ metadata }: Pod): string | undefined => {
   const set = metadata.ownerReferences?.find(({ kind }) => kind === "ReplicaSet")?.name
   const hash = `-${metadata.labels?.["pod-template-hash"]}`
@@ -111,7 +110,7 @@ export const deploymentOf = ({ metadata }: Pod): string | undefined => {
 
 const turn = "turn"
 
-/** Whether its pods can be told from those of another one. */
+/** Whether the selector and pod template have matching `turn` labels. */
 export const takesTurns = ({ spec }: Deployment): boolean =>
   spec.selector.matchLabels?.[turn] !== undefined &&
   spec.selector.matchLabels[turn] === spec.template.metadata.labels?.[turn]
@@ -142,13 +141,13 @@ export const nodeOf = ({ spec: { template: { metadata, spec } } }: Deployment): 
 export const imageOf = (pod: Pod, deployment: Deployment): string | undefined =>
   pod.spec.containers.find(({ name }) => name === nodeOf(deployment)?.name)?.image
 
-/** How a pod learns that it has to ask which node it is. */
+/** The environment variable that makes a new pod claim a launch. */
 export const variable = { name: "SHOAL_LAUNCH", value: "kubernetes" }
 
 const withoutLaunch = (env: ReadonlyArray<{ readonly name: string }> = []) =>
   env.filter(({ name }) => name !== variable.name)
 
-/** The pods of the next release are like those of `own`, but for their image. */
+/** Copies the pod template of `own` with a new image and `turn` label. */
 const templateOf = (own: Deployment, name: string, image: string) => {
   const { spec } = own
   const { metadata, spec: pod } = spec.template
@@ -172,7 +171,7 @@ const templateOf = (own: Deployment, name: string, image: string) => {
   }
 }
 
-/** The second Deployment, with one pod. */
+/** Builds the second Deployment with one replica. */
 export const create = (own: Deployment, image: string, entry: Entry) => {
   const name = other(own.metadata.name)
   const { selector, template: _, ...spec } = own.spec
@@ -189,22 +188,23 @@ export const create = (own: Deployment, image: string, entry: Entry) => {
   }
 }
 
-/** The change that gives an empty Deployment pods of another release. */
+/** Builds a patch that reuses an empty Deployment for a new release. */
 export const refill = (empty: Deployment, own: Deployment, image: string, entry: Entry) => ({
   metadata: { resourceVersion: empty.metadata.resourceVersion, annotations: annotated([entry]) },
   spec: { replicas: 1, template: templateOf(own, empty.spec.selector.matchLabels?.[turn] ?? "", image) }
 })
 
-/** The change of its pods by `by`, and of its entries. Fails on the server if somebody has changed it meanwhile. */
+/** Builds a patch that adjusts the replica count and sets the launches. The server rejects it if the Deployment has
+ * changed. */
 export const scale = ({ metadata, spec }: Deployment, by: number, entries: ReadonlyArray<Entry>) => ({
   metadata: { resourceVersion: metadata.resourceVersion, annotations: annotated(entries) },
   ...(by === 0 ? {} : { spec: { replicas: Math.max(0, (spec.replicas ?? 1) + by) } })
 })
 
-/** The pod that is to end when its Deployment shrinks. */
+/** A patch that marks a pod to be terminated first on scale-down. */
 export const expendable = { metadata: { annotations: { "controller.kubernetes.io/pod-deletion-cost": "-1000" } } }
 
-/** Reasons for which a container waits that time does not heal. */
+/** Container waiting reasons that are unlikely to resolve on their own. */
 const stuck = /^(?:ErrImage|ImagePull|InvalidImage|CreateContainer|RunContainer|CrashLoop)/
 
 /** Gives an autoscaler time to add a machine, yet reports the scheduler's reason before the launch times out. */

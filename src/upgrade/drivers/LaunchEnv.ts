@@ -1,6 +1,4 @@
-/** A node that starts on a machine or in a container of its own: what it is told, as variables of its environment.
- *
- * Boundary: `Launched` reads them there. Where it keeps its data and listens is for whoever starts it. */
+/** Builds the environment for a replacement node that runs on its own machine or in its own container. */
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
 import type { NodeConfig, Releases } from "../../config/NodeConfig.ts"
@@ -12,10 +10,10 @@ import * as Release from "../Release.ts"
 import * as LaunchInfo from "./LaunchInfo.ts"
 import * as Processes from "./Processes.ts"
 
-/** The node that launches. */
+/** The node that performs the launch. */
 export interface Own {
   readonly config: NodeConfig
-  /** the program that somebody installed, in the words of this infrastructure */
+  /** The release that the operator installed, as a path or an image reference. */
   readonly installed: LaunchInfo.Home["installed"]
   readonly gossip: Address
   /** The cluster's current keys, which differ from those in `config` after a rotation. */
@@ -37,7 +35,7 @@ export const variables = (
   }
 }
 
-/** It takes part in releases as this node does. */
+/** Passes this node's upgrade settings on to its replacement. */
 const releases = ({ infrastructure, key, plan, policy, source }: Releases): Readonly<Record<string, string>> => ({
   SHOAL_RELEASES: source,
   SHOAL_RELEASE_POLICY: [policy.upTo, policy.prerelease ? "prerelease" : "", policy.announce ? "announce" : ""].join(
@@ -51,7 +49,7 @@ const releases = ({ infrastructure, key, plan, policy, source }: Releases): Read
   ...(infrastructure === undefined ? {} : { SHOAL_INFRASTRUCTURE: infrastructure })
 })
 
-/** Launches one node after the other; `turns` is shared with what may not happen meanwhile. */
+/** Builds a driver that serializes launches. Pass a semaphore to serialize other operations with them. */
 export const infrastructure = (
   { launch, ...rest }: Omit<Infrastructure["Service"], "successor">,
   turns = Semaphore.makeUnsafe(1)
@@ -62,10 +60,10 @@ export const infrastructure = (
     launch: (one) => turns.withPermits(1)(launch(one))
   })
 
-/** A program as a file on this machine, and not as an image. */
+/** Whether `entry` is a local path rather than an image reference. */
 export const isFile = (entry: string): boolean => entry.startsWith("/")
 
-/** The image that a launch needs: that of the node itself where a program is meant that somebody installed. */
+/** Returns the image to launch. The operator-installed release falls back to this node's own image. */
 export const imageOf = (
   { installed }: Pick<Launch, "installed">,
   own: string,

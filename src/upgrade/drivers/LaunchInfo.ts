@@ -1,6 +1,6 @@
-/** What a node that was launched to take the place of another one knows of that: its environment says it, or names a file that does.
+/** The information passed to a replacement node in `SHOAL_LAUNCH`, as JSON or as the path to a JSON file.
  *
- * Boundary: written by one release and read by another: fields are only added, and both sides ignore those they do not know. */
+ * One release writes it and another reads it, so fields may only be added and unknown fields are ignored. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Fs from "node:fs"
@@ -9,34 +9,34 @@ import type process from "node:process"
 
 const Installed = Schema.Struct({ version: Schema.String, entry: Schema.String })
 
-/** A node as somebody started it, and will start it again: its successors are found from here. */
+/** The node as the operator originally configured it. Every replacement inherits this. */
 export const Home = Schema.Struct({
   name: Schema.String,
   dataDir: Schema.String,
-  /** those of the command, without keys */
+  /** The command-line arguments, excluding keys. */
   args: Schema.Array(Schema.String),
-  /** the program that somebody installed on this machine */
+  /** The release that the operator installed on this machine. */
   installed: Installed,
   /** The configured cluster ports. Absent after a launch by 0.2.0. */
   ports: Schema.optionalKey(Schema.Struct({ bind: Schema.Int, rpc: Schema.Int, data: Schema.Int })),
-  /** opens its page, also after it was replaced */
+  /** The dashboard token, which stays valid across upgrades. */
   pageToken: Schema.optionalKey(Schema.String)
 })
 export type Home = typeof Home.Type
 
 export const LaunchInfo = Schema.Struct({
   id: Schema.String,
-  /** the node whose place it takes */
+  /** The name of the node to replace. */
   replaces: Schema.String,
-  /** absent where the node has a machine or a container of its own, with settings of its own */
+  /** Absent if the new node has its own machine or container, and therefore its own settings. */
   home: Schema.optionalKey(Home),
-  /** its own name, where its settings cannot know it */
+  /** The new node's name, if the driver cannot pass it as a setting. */
   name: Schema.optionalKey(Schema.String),
-  /** the program that somebody installed, where its home does not say it */
+  /** The release that the operator installed. Used when `home` is absent. */
   installed: Schema.optionalKey(Installed),
-  /** the socket on which clients reach that node */
+  /** The file descriptor of the inherited HTTP listening socket. */
   socket: Schema.optionalKey(Schema.Finite),
-  /** it runs in the process of that node */
+  /** Whether the new node runs in the same process as the old one. */
   isInPlace: Schema.optionalKey(Schema.Boolean)
 })
 export type LaunchInfo = typeof LaunchInfo.Type
@@ -47,7 +47,8 @@ const isText = (given: string): boolean => given.startsWith("{")
 
 const decode = Schema.decodeUnknownOption(Schema.fromJsonString(LaunchInfo))
 
-/** Undefined for a node that somebody started. The variable is taken away: it is not for processes that this one starts. */
+/** Reads `SHOAL_LAUNCH` and unsets it so that child processes do not inherit it. Returns undefined if an operator
+ * started the node. */
 export const take = (env: typeof process.env): LaunchInfo | undefined => {
   const given = env[variable]
   if (given === undefined) return undefined
@@ -66,17 +67,17 @@ export const read = (given: string): LaunchInfo | undefined => {
 
 const lastWords = "words"
 
-/** Leaves the reason for its end to whoever launched it. */
+/** Saves this node's exit reason for the node that launched it. */
 export const tellEnd = (file: string | undefined, words: string): void => {
   if (file === undefined || isText(file)) return
   try {
     Fs.writeFileSync(Path.join(Path.dirname(file), lastWords), words.slice(0, 2000))
   } catch {
-    // it stands in the log as well
+    // The reason is also in the log.
   }
 }
 
-/** Of the launch in this folder. */
+/** Reads the exit reason saved in a launch directory. */
 export const wordsOf = (folder: string): string | undefined => {
   try {
     return Fs.readFileSync(Path.join(folder, lastWords), "utf8").trim() || undefined

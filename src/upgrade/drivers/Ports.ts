@@ -1,6 +1,5 @@
-/** Chooses the ports of a replacement node that runs on the same machine.
- *
- * Boundary: another program may take it before the node does; then that does not start, and is launched again. */
+/** Chooses the ports of a replacement node on the same machine. If another process binds one first, the launch fails
+ * and is retried. */
 import * as Dgram from "node:dgram"
 import * as Net from "node:net"
 

@@ -1,12 +1,10 @@
-/** What a program says that cannot even tell its version.
- *
- * Boundary: it is started for that alone, and does nothing else. */
+/** Checks that a release can start by running it with `--version`. */
 import { execFile } from "node:child_process"
 import process from "node:process"
 
 const patienceMs = 30_000
 
-/** Undefined where it does tell its version. */
+/** Returns the error message, or undefined if the check passes. */
 export const of = (entry: string): Promise<string | undefined> =>
   new Promise((resolve) => {
     execFile(process.execPath, [entry, "--version"], { timeout: patienceMs }, (error, _, stderr) => {

@@ -1,10 +1,7 @@
-/** Nodes that are launched as processes on this machine, each by the node whose place it takes.
+/** An upgrade driver in which each node spawns its replacement as a local process.
  *
- * Job: starts the successor with this node's own arguments, except for its name, folder and addresses; gives it the socket on which clients
- * reach this node, stdin, stdout and stderr; and writes down which process it is. A shell does that before it becomes the node: whoever
- * is killed in between, no second process is started for an id.
- * Boundary: the successor belongs to the process group of this node and outlives it. Below a service manager, which ends the group with
- * its first process, `InPlace` is used. What was launched is known in the data folder of the node that did it. */
+ * The replacement inherits the node's arguments, HTTP socket and stdio, but gets its own name, data directory and
+ * ports. It stays in the same process group, so nodes under a service manager use `InPlace` instead. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { spawn } from "node:child_process"
@@ -26,36 +23,37 @@ import * as LaunchInfo from "./LaunchInfo.ts"
 import * as Ports from "./Ports.ts"
 import * as Preflight from "./Preflight.ts"
 
-/** The node that launches. */
+/** The node that performs the launch. */
 export interface Own {
   readonly config: NodeConfig
   readonly home: LaunchInfo.Home
   readonly gossip: Address
-  /** The descriptor of the socket on which clients reach it now. */
+  /** Returns the file descriptor of the HTTP listening socket. */
   readonly http: () => number | undefined
   /** How long a successor may take to leave before it is killed. */
   readonly patienceMs: number
 }
 
 const suffix = ".b"
-/** A node that may become master has a name of at most 63 bytes. */
+/** The name length limit for master-eligible nodes, in bytes. */
 const longestName = 63
 
-/** Two names take turns. */
+/** Alternates between `NAME` and `NAME.b`. */
 export const successor = (name: string): string =>
   name.endsWith(suffix) ? name.slice(0, -suffix.length) : `${name}${suffix}`
 
 const nextSlot = ({ config, home }: Own): string => DataSlots.other(home.dataDir, config.dataDir)
 
-/** The exit code of a shell that finds that file. */
+/** The wrapper script's exit code when the PID file already exists. */
 const alreadyStarted = 75
 
-/** Which process it is stands in a file before there is a node; the file can be made once. */
+/** Creates the PID file exclusively before executing the node, so that a launch never starts twice, even after a
+ * crash. */
 const script = `set -C
 { read -r boot </proc/sys/kernel/random/boot_id; read -r stat </proc/$$/stat; } 2>/dev/null
 { printf '%s\\n%s\\n%s\\n' "$$" "$boot" "$stat" >"$0"; } 2>/dev/null || exit ${alreadyStarted}
 exec "$@"`
-/** Launches that have ended and are still told of. */
+/** Number of finished launches to keep. */
 const remembered = 16
 
 const pollMs = 50
@@ -81,7 +79,7 @@ const make = (own: Own): Infrastructure["Service"] => {
   })
 }
 
-/** Done when it is written down how the process ended that was started for an id. */
+/** Maps each launch ID to a promise that resolves once its process's exit has been recorded. */
 type Children = Map<string, Promise<unknown>>
 
 const start = async (
@@ -132,14 +130,14 @@ const settingsOf = async (own: Own, name: string): Promise<Readonly<Record<strin
   }
 }
 
-/** npm ends its programs when their parent is gone; this one's parent goes in good order. */
+/** Drops npm's marker variable, which would make the replacement exit together with its parent. */
 const environment = ({ config }: Own, file: string) => {
   const { npm_lifecycle_event: _, ...env } = process.env
   const key = config.keys?.[0]
   return { ...env, [LaunchInfo.variable]: file, ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) }) }
 }
 
-/** Resolves when it has ended and that is written down. */
+/** Spawns the replacement. Resolves once its exit has been recorded. */
 const spawned = (
   own: Own,
   { args, entry, file, folder, http }: {
@@ -169,13 +167,13 @@ const spawned = (
 const writeEnd = (folder: string, text: string): Promise<void> =>
   Fs.writeFile(Path.join(folder, "end"), text).catch(() => {})
 
-/** A program that cannot even tell its version has left no words. */
+/** Records an exit. If the node failed without saving a reason, runs the preflight check to find one. */
 const explain = async (folder: string, entry: string, how: string): Promise<void> => {
   const words = how === "exit 0" || LaunchInfo.wordsOf(folder) !== undefined ? undefined : await Preflight.of(entry)
   await writeEnd(folder, words === undefined ? how : `${how}: ${words}`)
 }
 
-/** The process of a launch, once there is one. */
+/** Reads a launch's PID file, if it has been fully written. */
 const markIn = async (folder: string): Promise<ProcessIdentity.ProcessIdentity | undefined> => {
   const text = await Fs.readFile(Path.join(folder, "process"), "utf8").catch(() => "")
   const [pid = "", boot = "", stat = "", end] = text.split("\n")
@@ -197,7 +195,7 @@ const listIn = async (root: string, children: Children): Promise<ReadonlyArray<F
   return all.flatMap((one) => one.found === undefined || forgotten.has(one) ? [] : [one.found])
 }
 
-/** Undefined for one that was written down, and never started. */
+/** Returns a launch's status, or undefined if its process never started. */
 const look = async (
   folder: string,
   { ended, id, mark }: {
@@ -229,6 +227,6 @@ const signal = (pid: number, name: NodeJS.Signals): void => {
   try {
     process.kill(pid, name)
   } catch {
-    // it has just ended
+    // The process has already exited.
   }
 }

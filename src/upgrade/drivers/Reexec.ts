@@ -1,37 +1,35 @@
-/** Makes this process another program, with the same process id.
+/** Replaces this process with another release through `execve`, keeping the PID and the listening socket. Not
+ * available on Windows.
  *
- * Job: keeps a listening socket open over the change: what connects meanwhile waits in the kernel. Node closes every descriptor but those
- * of stdin, stdout and stderr, and cannot copy one: so the socket takes the place of stdin. A helper process holds it and sends it back,
- * which gives it the lowest number that is free.
- * Boundary: everything else of this process is gone afterwards: who calls this has finished. Not on Windows. */
+ * Node closes every descriptor except stdio on exec and has no `dup2`, so the socket must replace stdin. A helper
+ * process holds the socket and sends it back after stdin is closed, which assigns it descriptor 0. */
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Net from "node:net"
 import process from "node:process"
 
 export interface Next {
-  /** its `shoal.js` */
+  /** The path to the new release's `shoal.js`. */
   readonly entry: string
-  /** those of the command */
   readonly args: ReadonlyArray<string>
   readonly env: typeof process.env
 }
 
-/** The number that the socket has for the next program, and the variable that says so. */
+/** The socket's file descriptor after the exec. */
 const kept = 0
 const variable = "SHOAL_SOCKET"
 
-/** What tells the next program of it. */
+/** The environment that tells the new release where to find the socket. */
 export const told = { [variable]: String(kept) }
 
-/** The socket that the former program of this process kept open. */
+/** Returns the descriptor of the socket inherited across the exec, and unsets its variable. */
 export const take = (env: typeof process.env): number | undefined => {
   const value = env[variable]
   Reflect.deleteProperty(env, variable)
   return value === undefined ? undefined : Number(value)
 }
 
-/** It must not accept what comes for the next program: so it closes the socket in the same turn in which it opens and sends it. */
+/** The helper opens, sends and closes the socket in one tick, so that it never accepts a connection. */
 const helper = `process.on("disconnect", () => process.exit())
 process.on("message", () => {
   const server = require("node:net").createServer()
@@ -53,12 +51,12 @@ const release = (descriptor: number): void => {
   try {
     Fs.closeSync(descriptor)
   } catch {
-    // it is free
+    // The descriptor is already closed.
   }
 }
 
-/** Holds a listening socket while this process closes its own. What is given back puts it where the next program finds it, or gives false:
- * then it is lost. */
+/** Keeps a listening socket open in a helper process. The returned function moves it to descriptor 0, or resolves to
+ * false if the socket was lost. */
 export const hold = (descriptor: number, tried = 0): () => Promise<boolean> => {
   const child = spawn(process.execPath, ["-e", helper], {
     stdio: ["ignore", "ignore", "ignore", "ipc", descriptor],
@@ -77,12 +75,12 @@ export const hold = (descriptor: number, tried = 0): () => Promise<boolean> => {
     if (child.connected) child.send("")
     const found = await received
     if (found === undefined || found === kept) return found === kept
-    // another part of this process was faster
+    // Something else in this process took descriptor 0 first.
     return tried < tries && hold(found, tried + 1)()
   }
 }
 
-/** Ends this program. Throws where the system has no such call, or refuses it. */
+/** Executes the new release. Throws if `execve` is unavailable or fails. */
 export const become = ({ args, entry, env }: Next): never => {
   if (process.execve === undefined) throw new Error("this platform does not support restarting in place")
   return process.execve(process.execPath, [process.execPath, ...process.execArgv, entry, ...args], env)

@@ -1,4 +1,4 @@
-/** What a source has: each release with its version, and the rest of it when it is wanted. */
+/** The releases that a source lists. Details other than the version are resolved on demand. */
 import type * as Effect from "effect/Effect"
 import type { Release } from "../Release.ts"
 import type { SourceError } from "../ReleaseSource.ts"
@@ -7,15 +7,15 @@ export interface Candidate {
   readonly version: string
   /** Installed only when requested by version, never automatically. */
   readonly isManual?: boolean
-  /** Finds out its digest, which may take requests or reading. */
+  /** Resolves the digest and location, which may require network or disk access. */
   readonly program: Effect.Effect<Release, SourceError>
 }
 
 export interface Offers {
   readonly offers: ReadonlyArray<Candidate>
-  /** What looks like a release and is none; told when nothing else can be had. */
+  /** Errors for invalid entries, reported only if no usable release is found. */
   readonly problems: ReadonlyArray<SourceError>
 }
 
-/** Asked again and again. */
+/** Lists a source's releases. Runs on every poll. */
 export type List = Effect.Effect<Offers, SourceError>

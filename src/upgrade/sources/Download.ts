@@ -1,4 +1,4 @@
-/** Brings a release to this machine from the place that its record names, whichever source found it. */
+/** Downloads a release from its recorded location, regardless of which source listed it. */
 import * as Effect from "effect/Effect"
 import type { Release } from "../Release.ts"
 import { SourceError } from "../ReleaseSource.ts"
@@ -39,7 +39,7 @@ const inspect = (
     return local.digest === digest ? local.package : yield* differs(program, location, local.digest)
   })
 
-/** The files of the release, or the reference of its image; both are what the digest says. */
+/** Returns the release's files or image reference after verifying its digest. */
 export const fetch = (
   program: Release,
   access: NpmSource.Access

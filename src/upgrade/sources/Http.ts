@@ -1,8 +1,7 @@
-/** Requests to servers that have releases.
+/** An HTTP client for release servers, with limits on size, time and redirects.
  *
- * Job: bounded in size, time and redirects; whatever goes wrong becomes a `SourceError` that says which server, what and what to do.
- * Boundary: what an answer means is for each source. Credentials are in headers only, leave no trace in messages, and are not sent to another
- * server that a redirect names (Effect's client sees to that). */
+ * Every failure becomes a `SourceError` that contains no credentials. Effect's client drops credentials on
+ * cross-origin redirects. */
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
@@ -30,9 +29,9 @@ export interface Request {
   /** The body is a .tgz file, and must arrive exactly as stored. */
   readonly isArchive?: boolean
   readonly headers?: Readonly<Record<string, string>>
-  /** Of the body; more is refused. */
+  /** Maximum size of the response body. */
   readonly maxBytes: number
-  /** For all of the answer. */
+  /** Timeout for the whole request, including the response body. */
   readonly within: Duration.Input
 }
 
@@ -40,11 +39,11 @@ export interface Answer {
   readonly status: number
   readonly headers: Readonly<Record<string, string | undefined>>
   readonly bytes: Uint8Array<ArrayBuffer>
-  /** after redirects */
+  /** The final URL after redirects. */
   readonly url: string
 }
 
-/** A URL for people: without user, password and query, any of which may be a secret. */
+/** Formats a URL for display, omitting the credentials and query because they may be secret. */
 export const placeOf = (url: string): string => {
   const parsed = URL.parse(url)
   return parsed === null ? "an invalid URL" : `${parsed.origin}${parsed.pathname}`
@@ -142,7 +141,7 @@ const send = Effect.fnUntraced(
       )))
 )
 
-/** The answer with any status; a body above the bound is not read to its end. */
+/** Sends a request and reads the response. Use `accept` to reject error statuses. */
 export const ask = (request: Request): Effect.Effect<Answer, SourceError> => {
   const { method, url, within } = request
   return Effect.gen(function*() {
@@ -179,13 +178,13 @@ export const ask = (request: Request): Effect.Effect<Answer, SourceError> => {
   )
 }
 
-/** How long the server wants to be left alone. */
+/** Reads the delay from the `Retry-After` header. */
 const waitOf = (answer: Answer, now: number): { readonly waitMs?: number } => {
   const asked = Headers.parseRetryAfter(answer.headers["retry-after"] ?? "")
   return asked._tag === "Success" ? { waitMs: Duration.toMillis(Headers.retryAfterDelay(asked.success, now)) } : {}
 }
 
-/** An answer that is no success as an error; `remedy` says how to get access. */
+/** Fails unless the status is 2xx. `remedy` is the advice to show if access is denied. */
 export const accept = (answer: Answer, remedy: string): Effect.Effect<Answer, SourceError> =>
   Effect.gen(function*() {
     const { status, url } = answer
@@ -222,7 +221,7 @@ export const accept = (answer: Answer, remedy: string): Effect.Effect<Answer, So
     })
   })
 
-/** For a document that is asked for again and again: a server that knows entity tags sends it only when it has changed. */
+/** Returns a client for polling one URL, which caches the last response and revalidates it by ETag. */
 export const remembering = (): (request: Request) => Effect.Effect<Answer, SourceError> => {
   let last: Answer | undefined
   return (request) => {

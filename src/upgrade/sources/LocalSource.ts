@@ -1,7 +1,5 @@
-/** Releases that lie on this machine: archives of `npm pack`, unpacked and installed packages, in a folder or named one by one.
- *
- * Boundary: finds them and tells version and digest. A file is read again only when it was changed, so that a look costs little.
- * Bounded by `most` entries of the folder. */
+/** Finds releases on the local file system, as `npm pack` archives or package directories. Archives are only reread
+ * when they change. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { createHash } from "node:crypto"
@@ -20,7 +18,7 @@ const longestSignature = 1000
 
 const isArchive = (name: string): boolean => /\.(?:tgz|tar\.gz)$/i.test(name)
 
-/** Where the package is in a folder that was unpacked (`package`), or that npm installed into. */
+/** Where to look for the package within a directory. Covers extracted archives and npm installs. */
 const packageFolders = ["", "package", "node_modules/shoal"]
 
 const unreadable = (path: string) => (cause: unknown): SourceError =>
@@ -58,7 +56,7 @@ const identify = Effect.fnUntraced(function*(path: string): Effect.fn.Return<Rel
   return { version, digest, location: path }
 })
 
-/** A package and its digest, as they are at this moment. */
+/** Reads a package and computes its digest, bypassing the cache. */
 export const read = (
   path: string
 ): Effect.Effect<{ readonly package: Package.Package; readonly digest: string }, SourceError> =>
@@ -77,7 +75,7 @@ interface Archive {
   readonly release: Result.Result<Candidate, SourceError>
 }
 
-/** With the signature that lies beside it as `PATH.sig`. */
+/** Attaches the signature from `PATH.sig`, if that file exists. */
 const signed = (program: Release): Effect.Effect<Release> =>
   Effect.promise(async () => {
     const bytes = await readSmall(`${program.location}.sig`, longestSignature)

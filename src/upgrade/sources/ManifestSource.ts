@@ -1,6 +1,4 @@
-/** Releases that a web server lists in a file, `release.json`.
- *
- * Boundary: `ReleaseList` reads the list; archives are fetched and checked when they are installed. */
+/** Finds releases in a `release.json` file on a web server. Archives are not downloaded until they are installed. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as JsonText from "../../os/JsonText.ts"

@@ -1,6 +1,4 @@
-/** What npm's configuration says of registries: which one has a package, and how to get access. PURE.
- *
- * Boundary: the texts of the files come from outside, the nearest first; of what npm reads, only registries and their credentials. */
+/** Parses registry URLs and credentials from npm's configuration. PURE. */
 import * as Base64 from "effect/encoding/Base64"
 import * as Ini from "effect/encoding/Ini"
 import * as Result from "effect/Result"
@@ -9,14 +7,14 @@ export type Environment = Readonly<Record<string, string | undefined>>
 
 export type Config = Readonly<Record<string, string>>
 
-/** `${NAME}` is the variable, and stays as it is when there is none. */
+/** Expands `${NAME}` from the environment. Unset variables are left unchanged. */
 const expand = (text: string, environment: Environment): string =>
   text.replace(
     /(?<!\\)\$\{([^${}?]+)(\?)?\}/g,
     (whole, name: string, optional: string | undefined) => environment[name] ?? (optional === undefined ? whole : "")
   )
 
-/** Variables override files (`npm_config_registry`), the nearer file the farther one. */
+/** Merges .npmrc files, with earlier files taking precedence. `npm_config_*` variables override all files. */
 export const read = (files: ReadonlyArray<string>, environment: Environment): Config => {
   const config: Record<string, string> = Object.create(null)
   for (const file of files.toReversed()) {
@@ -38,7 +36,7 @@ export const read = (files: ReadonlyArray<string>, environment: Environment): Co
   return config
 }
 
-/** The registry of a package, with a slash at its end; undefined when nothing names one. */
+/** Returns a package's registry URL with a trailing slash, or undefined if none is configured. */
 export const registryOf = (config: Config, name: string): string | undefined => {
   const scope = name.startsWith("@") ? name.split("/", 1)[0] ?? "" : ""
   const registry = (scope === "" ? undefined : config[`${scope}:registry`]) ?? config["registry"]
@@ -47,7 +45,7 @@ export const registryOf = (config: Config, name: string): string | undefined => 
 
 const basic = (user: string, password: string): string => `Basic ${Base64.encode(`${user}:${password}`)}`
 
-/** The header for a URL: of the longest path that the configuration has credentials for. */
+/** Returns the `Authorization` header for a URL, using the credentials with the longest matching path. */
 export const authorizationOf = (config: Config, url: string): string | undefined => {
   const parsed = URL.parse(url)
   if (parsed === null) return undefined

@@ -1,4 +1,4 @@
-/** What an npm registry says of a package: its versions, in whatever order. PURE. */
+/** Parses package metadata from an npm registry. PURE. */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -9,7 +9,7 @@ import * as Policy from "./Policy.ts"
 export interface Published {
   readonly version: string
   readonly tarball: string
-  /** in the form of `integrity` attributes: any number of hashes */
+  /** A Subresource Integrity string, which may contain any number of hashes. */
   readonly integrity: string
   /** A stable version above the `latest` tag, which its author has not promoted yet. */
   readonly isStaged: boolean
@@ -47,7 +47,7 @@ export const read = (json: unknown): Result.Result<ReadonlyArray<Published>, str
 
 const strengths = ["sha512", "sha384", "sha256"] as const
 
-/** The strongest hash of an `integrity`; nothing when none is strong enough. */
+/** Picks the strongest hash in an integrity string. Returns undefined if there is none of SHA-256 or stronger. */
 export const hashOf = (
   integrity: string
 ): { readonly algorithm: "SHA-512" | "SHA-384" | "SHA-256"; readonly base64: string } | undefined => {

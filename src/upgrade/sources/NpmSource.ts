@@ -1,8 +1,7 @@
-/** Releases of a package in the registry that npm is configured for.
+/** Finds releases in an npm registry, without requiring npm itself.
  *
- * Job: asks for the versions, and fetches the tarball of the wanted one to know its sha256: registries publish other hashes, which are
- * checked on the way.
- * Boundary: npm itself is not needed. Its files are read at each look, so that a renewed token counts at once. */
+ * Registries do not normally publish a SHA-256, so the selected tarball is downloaded to compute it. The npm
+ * configuration is reread on every poll to pick up renewed tokens. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { createHash } from "node:crypto"
@@ -20,7 +19,7 @@ import * as NpmConfig from "./NpmConfig.ts"
 import * as NpmPackage from "./NpmPackage.ts"
 import * as Package from "./Package.ts"
 
-/** The versions of a package with a long history. */
+/** Large enough for the metadata of a package with many versions. */
 const maxBytes = 32 * 1024 * 1024
 const remembered = 20
 
@@ -36,7 +35,7 @@ export interface Access {
 const readText = (file: string): Promise<string> =>
   Fs.readFile(file).then((bytes) => TextFile.decode(bytes) ?? bytes.toString(), () => "")
 
-/** As npm finds it for a program in this folder. */
+/** Loads the project, user and global .npmrc files. */
 const configuration = (environment: NpmConfig.Environment): Effect.Effect<NpmConfig.Config> =>
   Effect.promise(async () => {
     const variable = (name: string) =>
@@ -69,7 +68,7 @@ const requestFor = (
   }
 }
 
-/** An archive from a web server, with npm's credentials where they are for that server. */
+/** Downloads an archive, using npm's credentials if they apply to the server. */
 export const fetchArchive = (
   url: string,
   access: Access

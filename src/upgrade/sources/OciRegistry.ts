@@ -1,8 +1,5 @@
-/** An OCI registry, as a polite client sees it.
- *
- * Job: requests with all types of manifests in `Accept` and with a token that is kept until it expires; a refusal is never answered with
- * another kind of request.
- * Boundary: what a manifest means is for `OciSource`. Credentials are those of `docker login` and `podman login`. */
+/** An OCI registry client that uses the credentials from `docker login` or `podman login` and caches tokens until
+ * they expire. */
 import * as Clock from "effect/Clock"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -15,7 +12,7 @@ import { malformed } from "./Package.ts"
 import * as RegistryHeaders from "./RegistryHeaders.ts"
 import * as RegistryLogin from "./RegistryLogin.ts"
 
-/** Without the right one, a registry says that a manifest does not exist. */
+/** Registries respond with 404 unless `Accept` includes the manifest's type. */
 export const manifestTypes = [
   "application/vnd.oci.image.index.v1+json",
   "application/vnd.oci.image.manifest.v1+json",
@@ -26,7 +23,7 @@ export const manifestTypes = [
 const within = "30 seconds"
 const maxToken = 1024 * 1024
 
-/** What a registry that names no time means, and what is left for the way. */
+/** The default token lifetime. Tokens are renewed `marginMs` early to allow for latency. */
 const tokenForMs = 60_000
 const marginMs = 5000
 
@@ -71,7 +68,7 @@ export interface Registry {
 
 export type Place = RegistryLogin.Repository
 
-/** `host` as in the name of an image; without encryption only on this machine. */
+/** `host` is the registry part of an image name. Plain HTTP is used only for loopback addresses. */
 export const make = ({ environment, host, repository }: Place): Registry => {
   const server = host === "docker.io" ? "registry-1.docker.io" : host
   const origin = `${isLoopback(URL.parse(`http://${server}`)?.hostname ?? "") ? "http" : "https"}://${server}`

@@ -1,7 +1,6 @@
-/** Releases in an OCI registry: tags that are versions, of images or of archives of `npm pack`.
+/** Finds releases among the version tags of an OCI repository, which may hold images or `npm pack` archives.
  *
- * Job: reads all pages of the tags, and asks for the digest of a tag without fetching it; from then on only the digest counts.
- * Boundary: images are fetched by what runs them. */
+ * Each release is pinned to its digest. Images are pulled later by the container runtime. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -28,7 +27,7 @@ const Manifest = Schema.fromJsonString(Schema.Struct({
 
 const pattern = /^oci:\/\/([^/@]+)\/([^@:]+)(?:@(sha256:[0-9a-f]{64}))?$/
 
-/** The parts of `oci://HOST/REPOSITORY` and `oci://HOST/REPOSITORY@sha256:DIGEST`. */
+/** Parses `oci://HOST/REPOSITORY`, with an optional `@sha256:DIGEST`. */
 export const parse = (
   location: string
 ): Omit<OciRegistry.Place, "environment"> & { readonly digest: string | undefined } | undefined => {
@@ -38,7 +37,7 @@ export const parse = (
 
 const isDigest = (text: string | undefined): text is string => text !== undefined && /^sha256:[0-9a-f]{64}$/.test(text)
 
-/** By HEAD; older registries leave the digest out, and then the manifest is fetched and hashed. */
+/** Resolves a tag with a HEAD request. Falls back to hashing the manifest if the registry omits the digest header. */
 const digestOf = (
   registry: OciRegistry.Registry,
   repository: string,
@@ -104,7 +103,7 @@ const checked = (bytes: Uint8Array<ArrayBuffer>, digest: string, host: string) =
       })
     ))
 
-/** The archive behind a digest; nothing when an image is. */
+/** Downloads the archive for a manifest digest. Returns undefined if the manifest describes an image. */
 export const fetchArchive = (
   place: OciRegistry.Place,
   digest: string

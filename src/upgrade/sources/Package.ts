@@ -1,7 +1,7 @@
-/** The package of a release: its files, its version and its digest, from an archive of `npm pack` or from a folder.
+/** Reads a release package from an `npm pack` archive or a directory.
  *
- * Archives are untrusted. They are decompressed as streams and rejected as soon as they exceed a limit, so memory use is bounded by the
- * files that are kept. `Programs` writes those to disk. */
+ * Archives are untrusted. They are decompressed as streams and rejected as soon as they exceed a limit, which
+ * bounds memory use. */
 import * as Effect from "effect/Effect"
 import * as Tar from "effect/encoding/Tar"
 import * as Schema from "effect/Schema"
@@ -15,21 +15,21 @@ import { pipeline } from "node:stream"
 import * as Zlib from "node:zlib"
 import { SourceError } from "../ReleaseSource.ts"
 
-/** The package has about 1 MB, and 4 MB unpacked. */
+/** A typical release is about 1 MB packed and 4 MB unpacked. */
 export const maxArchive = 64 * 1024 * 1024
 const maxUnpacked = maxArchive
 export const maxManifest = 1024 * 1024
 const maxFiles = 20_000
 
 export interface File {
-  /** with `/`, below the package */
+  /** A POSIX path relative to the package root. */
   readonly path: string
   readonly bytes: Uint8Array
 }
 
 export interface Package {
   readonly version: string
-  /** its command, relative like the files */
+  /** The path to the `shoal` executable, relative to the package root. */
   readonly entry: string
   readonly files: ReadonlyArray<File>
 }
@@ -53,11 +53,11 @@ const Manifest = Schema.fromJsonString(Schema.Struct({
 interface Described {
   readonly version: string
   readonly entry: string
-  /** the range of versions of Node */
+  /** The range of supported Node versions. */
   readonly node: string
 }
 
-/** What a manifest says of a release of Shoal; nothing for one of another package. */
+/** Parses a package.json. Returns undefined if it does not describe a Shoal release. */
 export const describe = (manifest: Uint8Array): Described | undefined => {
   const found = Schema.decodeExit(Manifest)(Buffer.from(manifest).toString("utf8"))
   if (found._tag === "Failure") return undefined
@@ -65,7 +65,7 @@ export const describe = (manifest: Uint8Array): Described | undefined => {
   return { version, entry: Path.posix.normalize(bin.shoal), node: engines?.node ?? "*" }
 }
 
-/** Whether this Node can run it; a range that nobody can read forbids nothing. */
+/** Whether the running Node version satisfies `range`. An invalid range is ignored. */
 const fits = (range: string): boolean => {
   const asked = SemVerRange.parse(range)
   return asked._tag === "Failure" || SemVerRange.matches(asked.success, SemVer.parseUnsafe(process.versions.node), {
@@ -73,14 +73,14 @@ const fits = (range: string): boolean => {
   })
 }
 
-/** `sha256:` and the hash, computed beside the loop that answers other nodes. */
+/** Computes a `sha256:` digest off the main thread, so that the node stays responsive. */
 export const digestOf = (bytes: Uint8Array<ArrayBuffer>): Effect.Effect<string> =>
   Effect.map(
     Effect.promise(() => crypto.subtle.digest("SHA-256", bytes)),
     (hash) => `sha256:${Buffer.from(hash).toString("hex")}`
   )
 
-/** Of files that no archive holds: over their names and hashes, so that a copy has the same one. */
+/** Computes a directory's digest from its file paths and contents, so that identical copies match. */
 export const digestOfFiles = (files: ReadonlyArray<File>): Effect.Effect<string> =>
   Effect.gen(function*() {
     const sorted = files.toSorted((a, b) => a.path < b.path ? -1 : 1)
@@ -93,7 +93,7 @@ const isInside = (path: string): boolean =>
   path !== "" && !path.includes("\0") && !path.includes("\\") &&
   !path.split("/").some((part) => part === ".." || part === "")
 
-/** The package below the folder of the topmost manifest, which npm calls `package`. */
+/** Validates the package, using the directory of the topmost package.json as its root. */
 const packageOf = (files: ReadonlyArray<File>, name: string): Effect.Effect<Package, SourceError> => {
   const depth = (path: string) => path.split("/").length
   const [manifest] = files.filter(({ path }) => Path.posix.basename(path) === "package.json")
@@ -186,7 +186,7 @@ export const versionOf = (chunks: Chunks, name: string): Effect.Effect<string, S
     ({ version }) => version
   )
 
-/** Files of a folder without the packages that are installed below it: the command has its own inside. */
+/** Reads a directory recursively. Skips `node_modules` because the CLI bundles its dependencies. */
 const filesIn = async (folder: string): Promise<ReadonlyArray<File>> => {
   const files: Array<File> = []
   let size = 0
@@ -207,7 +207,7 @@ const filesIn = async (folder: string): Promise<ReadonlyArray<File>> => {
   return files
 }
 
-/** A package as it is unpacked or installed. */
+/** Reads an extracted or installed package. */
 export const readFolder = (folder: string): Effect.Effect<Package, SourceError> =>
   Effect.tryPromise({
     try: () => filesIn(folder),

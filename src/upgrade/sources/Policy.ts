@@ -1,22 +1,20 @@
-/** Which releases a cluster takes by itself. PURE.
- *
- * Versions are compared as semantic versions, in whatever order and spelling a source lists them. */
+/** Decides which releases a cluster upgrades to automatically, using semantic version order. PURE. */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as SemVer from "effect/SemVer"
 
 export interface Policy {
-  /** The part of the version that may grow. */
+  /** The largest version bump allowed. */
   readonly upTo: "patch" | "minor" | "any"
-  /** Whether pre-releases such as 1.3.0-rc.1 count. */
+  /** Whether to allow prereleases such as 1.3.0-rc.1. */
   readonly prerelease: boolean
 }
 
-/** `v1.2.3` and ` 1.2.3 ` are 1.2.3; nothing for other text, such as `latest`. */
+/** Parses a semantic version, ignoring surrounding whitespace and a leading `v`. */
 export const versionOf = (text: string): Option.Option<SemVer.SemVer> =>
   text.length > 64 ? Option.none() : Result.getSuccess(SemVer.parse(text.trim().replace(/^v(?=\d)/i, "")))
 
-/** The version that a text stands for, as it is compared and shown. */
+/** Normalizes a version string. */
 export const textOf = (text: string): Option.Option<string> => Option.map(versionOf(text), SemVer.format)
 
 const allows = (policy: Policy, running: SemVer.SemVer, version: SemVer.SemVer): boolean =>
@@ -25,7 +23,7 @@ const allows = (policy: Policy, running: SemVer.SemVer, version: SemVer.SemVer):
   (policy.upTo === "any" || version.major === running.major) &&
   (policy.upTo !== "patch" || version.minor === running.minor)
 
-/** The releases that the policy allows beside the running one, the highest first; equal versions as they were listed. */
+/** Returns the releases above `running` that the policy allows, newest first. The sort is stable. */
 export const allowed = <A extends { readonly version: string }>(
   releases: ReadonlyArray<A>,
   { policy, running }: { readonly policy: Policy; readonly running: string }
@@ -38,7 +36,7 @@ export const allowed = <A extends { readonly version: string }>(
   }).toSorted((a, b) => SemVer.Order(b.version, a.version)).map(({ release }) => release)
 }
 
-/** The releases of one version, however it is spelled. */
+/** Returns the releases that match `version` after normalization. */
 export const named = <A extends { readonly version: string }>(
   releases: ReadonlyArray<A>,
   version: string

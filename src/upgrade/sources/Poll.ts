@@ -1,30 +1,29 @@
-/** When the source of releases is asked again. PURE. */
+/** Computes the poll interval for a release source. PURE. */
 
 const second = 1000
 const minute = 60 * second
 const hour = 60 * minute
 
-/** Between two looks at a folder of this machine. */
 const localMs = 3 * second
-/** Between two requests to a server: with its tenth less, still more than a minute. */
+/** Stays above one minute even when jitter subtracts 10%. */
 const remoteMs = 67 * second
-/** After failures. */
+/** Maximum backoff after failures. */
 const longestLocalMs = minute
 const longestRemoteMs = hour
-/** A source that asks for more is asked again all the same. */
+/** Caps the delay that a server can request with `Retry-After`. */
 const longestAskedMs = 24 * hour
 
 export interface Looked {
-  /** How often in a row the source could not be read until now; 0 after a success. */
+  /** The number of consecutive failed polls. */
   readonly failures: number
-  /** What it asked for with the last answer, `SourceError.waitMs`. */
+  /** The delay that the server requested in its last response. */
   readonly waitMs?: number | undefined
-  /** From 0 to 1, by chance: so that the clusters of a company do not ask at the same moment. */
+  /** A random number from 0 to 1 for jitter, so that clusters do not poll in lockstep. */
   readonly draw: number
 }
 
-/** The pause until the next look, in ms: a minute for a server and seconds for a folder, give or take a tenth; twice as long after each
- * failure, up to an hour and a minute; never shorter than what the source asks for, up to a day. */
+/** Returns the delay before the next poll, with exponential backoff and 10% jitter. Honors `Retry-After` for up to a
+ * day. */
 export const pauseMs = (isRemote: boolean, { draw, failures, waitMs }: Looked): number => {
   const [first, longest] = isRemote ? [remoteMs, longestRemoteMs] : [localMs, longestLocalMs]
   const pause = Math.min(first * 2 ** Math.min(failures, 30), longest) * (0.9 + 0.2 * draw)

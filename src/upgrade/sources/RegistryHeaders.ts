@@ -1,15 +1,15 @@
-/** Headers with which an OCI registry leads its clients. PURE. */
+/** Parses the authentication and pagination headers of an OCI registry. PURE. */
 
 export interface Challenge {
   readonly scheme: "basic" | "bearer"
-  /** `realm`, `service`, `scope`, in lower case */
+  /** Parameters such as `realm`, `service` and `scope`, with lowercase names. */
   readonly parameters: Readonly<Record<string, string>>
 }
 
 const scheme = /(?:^|,)\s*(basic|bearer)(?:\s+|$)/gi
 const parameter = /([\w-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]+))/g
 
-/** What `WWW-Authenticate` asks for: a token where there is a choice. */
+/** Parses `WWW-Authenticate`, preferring Bearer over Basic. */
 export const challenge = (header: string): Challenge | undefined => {
   const found = [...header.matchAll(scheme)].map((match, index, all): Challenge => ({
     scheme: match[1]?.toLowerCase() === "bearer" ? "bearer" : "basic",
@@ -21,10 +21,10 @@ export const challenge = (header: string): Challenge | undefined => {
   return found.find((one) => one.scheme === "bearer") ?? found[0]
 }
 
-/** A sane header is shorter. */
+/** Maximum number of characters to parse in a `Link` header. */
 const longest = 4096
 
-/** The next page that `Link` names. */
+/** Returns the URL of the next page from a `Link` header. */
 export const nextPage = (header: string, url: string): string | undefined => {
   for (const [, target = "", rest = ""] of header.slice(0, longest).matchAll(/<([^>]*)>([^<]*)/g)) {
     if (/;\s*rel\s*=\s*"?(?:[^"]*\s)?next(?=["\s;,]|$)/i.test(rest)) return URL.parse(target, url)?.href

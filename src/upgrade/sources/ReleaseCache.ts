@@ -1,8 +1,7 @@
-/** The programs that were installed on this machine: a folder for each, named after version and digest.
+/** Stores verified releases in directories named by version and digest. Several nodes may share the cache.
  *
- * Job: writes one under another name, syncs it, and renames it when it is whole: a folder with its own name can be started, also after a
- * power failure.
- * Boundary: what it is given was checked. Several nodes may share the folder. */
+ * A release is written to a temporary directory, synced and renamed, so a power failure never leaves a partial
+ * install. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import { randomBytes } from "node:crypto"
@@ -29,7 +28,7 @@ const attempt = <A>(folder: string, run: () => Promise<A>): Effect.Effect<A, Sou
       })
   })
 
-/** The program when it is installed already. */
+/** Returns the release if it is already installed. */
 export const find = (folder: string, program: Release): Effect.Effect<Installed | undefined> =>
   Effect.promise(async () => {
     const own = Path.join(folder, nameOf(program))
@@ -42,7 +41,7 @@ const write = async (folder: string, files: ReadonlyArray<Package.File>): Promis
   const written: Array<string> = []
   const folders = new Set<string>()
   for (const { bytes, path } of files) {
-    if (path.endsWith(".d.ts")) continue // for editors only
+    if (path.endsWith(".d.ts")) continue // Type declarations are not needed at runtime.
     const file = Path.join(folder, ...path.split("/"))
     const above = Path.dirname(file)
     if (!folders.has(above)) await Fs.mkdir(above, { recursive: true, mode: 0o700 })
@@ -50,7 +49,7 @@ const write = async (folder: string, files: ReadonlyArray<Package.File>): Promis
     await Fs.writeFile(file, bytes, { mode: 0o600 })
     written.push(file)
   }
-  // one by one: the threads that read and write files are few, and the node needs them
+  // Sync sequentially to avoid tying up libuv's small thread pool.
   for (const path of [...written, ...folders]) await DataDirectory.sync(path)
 }
 
@@ -78,7 +77,7 @@ export const install = (
       await removeOld(folder, now)
       await write(temporary, files)
       await Fs.rename(temporary, target).catch(async (cause: unknown) => {
-        // another node of this machine was faster
+        // Another node on this machine may have installed the release first.
         if (!["ENOTEMPTY", "EEXIST"].includes(SystemError.codeOf(cause) ?? "")) throw cause
       })
       await DataDirectory.sync(folder)

@@ -1,16 +1,16 @@
-/** The list of releases that a person writes and a web server serves as `release.json`. PURE.
+/** Parses `release.json`: `{ "releases": [{ "version", "url", "sha256", "signature" }] }`. PURE.
  *
- * `{ "releases": [{ "version": "0.3.0", "url": "shoal-0.3.0.tgz", "sha256": "…", "signature": "…" }] }`: the URL may be relative to the
- * list, the signature is optional. A name that is not known is refused, because it is a typing error that could leave out a signature. */
+ * URLs may be relative and signatures are optional. Unknown fields are rejected, because a typo could silently drop
+ * a signature. */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Policy from "./Policy.ts"
 
 export interface Entry {
   readonly version: string
-  /** absolute */
+  /** An absolute URL. */
   readonly url: string
-  /** `sha256:` and lower-case hex */
+  /** `sha256:` followed by lowercase hex. */
   readonly digest: string
   readonly signature?: string | undefined
 }
@@ -23,7 +23,7 @@ const isRecord = (value: unknown): value is Readonly<Record<string, unknown>> =>
 
 const shown = (value: unknown): string => JSON.stringify(value)?.slice(0, 80) ?? "nothing"
 
-/** `at` is where the list was found. */
+/** Parses one entry, resolving its URL against `at`. */
 const entry = (value: unknown, place: string, at: string): Result.Result<Entry, string> => {
   const fail = (why: string) => Result.fail(`${place} ${why}`)
   if (!isRecord(value)) return fail(`is ${shown(value)} instead of { "version", "url", "sha256" }`)
@@ -59,7 +59,7 @@ const entry = (value: unknown, place: string, at: string): Result.Result<Entry, 
   })
 }
 
-/** The entries, or the first mistake as a clause that follows the name of the list. */
+/** Returns the entries or the first error, which is phrased to follow the list's URL in a message. */
 export const read = (json: unknown, at: string): Result.Result<ReadonlyArray<Entry>, string> => {
   const releases = isRecord(json) ? json["releases"] : undefined
   if (!isRecord(json) || !Array.isArray(releases)) return Result.fail("has no \"releases\": [...]")

@@ -1,16 +1,14 @@
-/** Who made a release: an Ed25519 signature over its version and digest.
- *
- * Boundary: whether one is needed is decided by the settings: with a public key each release needs one. Keys and signatures are taken as
- * openssl writes them. */
+/** Verifies the Ed25519 signature of a release's version and digest. Accepts keys and signatures in OpenSSL's
+ * formats. */
 import * as Result from "effect/Result"
 import { createPublicKey, type KeyObject, verify } from "node:crypto"
 import type { Release } from "../Release.ts"
 import { SourceError } from "../ReleaseSource.ts"
 
-/** What stands in the DER form before the 32 bytes of the key. */
+/** The DER prefix that turns a raw 32-byte key into an SPKI structure. */
 const head = Buffer.from("302a300506032b6570032100", "hex")
 
-/** A public key: PEM, or its DER form or its 32 bytes in base64. Nothing for anything else. */
+/** Parses an Ed25519 public key from PEM, base64 DER or 32 base64-encoded bytes. Returns undefined if it is invalid. */
 export const keyOf = (text: string): KeyObject | undefined => {
   try {
     if (text.includes("-----BEGIN PRIVATE")) return undefined
@@ -28,10 +26,10 @@ export const keyOf = (text: string): KeyObject | undefined => {
   }
 }
 
-/** The text that is signed: one line. */
+/** The text that the signature covers. */
 const message = ({ digest, version }: Release): string => `shoal ${version} ${digest}`
 
-/** A signature as a file holds it: 64 bytes, or base64 in whatever lines. */
+/** Normalizes a signature file to one line of base64. The file may hold 64 raw bytes or wrapped base64. */
 export const textOf = (bytes: Uint8Array): string =>
   bytes.length === 64 ? Buffer.from(bytes).toString("base64") : Buffer.from(bytes).toString("latin1").replace(/\s/g, "")
 

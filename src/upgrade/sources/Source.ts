@@ -1,8 +1,7 @@
-/** Where releases of Shoal come from, as the settings name it.
+/** Builds the `ReleaseSource` service from the settings.
  *
- * Job: chooses among what a source lists, checks digest and signature, and installs.
- * Boundary: when to look is for `Poll`, whether to act for the master. A release that cannot be used is passed over for the next lower
- * one, and named when there is none. */
+ * An unusable release is skipped in favor of the next newest. Its error is reported only if no usable release is
+ * found. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -25,14 +24,14 @@ import * as ReleaseCache from "./ReleaseCache.ts"
 import * as Signature from "./Signature.ts"
 
 export interface Settings {
-  /** a folder, a `.tgz` file, `http(s)://…/release.json`, `npm:NAME` or `oci://HOST/REPOSITORY` */
+  /** A directory, a `.tgz` file, the URL of a `release.json`, `npm:NAME` or `oci://HOST/REPOSITORY`. */
   readonly source: string
   readonly policy: Policy.Policy
-  /** an Ed25519 public key, in base64 or PEM: each release then needs a signature */
+  /** An Ed25519 public key in base64 or PEM. If set, every release must be signed. */
   readonly key?: string | undefined
-  /** where programs are installed: below the data folder */
+  /** The release cache, inside the data directory. */
   readonly folder: string
-  /** where npm, docker and podman look for registries and logins; default: the one of this process */
+  /** Used to locate registry settings and credentials. Defaults to `process.env`. */
   readonly environment?: Readonly<Record<string, string | undefined>> | undefined
 }
 
@@ -46,10 +45,10 @@ const keyOf = (text: string): Effect.Effect<KeyObject, SourceError> => {
     : Effect.succeed(key)
 }
 
-/** What is wrong with the source and not with one of its releases: asking for the next one would not help. */
+/** Errors that affect the whole source, so trying another release would not help. */
 const general = new Set<SourceError["reason"]>(["unreachable", "unauthorized", "rate-limited"])
 
-/** The first release that can be used. */
+/** Returns the first usable release. */
 const firstOf = (
   releases: ReadonlyArray<Effect.Effect<Release, SourceError>>,
   problems: ReadonlyArray<SourceError>
