@@ -81,6 +81,12 @@ const examples: ReadonlyArray<Example> = [
     ]
   },
   {
+    rule: Architecture.nodeHttp,
+    holds: "node:http is loaded through os/NodeHttp",
+    bad: [{ "src/node/Node.ts": `import * as Http from "node:http"` }, { "src/node/Node.ts": `import("node:http")` }],
+    good: [{ "src/node/Node.ts": `import type * as Http from "node:http"` }]
+  },
+  {
     rule: Architecture.pureImports,
     holds: "pure modules import data modules only",
     bad: [

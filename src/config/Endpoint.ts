@@ -2,6 +2,7 @@
  *
  * Boundary: no name is looked up here; whether a port is free shows when it is bound. PURE. */
 import * as Result from "effect/Result"
+import * as HostPort from "../membership/HostPort.ts"
 
 export interface Endpoint {
   /** An IPv4 or IPv6 address without brackets, or a host name. */
@@ -11,34 +12,30 @@ export interface Endpoint {
 
 /** `127.0.0.1:7946`, `[::1]:7946`, `node-a.example:7946`. The failure says what was expected. */
 export const parse = (text: string): Result.Result<Endpoint, string> => {
-  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s:[\]]*)):(\d*)$/.exec(text)
-  if (match === null) {
-    const part = /^[a-z][a-z0-9+.-]*:\/\/([^/?#\s]*)/i.exec(text)?.[1] ?? /^([^\s/]+:\d+)\/.*$/.exec(text)?.[1]
-    if (part !== undefined) {
-      return Result.fail(`"${text}" is a URL; write only HOST:PORT, such as ${part || "127.0.0.1:7946"}`)
-    }
-    const several = text.split(/[\s,;]+/).filter((one) => one !== "")
-    if (several.length > 1 && several.every((one) => Result.isSuccess(parse(one)))) {
-      return Result.fail(
-        `"${text}" is several addresses: write ${several.join(",")} in a variable, or give the flag once for each`
-      )
-    }
-    return Result.fail(
-      text.split(":").length > 2
-        ? `"${text}" is not HOST:PORT; an IPv6 address goes into brackets, such as [::1]:7946`
-        : `"${text}" is not HOST:PORT, such as 127.0.0.1:7946`
-    )
+  const parsed = HostPort.parse(text)
+  if (typeof parsed === "string") return Result.fail(`"${text}" ${explain(text, parsed)}`)
+  const { host } = parsed
+  if (/\s/.test(host)) return Result.fail(`"${text}" ${explain(text)}`)
+  if (text.startsWith("[")) {
+    return isIPv6(host) ? Result.succeed(parsed) : Result.fail(`"${text}" is not an IPv6 address in brackets`)
   }
-  const host = match[1] ?? match[2] ?? ""
-  if (host === "") return Result.fail(`"${text}" has no host, write it as 127.0.0.1:${match[3] || "7946"}`)
-  if (match[3] === "" || match[3] === undefined) return Result.fail(`"${text}" has no port, such as ${host}:7946`)
-  const port = Number(match[3])
-  if (port > 65_535) return Result.fail(`"${text}" has a port above 65535`)
-  if (match[1] !== undefined && !isIPv6(host)) return Result.fail(`"${text}" is not an IPv6 address in brackets`)
-  if (match[1] === undefined && !isIPv4(host) && !isHostName(host)) {
-    return Result.fail(`"${host}" in "${text}" is neither an IP address nor a host name`)
+  if (isIPv4(host) || isHostName(host)) return Result.succeed(parsed)
+  return Result.fail(`"${host}" in "${text}" is neither an IP address nor a host name`)
+}
+
+const explain = (text: string, problem?: HostPort.Problem): string => {
+  if (problem === "no-host") return `has no host, write it as 127.0.0.1:${/:(\d+)$/.exec(text)?.[1] ?? 7946}`
+  if (problem === "no-port") return `has no port, such as ${text}7946`
+  if (problem === "port-too-large") return "has a port above 65535"
+  const authority = /^[a-z][a-z0-9+.-]*:\/\/([^/?#\s]*)/i.exec(text)?.[1] ?? /^([^\s/]+:\d+)\/.*$/.exec(text)?.[1]
+  if (authority !== undefined) return `is a URL; write only HOST:PORT, such as ${authority || "127.0.0.1:7946"}`
+  const parts = text.split(/[\s,;]+/).filter((part) => part !== "")
+  if (parts.length > 1 && parts.every((part) => Result.isSuccess(parse(part)))) {
+    return `is several addresses: write ${parts.join(",")} in a variable, or give the flag once for each`
   }
-  return Result.succeed({ host, port })
+  return problem === "needs-brackets"
+    ? "is not HOST:PORT; an IPv6 address goes into brackets, such as [::1]:7946"
+    : "is not HOST:PORT, such as 127.0.0.1:7946"
 }
 
 export const format = ({ host, port }: Endpoint): string => host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`

@@ -6,6 +6,7 @@
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { Address } from "../swim/Member.ts"
+import * as HostPort from "./HostPort.ts"
 
 /** A text is not a `host:port` address; `problem` names the mistake. Fault: the caller or the configuration. State: unchanged.
  * Retry: useless. */
@@ -33,28 +34,29 @@ const hostName = /^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?\.?$/
 const ipv4 = /^[0-9]{1,3}(\.[0-9]{1,3}){3}$/
 const ipv6 = /^[0-9A-Fa-f:.]+(%[A-Za-z0-9]+)?$/
 
+const problems: Record<HostPort.Problem, string> = {
+  "no-colon": "the port is missing",
+  "no-port": "the port is missing",
+  "no-host": "the host is missing",
+  "needs-brackets": "an IPv6 address needs brackets, as in [::1]:7946",
+  "invalid-port": "the port is not a number",
+  "port-too-large": "the port is larger than 65535"
+}
+
 /** Parses `host:port`; IPv6 hosts stand in brackets. Port 0 is only allowed with `anyPort`. */
 export const parseAddress = (
   text: string,
   options: { readonly anyPort?: boolean } = {}
 ): Result.Result<Address, InvalidAddress> => {
   const problem = (problem: string) => Result.fail(new InvalidAddress({ text: text.slice(0, 300), problem }))
-  const colon = text.lastIndexOf(":")
   if (text.trim() === "") return problem("it is empty")
   if (text.includes("://")) return problem("it is a URL, leave out the scheme")
-  if (colon < 0) return problem("the port is missing")
-  const bracketed = text.startsWith("[") && text[colon - 1] === "]"
-  const host = bracketed ? text.slice(1, colon - 1) : text.slice(0, colon)
-  if (host === "") return problem("the host is missing")
+  const parsed = HostPort.parse(text)
+  if (typeof parsed === "string") return problem(problems[parsed])
+  const { host, port } = parsed
   if (host.length > maxHostLength) return problem(`the host is longer than ${maxHostLength} characters`)
-  if (!bracketed && host.includes(":")) return problem("an IPv6 address needs brackets, as in [::1]:7946")
-  if (bracketed ? !ipv6.test(host) : !hostName.test(host)) {
-    return problem(`"${host}" is neither a host name nor an IP address`)
-  }
-  const digits = text.slice(colon + 1)
-  if (!/^[0-9]{1,5}$/.test(digits)) return problem(`the port "${digits.slice(0, 20)}" is not a number`)
-  const port = Number(digits)
-  if (port > 65535) return problem(`the port ${port} is larger than 65535`)
+  const pattern = text.startsWith("[") ? ipv6 : hostName
+  if (!pattern.test(host)) return problem(`"${host}" is neither a host name nor an IP address`)
   if (port === 0 && options.anyPort !== true) return problem("the port must not be 0")
   return Result.succeed({ host, port })
 }

@@ -114,6 +114,15 @@ export const platform: Rule = eachImport(({ file, specifier }) => {
   return specifier.startsWith("@effect/platform-node") && !mayLoadPlatform ? `not allowed in ${folder}` : undefined
 })
 
+/** Importing `node:http` also loads the `fetch` client. Only the adapter for users' HTTP servers may pay that cost. */
+export const nodeHttp: Rule = eachNode(
+  (file) => file.startsWith("src/") && file !== "src/executor/adapters/Listener.ts",
+  ({ importKind, source, type }) =>
+    type.startsWith("Import") && importKind !== "type" && isNode(source) && source["value"] === "node:http"
+      ? "use os/NodeHttp.ts instead of importing node:http"
+      : undefined
+)
+
 const pureRooms = ["src/swim/", "src/wire/", "src/cluster/state/", "src/functions/protocol/"]
 
 const isPure = (file: string, text: string): boolean =>
