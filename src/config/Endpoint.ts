@@ -24,17 +24,17 @@ export const parse = (text: string): Result.Result<Endpoint, string> => {
 }
 
 const explain = (text: string, problem?: HostPort.Problem): string => {
-  if (problem === "no-host") return `has no host, write it as 127.0.0.1:${/:(\d+)$/.exec(text)?.[1] ?? 7946}`
-  if (problem === "no-port") return `has no port, such as ${text}7946`
+  if (problem === "no-host") return `has no host; try 127.0.0.1:${/:(\d+)$/.exec(text)?.[1] ?? 7946}`
+  if (problem === "no-port") return `has no port; try ${text}7946`
   if (problem === "port-too-large") return "has a port above 65535"
   const authority = /^[a-z][a-z0-9+.-]*:\/\/([^/?#\s]*)/i.exec(text)?.[1] ?? /^([^\s/]+:\d+)\/.*$/.exec(text)?.[1]
   if (authority !== undefined) return `is a URL; write only HOST:PORT, such as ${authority || "127.0.0.1:7946"}`
   const parts = text.split(/[\s,;]+/).filter((part) => part !== "")
   if (parts.length > 1 && parts.every((part) => Result.isSuccess(parse(part)))) {
-    return `is several addresses: write ${parts.join(",")} in a variable, or give the flag once for each`
+    return `contains several addresses; use ${parts.join(",")} in an environment variable, or repeat the flag`
   }
   return problem === "needs-brackets"
-    ? "is not HOST:PORT; an IPv6 address goes into brackets, such as [::1]:7946"
+    ? "is not HOST:PORT; an IPv6 address needs brackets, as in [::1]:7946"
     : "is not HOST:PORT, such as 127.0.0.1:7946"
 }
 

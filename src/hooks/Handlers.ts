@@ -122,8 +122,8 @@ const describe = (event: Events.Name, members: ReadonlyArray<Member>): Handler.G
 }
 
 const tooLong = (limitMs: number): Trouble => ({
-  problem: `it took longer than ${Duration.format(Duration.millis(limitMs))} and was ended`,
-  remedy: "raise --handler-timeout, or start what takes long with setsid"
+  problem: `timed out after ${Duration.format(Duration.millis(limitMs))}`,
+  remedy: "raise --handler-timeout, or detach long-running work with setsid"
 })
 
 const complain = (handler: Handler.Handler, event: string, trouble: Trouble) =>

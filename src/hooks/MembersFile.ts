@@ -112,7 +112,7 @@ export const keep = (membership: Members, path: string): Effect.Effect<void> => 
       onSuccess: () => {
         const wasFailing = failed
         failed = false
-        return wasFailing ? Effect.logInfo("the members file is current again") : Effect.void
+        return wasFailing ? Effect.logInfo("the members file is up to date again") : Effect.void
       },
       onFailure: (error) => {
         const isNews = !failed

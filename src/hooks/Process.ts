@@ -85,8 +85,8 @@ const start = (command: string, variables: Readonly<Record<string, string>>) => 
 }
 
 const notStarted = (error: unknown): Trouble => ({
-  problem: `it could not be started: ${error instanceof Error ? error.message : String(error)}`,
-  remedy: "check the limits of this process for memory, processes and open files"
+  problem: `failed to start: ${error instanceof Error ? error.message : String(error)}`,
+  remedy: "check the node's memory, process and open file limits"
 })
 
 type Pid = ChildProcess["pid"]
@@ -159,16 +159,16 @@ interface Exited {
 
 const judge = ({ code, signal }: Exited, output: Output): Trouble | undefined => {
   if (output.isTooMuch) {
-    return { problem: "it wrote more than 1 MiB and was ended", remedy: "write its output to a file" }
+    return { problem: "killed after writing more than 1 MiB of output", remedy: "redirect its output to a file" }
   }
   if (code === 0) return undefined
   const said = output.lastLine === "" ? {} : { output: output.lastLine }
   if (code === 127) {
-    return { problem: "a command was not found", remedy: `give its path, from ${folder()} or from /`, ...said }
+    return { problem: "a command was not found", remedy: `use an absolute path, or one relative to ${folder()}`, ...said }
   }
   if (code === 126) return { problem: "a file cannot be executed", remedy: "make it executable: chmod +x", ...said }
-  const how = signal === null ? `it ended with exit code ${code}` : `it was ended by ${signal}`
-  return { problem: how, remedy: "run it by hand with the same input; exit code 0 is success", ...said }
+  const how = signal === null ? `exited with code ${code}` : `killed by ${signal}`
+  return { problem: how, remedy: "run it manually with the same input; it must exit with code 0", ...said }
 }
 
 /** The folder of a process may be deleted. */
@@ -176,6 +176,6 @@ const folder = (): string => {
   try {
     return process.cwd()
   } catch {
-    return "the current folder"
+    return "the working directory"
   }
 }

@@ -77,8 +77,8 @@ class Starter {
 }
 
 const ended: Trouble = {
-  problem: "the process that starts commands ended",
-  remedy: "look in the system's log for a lack of memory"
+  problem: "the helper process that runs handlers exited",
+  remedy: "check the system log for out-of-memory kills"
 }
 
 /** `variables` are for all commands. */

@@ -19,7 +19,7 @@ export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("Mess
   bytes: Schema.Finite
 }) {
   override get message(): string {
-    return `a "${this.name}" message of ${this.bytes} bytes does not fit into a datagram, send less than a kilobyte (${this._tag})`
+    return `a "${this.name}" message of ${this.bytes} bytes does not fit in a datagram; keep messages under 1 KB (${this._tag})`
   }
 }
 
@@ -51,10 +51,10 @@ export class SlowReader extends Schema.TaggedError<SlowReader>()("SlowReader", {
 const causes = {
   left: "this member has left",
   stopped: "this member has stopped",
-  "unknown-member": "the receiver is not a living member",
-  "member-gone": "the receiver failed, left or restarted",
-  "queue-full": "too many messages to the receiver wait for acknowledgement",
-  expired: "the receiver did not acknowledge it in time"
+  "unknown-member": "the recipient is not a live member",
+  "member-gone": "the recipient failed, left or restarted",
+  "queue-full": "too many messages to the recipient are awaiting acknowledgment",
+  expired: "the recipient did not acknowledge it in time"
 } as const
 
 /** One kind of message, made by `define`. The fields are for `Membership`. */
@@ -103,7 +103,7 @@ export const define = <A, I>(options: Options<A, I>): Broadcast<A> => {
   const { invalidates, key, name, schema, urgent = false } = options
   const size = utf8.encode(name).length
   if (size === 0 || size > nameBytes) {
-    throw new Error(`the name of a message must have 1 to ${nameBytes} bytes, "${name.slice(0, 20)}" has ${size}`)
+    throw new Error(`a message name must be 1 to ${nameBytes} bytes long, but "${name.slice(0, 20)}" is ${size}`)
   }
   const json = Schema.fromJsonString(Schema.toCodecJson(schema))
   const encode = Schema.encodeEffect(json)

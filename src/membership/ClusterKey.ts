@@ -31,7 +31,7 @@ export interface ClusterKey {
   readonly token: Redacted.Redacted<string>
 }
 
-const problem = "a cluster key is 16, 24 or 32 random bytes in base64; make one with `shoal key generate`"
+const problem = "a cluster key is 16, 24 or 32 random bytes in base64; create one with `shoal key generate`"
 
 /** Reads base64, with or without padding, also in its URL form. The failure does not contain the text. */
 export const parse = (text: string): Result.Result<Secret, string> => {
@@ -51,7 +51,7 @@ const decode = (text: string): Uint8Array | undefined => {
 /** Why random bytes would never look like these: hexadecimal digits read as base64, or base64 that was encoded once more. */
 const misread = (bytes: Uint8Array): string | undefined => {
   if (/^(?:[0-9a-f]{32,}|[0-9A-F]{32,})$/.test(Base64.encode(bytes).replace(/=+$/, ""))) {
-    return `this key is written in hexadecimal digits, and base64 is needed: ${remedy}`
+    return `this key is hexadecimal, but must be base64; ${remedy}`
   }
   const inner = String.fromCharCode(...bytes).trim()
   if (/^[0-9a-f]{32,}$/i.test(inner) || /^[\w+/-]{22,}={0,2}$/.test(inner) && lengths.has(decode(inner)?.length ?? 0)) {
@@ -60,7 +60,7 @@ const misread = (bytes: Uint8Array): string | undefined => {
   return undefined
 }
 
-const remedy = "make one with `shoal key generate`"
+const remedy = "create one with `shoal key generate`"
 
 /** The likely mistake behind a key that has a right length but cannot be random. */
 export const doubt = (secret: Secret): string | undefined => misread(Redacted.value(secret))

@@ -144,14 +144,14 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
   if (preset === undefined) return invalid("profile", `must be lan, wan or local, not "${options.profile}"`)
   const nameBytes = utf8.encode(options.name).length
   if (nameBytes === 0 || nameBytes > Member.maxIdBytes) {
-    return invalid("name", `must have 1 to ${Member.maxIdBytes} bytes, not ${nameBytes}`)
+    return invalid("name", `must be 1 to ${Member.maxIdBytes} bytes, not ${nameBytes}`)
   }
   // Names appear in logs, URLs and files.
   if (/[\p{Cc}\p{Zl}\p{Zp}]/u.test(options.name)) return invalid("name", "must not contain control characters")
   const label = options.label ?? defaultLabel
   const labelBytes = utf8.encode(label).length
   if (labelBytes === 0 || labelBytes > maxLabelBytes) {
-    return invalid("label", `must have 1 to ${maxLabelBytes} bytes, not ${labelBytes}`)
+    return invalid("label", `must be 1 to ${maxLabelBytes} bytes, not ${labelBytes}`)
   }
   const bind = Discovery.parseAddress(options.bind, { anyPort: true })
   if (Result.isFailure(bind)) return invalid("bind", bind.failure.message)
@@ -172,14 +172,14 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
   if (Result.isFailure(seeds)) return invalid("join", seeds.failure.message)
   const metadata = options.metadata ?? new Uint8Array(0)
   if (metadata.length > Member.maxMeta) {
-    return invalid("metadata", `must have at most ${Member.maxMeta} bytes, not ${metadata.length}`)
+    return invalid("metadata", `must be at most ${Member.maxMeta} bytes, not ${metadata.length}`)
   }
   const restore = options.restore === undefined ? undefined : Saved.decode(options.restore)
   if (restore !== undefined && Result.isFailure(restore)) return invalid("restore", restore.failure)
   const params = resolveParams(options, preset)
   if (Result.isFailure(params)) return Result.fail(params.failure)
   const dialTimeoutMs = millis(options.dialTimeout ?? (options.profile === "wan" ? 3000 : 1000))
-  if (dialTimeoutMs === undefined || dialTimeoutMs <= 0) return invalid("dialTimeout", "must be a duration above 0")
+  if (dialTimeoutMs === undefined || dialTimeoutMs <= 0) return invalid("dialTimeout", "must be a positive duration")
   const mailbox = options.mailbox ?? 1024
   const changesBuffer = options.changesBuffer ?? 1024
   const maxStreamBytes = options.maxStreamBytes ?? 32 * 1024 * 1024
@@ -236,7 +236,7 @@ export const change = (current: Params.Params, options: Changeable): Result.Resu
     return field === undefined
       ? Result.succeed(params)
       : Result.fail(
-        new InvalidConfig({ field, problem: "cannot change while the member runs: start it again with it" })
+        new InvalidConfig({ field, problem: "cannot change while the member is running; restart it with the new value" })
       )
   })
 }

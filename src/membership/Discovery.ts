@@ -24,7 +24,7 @@ export class InvalidAddress extends Schema.TaggedError<InvalidAddress>()("Invali
  * for a quarter of an hour. */
 export class TooManySeeds extends Schema.TaggedError<TooManySeeds>()("TooManySeeds", { limit: Schema.Finite }) {
   override get message(): string {
-    return `a member keeps at most ${this.limit} seeds, join with fewer`
+    return `a member keeps at most ${this.limit} seeds; pass fewer addresses to join`
   }
 }
 
@@ -50,7 +50,7 @@ export const parseAddress = (
 ): Result.Result<Address, InvalidAddress> => {
   const problem = (problem: string) => Result.fail(new InvalidAddress({ text: text.slice(0, 300), problem }))
   if (text.trim() === "") return problem("it is empty")
-  if (text.includes("://")) return problem("it is a URL, leave out the scheme")
+  if (text.includes("://")) return problem("it is a URL; remove the scheme")
   const parsed = HostPort.parse(text)
   if (typeof parsed === "string") return problem(problems[parsed])
   const { host, port } = parsed

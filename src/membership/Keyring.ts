@@ -19,10 +19,10 @@ const maxRemoved = 64
 const sentences = {
   "bad-key": "not a cluster key: it must be 16, 24 or 32 random bytes in base64",
   "unknown-key": "the keyring does not contain this key",
-  "in-use": "the keyring still encrypts with this key, switch to another one first",
-  full: `the keyring is full (${maxKeys} keys), remove one first`,
+  "in-use": "the keyring still encrypts with this key; switch to another one first",
+  full: `the keyring is full (${maxKeys} keys); remove one first`,
   "no-ring": "this node runs without a cluster key",
-  "not-saved": "could not save the keyring to the data folder, check the disk"
+  "not-saved": "could not save the keyring to the data directory; check the disk"
 } as const
 
 /** The ring was not changed. Fault: the request, or for `not-saved` the disk. State: unchanged. Retry: `not-saved` after

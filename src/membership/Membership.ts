@@ -46,7 +46,7 @@ export class NameConflict extends Schema.TaggedError<NameConflict>()("NameConfli
   address: Schema.String
 }) {
   override get message(): string {
-    return `the name "${this.name}" is taken by a living member at ${this.address}, choose another one (${this._tag})`
+    return `the name "${this.name}" is taken by a live member at ${this.address}; choose another name (${this._tag})`
   }
 }
 
@@ -54,7 +54,7 @@ export class NameConflict extends Schema.TaggedError<NameConflict>()("NameConfli
  * again; that starts a new run of the same name. */
 export class HasLeft extends Schema.TaggedError<HasLeft>()("HasLeft", { name: Schema.String }) {
   override get message(): string {
-    return `"${this.name}" has left: build its layer again to join again (${this._tag})`
+    return `"${this.name}" has left the cluster; rebuild its layer to rejoin (${this._tag})`
   }
 }
 
@@ -84,7 +84,7 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
     if (this.maxKeys !== undefined) {
       return `the cluster already has ${this.maxKeys} item keys, and keeps them until all members stop; reuse a key`
     }
-    return `the ${this.what} has ${this.bytes} bytes, at most ${this.limit} are allowed`
+    return `the ${this.what} is ${this.bytes} bytes, but the limit is ${this.limit}`
   }
 }
 

@@ -96,9 +96,9 @@ const unsentReasons = ["too-large", "unreachable", "refused", "forbidden", "no-a
 const reasonsKept = 64
 const otherReason = "other"
 
-export const members = Metric.gauge("shoal_members", { description: "Members known, by state" })
+export const members = Metric.gauge("shoal_members", { description: "Known members, by status" })
 export const suspicions = Metric.counter("shoal_suspicions_total", {
-  description: "Suspicions this node learned of, by outcome",
+  description: "Suspicions observed by this node, by outcome",
   incremental: true
 })
 export const datagrams = Metric.counter("shoal_datagrams_total", {
@@ -118,11 +118,11 @@ export const datagramsUnsent = Metric.counter("shoal_datagrams_unsent_total", {
   incremental: true
 })
 export const socketsReopened = Metric.counter("shoal_sockets_reopened_total", {
-  description: "Times that the datagram socket failed and was reopened",
+  description: "Number of times the gossip socket was reopened after a failure",
   incremental: true
 })
 export const rejected = Metric.counter("shoal_membership_rejected_total", {
-  description: "Inputs refused, by reason",
+  description: "Rejected membership messages and commands, by reason",
   incremental: true
 })
 export const streams = Metric.counter("shoal_membership_streams_total", {
@@ -138,20 +138,20 @@ export const gossipQueue = Metric.gauge("shoal_gossip_queue", {
   description: "Messages waiting to be gossiped, by kind"
 })
 export const score = Metric.gauge("shoal_membership_health_score", {
-  description: "Local health score (Lifeguard): 0 is healthy, a higher score makes probes more patient"
+  description: "Local health score (Lifeguard): 0 is healthy, and higher scores lengthen probe timeouts"
 })
 export const detours = Metric.gauge("shoal_membership_detours", {
-  description: "Peers that direct datagrams do not reach, by the way that works: relays, streams, nothing"
+  description: "Peers not directly reachable over UDP, by fallback route (relays, streams or nothing)"
 })
 export const quarantined = Metric.gauge("shoal_members_quarantined", {
-  description: "Members that failed and returned repeatedly"
+  description: "Members quarantined for repeatedly failing and rejoining"
 })
 export const failures = Metric.counter("shoal_membership_loops_died_total", {
-  description: "Loops of the membership that failed with a defect",
+  description: "Membership loops that crashed with a defect",
   incremental: true
 })
 export const probeRtt = Metric.histogram("shoal_probe_rtt_milliseconds", {
-  description: "Round-trip times of answered pings",
+  description: "Round-trip time of acknowledged pings",
   boundaries: [0.25, 0.5, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1000]
 })
 

@@ -88,7 +88,7 @@ export const report = (
     case "Forgotten":
       return Effect.annotateLogs(Effect.logDebug("member forgotten"), describe(event.member))
     case "Replaced":
-      return Effect.annotateLogs(Effect.logInfo("member replaced by a new run"), describe(event.member))
+      return Effect.annotateLogs(Effect.logInfo("member restarted"), describe(event.member))
     case "ItemChanged":
       return Effect.annotateLogs(Effect.logDebug("item changed"), { key: event.key })
     case "NameConflict":
@@ -131,20 +131,20 @@ const misconfigured = (
   switch (event._tag) {
     case "ClustersMet":
       return Effect.annotateLogs(
-        Effect.logWarning("another cluster has joined this one; to keep clusters apart, give each a label of its own"),
+        Effect.logWarning("another cluster has joined this one; to keep clusters apart, give each a different label"),
         { members: event.members, through: formatAddress(event.through) }
       )
     case "DatagramsLost":
       return Effect.annotateLogs(
         event.back
-          ? Effect.logInfo("datagrams reach a member again")
+          ? Effect.logInfo("member is reachable over UDP again")
           : Effect.logWarning("a member can be reached over TCP only; allow UDP to and from its gossip port"),
         describe(event.member)
       )
     case "ClockDiffers":
       return Effect.annotateLogs(
         Effect.logWarning(
-          "the clock of this machine differs from the cluster's by more than a day; set it, best by NTP"
+          "the system clock differs from the cluster's by more than a day; synchronize it with NTP"
         ),
         { clock: iso(event.own), lastMemberStarted: iso(event.cluster) }
       )
@@ -154,13 +154,13 @@ const misconfigured = (
 /** Logs that the clock of this machine was set. */
 export const clockSet = (byMillis: number): Effect.Effect<void> =>
   Effect.annotateLogs(
-    Effect.logWarning("the clock of this machine jumped; the node goes by another one. Check its time service (NTP)"),
+    Effect.logWarning("the system clock jumped; timeouts are unaffected, but check time synchronization (NTP)"),
     { seconds: Math.round(byMillis / 1000) }
   )
 
 /** Logs a refused message. */
 export const refused = (reason: string, from: Member.Address): Effect.Effect<void> =>
-  Effect.annotateLogs(Effect.logWarning("refused a message from a peer"), { reason, from: formatAddress(from) })
+  Effect.annotateLogs(Effect.logWarning("rejected a message from a peer"), { reason, from: formatAddress(from) })
 
 const iso = (millis: number): string =>
   Option.match(DateTime.make(millis), { onNone: () => String(millis), onSome: DateTime.formatIso })

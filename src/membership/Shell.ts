@@ -186,7 +186,7 @@ const contact = Effect.fnUntraced(function*(
 ) {
   const seeds = config.seeds.slice(0, maxSeeds)
   if (seeds.length < config.seeds.length) {
-    yield* Effect.annotateLogs(Effect.logWarning("too many seeds in the setting join, using the first ones"), {
+    yield* Effect.annotateLogs(Effect.logWarning("too many seeds in the join setting; ignoring those over the limit"), {
       seeds: config.seeds.length,
       limit: maxSeeds
     })

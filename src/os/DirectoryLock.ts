@@ -32,11 +32,11 @@ export class FolderLocked extends Schema.TaggedError<FolderLocked>()("FolderLock
 }) {
   override get message(): string {
     const { detail, folder, http, pid } = this
-    if (pid === undefined) return `cannot lock the data folder ${folder}: ${detail}`
+    if (pid === undefined) return `cannot lock the data directory ${folder}: ${detail}`
     return http === undefined
-      ? `the data folder ${folder} is in use by process ${pid}: end that process, or use another folder`
-      : `the data folder ${folder} is in use by the node at http://${http}, process ${pid}: ask it by ` +
-        `\`shoal status --server http://${http}\`, end it by \`shoal leave --server http://${http}\`, or use another folder`
+      ? `the data directory ${folder} is in use by process ${pid}; stop that process or use another directory`
+      : `the data directory ${folder} is in use by the node at http://${http}, process ${pid}; inspect it with ` +
+        `\`shoal status --server http://${http}\`, stop it with \`shoal leave --server http://${http}\`, or use another directory`
   }
 }
 
@@ -175,7 +175,7 @@ const holding = Effect.fnUntraced(function*(folder: string): Effect.fn.Return<He
     return taken
   }
   return yield* taken.pid === undefined
-    ? refuse("a node in another container uses it; end that node, or use another folder")
+    ? refuse("a node in another container is using it; stop that node or use another directory")
     : refuse("in use", taken.pid, yield* Effect.promise(() => readText(addressOf(folder))))
 })
 
@@ -184,5 +184,5 @@ const holding = Effect.fnUntraced(function*(folder: string): Effect.fn.Return<He
 export const acquire = (folder: string): Effect.Effect<void, FolderLocked, Scope.Scope> =>
   Effect.asVoid(Effect.acquireRelease(holding(folder), (held) =>
     Effect.promise(() => free(folder, held)).pipe(
-      Effect.ignoreCause({ log: "Debug", message: "could not release the lock of the data folder" })
+      Effect.ignoreCause({ log: "Debug", message: "could not release the data directory lock" })
     )))

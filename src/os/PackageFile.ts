@@ -44,7 +44,7 @@ export const find = (name: string, beside: () => URL): URL => {
     if (found !== undefined) return found
   }
   throw new Error(
-    `shoal was bundled, and its file ${name}.js, which runs on its own, is not there: leave shoal out of the bundle ` +
-      "(esbuild: --external:shoal, rolldown: external: [\"shoal\"]) and install it beside the bundle"
+    `cannot find the entry point ${name}.js because shoal was bundled; leave shoal out of the bundle ` +
+      "(esbuild: --external:shoal, rolldown: external: [\"shoal\"]) and install it next to the bundle"
   )
 }

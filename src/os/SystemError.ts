@@ -31,16 +31,16 @@ const foreign = (cause: unknown, folder: string): string => {
   const found = obstacle(Path.resolve(fieldOf(cause, "path") ?? folder))
   if (own === undefined || found === undefined) return textOf(cause)
   if (found.uid === own) {
-    return `user ${own} may not use ${found.path}, which it owns; run \`chmod -R u+rwX ${found.path}\``
+    return `user ${own} owns ${found.path} but lacks permission to access it; run \`chmod -R u+rwX ${found.path}\``
   }
   const isInside = `${found.path}/`.startsWith(`${Path.resolve(folder)}/`)
-  return `${found.path} belongs to user ${found.uid}, and this process runs as user ${own}; ` +
+  return `${found.path} belongs to user ${found.uid}, but this process runs as user ${own}; ` +
     (isInside
       ? `start it as that user, or run \`chown -R ${own} ${folder}\``
-      : "start it as that user, or name another path")
+      : "start it as that user or choose another path")
 }
 
-export const noFiles = "too many open files; raise the limit (ulimit -n, or LimitNOFILE= of the systemd unit)"
+export const noFiles = "too many open files; raise the limit (ulimit -n, or LimitNOFILE= in the systemd unit)"
 
 /** Why a file that somebody named cannot be read, with `name` for it. */
 export const ofReading = (cause: unknown, name: string, path: string): string =>
@@ -50,7 +50,7 @@ export const ofReading = (cause: unknown, name: string, path: string): string =>
 
 const missing = (path: string): string | undefined => {
   const folder = Path.dirname(Path.resolve(path))
-  return Fs.existsSync(folder) ? undefined : `the folder ${folder} does not exist; make it, or name another path`
+  return Fs.existsSync(folder) ? undefined : `the directory ${folder} does not exist; create it or choose another path`
 }
 
 /** Why a file or folder at or below `path` cannot be used. */
@@ -63,7 +63,7 @@ export const ofFile = (cause: unknown, path: string): string => {
     case "EDQUOT":
       return `no space left on device; free some space for ${path}`
     case "EROFS":
-      return `its file system is read-only; mount it for writing, or name another path`
+      return `the file system is read-only; remount it read-write or choose another path`
     case "ENOENT":
       return missing(path) ?? textOf(cause)
     case "EMFILE":
@@ -86,13 +86,13 @@ export const ofListener = (
     return `this machine does not have the address ${host}; it has ${Interfaces.describe()}`
   }
   if (code === "EADDRINUSE") {
-    return `port ${port} is in use (${host}); end the process that has it, or take another port`
+    return `port ${port} is in use (${host}); stop the process that is using it or choose another port`
   }
   if (code === "EMFILE" || code === "ENFILE") return noFiles
   if (code !== "EACCES") return undefined
   const refused = `no permission to listen on port ${port} of ${host}`
   return port >= firstFreePort ?
     refused :
-    `${refused}; take a port from ${firstFreePort} on, or grant CAP_NET_BIND_SERVICE ` +
-    "(AmbientCapabilities= of the systemd unit)"
+    `${refused}; use port ${firstFreePort} or higher, or grant CAP_NET_BIND_SERVICE ` +
+    "(AmbientCapabilities= in the systemd unit)"
 }

@@ -28,7 +28,7 @@ const Refusal = Schema.Exit(Schema.Never, Schema.Never, Schema.Defect())
 
 /** For this tag a server closes the connection. */
 const unreadable = (cause: unknown): Error =>
-  Object.assign(new Error("a peer sent what cannot be read", { cause }), { _tag: "MaxBufferSizeExceeded" })
+  Object.assign(new Error("received an undecodable message from a peer", { cause }), { _tag: "MaxBufferSizeExceeded" })
 
 const limited = (self: RpcSerialization.RpcSerialization["Service"]): RpcSerialization.RpcSerialization["Service"] => {
   const encodeExit = Schema.encodeUnknownResult(self.codecFor(Refusal))

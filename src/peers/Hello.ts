@@ -64,7 +64,7 @@ const isHello = (value: unknown): value is Hello => {
 /** The frame of a hello. A hello of our own that is too large is a defect. */
 export const toBytes = (hello: Hello): Uint8Array => {
   const body = new TextEncoder().encode(JSON.stringify(hello))
-  if (body.length > limitBytes) throw new RangeError("a hello must fit 1 KiB: shorten the label or the node's name")
+  if (body.length > limitBytes) throw new RangeError("the handshake exceeds 1 KiB; shorten the cluster label or node name")
   const bytes = new Uint8Array(headerBytes + body.length)
   bytes.set(magic)
   bytes[magic.length] = body.length >> 8

@@ -16,16 +16,16 @@ export class NoPeer extends Schema.TaggedError<NoPeer>()("NoPeer", {
   override get message(): string {
     if (this.reason === "unreachable") {
       const tried = this.tried.map(({ member, reason }) => `"${member}" (${reason})`).join(", ")
-      return `no member that serves "${this.service}" could be reached: ${tried}; nothing was done, try again later`
+      return `no member that serves "${this.service}" could be reached: ${tried}; the call was not sent, so it is safe to retry`
     }
     if (this.announced.includes(this.service)) {
-      return `members serve "${this.service}", but the filter \`where\` of this client accepts none of them; nothing was done. `
-        + "Check the filter, and the tags of the members that are alive"
+      return `members serve "${this.service}", but this client's \`where\` filter accepts none of them; the call was not sent. `
+        + "Check the filter against the tags of the live members"
     }
     const others = this.announced.length === 0
-      ? "no service at all"
+      ? "no services"
       : this.announced.map((name) => `"${name}"`).join(", ")
-    return `no member serves "${this.service}"; members announce ${others}; nothing was done. `
+    return `no member serves "${this.service}"; members announce ${others}; the call was not sent. `
       + "Start a member with PeerRpc.layerServer for it, or check the name"
   }
 }
@@ -44,8 +44,8 @@ export class PeerLost extends Schema.TaggedError<PeerLost>()("PeerLost", {
       return `"${this.member}" was lost while streaming "${this.procedure}" of "${this.service}". A stream is not retried after its `
         + "first element: call it again, and resume from the last element you received"
     }
-    return `"${this.member}" was lost before it answered "${this.procedure}" of "${this.service}": the call may have been done. `
-      + "Annotate the procedure with PeerRpc.Idempotent if it may be repeated"
+    return `lost the connection to "${this.member}" during "${this.procedure}" of "${this.service}"; the call may have run. `
+      + "Annotate the procedure with PeerRpc.Idempotent if it is safe to retry"
   }
 }
 
@@ -61,14 +61,14 @@ export class OtherSchema extends Schema.TaggedError<OtherSchema>()("OtherSchema"
 }) {
   override get message(): string {
     return `"${this.member}" runs another version of "${this.service}": ${mismatches[this.reason]} "${this.procedure}" `
-      + `(${this.detail}). Run the same release on both, and add fields as optional ones only`
+      + `(${this.detail}). Run the same release on both, and make new fields optional`
   }
 }
 
 const mismatches = {
-  "procedure-unknown": "it does not know",
-  payload: "it cannot read the payload of",
-  answer: "this member cannot read its answer to"
+  "procedure-unknown": "it has no procedure named",
+  payload: "it cannot decode the payload of",
+  answer: "this member cannot decode its response to"
 } as const
 
 /** The payload or the answer has more bytes than a message may have. Fault: the program. State: a call with such a payload was not
@@ -81,8 +81,8 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   bytes: Schema.Finite
 }) {
   override get message(): string {
-    return `the ${this.what} of "${this.procedure}" of "${this.service}" has ${this.bytes} bytes, at most 16 MiB are possible: `
-      + "send it in parts, such as a stream"
+    return `the ${this.what} of "${this.procedure}" in service "${this.service}" is ${this.bytes} bytes, but the limit is 16 MiB; `
+      + "split it up or use a stream"
   }
 }
 

@@ -42,7 +42,7 @@ export class NotAnnounced extends Schema.TaggedError<NotAnnounced>()("NotAnnounc
   service: Schema.String
 }) {
   override get message(): string {
-    const own = this.reason === "bind" ? "a second address for calls" : "tags"
+    const own = this.reason === "bind" ? "a second RPC address" : "tags"
     const what = this.service === "" ? own : `the service "${this.service}"`
     return `cannot announce ${what}: ${causes[this.reason]}`
   }
@@ -50,11 +50,11 @@ export class NotAnnounced extends Schema.TaggedError<NotAnnounced>()("NotAnnounc
 
 const causes = {
   metadata:
-    "the metadata of this member is no JSON object; give tags to PeerRpc.layer instead of metadata to the membership",
-  "too-large": "tags and services of a member must fit in 512 bytes; shorten them",
-  twice: "this program serves that name already; merge the groups, or use another name",
-  name: "a name has 1 to 64 bytes",
-  bind: "a member has one; give the same `bind` to every PeerRpc.layer of this member, or `rpc` to its node"
+    "this member's metadata is not a JSON object; pass tags to PeerRpc.layer instead of setting raw metadata",
+  "too-large": "a member's tags and service names must fit in 512 bytes; shorten them",
+  twice: "this program already serves that name; merge the groups, or use another name",
+  name: "the name must be 1 to 64 bytes long",
+  bind: "a member can have only one; pass the same `bind` to every PeerRpc.layer, or set `rpc` on the node"
 } as const
 
 /** A member that serves something, and where. */

@@ -43,7 +43,7 @@ export class PeerServer extends Context.Service<PeerServer, {
 
 /** Connections refused before they became one, by reason. */
 export const rejected = Metric.counter("shoal_peer_rejected_total", {
-  description: "Connections from peers refused at the hello, by reason",
+  description: "Peer connections rejected during the handshake, by reason",
   incremental: true
 })
 

@@ -17,11 +17,11 @@ export class TagsRefused extends Schema.TaggedError<TagsRefused>()("TagsRefused"
 }
 
 const sentences = {
-  invalid: (detail: string) => `the tags do not fit their schema: ${detail}`,
+  invalid: (detail: string) => `the tags do not match their schema: ${detail}`,
   "too-large": (detail: string) =>
     `the tags are too long: ${detail}; shorten their names and values, or send large values with a broadcast`,
   metadata: (detail: string) =>
-    `this member has no room for tags: ${detail}; give it tags instead of metadata when it starts`
+    `cannot set tags on this member: ${detail}; start it with tags instead of raw metadata`
 }
 
 /** Tags for the setting `tags` of a member or a node: texts by name, or what `Tags.of` makes of typed values. */
@@ -45,5 +45,5 @@ export const texts = (given: Given): Result.Result<Texts, TagsRefused> =>
 export const tooLarge = ({ bytes, limit }: { readonly bytes: number; readonly limit: number }): TagsRefused =>
   new TagsRefused({
     reason: "too-large",
-    detail: `with all else that this member announces they have ${bytes} bytes, and ${limit} fit`
+    detail: `the member's metadata would be ${bytes} bytes, but the limit is ${limit}`
   })
