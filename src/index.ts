@@ -1,4 +1,5 @@
-/** The package: membership as Effect services, and the cluster that runs functions on top of it. */
+/** Shoal's public API: membership, leader election and RPC as Effect services, and the function platform built on
+ * them. */
 export * as AdminApi from "./admin/AdminApi.ts"
 export * as Catalog from "./catalog/Catalog.ts"
 export * as ClusterManager from "./cluster/ClusterManager.ts"

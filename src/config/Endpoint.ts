@@ -1,6 +1,4 @@
-/** HOST:PORT as people type it.
- *
- * Boundary: no name is looked up here; whether a port is free shows when it is bound. PURE. */
+/** Validates HOST:PORT settings and explains common mistakes. Host names are not resolved. PURE. */
 import * as Result from "effect/Result"
 import * as HostPort from "../membership/HostPort.ts"
 
@@ -10,7 +8,8 @@ export interface Endpoint {
   readonly port: number
 }
 
-/** `127.0.0.1:7946`, `[::1]:7946`, `node-a.example:7946`. The failure says what was expected. */
+/** Parses an address such as `127.0.0.1:7946`, `[::1]:7946` or `node-a.example:7946`. Fails with a message for the
+ * user. */
 export const parse = (text: string): Result.Result<Endpoint, string> => {
   const parsed = HostPort.parse(text)
   if (typeof parsed === "string") return Result.fail(`"${text}" ${explain(text, parsed)}`)
@@ -47,7 +46,7 @@ export const isIPv4 = (host: string): boolean => {
   return parts.length === 4 && parts.every((part) => /^\d{1,3}$/.test(part) && Number(part) <= 255)
 }
 
-/** Groups and at most one `::`; an embedded IPv4 tail counts as two groups. */
+/** Allows at most one `::`. An embedded IPv4 address counts as two groups. */
 export const isIPv6 = (host: string): boolean => {
   const halves = host.split("::")
   if (halves.length > 2) return false

@@ -1,32 +1,31 @@
-/** What waits for one handler while that runs, and what it is given next. PURE.
+/** Queues and batches the events for one handler. PURE.
  *
- * A run is given one kind of event, with all members that had it meanwhile. Of two equal events of one member the later one
- * stays. What happened to one member is given in the order in which it happened, so that the last thing that a handler
- * learns of a member is how it is.
- * Boundary: when a run begins is decided in `Handlers`. Invariants: M5 (at `capacity` the oldest event is dropped). */
+ * A batch has one event type and all the members it applies to. Duplicate events keep only the latest occurrence.
+ * Each member's events stay in order, so the last one a handler sees reflects the current state. Invariants: M5
+ * (the oldest event is dropped at `capacity`). */
 import type { Member, MemberId } from "../swim/Member.ts"
 import type * as Events from "./Events.ts"
 
-/** A message that a program of the cluster sent to all. */
+/** A user broadcast. */
 export interface Message {
   readonly name: string
   readonly origin: MemberId
-  /** Text as it was sent, anything else as JSON. */
+  /** The payload: strings verbatim, other values as JSON. */
   readonly text: string
-  /** How many this member received before it, and one. */
+  /** A local sequence number, starting at 1. */
   readonly count: number
 }
 
-/** What one run is given. */
+/** The input for one handler run. */
 export type Batch =
   | { readonly _tag: "Members"; readonly event: Events.Name; readonly members: ReadonlyArray<Member> }
   | { readonly _tag: "Message"; readonly message: Message }
 
 export interface Backlog {
   readonly capacity: number
-  /** In the order in which it happened. */
+  /** Pending events, oldest first. */
   readonly waiting: Map<string, Events.Happening | Message>
-  /** Events that were dropped since the last look. */
+  /** The number of events dropped since the last warning. */
   dropped: number
 }
 
@@ -45,11 +44,11 @@ export const add = (backlog: Backlog, happened: Events.Happening | Message): voi
   }
 }
 
-/** Takes out what the next run is given; undefined when nothing waits. */
+/** Removes and returns the next batch, or undefined if the backlog is empty. */
 export const take = ({ waiting }: Backlog): Batch | undefined => {
   let event: Events.Name | undefined
   const members: Array<Member> = []
-  /** Something else happened to them before. */
+  /** Members that must wait for a later batch because they have an earlier event of another type. */
   const later = new Set<MemberId>()
   for (const [key, happened] of waiting) {
     if (!("event" in happened)) {

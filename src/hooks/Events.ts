@@ -1,17 +1,16 @@
-/** What happened to members, by the names that Serf gave such events. PURE.
+/** Converts membership changes to events with Serf-compatible names. PURE.
  *
- * Job: keeps what it last saw of each member, so that a snapshot after an overflow tells no less than the changes it replaces,
- * and nothing twice.
- * Boundary: suspicions are no events, and neither is the end of this member itself. */
+ * Tracks each member's last known state, so that a snapshot produces only the events that were missed. Suspicions
+ * and the local member's own departure produce no events. */
 import { isActive, type Member, type MemberId } from "../swim/Member.ts"
 
 export const names = ["member-join", "member-leave", "member-failed", "member-update", "member-reap"] as const
 
-/** `member-join`: new, back, or a new run of the same name. `member-leave`: left by itself. `member-failed`: declared failed.
- * `member-update`: another address or other metadata. `member-reap`: no longer listed. */
+/** `member-join` also covers rejoins and restarts. `member-update` means that the address or metadata changed, and
+ * `member-reap` that the member was removed from the list. */
 export type Name = typeof names[number]
 
-/** What is read of a membership's changes. */
+/** The parts of `Membership.Change` that this module needs. */
 export type Change =
   | { readonly _tag: "Snapshot"; readonly members: ReadonlyArray<Member> }
   | {
@@ -32,7 +31,7 @@ export interface Known {
 
 export const make = (self: MemberId): Known => ({ self, members: new Map() })
 
-/** What `change` tells that was not known. */
+/** Records a change and returns the resulting events. */
 export const observe = (known: Known, change: Change): ReadonlyArray<Happening> => {
   if (change._tag === "ItemChanged") return []
   if (change._tag === "Forgotten") return forget(known, change.member.id)
@@ -60,7 +59,7 @@ const between = (before: Member | undefined, after: Member): Name | undefined =>
     if (before === undefined || !isActive(before.status) || before.bootId !== after.bootId) return "member-join"
     return isSame(before, after) ? undefined : "member-update"
   }
-  // Of a member that ended before this one came there is nothing to tell.
+  // Ignore members that were already gone when we first saw them.
   if (before === undefined || before.status === after.status) return undefined
   if (after.status === "left") return "member-leave"
   return isActive(before.status) ? "member-failed" : undefined

@@ -1,42 +1,39 @@
-/** A command that runs when something happens to members, and what it is given: variables and standard input. PURE.
- *
- * Two forms: Shoal's own, with the members as JSON, and that of Serf, for scripts that were written for it.
- * Boundary: text of members is data here, in variables and standard input; it never becomes part of a command. */
+/** Builds the environment and stdin for an event handler, in Shoal's JSON format or Serf's format. Member data is
+ * never interpolated into the command. PURE. */
 import type * as Backlog from "./Backlog.ts"
 import type * as Events from "./Events.ts"
 
 export interface Handler {
-  /** Of members; each starts the command. */
+  /** The member events that trigger the command. */
   readonly events: ReadonlyArray<Events.Name>
-  /** Names of messages; each starts the command. */
+  /** The broadcast names that trigger the command. */
   readonly messages: ReadonlyArray<string>
-  /** For a shell, by the operator. */
+  /** A shell command supplied by the operator. */
   readonly command: string
   readonly form: "shoal" | "serf"
 }
 
-/** Everything that a node needs to run handlers. */
 export interface Settings {
   readonly handlers: ReadonlyArray<Handler>
-  /** How long one run may take. */
+  /** The timeout for each run. */
   readonly limitMs: number
 }
 
-/** What a script is told of a member, besides its JSON. */
+/** The member fields needed to build a handler's input. */
 export interface Shown {
   readonly id: string
-  /** With its port. */
+  /** Formatted as `host:port`. */
   readonly address: string
   readonly metadata: { readonly tags?: Readonly<Record<string, string>> } | null
 }
 
-/** What one run is given. */
+/** The event that triggered a run. */
 export type Given =
   | {
     readonly _tag: "Members"
     readonly event: Events.Name
     readonly members: ReadonlyArray<Shown>
-    /** All that is known of them. */
+    /** The full member records. */
     readonly json: string
   }
   | { readonly _tag: "Message"; readonly message: Backlog.Message }
@@ -49,7 +46,7 @@ export interface Input {
 export const input = (form: Handler["form"], self: Shown, given: Given): Input =>
   form === "serf" ? serf(self, given) : own(self, given)
 
-/** The name of the event, as it is given to `--on`. */
+/** Returns the event name as written in `--on`. */
 export const eventOf = (given: Given): string => given._tag === "Members" ? given.event : `user:${given.message.name}`
 
 const own = (self: Shown, given: Given): Input => {
@@ -77,7 +74,7 @@ const serf = (self: Shown, given: Given): Input => {
   }
 }
 
-/** Name, address without its port, role, and all tags; one member a line. */
+/** Formats a member as a tab-separated line: name, host, role and tags. */
 const row = (member: Shown): string => {
   const tags = tagsOf(member)
   const host = member.address.slice(0, member.address.lastIndexOf(":")).replace(/^\[|\]$/g, "")
@@ -89,12 +86,12 @@ const field = (value: string): string => value.replaceAll("\t", "\\t").replaceAl
 
 const tagsOf = ({ metadata }: Shown): Readonly<Record<string, string>> => metadata?.tags ?? {}
 
-/** A variable cannot hold a NUL. */
+/** Environment variables cannot contain NUL. */
 const text = (value: string): string => value.replaceAll("\0", "")
 
-/** Scripts read lines: the last one ends, too. */
+/** Adds a trailing newline, which line-based scripts expect. */
 const lines = (payload: string): string => payload === "" || payload.endsWith("\n") ? payload : `${payload}\n`
 
-/** The program of a command, for the log: its arguments and variables may hold secrets. */
+/** Extracts the program name for logging, because arguments and variables may contain secrets. */
 export const program = (command: string): string =>
   command.trim().split(/\s+/).find((word) => !word.includes("=")) ?? "sh"

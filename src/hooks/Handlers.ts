@@ -1,9 +1,7 @@
-/** Runs the operator's commands when something happens to members.
+/** Runs the operator's event handlers when membership changes.
  *
- * Each handler runs once at a time, beside the others. What happens within a moment, or while it runs, is given to its next run
- * together. A run that fails or takes too long is one line in the log.
- * Boundary: `Events` and `Backlog` decide what a run is given, `Starter` runs it. The membership is only read, and waits for
- * nothing here: a reader that falls behind gets a snapshot. */
+ * Different handlers run concurrently, but a handler never overlaps with itself: events that arrive during a run
+ * are batched for the next one. Failures and timeouts are logged. A slow handler never blocks membership. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -22,14 +20,12 @@ import * as MembersFile from "./MembersFile.ts"
 import type { Trouble } from "./Process.ts"
 import * as Starter from "./Starter.ts"
 
-/** What is read of a membership. */
 export type Members = Pick<Membership["Service"], "self" | "changes" | "messages">
 
-/** Events that wait for one handler. */
+/** The maximum number of pending events per handler. */
 const capacity = 10_000
-/** What several members do at once is one event. */
+/** Events that arrive within this window are batched together. */
 const gathering = "100 millis"
-/** For runs in progress when the node ends. */
 const ending = "5 seconds"
 
 interface Running {
@@ -38,7 +34,7 @@ interface Running {
   readonly wake: Queue.Queue<void>
 }
 
-/** Runs them until the scope closes; runs in progress then have 5 seconds. */
+/** Runs the handlers until the scope closes, then gives running commands 5 seconds to finish. */
 export const start = Effect.fnUntraced(function*(
   members: Members,
   settings: Handler.Settings,
@@ -83,7 +79,7 @@ export const start = Effect.fnUntraced(function*(
   }
 })
 
-/** Messages of any shape; whoever sends them defines it. */
+/** Subscribes to a broadcast. Accepts any JSON, since only the sender knows the schema. */
 const listen = (members: Members, name: string, onMessage: (origin: Backlog.Message["origin"], text: string) => void) =>
   Stream.runForEach(
     members.messages(Broadcast.define({ name, schema: Schema.Json })),

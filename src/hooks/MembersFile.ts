@@ -1,8 +1,7 @@
-/** The members as a file for other programs: a JSON array as `shoal members --json` prints it, always whole.
+/** Maintains a file with the member list, in the format of `shoal members --json`.
  *
- * Job: writes it at the start and after every change, at most ten times a second, each time beside the old one and then
- * in its place. While that fails (the disk is full) it is tried again every few seconds.
- * Boundary: what members tell is passed on as it is. */
+ * The file is replaced atomically at startup and after changes, at most ten times per second. Failed writes are
+ * retried. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -17,7 +16,7 @@ import { formatAddress } from "../membership/Transport.ts"
 import * as SystemError from "../os/SystemError.ts"
 import type { Member } from "../swim/Member.ts"
 
-/** The file cannot be written at all. Fault: its path. State: nothing was joined. Retry: with another path. */
+/** The members file cannot be written. At startup, this stops the member from joining. Fix the path and retry. */
 export class MembersFileError extends Schema.TaggedError<MembersFileError>()("MembersFileError", {
   path: Schema.String,
   detail: Schema.String
@@ -30,10 +29,9 @@ export class MembersFileError extends Schema.TaggedError<MembersFileError>()("Me
 type Members = Pick<Membership["Service"], "members" | "changes">
 
 const every = "100 millis"
-/** While it cannot be written. */
 const retryEvery = "2 seconds"
 
-/** What a member tells that takes part in the membership only. */
+/** The metadata format of a membership-only process. */
 const Plain = Schema.fromJsonString(
   Schema.Struct({ release: Schema.optionalKey(Schema.String), tags: Schema.Record(Schema.String, Schema.String) })
 )
@@ -41,11 +39,11 @@ const decodePlain = Schema.decodeUnknownOption(Plain)
 const encodePlain = Schema.encodeEffect(Plain)
 const text = new TextDecoder()
 
-/** The metadata of a member that runs no functions. */
+/** Encodes the metadata for a member that does not run functions. */
 export const metadata = (told: typeof Plain.Type): Effect.Effect<Uint8Array, Schema.SchemaError> =>
   Effect.map(encodePlain(told), (json) => new TextEncoder().encode(json))
 
-/** One member as it is shown. */
+/** Converts a member to its JSON representation. */
 export const describe = (member: Member) => {
   const meta = NodeMeta.decode(member.meta)
   const plain = meta ?? Option.getOrUndefined(decodePlain(text.decode(member.meta)))
@@ -62,14 +60,13 @@ export const describe = (member: Member) => {
   }
 }
 
-/** Writes the members once. */
 export const write = (membership: Members, path: string): Effect.Effect<void, MembersFileError> =>
   Effect.flatMap(membership.members, (members) => {
     const shown = members.map(describe).sort((a, b) => a.id < b.id ? -1 : 1)
     return replace(path, `${Formatter.formatJson(shown, { space: 2 })}\n`)
   })
 
-/** Where a link leads, also to a file that does not exist yet. */
+/** Resolves a symlink, even if its target does not exist yet. */
 const follow = async (path: string): Promise<string> => {
   try {
     return await Fs.realpath(path)
@@ -79,7 +76,7 @@ const follow = async (path: string): Promise<string> => {
   }
 }
 
-/** Gives the new file the mode and the owners of the old one, as far as that is allowed: its readers may depend on them. */
+/** Copies the old file's mode and, where permitted, its ownership, so that readers keep their access. */
 const resemble = async (file: string, old: string): Promise<void> => {
   const before = await Fs.stat(old).catch(() => undefined)
   if (before === undefined) return
@@ -104,7 +101,7 @@ const replace = (path: string, text: string): Effect.Effect<void, MembersFileErr
     catch: (cause) => new MembersFileError({ path, detail: SystemError.ofFile(cause, path) })
   }))
 
-/** Keeps the file current until it is interrupted. */
+/** Keeps the file up to date until interrupted. */
 export const keep = (membership: Members, path: string): Effect.Effect<void> => {
   let failed = false
   const attempt = write(membership, path).pipe(

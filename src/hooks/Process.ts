@@ -1,38 +1,38 @@
-/** One run of a handler's command, with everything that it starts.
+/** Runs a handler command in its own process group.
  *
- * The command leads a process group of its own. A run lasts until that group is empty, so that work in its background is
- * part of it; what a script starts with `setsid` outlasts it. Output is read up to a limit, for the log.
- * Boundary: plain Node, for it works in a process without Effect (`StarterMain`). How long a run may take is decided in `Handlers`. */
+ * A run lasts until the group is empty, so it includes background jobs but not those detached with `setsid`. This
+ * module avoids Effect to keep the helper process (`StarterMain`) small. */
 import { type ChildProcess, spawn } from "node:child_process"
 import { readdir, readFile } from "node:fs/promises"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import type { Input } from "./Handler.ts"
 
-/** Why a run was no success, and what to do about it. */
+/** Why a run failed and how to fix it. */
 export interface Trouble {
   readonly problem: string
   readonly remedy: string
-  /** The last line it wrote. */
+  /** The last line of output. */
   readonly output?: string
 }
 
-/** Bytes of output; a run that writes more is ended. */
+/** A command that writes more bytes than this is killed. */
 const maxOutput = 1024 * 1024
-/** Of its end, to find the last line in. */
+/** How many trailing bytes of output to keep for the log. */
 const keptOutput = 2048
 const shownOutput = 200
-/** Between being asked to end and being ended. */
+/** The delay between SIGTERM and SIGKILL. */
 const killMs = 2000
-/** One that hangs in the kernel is not waited for. */
+/** How long to wait for a killed process, which may be stuck in the kernel. */
 const goneMs = 10_000
-/** Between two looks whether a process is left, doubled each time. */
+/** The initial interval for polling the process group. It doubles after each poll. */
 const lookMs = 25
 const longestLookMs = 400
-/** For the last output after the end. */
+/** How long to wait for remaining output after the command exits. */
 const closeMs = 100
 
-/** Runs it to its end; undefined is success. `signal` ends its processes; then it resolves when they are gone. */
+/** Runs a command and resolves to undefined on success. Aborting `signal` kills its processes and waits for them to
+ * exit. */
 export const run = async (
   { command, stdin, variables }: Input & { readonly command: string },
   signal: AbortSignal
@@ -47,7 +47,7 @@ export const run = async (
   const output = new Output(() => void end(child.pid))
   child.stdout.on("data", (part: Buffer) => output.add(part))
   child.stderr.on("data", (part: Buffer) => output.add(part))
-  child.stdin.on("error", () => {}) // a script need not read what it is given
+  child.stdin.on("error", () => {}) // scripts may exit without reading stdin
   child.stdin.end(stdin)
   try {
     const trouble = finished(child, output, signal).then((found) => signal.aborted ? stopped.promise : found)
@@ -99,7 +99,7 @@ const send = (group: Pid, signal: NodeJS.Signals | 0): boolean => {
   }
 }
 
-/** Whether a process of the group still runs. One that has ended stays in it until its parent asks, which may be never. */
+/** Checks whether any process in the group is running. Ignores zombies, which may never be reaped. */
 const isAlive = async (group: Pid): Promise<boolean> => {
   if (!send(group, 0)) return false
   const listed = await readdir("/proc").catch(() => undefined)
@@ -125,7 +125,7 @@ const end = async (group: Pid): Promise<void> => {
 
 const longer = (wait: number): number => Math.min(2 * wait, longestLookMs)
 
-/** Counts what it writes, and keeps the end. */
+/** Counts a command's output bytes and keeps the tail. */
 class Output {
   #bytes = 0
   #end = Buffer.alloc(0)
@@ -171,7 +171,7 @@ const judge = ({ code, signal }: Exited, output: Output): Trouble | undefined =>
   return { problem: how, remedy: "run it manually with the same input; it must exit with code 0", ...said }
 }
 
-/** The folder of a process may be deleted. */
+/** `process.cwd()` throws if the working directory was deleted. */
 const folder = (): string => {
   try {
     return process.cwd()

@@ -1,8 +1,7 @@
-/** Runs commands of handlers in a process of its own, and ends them with this one.
+/** Runs handler commands through a small helper process (`StarterMain`), which is restarted on demand.
  *
- * To start a process holds its parent up for as long as it takes to copy the table of its memory: 50 ms for a node, far more for a
- * large one. So a small process does that, started once.
- * Boundary: `StarterMain` is that process. When it ends by itself the next run starts another. */
+ * Forking blocks the parent while its page tables are copied. That takes 50 ms or more for a node, which would
+ * delay gossip. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import { type ChildProcess, spawn } from "node:child_process"
@@ -11,12 +10,12 @@ import { fileURLToPath } from "node:url"
 import type { Input } from "./Handler.ts"
 import type { Trouble } from "./Process.ts"
 
-/** Runs a command to its end; undefined is success. Interrupting it ends its processes, and waits until they are gone. */
+/** Runs a command and returns undefined on success. Interruption kills its processes and waits for them to exit. */
 export type Execute = (command: string, input: Input) => Effect.Effect<Trouble | undefined>
 
 export type ToStarter =
   | (Input & { readonly _tag: "Run"; readonly id: number; readonly command: string })
-  /** Answered by `FromStarter`, as the end of a run is. */
+  /** Cancels a run. The helper still responds with `FromStarter`. */
   | { readonly _tag: "End"; readonly id: number }
 
 export interface FromStarter {
@@ -39,7 +38,7 @@ class Starter {
     const child = spawn(process.execPath, [fileURLToPath(new URL("./StarterMain.ts", import.meta.url))], {
       stdio: ["ignore", "ignore", "ignore", "ipc"],
       env: this.#env,
-      detached: true // Ctrl-C is for the node, which ends it
+      detached: true // so that Ctrl-C reaches only the node
     })
     this.#child = child
     child.on("message", ({ id, trouble }: FromStarter) => this.#finish(id, trouble))
@@ -81,7 +80,7 @@ const ended: Trouble = {
   remedy: "check the system log for out-of-memory kills"
 }
 
-/** `variables` are for all commands. */
+/** Starts the helper process. `variables` are added to every command's environment. */
 export const make = (
   variables: Readonly<Record<string, string>> = {}
 ): Effect.Effect<Execute, never, Scope.Scope> =>

@@ -1,7 +1,5 @@
-/** Entry of the process that runs commands of handlers for a node.
- *
- * Boundary: it decides nothing; `Starter` tells it what to run and what to end. It ends soon after its node, with everything that
- * it started, and by no signal that asks it to. */
+/** The helper process that runs handler commands for `Starter`. It ignores shutdown signals. When the node
+ * disconnects, it kills any running commands and exits. */
 import process from "node:process"
 import * as Process from "./Process.ts"
 import type { FromStarter, ToStarter } from "./Starter.ts"

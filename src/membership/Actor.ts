@@ -1,9 +1,7 @@
-/** One turn of the membership: inputs into the pure core, its outputs into batches.
+/** Feeds mailbox messages to the SWIM core and collects its outputs.
  *
- * Job: translates mail into the core's inputs and the core's outputs into what the shell has to do at the end of the
- * turn: datagrams to send, streams to open, events to tell, one moment to wake up.
- * Boundary: decides nothing and performs nothing; `Membership` runs the loop and the effects. One fiber calls it.
- * Invariants: M5, M6. */
+ * A turn processes one batch of messages on a single fiber. The actor only collects the resulting datagrams, dials,
+ * events and timer, and `Shell` acts on them when the turn ends. Invariants: M5, M6. */
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import { type Address, sameBytes } from "../swim/Member.ts"
 import type { Message } from "../swim/Message.ts"
@@ -14,10 +12,9 @@ import type { StreamInput, Streams } from "./Streams.ts"
 import type { Traffic } from "./Traffic.ts"
 import type { Incoming, Outgoing } from "./Transport.ts"
 
-/** What the actor's mailbox holds. */
 export type Mail =
   | { readonly _tag: "Datagrams"; readonly batch: NonEmptyReadonlyArray<Incoming> }
-  /** `answer` hears at once why the core refused the command, or undefined */
+  /** `answer` is called synchronously with the rejection reason, or undefined if the core accepted the command. */
   | {
     readonly _tag: "Command"
     readonly command: Swim.Command
@@ -26,25 +23,26 @@ export type Mail =
   | { readonly _tag: "Wake" }
   | StreamInput
 
-/** Unanswered pings whose time is remembered. */
+/** The maximum number of outstanding pings tracked for round-trip times. */
 const pingsKept = 256
-/** Refused datagrams of one turn that may be logged. */
+/** The maximum number of rejected datagrams to log per turn. */
 const refusedKept = 16
 
 export class Actor {
   readonly swim: Swim.Swim
-  /** datagrams to send at the end of the turn */
+  /** Datagrams to send when the turn ends. */
   datagrams: Array<Outgoing> = []
-  /** streams to dial at the end of the turn */
+  /** Streams to open when the turn ends. */
   dials: Array<{ readonly stream: number; readonly to: Address }> = []
-  /** events to log and act upon at the end of the turn; subscribers were already told */
+  /** Events to log when the turn ends. Subscribers have already received them. */
   events: Array<Swim.Event> = []
-  /** datagrams that were refused, to log at the end of the turn; more than these are only counted */
+  /** Rejected datagrams to log when the turn ends. */
   refused: Array<{ readonly reason: string; readonly from: Address }> = []
-  /** when the core wants to be woken, monotonic milliseconds; the first turn starts it */
+  /** The core's next timer, in monotonic milliseconds. It starts out overdue, so that the first turn starts the
+   * core. */
   timerAt = -Infinity
   private readonly out: Array<Swim.Output> = []
-  /** why the command in hand was refused */
+  /** Why the core rejected the current command. */
   private refusal: string | undefined = undefined
   private readonly pings = new Map<number, number>()
   private readonly packet: Packet
@@ -59,7 +57,7 @@ export class Actor {
     readonly streams: Streams
     readonly counters: Counters
     readonly traffic: Traffic
-    /** called inside the step that caused the event, so that snapshots and events never cross */
+    /** Called during the step that produced the event, which keeps events and snapshots in order. */
     readonly publish: (event: Swim.Event) => void
   }) {
     this.swim = options.swim
@@ -70,7 +68,7 @@ export class Actor {
     this.publish = options.publish
   }
 
-  /** Takes all mail of a turn; returns how many datagrams it held. */
+  /** Processes a batch of mailbox messages and returns the number of datagrams in it. */
   take(mails: ReadonlyArray<Mail>, now: number): number {
     let datagrams = 0
     for (const mail of mails) {
@@ -85,7 +83,7 @@ export class Actor {
           const { meta } = Swim.self(this.swim)
           this.step({ _tag: "Command", now, command: mail.command })
           const member = Swim.self(this.swim)
-          if (!sameBytes(meta, member.meta)) this.publish({ _tag: "Updated", member }) // the core reports only others
+          if (!sameBytes(meta, member.meta)) this.publish({ _tag: "Updated", member }) // the core reports only peers
           mail.answer?.(this.refusal)
           break
         }
@@ -106,7 +104,7 @@ export class Actor {
     return datagrams
   }
 
-  /** Tells the core that its moment has come; false when it has not. */
+  /** Fires the core's timer if it is due, and returns whether it fired. */
   fire(now: number): boolean {
     if (now < this.timerAt) return false
     this.timerAt = Infinity
@@ -119,7 +117,7 @@ export class Actor {
     this.step({ _tag: "Drained", now })
   }
 
-  /** Remembers when a ping was sent, for the round-trip times only. */
+  /** Records when a ping was sent, for the round-trip metric. */
   private asked(seq: number, now: number): void {
     if (this.pings.size >= pingsKept) this.pings.clear()
     this.pings.set(seq, now)
@@ -195,5 +193,5 @@ export class Actor {
   }
 }
 
-/** Messages of users are no changes of state: nothing is logged for them. */
+/** User messages do not change membership state, so they are not logged. */
 const isMessage = ({ _tag }: Swim.Event): boolean => _tag === "Delivered" || _tag === "Received" || _tag === "Sent"

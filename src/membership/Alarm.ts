@@ -1,15 +1,14 @@
-/** One wake-up at a time.
+/** A single timer that is cheap to reschedule and never rings early.
  *
- * Job: calls `ring` at or after the moment armed last, never before it. An earlier moment starts a new sleeper, and so does the
- * first later one, which spares an idle node a wake-up. Any further one costs nothing: the sleeper wakes early and sleeps on.
- * Boundary: the moment itself is judged by the owner, who reads the clock. */
+ * Moving the deadline earlier restarts the sleeping fiber. So does the first postponement, which saves an idle node
+ * a wakeup. Further postponements only update the deadline, and the fiber goes back to sleep if it wakes too soon. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import type * as Scope from "effect/Scope"
 
 export interface Alarm {
-  /** Rings at `at` (monotonic milliseconds) and at no other moment; `Infinity` disarms. */
+  /** Replaces the deadline, in monotonic milliseconds. `Infinity` cancels the alarm. */
   readonly arm: (at: number) => Effect.Effect<void>
 }
 
@@ -53,10 +52,10 @@ export const make = (options: {
 
 const nanosPerMilli = 1e6
 
-/** The monotonic clock in milliseconds, with fractions. */
+/** Reads the monotonic clock in fractional milliseconds. */
 export const monotonicMillis = (clock: Clock.Clock): number => Number(clock.monotonicTimeNanosUnsafe()) / nanosPerMilli
 
-/** The same of the clock in the context. A wall clock may be set at any time: no interval is measured by it. */
+/** The current monotonic time in milliseconds. Use it to measure intervals, because the wall clock can jump. */
 export const monotonicTime: Effect.Effect<number> = Clock.clockWith((clock) =>
   Effect.sync(() => monotonicMillis(clock))
 )

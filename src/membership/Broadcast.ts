@@ -1,9 +1,7 @@
-/** Typed messages between the programs of a cluster, carried by gossip.
+/** Typed application messages, delivered by gossip.
  *
- * Job: defines a kind of message, its schema, and which older messages a newer one replaces.
- * Boundary: queues, order and repair are the core's. Values travel as JSON of the schema, so that releases with slightly
- * different shapes still understand each other; about a kilobyte fits. A member without a reader for a kind skips the
- * message silently and still forwards it. */
+ * Values are encoded as JSON, so that versions with slightly different schemas interoperate, and are limited to
+ * about 1 KB. Members forward broadcasts even if they do not subscribe to them. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Result from "effect/Result"
@@ -12,8 +10,7 @@ import type { MemberId } from "../swim/Member.ts"
 
 // The public field `name` shadows `Error.name` in stack traces, so errors that have it end their message with their tag.
 
-/** The message is larger than one datagram carries; `bytes` is the size of its payload. Fault: the caller. State: unchanged,
- * nothing was queued. Retry: useless. */
+/** The message does not fit in a datagram. `bytes` is the payload size. Nothing was queued, and a retry fails again. */
 export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("MessageTooLarge", {
   name: Schema.String,
   bytes: Schema.Finite
@@ -23,11 +20,12 @@ export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("Mess
   }
 }
 
-/** The message was not sent, or its receiver did not acknowledge it. `left` and `stopped`: this member no longer takes part.
- * `unknown-member`: the receiver is not a living member. `member-gone`: it failed, left or restarted meanwhile.
- * `queue-full`: 256 messages to it wait for their acknowledgement. `expired`: no acknowledgement within a minute. State: for
- * `member-gone` and `expired` the message may have been received, otherwise unchanged. Retry: safe for idempotent messages,
- * useful for `queue-full` and `expired`. */
+/** The message was not sent or not acknowledged.
+ *
+ * Nothing was sent if this member has `left` or `stopped`, the recipient is not a live member (`unknown-member`),
+ * or 256 messages to it are unacknowledged (`queue-full`). The message may have arrived if the recipient failed,
+ * left or restarted (`member-gone`) or did not acknowledge it within a minute (`expired`), so retry those only if
+ * the message is idempotent. */
 export class Undelivered extends Schema.TaggedError<Undelivered>()("Undelivered", {
   name: Schema.String,
   reason: Schema.Literals(["left", "stopped", "unknown-member", "member-gone", "queue-full", "expired"])
@@ -37,8 +35,8 @@ export class Undelivered extends Schema.TaggedError<Undelivered>()("Undelivered"
   }
 }
 
-/** A reader of messages fell behind by more than its buffer (`ReaderCapacity`). Fault: the reader. State: other readers and
- * members have the messages. Retry: read again; the new reader gets later messages only. */
+/** A reader fell more than `ReaderCapacity` messages behind. Other readers are unaffected. You can subscribe again,
+ * but the missed messages are not replayed. */
 export class SlowReader extends Schema.TaggedError<SlowReader>()("SlowReader", {
   name: Schema.String,
   waiting: Schema.Finite
@@ -57,38 +55,38 @@ const causes = {
   expired: "the recipient did not acknowledge it in time"
 } as const
 
-/** One kind of message, made by `define`. The fields are for `Membership`. */
+/** A message type created by `define`. Pass it to the methods of `Membership`. */
 export interface Broadcast<A> {
   readonly name: string
   readonly urgent: boolean
   readonly key: (value: A) => string
   readonly invalidates: (value: A) => ReadonlyArray<string>
   readonly encode: (value: A) => Effect.Effect<Uint8Array, Schema.SchemaError>
-  /** fails when the payload does not match the schema */
+  /** Fails if the payload does not match the schema. */
   readonly decode: (payload: Uint8Array) => Result.Result<A, Schema.SchemaError>
 }
 
-/** A message as a reader receives it. */
+/** A received message. */
 export interface Message<A> {
   readonly value: A
-  /** The member that sent it. */
+  /** The sender. */
   readonly origin: MemberId
-  /** True when it was sent to this member alone (`send`), false for a broadcast. */
+  /** True for a message sent with `send`, and false for a broadcast. */
   readonly direct: boolean
 }
 
-/** What defines a kind of message. */
+/** Options for `define`. */
 export interface Options<A, I> {
-  /** The same on all members, 1 to 64 bytes. */
+  /** Identifies the message type across the cluster. 1 to 64 bytes. */
   readonly name: string
-  /** The shape of the value; it travels as JSON. */
+  /** The schema used to encode values as JSON. */
   readonly schema: Schema.Codec<A, I>
-  /** A newer message replaces an older one of the same name, key and origin wherever that still waits to be sent. Default:
-   * none, every message is delivered. */
+  /** A new message replaces any queued message with the same name, key and origin. Default: no key, so nothing is
+   * replaced. */
   readonly key?: ((value: A) => string) | undefined
-  /** Keys of further waiting messages of this name and origin that this message withdraws. Default: none. */
+  /** Returns the keys of other queued messages to cancel, among those with the same name and origin. Default: none. */
   readonly invalidates?: ((value: A) => ReadonlyArray<string>) | undefined
-  /** Urgent messages are sent before others and are ordered among themselves only. Default: false. */
+  /** Urgent messages are sent first, and are ordered only relative to each other. Default: false. */
   readonly urgent?: boolean | undefined
 }
 
@@ -97,8 +95,11 @@ const text = new TextDecoder()
 const nameBytes = 64
 const keyBytes = 255
 
-/** Defines a kind of message, for `broadcast`, `send` and `messages` of the membership. Throws when the name is empty or longer
- * than 64 bytes. */
+/** Defines a message type for `broadcast`, `send` and `messages`. Throws if the name is empty or longer than 64
+ * bytes.
+ *
+ * @example
+ * const UserChanged = Broadcast.define({ name: "user-changed", schema: Schema.String }) */
 export const define = <A, I>(options: Options<A, I>): Broadcast<A> => {
   const { invalidates, key, name, schema, urgent = false } = options
   const size = utf8.encode(name).length
@@ -118,7 +119,7 @@ export const define = <A, I>(options: Options<A, I>): Broadcast<A> => {
   }
 }
 
-/** Keys longer than what travels are shortened in a way that keeps different ones apart with near certainty. */
+/** Truncates a key that exceeds the wire limit, appending a hash to make collisions unlikely. */
 const short = (key: string): string => {
   if (key.length <= keyBytes) return key
   let low = 0x811c9dc5
@@ -130,7 +131,7 @@ const short = (key: string): string => {
   return `${key.slice(0, keyBytes - 20)}#${(low >>> 0).toString(36)}${(high >>> 0).toString(36)}`
 }
 
-/** How many messages may wait for one reader; beyond that its stream fails with `SlowReader`. Default: 16,384. Per node. */
+/** How many messages are buffered for a reader before its stream fails with `SlowReader`. Default: 16,384. Per node. */
 export const ReaderCapacity: Context.Reference<number> = Context.Reference<number>("shoal/membership/ReaderCapacity", {
   defaultValue: () => 16_384
 })

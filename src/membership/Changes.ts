@@ -1,9 +1,7 @@
-/** The stream of membership changes: a snapshot, then every change, each reader at its own pace.
+/** Streams membership changes as a snapshot followed by deltas.
  *
- * Job: one bounded buffer per reader. A reader that falls behind loses deltas, never state: after what it still has it
- * gets a new snapshot that holds everything.
- * Boundary: snapshot and publication both happen on the actor's fiber or between its steps, so that a snapshot is never
- * older than the deltas before it and no delta falls between. Invariants: M5. */
+ * Each reader has a bounded buffer, and receives a fresh snapshot if it overflows. Snapshots are taken between the
+ * actor's steps, so they reflect every earlier delta and no delta is skipped. Invariants: M5. */
 import * as Arr from "effect/Array"
 import type * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -11,24 +9,25 @@ import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import { copy, type Member } from "../swim/Member.ts"
 
-/** A keyed value that gossip carries; a higher value (compared as bytes) replaces a lower one. */
+/** A gossiped key-value pair. The highest value wins, compared byte by byte. */
 export interface Item {
   readonly key: string
   readonly value: Uint8Array
 }
 
-/** Everything known at one moment. A reader receives one first, and another whenever it may have missed something: it fell behind, a
- * broadcast was lost for good, or peers had declared this member dead. State built from messages should be reloaded then. */
+/** The full membership state. A reader receives one first, and again whenever it may have missed something: it fell
+ * behind, a broadcast was lost, or peers declared this member dead. Reload any state derived from messages when you
+ * receive one. */
 export interface Snapshot {
   readonly _tag: "Snapshot"
   readonly members: ReadonlyArray<Member>
   readonly items: ReadonlyArray<Item>
 }
 
-/** One change. `Joined`: new, or back after a failure or a leave. `Updated`: another address or other metadata. `Suspected`:
- * a peer could not reach the member. `Refuted`: the suspicion was wrong. `Failed`: declared dead. `Left`: it left by itself.
- * `Forgotten`: no longer listed, by default a day after it failed or left. `Replaced`: a new run (`bootId`) of the same name.
- * `ItemChanged`: a keyed value is higher than before. */
+/** A single membership change. `Joined`: a member joined or rejoined. `Updated`: its address or metadata changed.
+ * `Suspected`: a peer could not reach it. `Refuted`: it proved to be alive. `Failed`: it was declared dead. `Left`:
+ * it left gracefully. `Forgotten`: it was removed from the list, by default a day after it failed or left.
+ * `Replaced`: it restarted with a new `bootId`. `ItemChanged`: an item has a new value. */
 export type Delta =
   | {
     readonly _tag: "Joined" | "Updated" | "Suspected" | "Refuted" | "Failed" | "Left" | "Forgotten"
@@ -40,7 +39,7 @@ export type Delta =
 /** What `Membership.changes` emits: a snapshot first, then deltas. */
 export type Change = Snapshot | Delta
 
-/** Each reader may write into what it gets. */
+/** Copies a delta, so that a reader can safely mutate it. */
 const own = (delta: Delta): Delta => {
   switch (delta._tag) {
     case "ItemChanged":
@@ -52,12 +51,12 @@ const own = (delta: Delta): Delta => {
   }
 }
 
-/** Stands for a snapshot in a queue. The snapshot is taken when it is read, so a stalled reader holds no member lists. */
+/** A queue placeholder for a snapshot. The snapshot is taken on read, so a stalled reader retains no member lists. */
 const gap = "gap"
 
 interface Reader {
   readonly queue: Queue.Queue<Change | typeof gap, Cause.Done>
-  /** deltas were lost, or nothing was read yet: a snapshot is owed */
+  /** True if the reader needs a snapshot, because it is new or its buffer overflowed. */
   owed: boolean
 }
 
@@ -66,7 +65,7 @@ export class Changes {
   private readonly snapshot: () => Snapshot
   private readonly capacity: number
   private final: Cause.Cause<Cause.Done> | undefined = undefined
-  /** snapshots sent because a reader was too slow */
+  /** The number of snapshots sent to readers that fell behind. */
   resyncs = 0
 
   constructor(options: { readonly capacity: number; readonly snapshot: () => Snapshot }) {
@@ -74,10 +73,10 @@ export class Changes {
     this.snapshot = options.snapshot
   }
 
-  /** Hands `delta` to every reader; the slow ones are resynchronised later. */
+  /** Sends `delta` to every reader. Readers with a full buffer get a snapshot later. */
   publish(delta: Delta): void {
     for (const reader of this.readers) {
-      if (reader.owed) continue // its snapshot will hold this
+      if (reader.owed) continue // the pending snapshot will include this change
       if (!Queue.offerUnsafe(reader.queue, own(delta))) reader.owed = true
     }
   }
@@ -99,7 +98,7 @@ export class Changes {
     return Arr.append(changes, this.snapshot())
   }
 
-  /** Ends all streams, with `cause` when something broke; later readers end at once. */
+  /** Ends all current and future streams with `cause`. */
   end(cause: Cause.Cause<Cause.Done>): void {
     if (this.final !== undefined) return
     this.final = cause

@@ -1,14 +1,12 @@
-/** Notices that the wall clock of this machine was set while the process runs.
- *
- * PURE. Boundary: nothing in the protocol depends on that clock; people who read logs do. */
+/** Detects wall clock jumps, which do not affect the protocol but make log timestamps misleading. PURE. */
 
-/** Corrections below this are normal. */
+/** Smaller adjustments are routine and are ignored. */
 const leastMs = 60_000
 
 export class ClockJumps {
   private offset: number | undefined
 
-  /** By how many milliseconds the wall clock went ahead (or back) of the monotonic one since the last look, if it was set. */
+  /** Returns how far the wall clock jumped since the last call, in milliseconds, or undefined if it did not. */
   look(monotonic: number, wall: number): number | undefined {
     const offset = wall - monotonic
     const jumped = offset - (this.offset ?? offset)

@@ -1,8 +1,5 @@
-/** The key of a cluster and everything that is derived from it.
- *
- * Job: reads a key from text without ever repeating it, and derives from it, each for one purpose, the key that seals
- * packets, the pre-shared key of streams, the token of the administration, and the name by which it can be spoken of.
- * Boundary: which keys a node holds is the `Keyring`'s business. The key itself is only in `Redacted` form here. */
+/** Parses cluster keys and derives the packet key, TLS pre-shared key, admin token and fingerprint from each. Key
+ * material is wrapped in `Redacted` and never appears in errors. */
 import * as Base64 from "effect/encoding/Base64"
 import * as Base64Url from "effect/encoding/Base64Url"
 import * as Hex from "effect/encoding/Hex"
@@ -17,23 +14,23 @@ export type Secret = Redacted.Redacted<Uint8Array>
 const lengths = new Set([16, 24, 32])
 
 export interface ClusterKey {
-  /** Fingerprint, 16 hexadecimal digits: names the key in lists, logs and handshakes, and tells nothing about it. */
+  /** The fingerprint: 16 hex digits that identify the key in logs and handshakes without revealing it. */
   readonly id: string
   readonly bits: number
-  /** first bytes of the fingerprint, in every sealed packet */
+  /** The first two bytes of the fingerprint, sent with every encrypted packet. */
   readonly hint: number
   readonly secret: Secret
-  /** seals packets; as strong as the key itself */
+  /** Encrypts packets, using a derived key of the same length as the cluster key. */
   readonly aead: Aead
-  /** pre-shared key of TLS between nodes */
+  /** The pre-shared key for TLS between nodes. */
   readonly psk: Secret
-  /** bearer token of the administration, base64url */
+  /** The admin API bearer token, in base64url. */
   readonly token: Redacted.Redacted<string>
 }
 
 const problem = "a cluster key is 16, 24 or 32 random bytes in base64; create one with `shoal key generate`"
 
-/** Reads base64, with or without padding, also in its URL form. The failure does not contain the text. */
+/** Parses a base64 or base64url key, with optional padding. Errors never include the input. */
 export const parse = (text: string): Result.Result<Secret, string> => {
   const bytes = decode(text)
   const key = bytes === undefined ? Result.fail(problem) : make(bytes)
@@ -48,7 +45,7 @@ const decode = (text: string): Uint8Array | undefined => {
   return Result.getOrUndefined(Base64.decode(plain.padEnd(Math.ceil(plain.length / 4) * 4, "=")))
 }
 
-/** Why random bytes would never look like these: hexadecimal digits read as base64, or base64 that was encoded once more. */
+/** Detects two common mistakes: a key written in hex, and a key that was encoded twice. */
 const misread = (bytes: Uint8Array): string | undefined => {
   if (/^(?:[0-9a-f]{32,}|[0-9A-F]{32,})$/.test(Base64.encode(bytes).replace(/=+$/, ""))) {
     return `this key is hexadecimal, but must be base64; ${remedy}`
@@ -62,19 +59,19 @@ const misread = (bytes: Uint8Array): string | undefined => {
 
 const remedy = "create one with `shoal key generate`"
 
-/** The likely mistake behind a key that has a right length but cannot be random. */
+/** Returns a warning if a key has a valid length but appears to be incorrectly encoded. */
 export const doubt = (secret: Secret): string | undefined => misread(Redacted.value(secret))
 
-/** A key from its bytes, which are copied. All zeroes are no key: they come from a mistake. */
+/** Creates a key from a copy of `bytes`. Rejects an all-zero key, which is almost certainly a mistake. */
 export const make = (bytes: Uint8Array): Result.Result<Secret, string> =>
   lengths.has(bytes.length) && bytes.some((byte) => byte !== 0)
     ? Result.succeed(Redacted.make(bytes.slice(), { label: "cluster key" }))
     : Result.fail(problem)
 
-/** The base64 of a key, for files and for the operator who asked for it. */
+/** Encodes a key as base64. The result is secret. */
 export const format = (secret: Secret): string => Base64.encode(Redacted.value(secret))
 
-/** Whoever derives under another name gets unrelated bytes. */
+/** HKDF info strings, which make the derived keys independent of each other. */
 const purposes = {
   id: "shoal/1 key id",
   packets: "shoal/1 packets",
@@ -98,7 +95,7 @@ export const derive = (cipher: Cipher["Service"], secret: Secret): ClusterKey =>
   }
 }
 
-/** A new key as text that only a holder of `key` can read, for ways that are not encrypted otherwise. */
+/** Encrypts `secret` with `key`, so that it can be sent over an unencrypted channel. */
 export const wrap = (cipher: Cipher["Service"], key: Secret, secret: Secret): string => {
   const nonce = cipher.random(nonceBytes)
   const { aead, id } = wrapper(cipher, key)
@@ -106,7 +103,7 @@ export const wrap = (cipher: Cipher["Service"], key: Secret, secret: Secret): st
   return Base64.encode(Uint8Array.of(...nonce, ...ciphertext, ...tag))
 }
 
-/** What `wrap` made; undefined when it was altered or wrapped with another key. */
+/** Reverses `wrap`. Returns undefined if the text was modified or wrapped with a different key. */
 export const unwrap = (cipher: Cipher["Service"], key: Secret, text: string): Secret | undefined => {
   const decoded = Base64.decode(text.slice(0, 256))
   if (Result.isFailure(decoded) || decoded.success.length < nonceBytes + tagBytes) return undefined
@@ -131,10 +128,9 @@ const wrapper = (cipher: Cipher["Service"], secret: Secret) => {
   }
 }
 
-/** The name of a key. */
 export const fingerprint = (cipher: Cipher["Service"], secret: Secret): string =>
   Hex.encode(cipher.derive({ key: Redacted.value(secret), info: purposes.id, bytes: 8 }))
 
-/** The token of the administration that belongs to a key. */
+/** Derives the admin API token for a key. */
 export const token = (cipher: Cipher["Service"], secret: Secret): string =>
   Base64Url.encode(cipher.derive({ key: Redacted.value(secret), info: purposes.administration, bytes: 32 }))

@@ -1,8 +1,4 @@
-/** Settings of the membership, checked before anything is opened.
- *
- * Job: documented fields, presets, and errors that name the field.
- * Boundary: relations between protocol settings are `swim/Params`'s rules; this file adds addresses, sizes and time
- * units. Everything is cluster-wide (should be equal on all members) unless its comment says "per node". */
+/** Membership options and their validation. `swim/Params` checks the constraints between protocol parameters. */
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Layer from "effect/Layer"
@@ -18,8 +14,8 @@ import * as Discovery from "./Discovery.ts"
 
 export type { Saved } from "../wire/Saved.ts"
 
-/** A setting, or a combination of settings, is impossible: `field` names it, `problem` says what is allowed. Fault:
- * configuration. State: nothing was opened. Retry: after correcting the setting. */
+/** A setting is invalid. `field` names it and `problem` explains why. Nothing was started or changed. Fix the
+ * setting and retry. */
 export class InvalidConfig extends Schema.TaggedError<InvalidConfig>()("InvalidConfig", {
   field: Schema.String,
   problem: Schema.String
@@ -34,76 +30,78 @@ export const WireCodec: Context.Reference<Codec.Codec> = Context.Reference<Codec
   defaultValue: () => binary
 })
 
-/** Uses another codec for the memberships built with this layer, for example `Codec.json` while debugging. */
+/** Overrides the wire codec, for example with `Codec.json` for debugging. */
 export const layerCodec = (codec: Codec.Codec): Layer.Layer<never> => Layer.succeed(WireCodec, codec)
 
-/** The settings of `Membership.layer`. Settings that are not marked "per node" should be equal on all members. */
+/** Options for `Membership.layer`. Use the same values on all members, except for options marked "per node". */
 export interface Options {
   /** This member's name, unique in the cluster, 1 to 128 bytes. Per node. */
   readonly name: string
-  /** Identifies this run of the process, 1 to 2^48 - 1. Default: random. Per node. */
+  /** Distinguishes restarts of the same member. 1 to 2^48 - 1. Default: random. Per node. */
   readonly bootId?: Member.BootId | undefined
-  /** Name of the cluster, 1 to 64 bytes; members with another label are refused. Default: "shoal". */
+  /** The cluster name, 1 to 64 bytes. Members with a different label are rejected. Default: "shoal". */
   readonly label?: string | undefined
-  /** "host:port" to listen on, for datagrams and streams alike; port 0 selects a free port. Per node. */
+  /** The "host:port" to listen on for both UDP and TCP. Port 0 selects a free port. Per node. */
   readonly bind: string
-  /** "host:port" at which other members reach this one; the host is an IP address. Default: `bind`, with the port that was
-   * bound; required when `bind` is 0.0.0.0 or [::]. Per node. */
+  /** The "host:port" that peers use to reach this member. The host must be an IP address. Required if `bind` is
+   * 0.0.0.0 or [::]. Default: the bound address. Per node. */
   readonly advertise?: string | undefined
-  /** Seeds, the members to contact first: "host:port", host names allowed; the first 64 are used. Retried indefinitely.
+  /** Seed addresses as "host:port", retried indefinitely. Host names are allowed. Only the first 64 are used.
    * Default: none. Per node. */
   readonly join?: ReadonlyArray<string> | undefined
-  /** Metadata of this member that all members see, at most 512 bytes. Default: empty. Per node. */
+  /** Up to 512 bytes of metadata, visible to all members. Default: empty. Per node. */
   readonly metadata?: Uint8Array | undefined
-  /** Members saved by an earlier run (`Membership.saved`): those that had failed or left are remembered, the others are
-   * contacted like seeds for as long as `rejoinFor`. Default: none. Per node. */
+  /** A member list from `Membership.saved`. Members that had failed or left are remembered, and the rest are used as
+   * seeds until `rejoinFor` elapses. Default: none. Per node. */
   readonly restore?: Uint8Array | undefined
-  /** The preset for all other settings: "lan" for one data centre, "wan" for the internet, "local" for one machine. Default:
-   * "lan". */
+  /** Selects the defaults: "lan" for a data center, "wan" for the internet, or "local" for a single machine.
+   * Default: "lan". */
   readonly profile?: Profile | undefined
-  /** Each member probes one peer per interval. lan 1 s, wan 5 s, local 1 s. */
+  /** How often a member probes one of its peers. lan 1 s, wan 5 s, local 1 s. */
   readonly probeInterval?: Duration.Input | undefined
-  /** How long a direct ping may take before relays are asked to ping. lan 500 ms, wan 3 s, local 200 ms. */
+  /** How long to wait for a direct ping before probing indirectly. lan 500 ms, wan 3 s, local 200 ms. */
   readonly probeTimeout?: Duration.Input | undefined
-  /** Time between two rounds of gossip. lan 200 ms, wan 500 ms, local 100 ms. */
+  /** The time between gossip rounds. lan 200 ms, wan 500 ms, local 100 ms. */
   readonly gossipInterval?: Duration.Input | undefined
-  /** Members that receive gossip per round. lan 3, wan 4, local 3. */
+  /** How many members to gossip to in each round. lan 3, wan 4, local 3. */
   readonly gossipFanout?: number | undefined
-  /** Length of a suspicion: this times log10 n times `probeInterval`, at least 2. lan 4, wan 6, local 3. */
+  /** Scales the suspicion timeout, which is this value × log10(members) × `probeInterval`. At least 2. lan 4, wan 6,
+   * local 3. */
   readonly suspicionMultiplier?: number | undefined
-  /** Time between two periodic state exchanges. lan 30 s, wan 60 s, local 15 s. */
+  /** The time between full state exchanges. lan 30 s, wan 60 s, local 15 s. */
   readonly pushPullInterval?: Duration.Input | undefined
-  /** How long members that failed or left are remembered. 24 h. */
+  /** How long to remember members that failed or left. 24 h. */
   readonly tombstoneRetention?: Duration.Input | undefined
-  /** How long members that failed are retried, at most as long as they are remembered. 24 h. */
+  /** How long to keep trying to reach failed members, capped by `tombstoneRetention`. 24 h. */
   readonly rejoinFor?: Duration.Input | undefined
-  /** How long `leave` waits for acknowledgements. lan 2 s, wan 5 s. */
+  /** How long `leave` waits for acknowledgments. lan 2 s, wan 5 s. */
   readonly leaveTimeout?: Duration.Input | undefined
-  /** A state exchange that takes longer is aborted. lan 10 s, wan 30 s. */
+  /** The timeout for a state exchange. lan 10 s, wan 30 s. */
   readonly streamTimeout?: Duration.Input | undefined
-  /** Size of the largest datagram in bytes, without IP and UDP headers. 1400. */
+  /** The maximum datagram size in bytes, excluding IP and UDP headers. 1400. */
   readonly datagramBudget?: number | undefined
-  /** Simultaneous state exchanges, in each direction. 64. Per node. */
+  /** The maximum number of concurrent state exchanges in each direction. 64. Per node. */
   readonly maxStreams?: number | undefined
-  /** Any other setting of the protocol, see the next table; these win over the fields above. */
+  /** Low-level protocol parameters, which take precedence over the other options. */
   readonly params?: Partial<Params.Params> | undefined
-  /** Inputs that may wait to be processed; beyond that, datagrams are dropped and streams wait. 1024. Per node. */
+  /** The capacity of the input queue. When it is full, datagrams are dropped and streams are paused. 1024. Per node. */
   readonly mailbox?: number | undefined
-  /** Changes that may wait for one reader; one that falls further behind receives a new snapshot. 1024. Per node. */
+  /** How many changes to buffer per reader. A reader that falls further behind receives a new snapshot. 1024. Per
+   * node. */
   readonly changesBuffer?: number | undefined
-  /** Largest state exchange in bytes, in each direction. 32 MiB. Per node. */
+  /** The maximum size of a state exchange in each direction, in bytes. 32 MiB. Per node. */
   readonly maxStreamBytes?: number | undefined
-  /** How long opening a stream may take. 1 s (wan 3 s). Per node. */
+  /** The timeout for opening a stream. 1 s (wan 3 s). Per node. */
   readonly dialTimeout?: Duration.Input | undefined
 }
 
-/** A preset: one data centre, the internet, or one machine. */
+/** A set of defaults for a data center, the internet or a single machine. */
 export type Profile = "lan" | "wan" | "local"
 
-/** Checked settings, as `resolve` returns them: addresses parsed, durations in milliseconds, defaults filled in. */
+/** Validated options, with addresses parsed, durations in milliseconds and defaults applied. */
 export interface Config {
   readonly name: Member.MemberId
-  /** undefined: drawn when the layer is built */
+  /** If undefined, a random boot ID is generated when the layer is built. */
   readonly bootId: Member.BootId | undefined
   readonly label: string
   readonly bind: Member.Address
@@ -120,7 +118,7 @@ export interface Config {
 
 const presets: Record<Profile, Params.Params> = { lan: Params.lan, wan: Params.wan, local: Params.local }
 
-/** Duration fields whose protocol setting has the same name. */
+/** Duration options that map to a protocol parameter of the same name. */
 const durations = [
   "probeInterval",
   "probeTimeout",
@@ -137,7 +135,7 @@ const defaultLabel = "shoal"
 const maxLabelBytes = 64
 const utf8 = new TextEncoder()
 
-/** Checks all settings and fills in defaults; fails with the first problem and its field. */
+/** Validates the options and applies defaults. Fails on the first invalid field. */
 export const resolve = (options: Options): Result.Result<Config, InvalidConfig> => {
   const invalid = (field: string, problem: string) => Result.fail(new InvalidConfig({ field, problem }))
   const preset = presets[options.profile ?? "lan"]
@@ -206,7 +204,7 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
   })
 }
 
-/** The settings that a running member can change. */
+/** The options that can be changed at runtime. */
 export type Changeable = Partial<
   Pick<
     Options,
@@ -224,7 +222,7 @@ export type Changeable = Partial<
   >
 >
 
-/** The settings of a running member after a change; what is not given stays. */
+/** Applies runtime changes to the current parameters. Omitted options keep their values. */
 export const change = (current: Params.Params, options: Changeable): Result.Result<Params.Params, InvalidConfig> => {
   const preset = options.profile === undefined ? current : presets[options.profile]
   if (preset === undefined) {

@@ -1,15 +1,12 @@
-/** Seeds: how a member finds the first others.
- *
- * Job: parses `host:port` with an error that says what is wrong with it, and reports unreachable seeds without flooding.
- * Boundary: retrying seeds (indefinitely, with backoff and jitter) is the pure core's; names are looked up by the transport
- * each time it dials, so that a name that moves is followed. */
+/** Validates seed addresses and throttles warnings about unreachable seeds. The core retries seeds, and the
+ * transport resolves their host names on every attempt. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { Address } from "../swim/Member.ts"
 import * as HostPort from "./HostPort.ts"
 
-/** A text is not a `host:port` address; `problem` names the mistake. Fault: the caller or the configuration. State: unchanged.
- * Retry: useless. */
+/** The input is not a valid `host:port` address, and `problem` explains why. Nothing changed. Fix the address before
+ * retrying. */
 export class InvalidAddress extends Schema.TaggedError<InvalidAddress>()("InvalidAddress", {
   text: Schema.String,
   problem: Schema.String
@@ -19,16 +16,15 @@ export class InvalidAddress extends Schema.TaggedError<InvalidAddress>()("Invali
   }
 }
 
-/** A `join` would exceed the number of seeds that a member keeps (`limit`, 64). Fault: the caller, or earlier seeds that still
- * answer. State: unchanged, no seed of the call is contacted. Retry: with fewer seeds, or after earlier ones have been silent
- * for a quarter of an hour. */
+/** A `join` would exceed the limit of 64 seeds, so none of its seeds were contacted. Retry with fewer, or once
+ * existing seeds have been unreachable for 15 minutes and can be evicted. */
 export class TooManySeeds extends Schema.TaggedError<TooManySeeds>()("TooManySeeds", { limit: Schema.Finite }) {
   override get message(): string {
     return `a member keeps at most ${this.limit} seeds; pass fewer addresses to join`
   }
 }
 
-/** The longest host name of DNS, and far above the longest IP address. */
+/** The maximum length of a DNS name. */
 const maxHostLength = 253
 const hostName = /^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?\.?$/
 const ipv4 = /^[0-9]{1,3}(\.[0-9]{1,3}){3}$/
@@ -43,7 +39,7 @@ const problems: Record<HostPort.Problem, string> = {
   "port-too-large": "the port is larger than 65535"
 }
 
-/** Parses `host:port`; IPv6 hosts stand in brackets. Port 0 is only allowed with `anyPort`. */
+/** Parses `host:port` or `[IPv6]:port`. Port 0 is allowed only with `anyPort`. */
 export const parseAddress = (
   text: string,
   options: { readonly anyPort?: boolean } = {}
@@ -61,10 +57,10 @@ export const parseAddress = (
   return Result.succeed({ host, port })
 }
 
-/** Whether `host` is an IP address and no name: only those travel in gossip. */
+/** Checks whether `host` is an IP address. Host names are never gossiped. */
 export const isIp = (host: string): boolean => ipv4.test(host) || (host.includes(":") && ipv6.test(host))
 
-/** Parses all seeds; the first that is wrong is reported. */
+/** Parses a list of seeds, failing on the first invalid one. */
 export const parseSeeds = (texts: ReadonlyArray<string>): Result.Result<Array<Address>, InvalidAddress> => {
   const seeds: Array<Address> = []
   for (const text of texts) {
@@ -75,11 +71,11 @@ export const parseSeeds = (texts: ReadonlyArray<string>): Result.Result<Array<Ad
   return Result.succeed(seeds)
 }
 
-/** Limits the log to one line per unreachable seed and minute. */
+/** Limits warnings to one per minute for each unreachable seed. */
 export class SeedReports {
   private readonly last = new Map<string, number>()
 
-  /** True when `seed` was not reported within the minute before `now` (monotonic milliseconds). */
+  /** Returns true if `seed` has not been reported in the last minute. `now` is in monotonic milliseconds. */
   due(seed: string, now: number): boolean {
     const last = this.last.get(seed)
     if (last !== undefined && now - last < reportEveryMs) return false

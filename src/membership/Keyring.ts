@@ -1,9 +1,7 @@
-/** The keys of a cluster that this node holds: any of them opens, one of them seals; all of it may change at run time.
+/** This node's cluster keys. The primary key encrypts, and any key can decrypt.
  *
- * Job: install, use and remove, each written down before it takes effect, so that a restart finds the same ring.
- * Boundary: derivation is `ClusterKey`'s, sealing `Sealing`'s; bringing a change to all nodes is the control plane's.
- * A rotation without a gap is: install everywhere, use everywhere, remove everywhere.
- * Invariants: M5 (at most `maxKeys`); there is always exactly one key that seals. */
+ * Changes are saved before they take effect. To rotate without downtime, install the new key on every node, make it
+ * primary on every node, then remove the old one. Invariants: M5 (at most `maxKeys` keys). */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -13,7 +11,7 @@ import { Cipher } from "./Cipher.ts"
 import * as ClusterKey from "./ClusterKey.ts"
 
 export const maxKeys = 8
-/** Fingerprints of removed keys that are remembered, so that a stale configuration does not bring one back. */
+/** How many removed fingerprints to remember, so that a stale configuration cannot reinstall a removed key. */
 const maxRemoved = 64
 
 const sentences = {
@@ -25,11 +23,11 @@ const sentences = {
   "not-saved": "could not save the keyring to the data directory; check the disk"
 } as const
 
-/** The ring was not changed. Fault: the request, or for `not-saved` the disk. State: unchanged. Retry: `not-saved` after
- * the cause is gone; the others need another request. */
+/** A keyring operation failed and changed nothing. Only `not-saved` is worth retrying, once the disk problem is
+ * fixed. */
 export class KeyringError extends Schema.TaggedError<KeyringError>()("KeyringError", {
   reason: Schema.Literals(["bad-key", "unknown-key", "in-use", "full", "no-ring", "not-saved"]),
-  /** fingerprint, or empty */
+  /** The key's fingerprint, or "" if there is none. */
   id: Schema.String
 }) {
   override get message(): string {
@@ -37,11 +35,11 @@ export class KeyringError extends Schema.TaggedError<KeyringError>()("KeyringErr
   }
 }
 
-/** A key as it may be shown. */
+/** Key details that are safe to display. */
 export const KeyInfo = Schema.Struct({ id: Schema.String, bits: Schema.Int, primary: Schema.Boolean })
 export type KeyInfo = typeof KeyInfo.Type
 
-/** What a node writes down: keys in base64. Secret. */
+/** The on-disk format. It contains the secret keys in base64. */
 export const Saved = Schema.Struct({
   version: Schema.Literal(1),
   primary: Schema.String,
@@ -50,27 +48,26 @@ export const Saved = Schema.Struct({
 })
 export type Saved = typeof Saved.Type
 
-/** The ring as it is now; read at every packet and handshake. */
+/** A live view of the keyring, read for every packet and handshake. */
 export interface Ring {
   readonly primary: () => ClusterKey.ClusterKey
   readonly keys: () => ReadonlyArray<ClusterKey.ClusterKey>
   readonly get: (id: string) => ClusterKey.ClusterKey | undefined
-  /** Calls back with the fingerprint of every key that is removed from now on; the result ends that. */
+  /** Calls `listener` with the fingerprint of each removed key. Returns an unsubscribe function. */
   readonly onRemoved: (listener: (id: string) => void) => () => void
-  /** Calls back after every change from now on; the result ends that. */
+  /** Calls `listener` after each change. Returns an unsubscribe function. */
   readonly onChanged: (listener: () => void) => () => void
 }
 
 export class Keyring extends Context.Service<Keyring, {
   readonly ring: Ring
-  /** what the keys were derived with, and packets are sealed with */
   readonly cipher: Cipher["Service"]
   readonly list: Effect.Effect<ReadonlyArray<KeyInfo>>
-  /** Adds a key that opens from now on. One that is there already is no error. */
+  /** Adds a key for decryption. Does nothing if the key is already installed. */
   readonly install: (secret: ClusterKey.Secret) => Effect.Effect<KeyInfo, KeyringError>
-  /** Seals with an installed key from now on. */
+  /** Makes an installed key the primary key. */
   readonly use: (id: string) => Effect.Effect<void, KeyringError>
-  /** Forgets a key; connections that were opened with it end. */
+  /** Removes a key and closes the connections that use it. */
   readonly remove: (id: string) => Effect.Effect<void, KeyringError>
 }>()("shoal/membership/Keyring") {}
 
@@ -87,22 +84,22 @@ const toSaved = (state: State): Saved => ({
   removed: state.removed
 })
 
-/** What became of a key that was given at the start. */
+/** The result of loading a configured key at startup. */
 export interface Given {
   readonly id: string
-  /** `removed`: it had been taken out of the ring and stays out; `full`: there was no room for it */
+  /** The key is ignored if it was previously `removed` or the keyring is `full`. */
   readonly outcome: "known" | "installed" | "removed" | "full"
 }
 
 export interface Options {
-  /** The first seals, if nothing was saved. */
+  /** The configured keys. The first becomes primary unless there is a saved keyring. */
   readonly given: ReadonlyArray<ClusterKey.Secret>
   readonly saved: Saved | undefined
-  /** Fails with `not-saved`, having logged the cause. */
+  /** On failure, logs the cause and fails with `not-saved`. */
   readonly save: (saved: Saved) => Effect.Effect<void, KeyringError>
 }
 
-/** A ring from what was saved and what was given, in that order; `None` when both are empty. */
+/** Builds a keyring from the saved keys, then adds the configured ones. Returns undefined if there are no keys. */
 export const make = Effect.fnUntraced(function*(options: Options): Effect.fn.Return<
   { readonly keyring: Keyring["Service"]; readonly given: ReadonlyArray<Given> } | undefined,
   KeyringError,
@@ -156,7 +153,7 @@ export const make = Effect.fnUntraced(function*(options: Options): Effect.fn.Ret
   return { keyring, given }
 })
 
-/** A fingerprint that somebody typed: cut, so that a key given by mistake is not repeated in full. */
+/** Hides input that is not a fingerprint, in case the user pasted a secret key by mistake. */
 const shown = (id: string): string => /^[0-9a-f]{1,16}$/.test(id) ? id : ""
 
 const restore = Effect.fnUntraced(function*(cipher: Cipher["Service"], { given, saved }: Options) {

@@ -1,26 +1,24 @@
-/** Says when a refusal is worth a log line: once per peer and minute, and not without end whoever may ask.
- *
- * PURE. Boundary: counting is done by reason elsewhere; this only keeps the log readable while somebody sends junk, also
- * from invented addresses. Invariants: M5. */
+/** Limits warnings to one per minute for each peer, with an overall cap so that spoofed addresses cannot flood the
+ * log. Invariants: M5. PURE. */
 
 const everyMs = 60_000
-/** Peers remembered, and so lines per minute; the others are only counted. */
+/** The maximum number of peers tracked, which also caps the log lines per minute. */
 const maxPeers = 64
 
 export class LogThrottle {
   private readonly last = new Map<string, number>()
 
-  /** True when nothing was said of `peer` within the minute before `now` (monotonic milliseconds). */
+  /** Returns true if a warning about `peer` may be logged. `now` is in monotonic milliseconds. */
   due(peer: string, now: number): boolean {
     const last = this.last.get(peer)
     if (last !== undefined && now - last < everyMs) return false
     if (last === undefined && this.last.size >= maxPeers && !this.forget(now)) return false
-    this.last.delete(peer) // the map's order is by time
+    this.last.delete(peer) // reinsert to keep the map in time order
     this.last.set(peer, now)
     return true
   }
 
-  /** Makes room; false while all are too recent. */
+  /** Evicts expired entries and returns whether there is room for another. */
   private forget(now: number): boolean {
     for (const [peer, last] of this.last) {
       if (now - last < everyMs) break

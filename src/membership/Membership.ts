@@ -1,11 +1,7 @@
-/** SWIM membership as one Effect service: the members of a cluster and their state.
+/** SWIM membership as an Effect service, which runs the pure `swim` core over a `Transport`.
  *
- * Job: runs the pure core (`swim`) over a `Transport`. One actor fiber, one bounded mailbox; a loop that reads
- * datagrams, one that sends them, one that accepts streams, one sleeper for timers.
- * Boundary: every rule is the core's. The shell reads the clock, moves bytes, feeds subscribers, and makes defects
- * visible: a loop that dies fails `conflict`, `ready`, `leave` and `changes` with its cause and is logged as fatal.
- * Building the layer opens the sockets; closing it stops without notice to other members: call `leave` first.
- * Invariants: M5, M6, M7 (with a seeded `Random` and a virtual clock). */
+ * A defect in a background loop is logged as fatal and propagates to `conflict`, `ready`, `leave` and `changes`.
+ * Invariants: M5, M6, M7 (given a seeded `Random` and a virtual clock). */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -39,8 +35,8 @@ export { InvalidAddress, TooManySeeds } from "./Discovery.ts"
 export type { Statistics } from "./Metrics.ts"
 export type { Exchanged } from "./Traffic.ts"
 
-/** An older living member at `address` has this member's name. Fault: configuration (two nodes with one name). State: other
- * members do not accept this one. Retry: only under another name; the process should exit with code 1. */
+/** An older live member at `address` already uses this name, so the cluster does not accept this member. Exit with
+ * code 1 and restart under a different name. */
 export class NameConflict extends Schema.TaggedError<NameConflict>()("NameConflict", {
   name: Schema.String,
   address: Schema.String
@@ -50,16 +46,15 @@ export class NameConflict extends Schema.TaggedError<NameConflict>()("NameConfli
   }
 }
 
-/** This member has left the cluster, or its layer was closed. Fault: the caller. State: unchanged. Retry: build the layer
- * again; that starts a new run of the same name. */
+/** This member has left the cluster or its layer was closed. Nothing changed. Rebuild the layer to rejoin. */
 export class HasLeft extends Schema.TaggedError<HasLeft>()("HasLeft", { name: Schema.String }) {
   override get message(): string {
     return `"${this.name}" has left the cluster; rebuild its layer to rejoin (${this._tag})`
   }
 }
 
-/** A member cannot be forgotten: it is alive or suspect, or no member has this name (`status` is undefined). Fault: the caller. State:
- * unchanged. Retry: after the member has failed. */
+/** `forget` was called on a member that is alive, suspect or unknown (`status` is undefined). Nothing changed. Retry
+ * once the member has failed. */
 export class NotFailed extends Schema.TaggedError<NotFailed>()("NotFailed", {
   name: Schema.String,
   status: Schema.UndefinedOr(StatusSchema)
@@ -71,8 +66,7 @@ export class NotFailed extends Schema.TaggedError<NotFailed>()("NotFailed", {
   }
 }
 
-/** Metadata, an item or its key is larger than gossip carries; `bytes` is its size, `limit` the largest allowed. Fault: the
- * caller. State: unchanged. Retry: useless. */
+/** Metadata, an item value or an item key exceeds its size limit. Nothing changed, and a retry fails again. */
 export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   what: Schema.Literals(["metadata", "item", "key"]),
   bytes: Schema.Finite,
@@ -88,74 +82,75 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   }
 }
 
-/** One member of a cluster: sees the other members, finds out which of them fail, and exchanges small messages with them.
+/** A cluster member. It tracks its peers, detects failures and exchanges small messages.
  *
- * What this service returns belongs to the caller, who may change it. A call that fails changes nothing. */
+ * Returned values are safe to mutate. A failed call changes nothing. */
 export class Membership extends Context.Service<Membership, {
   /** The name of the cluster. */
   readonly label: string
-  /** This member as it announces itself. */
+  /** The local member, as advertised to peers. */
   readonly self: Effect.Effect<Member>
-  /** All known members, this one first. Suspect, dead and left ones are listed until they are forgotten. */
+  /** All known members, starting with this one. Members that failed or left are included until they are forgotten. */
   readonly members: Effect.Effect<ReadonlyArray<Member>>
-  /** A snapshot, then every change, also of this member's own metadata. A reader that falls behind receives a new snapshot instead
-   * of the changes it missed. Every reader also receives one when this member may have missed broadcasts. Ends with the membership. */
+  /** Emits a snapshot, then every change, including changes to the local metadata. A new snapshot follows if the
+   * reader falls behind or this member may have missed broadcasts. Ends when the member stops. */
   readonly changes: Stream.Stream<Changes.Change>
-  /** Contacts `seeds` ("host:port", host names allowed) now and retries them indefinitely. A member keeps at most 64 seeds;
-   * earlier ones that have not answered for a quarter of an hour make room. Fails after `leave`. */
+  /** Contacts `seeds` ("host:port", host names allowed) and retries them indefinitely. A member keeps at most 64
+   * seeds, and makes room by evicting those that have been unreachable for 15 minutes. Fails after `leave`. */
   readonly join: (
     seeds: ReadonlyArray<string>
   ) => Effect.Effect<void, Discovery.InvalidAddress | Discovery.TooManySeeds | HasLeft>
-  /** Leaves the cluster: completes when three members have acknowledged it, or after `leaveTimeout`, and stops the
-   * membership. May be called again. To return, build the layer again. */
+  /** Leaves the cluster gracefully and stops the member. Waits up to `leaveTimeout` for three peers to acknowledge.
+   * Safe to call more than once. Rebuild the layer to rejoin. */
   readonly leave: Effect.Effect<void>
-  /** Declares a failed member as one that left, on all members: it is not contacted any more. A member that is alive after all, or
-   * starts again, is listed as alive as soon as it contacts another one. Members that left already stay as they are. */
+  /** Marks a failed member as left across the cluster, so that peers stop trying to reach it. The member can still
+   * rejoin by contacting a peer. Does nothing if it has already left. */
   readonly forget: (name: MemberId) => Effect.Effect<void, NotFailed>
   /** Replaces this member's metadata (at most 512 bytes) and announces it. Has no effect after `leave`. */
   readonly setMetadata: (meta: Uint8Array) => Effect.Effect<void, TooLarge>
-  /** Replaces this member's metadata by what `change` makes of it; no other change comes between. */
+  /** Atomically updates this member's metadata. */
   readonly updateMetadata: (change: (meta: Uint8Array) => Uint8Array) => Effect.Effect<void, TooLarge>
-  /** Proposes a value (at most 96 bytes) for a key (at most 64 bytes). On all members the higher value wins, compared byte by
-   * byte. A cluster has at most 32 keys over its lifetime: a further key fails with `TooLarge`. */
+  /** Proposes a value (up to 96 bytes) for a key (up to 64 bytes). The highest value wins across the cluster,
+   * compared byte by byte. A cluster can use 32 keys over its lifetime, after which new keys fail with `TooLarge`. */
   readonly setItem: (key: string, value: Uint8Array) => Effect.Effect<void, TooLarge>
   /** The highest value known for `key`. */
   readonly item: (key: string) => Effect.Effect<Option.Option<Uint8Array>>
-  /** Completes after the first contact with another member. Without one to contact it completes at once: no seeds, only seeds
-   * that lead to this member, or only saved members whose time (`rejoinFor`) is over. */
+  /** Completes on first contact with a peer. Completes immediately if there is no one to contact: there are no
+   * seeds, all seeds point to this member, or `rejoinFor` has elapsed for all restored members. */
   readonly ready: Effect.Effect<void>
-  /** Fails when an older living member has this member's name, and dies when the membership fails with a defect. Otherwise it
-   * never completes: race the program against it. */
+  /** Fails if an older live member has the same name, and dies if membership hits a defect. It never succeeds, so
+   * race it against your program. */
   readonly conflict: Effect.Effect<never, NameConflict>
-  /** Sends a message to all members, this one included: in order per sender, repeated for up to a minute where it was lost.
-   * A member that still misses it gets a new snapshot in `changes`. Members that join later do not receive it.
-   * Waits while too much is queued. */
+  /** Sends a message to all current members, including this one. Messages are ordered per sender, and lost ones are
+   * retransmitted for up to a minute. A member that still misses one gets a new snapshot in `changes`. Waits while
+   * the queue is full. */
   readonly broadcast: <A>(
     definition: Broadcast.Broadcast<A>,
     value: A
   ) => Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError>
-  /** Sends a message to one member; completes when that member has acknowledged it. */
+  /** Sends a message to one member and waits for its acknowledgment. */
   readonly send: <A>(
     member: MemberId,
     definition: Broadcast.Broadcast<A>,
     value: A
   ) => Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError>
-  /** Messages of one kind, sent to all members or to this one, from the moment the stream is read; in order per sender. Ends
-   * with the membership. */
+  /** Subscribes to broadcasts and direct messages of one type, ordered per sender. Earlier messages are not
+   * replayed. Ends when the member stops. */
   readonly messages: <A>(
     definition: Broadcast.Broadcast<A>
   ) => Stream.Stream<Broadcast.Message<A>, Broadcast.SlowReader>
-  /** The known members with their ages, as bytes for the option `restore` of a later run. */
+  /** Serializes the member list, to be passed as the `restore` option after a restart. */
   readonly saved: Effect.Effect<Uint8Array>
-  /** Changes settings of the protocol, such as `probeInterval`; what is not given stays. Most of them should be equal on all members, so
-   * change them on all. Completes when the new settings are in use. */
+  /** Changes protocol settings such as `probeInterval` on this member, and completes once they apply. Omitted
+   * settings keep their values. Most settings should match across the cluster, so make the same change on every
+   * member. */
   readonly configure: (settings: Config.Changeable) => Effect.Effect<void, Config.InvalidConfig>
-  /** The settings of the protocol as they are in use. */
+  /** The current protocol parameters. */
   readonly params: Effect.Effect<Params>
-  /** The messages that this member sends and receives from the moment the stream is read, as the protocol exchanges them. A reader that
-   * falls 4,096 datagrams behind loses the oldest. Ends with the membership. */
+  /** Streams the protocol messages that this member sends and receives. A reader that falls 4,096 datagrams behind
+   * loses the oldest ones. Ends when the member stops. */
   readonly traffic: Stream.Stream<Traffic.Exchanged>
-  /** How well this member and its connections to its peers work. */
+  /** The health of this member and its links to peers. */
   readonly health: Effect.Effect<Swim.Health>
   /** Counters since the layer was built. */
   readonly statistics: Effect.Effect<Metrics.Statistics>
@@ -173,7 +168,7 @@ const make = Effect.fnUntraced(function*(
   const { changes, post, signals, stop, swim } = shell
   const scope = yield* Effect.scope
   const command = (command: Swim.Command) => post({ _tag: "Command", command })
-  // The core gives up waiting for acknowledgements by itself; the margin only covers a core that does not.
+  // The core enforces `leaveTimeout` itself. This timeout is only a safety net.
   const goodbye = command({ _tag: "Leave" }).pipe(
     Effect.andThen(Deferred.await(signals.left)),
     (leaving) => Effect.suspend(() => Effect.timeoutOption(leaving, Swim.params(swim).leaveTimeout + leaveMarginMs)),
@@ -194,7 +189,7 @@ const make = Effect.fnUntraced(function*(
       announced = meta.slice()
       return command({ _tag: "SetMeta", meta: announced })
     })
-  const self = () => copy({ ...Swim.self(swim), meta: announced }) // the core may still have the command before it
+  const self = () => copy({ ...Swim.self(swim), meta: announced }) // `SetMeta` may still be queued
   return Membership.of({
     label: config.label,
     self: Effect.sync(self),
@@ -263,9 +258,12 @@ const configure = ({ ask, swim }: Shell.Shell): Membership["Service"]["configure
     )
 }
 
-/** One member. Building the layer opens its sockets and joins; closing it stops the member without notice, which others see as
- * a failure: run `leave` first. Several members in one process need `Layer.fresh` or one scope each. Fails with
- * `InvalidConfig` for an impossible setting and with `TransportError` when the address cannot be bound. */
+/** Starts a member and joins the cluster. Call `leave` before closing the layer, or peers will see a failure. To run
+ * several members in one process, use `Layer.fresh` or separate scopes. Fails with `InvalidConfig` if an option is
+ * invalid, or `TransportError` if the address cannot be bound.
+ *
+ * @example
+ * Membership.layer({ name: "a", bind: "127.0.0.1:7946" }).pipe(Layer.provide(NodeTransport.layer)) */
 export const layer = (
   options: Config.Options
 ): Layer.Layer<Membership, Config.InvalidConfig | Transport.TransportError, Transport.Transport> =>

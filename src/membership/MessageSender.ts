@@ -1,6 +1,4 @@
-/** How user messages leave: encoded, in the order of the callers, waiting while the core's queue is full.
- *
- * Boundary: the core judges size and room; kinds are `Broadcast`'s. */
+/** Encodes and sends user messages. Broadcasts wait while the core's queue is full. */
 import * as Effect from "effect/Effect"
 import type * as Schema from "effect/Schema"
 import * as Semaphore from "effect/Semaphore"
@@ -10,7 +8,7 @@ import type { Shell } from "./Shell.ts"
 
 type Failure = MessageTooLarge | Undelivered | Schema.SchemaError
 
-/** How long to wait before a full queue is tried again. */
+/** The delay before retrying when the queue is full. */
 const retryMs = 20
 
 const failure = (name: string, bytes: number, refused: string): MessageTooLarge | Undelivered => {
@@ -42,7 +40,7 @@ export const broadcast = (shell: Shell) => {
       urgent,
       invalidates: invalidates(value)
     } as const
-    // One at a time, so that a later caller does not overtake one that waits.
+    // The lock keeps broadcasts in order while one is waiting for queue space.
     const refused = yield* turn.withPermits(1)(Effect.gen(function*() {
       while (true) {
         const refused = yield* shell.ask(command)

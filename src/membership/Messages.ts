@@ -1,8 +1,7 @@
-/** From the core's deliveries to those who read and send messages.
+/** Delivers user messages to readers, and acknowledgments to senders.
  *
- * Job: one bounded buffer per reader and kind; outcomes of targeted messages by token.
- * Boundary: runs inside the core's step and never waits: a reader that falls behind fails, a kind without a reader is
- * skipped and counted. Invariants: M5. */
+ * Delivery runs inside the core's step and never blocks: a reader fails if its buffer overflows, and messages with
+ * no reader are counted and skipped. Invariants: M5. */
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -33,7 +32,6 @@ export class Messages {
     this.counters = counters
   }
 
-  /** Takes an event of the core. */
   publish(event: Swim.Event): void {
     if (event._tag === "Delivered") {
       const { kind, origin, payload } = event.broadcast
@@ -63,7 +61,7 @@ export class Messages {
     }
   }
 
-  /** Waits for the outcome of a targeted message: undefined, or why it failed. */
+  /** Waits for the result of a direct message: undefined on success, or the failure reason. */
   readonly outcome = <E>(
     post: (token: number) => Effect.Effect<void, E>
   ): Effect.Effect<string | undefined, E> =>
@@ -78,7 +76,7 @@ export class Messages {
       )
     })
 
-  /** Everything of one kind from the moment it is read. */
+  /** Subscribes to future messages of one type. */
   read<A>(definition: Broadcast.Broadcast<A>): Stream.Stream<Broadcast.Message<A>, Broadcast.SlowReader> {
     const subscribe = Effect.gen({ self: this }, function*() {
       const capacity = yield* Broadcast.ReaderCapacity
@@ -113,7 +111,7 @@ export class Messages {
     if (readers?.size === 0) this.readers.delete(kind)
   }
 
-  /** Ends all streams, with `cause` when something broke, and fails what waits for an outcome. */
+  /** Ends all streams with `cause` and fails pending sends. */
   end(cause: Cause.Cause<Cause.Done>): void {
     if (this.final !== undefined) return
     this.final = cause

@@ -1,9 +1,7 @@
-/** What the membership counts, and the metrics that show it.
+/** Membership metrics. Counters are plain numbers that are read at scrape time, which keeps packet handling cheap.
  *
- * Job: plain numbers that the actor increments, and one registration that lets exporters read them: nothing is paid per
- * packet, everything is read at the scrape.
- * Boundary: no per-member labels. Several members in one process give their context `Metric.CurrentMetricAttributes`
- * or a `Metric.MetricRegistry` of its own; otherwise the last one registered is shown. */
+ * Metrics have no member label. If a process runs several members, give each its own
+ * `Metric.CurrentMetricAttributes` or `Metric.MetricRegistry`, or only the last one is exported. */
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -11,53 +9,53 @@ import type * as Scope from "effect/Scope"
 import type { Status } from "../swim/Member.ts"
 import type { Health } from "../swim/Swim.ts"
 
-/** What a membership has counted since its layer was built; `streamsOpen` and `mailbox` are current values. */
+/** Totals since the layer was built, except for `streamsOpen` and `mailbox`, which are current values. */
 export interface Statistics {
   /** Datagrams received. */
   readonly datagramsIn: number
   /** Datagrams sent. */
   readonly datagramsOut: number
-  /** Payload of the datagrams received, bytes. */
+  /** Datagram payload bytes received. */
   readonly bytesIn: number
-  /** Payload of the datagrams sent, bytes. */
+  /** Datagram payload bytes sent. */
   readonly bytesOut: number
-  /** Datagrams lost in this process because its receive buffer was full. */
+  /** Datagrams dropped because the local receive buffer was full. */
   readonly datagramsDropped: number
   /** Datagrams that the operating system refused to send, by reason (`Transport.NotSent`). */
   readonly datagramsUnsent: Readonly<Record<string, number>>
-  /** Times that the datagram socket failed and was reopened. */
+  /** How many times the datagram socket was reopened after a failure. */
   readonly socketsReopened: number
   /** State exchanges that peers opened. */
   readonly streamsAccepted: number
   /** State exchanges that this member opened. */
   readonly streamsDialed: number
-  /** State exchanges open now. */
+  /** State exchanges in progress. */
   readonly streamsOpen: number
-  /** State exchanges that could not be opened or broke off. */
+  /** State exchanges that failed to connect or were cut short. */
   readonly streamsFailed: number
-  /** Suspicions that this member learned of. */
+  /** Suspicions observed by this member. */
   readonly suspicionsRaised: number
   /** Suspicions that turned out to be wrong. */
   readonly suspicionsRefuted: number
-  /** Suspicions that ended with a failure. */
+  /** Suspicions that led to a member being declared dead. */
   readonly suspicionsConfirmed: number
-  /** Snapshots sent to readers of changes that had fallen behind. */
+  /** Snapshots sent to `changes` readers that fell behind. */
   readonly resyncs: number
-  /** User messages given to readers. */
+  /** User messages delivered to readers. */
   readonly messagesDelivered: number
-  /** User messages without a reader here. */
+  /** User messages skipped because they had no local reader. */
   readonly messagesSkipped: number
-  /** Turns of the loop that processes inputs. */
+  /** Iterations of the input loop. */
   readonly turns: number
-  /** Inputs waiting to be processed now. */
+  /** Inputs currently queued. */
   readonly mailbox: number
-  /** Refused inputs and commands, by reason. */
+  /** Rejected inputs and commands, by reason. */
   readonly rejected: Readonly<Record<string, number>>
 }
 
 const nothing = () => {}
 
-/** The counters behind `Statistics`; only the actor's side writes them. */
+/** The mutable counters behind `Statistics`. */
 export class Counters {
   datagramsIn = 0
   datagramsOut = 0
@@ -74,12 +72,12 @@ export class Counters {
   turns = 0
   readonly rejected = new Map<string, number>()
   readonly unsent = new Map<string, number>()
-  /** called with the round-trip time of each answered ping, milliseconds */
+  /** Called with the round-trip time of each acknowledged ping. */
   onRoundTrip: (millis: number) => void = nothing
-  /** called when a reason is counted for the first time */
+  /** Called the first time a rejection reason occurs. */
   onReason: (reason: string) => void = nothing
 
-  /** Counts one refusal; reasons beyond the first 64 are counted together. */
+  /** Counts a rejection. After 64 distinct reasons, new ones are counted as "other". */
   reject(reason: string): void {
     const known = this.rejected.get(reason)
     if (known !== undefined) {
@@ -155,7 +153,7 @@ export const probeRtt = Metric.histogram("shoal_probe_rtt_milliseconds", {
   boundaries: [0.25, 0.5, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1000]
 })
 
-/** What the scrape reads. */
+/** The values to read at scrape time. */
 export interface Sources {
   readonly counters: Counters
   readonly membersByStatus: () => Readonly<Record<Status, number>>
@@ -168,7 +166,7 @@ export interface Sources {
 type Read = (sources: Sources) => number
 type Series = (sources: Sources, context: Context.Context<never>) => Metric.Registration
 
-/** Each series has a metric of its own, so that its name is put together once and not for every member. */
+/** Creates one metric per series, so that its key is computed once rather than for every member. */
 const count = (base: Metric.Counter<number>, attributes: Record<string, string>, read: Read): Series => {
   const metric = Metric.counter(base.id, { description: base.description, attributes, incremental: true })
   return (sources, context) =>
@@ -222,7 +220,7 @@ const all: ReadonlyArray<Series> = [
   gauge(gossipQueue, { kind: "broadcasts" }, ({ health }) => health().broadcastsQueued)
 ]
 
-/** Shows the counters as metrics until the scope closes. */
+/** Exports the counters as metrics until the scope closes. */
 export const register = Effect.fnUntraced(function*(sources: Sources): Effect.fn.Return<void, never, Scope.Scope> {
   const context = yield* Effect.context<never>()
   const { counters } = sources

@@ -1,8 +1,7 @@
-/** A datagram socket that outlives the system's own one.
+/** A datagram socket that rebinds to the same address after a fatal error, such as losing its interface.
  *
- * Job: when the socket fails for good (an interface went away, the descriptor was closed), opens it again at the same
- * address, with growing pauses, for ever; the members meanwhile see a silent peer, as in any outage.
- * Boundary: one fiber pulls; what is sent while there is no socket is lost and told as such. */
+ * It retries indefinitely with backoff, and sends fail with `NotSent` in the meantime. Only one fiber may call
+ * `pull`. */
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -22,11 +21,11 @@ const firstPauseMs = 100
 const longestPauseMs = 5000
 
 export interface RebindingSocket extends Datagrams {
-  /** How often it was opened again. */
+  /** How many times the socket has been reopened. */
   readonly reopened: () => number
 }
 
-/** Opens the socket; only this first time a failure is one. */
+/** Binds the socket. A failure of this initial bind is not retried. */
 export const open = Effect.fnUntraced(function*(
   transport: Transport["Service"],
   bind: Address

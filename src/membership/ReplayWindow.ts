@@ -1,18 +1,17 @@
-/** Which packets were opened already: a sliding window over the counter of every sender.
+/** Detects replayed packets with a sliding window over each sender's counter. PURE.
  *
- * PURE. Boundary: only packets whose seal was verified come here, so nobody without a key can fill it.
- * Invariants: M5: at most `maxSenders`, the one heard longest ago is forgotten; 128 bytes and two numbers each. A packet
- * that 992 later ones of its sender have overtaken counts as seen. */
+ * Only authenticated packets are recorded, so filling the table requires a key. A packet that is 992 or more behind
+ * its sender's latest counts as a replay. Invariants: M5 (an LRU table of `maxSenders` 128-byte windows). */
 
-/** The part of a nonce that names the sending process. */
+/** The length of the nonce prefix that identifies the sending process. */
 export const senderBytes = 8
 export const maxSenders = 4096
 const words = 32
-/** Counters a window spans; one word is always being cleared. */
+/** The window size in packets. One word is reserved, because the window advances a word at a time. */
 const span = (words - 1) * 32
 
 interface Window {
-  /** the highest counter seen */
+  /** The highest counter seen so far. */
   top: number
   readonly seen: Uint32Array
 }
@@ -23,7 +22,7 @@ export interface ReplayWindow {
 
 export const make = (): ReplayWindow => ({ senders: new Map() })
 
-/** True the first time that a nonce is shown. */
+/** Records a nonce and returns whether it is new. */
 export const isFresh = (self: ReplayWindow, nonce: Uint8Array): boolean => {
   const view = new DataView(nonce.buffer, nonce.byteOffset, nonce.byteLength)
   const sender = view.getBigUint64(0)
@@ -36,7 +35,7 @@ export const isFresh = (self: ReplayWindow, nonce: Uint8Array): boolean => {
     self.senders.set(sender, window)
     return true
   }
-  self.senders.delete(sender) // the map's order is by when a sender was heard last
+  self.senders.delete(sender) // reinsert to keep the map in LRU order
   self.senders.set(sender, known)
   if (counter > known.top) advance(known, counter)
   else if (known.top - counter >= span || isMarked(known, counter)) return false
@@ -63,7 +62,7 @@ const mark = (window: Window, counter: number): void => {
   window.seen[word] = (window.seen[word] ?? 0) | bitOf(counter)
 }
 
-/** Moves the window up; the words that come into it hold nothing. */
+/** Slides the window forward, clearing the words that it reuses. */
 const advance = (window: Window, counter: number): void => {
   const fresh = Math.min((counter >>> 5) - (window.top >>> 5), words)
   for (let i = 1; i <= fresh; i++) window.seen[((window.top >>> 5) + i) % words] = 0

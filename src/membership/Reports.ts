@@ -1,7 +1,5 @@
-/** Where the core's events go: to subscribers, to the log, and to effects that wait for one.
- *
- * Job: one log line per change of state, with a constant message and the values as annotations.
- * Boundary: which events there are is the core's. Nothing here is called per packet. */
+/** Routes the core's events to subscribers, the log and waiting fibers. Log messages are constant, with details in
+ * annotations. */
 import * as DateTime from "effect/DateTime"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -13,13 +11,13 @@ import type { SeedReports } from "./Discovery.ts"
 import type { Counters } from "./Metrics.ts"
 import { formatAddress } from "./Transport.ts"
 
-/** Moments that others wait for. A dead loop fails all of them with its cause. */
+/** Lifecycle events that fibers can wait for. If a loop crashes, all but `ended` fail with its cause. */
 export interface Signals {
   readonly ready: Deferred.Deferred<void>
   readonly left: Deferred.Deferred<void>
-  /** the loops are over, for whatever reason */
+  /** Completes when the loops have stopped or crashed. */
   readonly ended: Deferred.Deferred<void>
-  /** fails with the member that has our name */
+  /** Fails with the member whose name conflicts with ours. */
   readonly conflict: Deferred.Deferred<never, Member.Member>
 }
 
@@ -65,7 +63,7 @@ export const publish = (changes: Changes, counters: Counters, event: Swim.Event)
   }
 }
 
-/** One log line per change of state, and the signals that others wait for. */
+/** Logs an event and completes the matching signal, if there is one. */
 export const report = (
   event: Swim.Event,
   signals: Signals,
@@ -124,7 +122,7 @@ export const report = (
   }
 }
 
-/** What the cluster survives and an operator should mend. */
+/** Logs problems that the cluster tolerates but an operator should fix. */
 const misconfigured = (
   event: Extract<Swim.Event, { readonly _tag: "ClustersMet" | "DatagramsLost" | "ClockDiffers" }>
 ): Effect.Effect<void> => {
@@ -151,14 +149,12 @@ const misconfigured = (
   }
 }
 
-/** Logs that the clock of this machine was set. */
 export const clockSet = (byMillis: number): Effect.Effect<void> =>
   Effect.annotateLogs(
     Effect.logWarning("the system clock jumped; timeouts are unaffected, but check time synchronization (NTP)"),
     { seconds: Math.round(byMillis / 1000) }
   )
 
-/** Logs a refused message. */
 export const refused = (reason: string, from: Member.Address): Effect.Effect<void> =>
   Effect.annotateLogs(Effect.logWarning("rejected a message from a peer"), { reason, from: formatAddress(from) })
 

@@ -1,11 +1,9 @@
-/** Packets into envelopes and out of them: in clear without a key, sealed with AES-GCM by the keyring.
+/** Wraps packets in envelopes, encrypted with AES-GCM if there is a cluster key. Streams only get a label prefix,
+ * since the transport encrypts them with TLS.
  *
- * Job: seals with the ring's first key, opens with any, refuses with a reason: wrong label or version, unknown key,
- * forged, in clear although there is a key, nested, or seen before. Streams get the label in front; sealing them is the
- * transport's (TLS).
- * Boundary: bytes only. A nonce is 8 random bytes of this process and a counter, so none is used twice under one key.
- * What was opened once is not opened again by the same process (`Replays`); a recording that another process has not
- * seen gets through, and changes nothing since the core's states only grow (M1). */
+ * Each nonce is a random 8-byte process prefix plus a counter. `ReplayWindow` rejects packets that this process has
+ * already seen. A packet replayed to a different process is accepted, but is harmless because member state is
+ * monotonic (M1). */
 import * as Result from "effect/Result"
 import type { Message } from "../swim/Message.ts"
 import * as Envelope from "../wire/Envelope.ts"
@@ -17,14 +15,14 @@ import type { Ring } from "./Keyring.ts"
 import * as ReplayWindow from "./ReplayWindow.ts"
 
 export interface Sealing {
-  /** Bytes around a payload. */
+  /** The number of bytes that the envelope adds. */
   readonly overhead: number
   readonly seal: (payload: Uint8Array) => Uint8Array
-  /** The payload, or why it is refused. Nothing is allocated beyond the size of the input. */
+  /** Returns the payload or a rejection reason. Never allocates more than the input size. */
   readonly open: (bytes: Uint8Array) => Result.Result<Uint8Array, string>
 }
 
-/** For clusters without a key. */
+/** Unencrypted envelopes, for clusters without a key. */
 export const clear = (label: Envelope.Label): Sealing => ({
   overhead: Envelope.clearOverhead,
   seal: (payload) => Envelope.clear(label, payload),
@@ -78,7 +76,7 @@ export const sealed = ({ cipher, label, ring }: Options): Sealing => {
   }
 }
 
-/** A packet format within envelopes: sizes include what the envelope adds (M6). */
+/** Adds envelopes to a packet format, counting their overhead toward the datagram budget (M6). */
 export const around = (packet: Packet, sealing: Sealing): Packet => ({
   overhead: packet.overhead + sealing.overhead,
   sizeOf: packet.sizeOf,
@@ -89,7 +87,7 @@ export const around = (packet: Packet, sealing: Sealing): Packet => ({
   }
 })
 
-/** A stream format behind the greeting of a cluster: nothing is read from another one. */
+/** Requires streams to start with this cluster's greeting, which rejects streams from other clusters. */
 export const greeted = (framing: StreamFrame, label: Envelope.Label): StreamFrame => ({
   ...framing,
   decoder: (skipped) => new GreetedDecoder(framing.decoder(skipped), label)
@@ -142,7 +140,7 @@ const makeSealer = (label: Envelope.Label, key: ClusterKey): Sealer => {
 
 const maxCounter = 0xffffffff
 
-/** Numbers that are used once: a random prefix of this process, drawn anew when the counter is used up. */
+/** Generates unique nonces, choosing a new random prefix when the counter runs out. */
 class Nonces {
   private readonly cipher: Cipher["Service"]
   private prefix: Uint8Array

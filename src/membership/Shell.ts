@@ -1,8 +1,5 @@
-/** The loops of one member: what runs between the pure core and the network.
- *
- * Job: opens the sockets, runs the actor, the reader, the sender, the acceptor and the sleeper, performs what the actor
- * left for the end of its turn, and supervises: the first loop that dies ends all of them, visibly.
- * Boundary: `Actor` translates, `Membership` is the face. Invariants: M5. */
+/** Connects the pure SWIM core to the network. Opens the sockets and supervises the actor, receive, send and accept
+ * loops. If one loop crashes, they all stop and the defect is reported. Invariants: M5. */
 import * as Arr from "effect/Array"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -39,7 +36,7 @@ import { Streams } from "./Streams.ts"
 import { Traffic } from "./Traffic.ts"
 import * as Transport from "./Transport.ts"
 
-/** What `Membership` shows of a running member. */
+/** The internals of a running member, which `Membership` wraps. */
 export interface Shell {
   readonly swim: Swim.Swim
   readonly changes: Changes
@@ -48,24 +45,23 @@ export interface Shell {
   readonly messages: Messages
   readonly traffic: Traffic
   readonly post: (mail: Mail) => Effect.Effect<void>
-  /** Gives a command to the core and waits for its answer: undefined, or why it refused; "stopped" when it is gone. */
+  /** Runs a command on the core. Returns undefined on success, the rejection reason, or "stopped" after shutdown. */
   readonly ask: (command: Swim.Command) => Effect.Effect<string | undefined>
   readonly signals: Reports.Signals
-  /** Stops all loops, after what is queued was sent; idempotent. */
+  /** Flushes queued datagrams and stops all loops. Idempotent. */
   readonly stop: Effect.Effect<void>
 }
 
-/** Polling for further datagrams before a suspicion is judged: at most so many turns ... */
+/** Limits on draining pending datagrams before the core acts on a timeout. */
 const maxDrainTurns = 100
-/** ... and this long. */
 const maxDrainMs = 250
-/** Batches that wait for a slow socket; beyond it further ones are lost like datagrams. */
+/** The maximum number of batches queued for a slow socket. Further batches are dropped. */
 const maxUnsentBatches = 256
-/** How long the last batches may take when the membership stops. */
+/** The timeout for flushing queued datagrams at shutdown. */
 const flushMs = 500
-/** How long closing the sockets may take. */
+/** The timeout for closing the sockets. */
 const closeMs = 1000
-/** Tries to find one port that is free for datagrams and streams. */
+/** How many times to try for a port that is free for both UDP and TCP. */
 const portTries = 16
 
 export const make = Effect.fnUntraced(function*(config: Config) {
@@ -152,7 +148,6 @@ export const make = Effect.fnUntraced(function*(config: Config) {
   return shell
 })
 
-/** Shows the numbers of a shell as metrics. */
 const show = (
   { counters, swim }: Shell,
   mailbox: Queue.Queue<Mail, Cause.Done>,
@@ -167,14 +162,14 @@ const show = (
     reopened: datagrams.reopened
   })
 
-/** After a loop died the mailbox carries its cause: whoever posts hears of it. After a stop mail is ignored. */
+/** Posts to the mailbox. After a crash, this dies with the original cause. After a clean stop, it does nothing. */
 const postTo = (mailbox: Queue.Queue<Mail, Cause.Done>): Shell["post"] => (mail) =>
   Effect.flatMap(
     Queue.offer(mailbox, mail),
     (taken) => taken ? Effect.void : Effect.asVoid(Queue.clear(mailbox))
   )
 
-/** Gives the core the addresses to contact; without any the member is ready. */
+/** Starts joining through seeds and restored members. If there are none, the member is ready immediately. */
 const contact = Effect.fnUntraced(function*(
   config: Config,
   { clock, post, self, signals }: {
@@ -197,7 +192,7 @@ const contact = Effect.fnUntraced(function*(
   else if (seeds.length > 0) yield* post({ _tag: "Command", command: { _tag: "Join", seeds } })
 })
 
-/** What goes around packets and in front of streams, and who hears of what does not fit. */
+/** Builds the packet and stream formats, and a throttled logger for rejected input. */
 const wire = Effect.fnUntraced(function*(
   config: Config,
   transport: Transport.Transport["Service"],
@@ -215,10 +210,10 @@ const wire = Effect.fnUntraced(function*(
   }
 })
 
-/** Saved members that are contacted, at most; configured seeds come first where there is no room for all. */
+/** The maximum number of restored members to contact. Configured seeds take priority. */
 const maxContacts = 32
 
-/** Gives the core what an earlier run has saved; returns the addresses that it contacts. */
+/** Loads the saved member list into the core and returns the addresses it will contact. */
 const restore = Effect.fnUntraced(function*(
   config: Config,
   { clock, maxContacts, post }: {
@@ -255,7 +250,7 @@ interface Parts {
   readonly streams: Streams
 }
 
-/** Starts the loops under supervision; the result stops them. */
+/** Starts the supervised loops and returns an effect that stops them. */
 const launch = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Effect.Effect<void>, never, Scope.Scope> {
   const { changes, clock, mailbox, messages, post, running, signals, sockets, streams } = parts
   const { datagrams, listener } = sockets
@@ -287,7 +282,7 @@ const launch = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Effec
 
 const done = Cause.fail(Cause.Done())
 
-/** A command that waits for its answer; when the loops are gone nobody answers any more. */
+/** Races the response against shutdown, because a stopped actor never responds. */
 const ask = (mailbox: Queue.Queue<Mail, Cause.Done>, signals: Reports.Signals): Shell["ask"] => (command) =>
   Effect.suspend(() => {
     const answered = Deferred.makeUnsafe<string | undefined>()
@@ -301,14 +296,14 @@ const ask = (mailbox: Queue.Queue<Mail, Cause.Done>, signals: Reports.Signals): 
     )
   })
 
-/** Closes the sockets and loops; whatever does not end within its time goes on without anybody waiting for it. */
+/** Closes the sockets and loops. Cleanup that takes longer than `closeMs` continues in the background. */
 const close = (running: Scope.Closeable): Effect.Effect<void> =>
   Effect.forkDetach(Scope.close(running, Exit.void), { startImmediately: true }).pipe(
     Effect.flatMap((closing) => Effect.interruptible(Effect.timeoutOption(Fiber.await(closing), closeMs))),
     Effect.asVoid
   )
 
-/** How packets are sealed: by the `Keyring` in the context, in clear without one. */
+/** Encrypts packets if the context has a `Keyring`. */
 const sealingOf = Effect.fnUntraced(function*(label: Envelope.Label, transport: Transport.Transport["Service"]) {
   const keyring = yield* Effect.serviceOption(Keyring)
   if (keyring._tag === "None") return Sealing.clear(label)
@@ -321,7 +316,7 @@ const sealingOf = Effect.fnUntraced(function*(label: Envelope.Label, transport: 
   return Sealing.sealed({ label, ...keyring.value })
 })
 
-/** The core, with its identity and seed drawn from Effect's `Random`. */
+/** Creates the SWIM core, taking its seed and default boot ID from Effect's `Random`. */
 const machine = Effect.fnUntraced(function*(
   config: Config,
   clock: Clock.Clock,
@@ -351,7 +346,7 @@ interface Sockets {
   readonly address: Member.Address
 }
 
-/** Opens datagrams and streams on one port; with port 0 on one that is free for both. */
+/** Binds UDP and TCP to the same port. For port 0, finds a port that is free for both. */
 const open = Effect.fnUntraced(function*(
   transport: Transport.Transport["Service"],
   config: Config
@@ -362,7 +357,7 @@ const open = Effect.fnUntraced(function*(
     const exit = yield* Effect.exit(
       Effect.gen(function*() {
         const datagrams = yield* RebindingSocket.open(transport, config.bind)
-        // the address that was bound: one IP for both, also where the setting is a name
+        // Reuse the bound address, so that a host name cannot resolve to two different IPs.
         const listener = yield* transport.listen(datagrams.address)
         return { datagrams, listener, address: datagrams.address }
       }).pipe(Scope.provide(both))
@@ -375,7 +370,7 @@ const open = Effect.fnUntraced(function*(
   }
 })
 
-/** Reads datagrams into the mailbox; while that is full, the socket's own buffer fills and drops. */
+/** Reads datagrams into the mailbox. While the mailbox is full, the socket buffers them and eventually drops them. */
 const read = (
   datagrams: Transport.Datagrams,
   post: (mail: Mail) => Effect.Effect<void>
@@ -385,7 +380,7 @@ const read = (
     Effect.forever({ disableYield: true })
   )
 
-/** Sends what each turn produced, beside the actor, so that a slow socket never delays it. */
+/** Sends each batch on its own fiber, so that a slow socket never blocks the actor. */
 const sendWith = (datagrams: Transport.Datagrams, { counters, fork }: {
   readonly counters: Metrics.Counters
   readonly fork: (effect: Effect.Effect<void>) => unknown
@@ -415,7 +410,7 @@ interface Loop extends Parts {
   readonly send: Send
 }
 
-/** The actor's fiber: waits for mail, takes all of it, then does what came out. */
+/** The actor loop. Each turn empties the mailbox and then executes the core's outputs. */
 const turns = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void> {
   const { actor, clock, counters, mailbox } = loop
   const reports = new Discovery.SeedReports()
@@ -439,12 +434,13 @@ const turns = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void> {
   }
 })
 
-/** Takes mail until one poll turn brought no datagram, then lets the core judge its suspicions. */
+/** Processes pending datagrams before the core acts on its timeouts, so that an unread ack does not cause a false
+ * suspicion. */
 const drain = Effect.fnUntraced(function*(loop: Loop, start: number): Effect.fn.Return<void> {
   const { actor, clock, mailbox } = loop
   let now = start
   for (let turn = 0; turn < maxDrainTurns && now - start < maxDrainMs; turn++) {
-    yield* Effect.yieldNow // one turn of the event loop: the kernel's datagrams reach the mailbox
+    yield* Effect.yieldNow // lets datagrams buffered in the kernel reach the mailbox
     const mails = yield* Queue.clear(mailbox)
     now = Alarm.monotonicMillis(clock)
     if (actor.take(mails, now) === 0) break
@@ -452,7 +448,7 @@ const drain = Effect.fnUntraced(function*(loop: Loop, start: number): Effect.fn.
   actor.drained(now)
 })
 
-/** Does what the turn asked for; what is logged, or waits for a moment, is the result's to do. */
+/** Starts the turn's sends and dials immediately, and returns an effect that logs its events and sets the alarm. */
 const perform = (loop: Loop, reports: Discovery.SeedReports): Effect.Effect<void> => {
   const { actor, alarm, send, streams } = loop
   const { datagrams, dials, events, refused } = actor
@@ -475,13 +471,13 @@ const perform = (loop: Loop, reports: Discovery.SeedReports): Effect.Effect<void
   })
 }
 
-/** Ends everything, visibly, when a loop dies. */
+/** If a loop crashes, logs the defect, propagates it to all waiting fibers and shuts down. */
 const supervise = Effect.fnUntraced(function*(
   loops: FiberSet.FiberSet<void, Transport.TransportError>,
   { changes, mailbox, messages, running, signals }: Parts
 ) {
   const died = Effect.fnUntraced(function*(cause: Cause.Cause<Transport.TransportError>) {
-    if (Cause.hasInterruptsOnly(cause)) return // stopped
+    if (Cause.hasInterruptsOnly(cause)) return // a normal shutdown
     yield* Effect.logFatal("membership failed with a defect", cause)
     yield* Metric.update(Metrics.failures, 1)
     const defect = Cause.die(Cause.squash(cause))

@@ -1,9 +1,7 @@
-/** Streams of the state exchange: accepted and dialed connections as inputs and outputs of the pure core.
+/** Manages the connections used for state exchange, translating them to and from the core's inputs and outputs.
  *
- * Job: opens, frames, bounds and ends connections. At most `maxStreams` of ours and as many of others at once, each at
- * most `maxBytes` in each direction and `timeoutMs` long; a broken frame is counted and ends its connection only.
- * Boundary: what is said on a stream, and when it ends, is the core's. Accepted streams have odd ids, the core's even.
- * Invariants: M5. */
+ * Each direction allows `maxStreams` connections, each limited by `maxBytes` and `timeoutMs`. A malformed frame
+ * closes only its own connection. Incoming streams have odd IDs and outgoing streams have even IDs. Invariants: M5. */
 import * as Arr from "effect/Array"
 import * as Cause from "effect/Cause"
 import type * as Clock from "effect/Clock"
@@ -19,7 +17,6 @@ import { monotonicMillis } from "./Alarm.ts"
 import type { Counters } from "./Metrics.ts"
 import { HandshakeFailed, type Transport } from "./Transport.ts"
 
-/** The inputs of the core that come from a stream. */
 export type StreamInput =
   | { readonly _tag: "StreamOpened"; readonly stream: number; readonly remote: Address; readonly initiator: boolean }
   | { readonly _tag: "StreamReceived"; readonly stream: number; readonly messages: ReadonlyArray<Message> }
@@ -27,47 +24,47 @@ export type StreamInput =
 
 interface Connection {
   readonly id: number
-  /** when it is given up, monotonic milliseconds */
+  /** The deadline, in monotonic milliseconds. */
   readonly until: number
-  /** reads, and is interrupted when the connection is over */
+  /** The reader fiber. Interrupting it closes the connection. */
   readonly fiber: Fiber.Fiber<unknown, unknown>
-  /** frames that wait to be written */
+  /** Frames waiting to be written. */
   outgoing: Array<Uint8Array>
-  /** bytes queued since the connection was opened */
+  /** The total bytes queued since the connection opened. */
   queued: number
-  /** there is one as soon as the connection is open; it writes one batch after the other */
+  /** Undefined until the connection is open. */
   writer: Socket.Writer | undefined
   writing: boolean
-  /** nothing more may be queued: the core said so, or closed the stream */
+  /** True once this side has finished queuing frames. */
   ended: boolean
-  /** the other side has nothing more to say */
+  /** True once the peer has finished sending. */
   remoteEnded: boolean
-  /** why this side gave the connection up */
+  /** Why this side aborted the connection, if it did. */
   broken: string | undefined
-  /** the core was told, or said itself, that the stream is closed */
+  /** True once the core knows that the stream is closed. */
   done: boolean
 }
 
 export interface Options {
   readonly transport: Transport["Service"]
   readonly framing: StreamFrame
-  /** the first bytes on every stream, from both sides */
+  /** The bytes that both sides send first on every stream. */
   readonly greeting: Uint8Array
   readonly counters: Counters
-  /** runs an effect beside all others, as long as the member runs */
+  /** Runs an effect in the background, within the member's scope. */
   readonly fork: (effect: Effect.Effect<void>) => unknown
   readonly clock: Clock.Clock
   readonly maxStreams: number
   readonly maxBytes: number
   readonly timeoutMs: number
   readonly openTimeoutMs: number
-  /** tells of a connection whose bytes were refused */
+  /** Logs that a connection sent invalid data. */
   readonly complain: (reason: string, remote: Address) => Effect.Effect<void>
-  /** hands an input to the actor; waits while its mailbox is full */
+  /** Sends an input to the actor, waiting while its mailbox is full. */
   readonly post: (input: StreamInput) => Effect.Effect<void>
 }
 
-/** Ends a connection at once, so that a peer that does not read cannot keep it open. */
+/** The close code that drops a connection without flushing it. */
 const goingAway = 1001
 
 export class Streams {
@@ -82,7 +79,7 @@ export class Streams {
     this.options = options
   }
 
-  /** Connections open now. */
+  /** The number of open connections. */
   get open(): number {
     return this.connections.size
   }
@@ -93,7 +90,7 @@ export class Streams {
       const { counters, maxStreams } = this.options
       if (this.accepted >= maxStreams) {
         counters.reject("too-many-streams")
-        return Effect.scoped(Effect.ignore(socket.reader)) // a connection is closed with its reader
+        return Effect.scoped(Effect.ignore(socket.reader)) // releasing the reader closes the connection
       }
       this.accepted++
       counters.streamsAccepted++
@@ -107,7 +104,7 @@ export class Streams {
       )
     })
 
-  /** Dials `to` for the core; every outcome arrives as an input. */
+  /** Opens a connection for the core, and reports the result through the mailbox. */
   dial(id: number, to: Address): void {
     const { counters, fork, maxStreams, openTimeoutMs, post, transport } = this.options
     if (this.dialed >= maxStreams) {
@@ -123,10 +120,10 @@ export class Streams {
     fork(Effect.ensuring(this.serve(id, true, to, transport.dial(to, { openTimeoutMs })), released))
   }
 
-  /** Queues messages; `end` says that no more follow. The connection closes when both sides have said so. */
+  /** Queues messages. `end` marks the last batch, and the connection closes once both sides have sent theirs. */
   send(id: number, messages: ReadonlyArray<Message>, end: boolean): void {
     const connection = this.connections.get(id)
-    if (connection === undefined || connection.ended) return // closed meanwhile: the core hears of it
+    if (connection === undefined || connection.ended) return // already closed; `finish` notifies the core
     const { framing } = this.options
     if (messages.length > 0) this.queue(connection, framing.encode(messages))
     if (end) {
@@ -145,7 +142,7 @@ export class Streams {
     }
   }
 
-  /** Closes a connection after what is queued has been written. */
+  /** Flushes and closes a connection. */
   close(id: number): void {
     const connection = this.connections.get(id)
     if (connection === undefined) return
@@ -154,7 +151,7 @@ export class Streams {
     this.flush(connection)
   }
 
-  /** Writes what is queued; ends the connection when nothing is left to write or to read. */
+  /** Writes queued frames, and closes the connection once both sides have finished. */
   private flush(connection: Connection): void {
     const { outgoing, writer } = connection
     if (writer === undefined || connection.writing) return
@@ -171,14 +168,14 @@ export class Streams {
     } else if (connection.ended && (connection.remoteEnded || connection.done)) connection.fiber.interruptUnsafe()
   }
 
-  /** Ends a connection at once, so that a peer that does not read cannot keep it open. */
+  /** Closes a connection immediately, so that a peer cannot hold it open by not reading. */
   private breakOff(connection: Connection, reason: string): void {
     connection.broken ??= reason
     connection.ended = true
     connection.fiber.interruptUnsafe()
   }
 
-  /** Gives up the connections whose time is over, as long as there are any. */
+  /** Enforces connection deadlines. The timer runs only while connections are open. */
   private watch(): void {
     if (this.watched) return
     this.watched = true
@@ -197,7 +194,7 @@ export class Streams {
     }))
   }
 
-  /** Reads, while `flush` writes, until both sides have said all, or something fails. */
+  /** Runs a connection until both sides finish or an error occurs. */
   private serve(
     id: number,
     initiator: boolean,
@@ -227,7 +224,7 @@ export class Streams {
         const writer = yield* socket.writer
         connection.writer = writer
         yield* post({ _tag: "StreamOpened", stream: id, remote, initiator })
-        // What the initiator says first is under way already, and its greeting goes with it.
+        // The initiator holds back its greeting to send it together with the first message.
         if (!initiator || connection.ended) this.flush(connection)
         yield* Effect.onExit(
           this.receive(connection, pull, remote),
@@ -245,7 +242,7 @@ export class Streams {
     })
   }
 
-  /** Decodes what arrives and posts it, until the other side ends or something is wrong; then what is queued is still written. */
+  /** Decodes incoming messages and posts them to the actor. Queued frames are still written after the peer closes. */
   private readonly receive = Effect.fnUntraced(function*(
     this: Streams,
     connection: Connection,
@@ -273,7 +270,7 @@ export class Streams {
         counters.reject(broken)
         connection.broken = broken
         yield* complain(broken, remote)
-        return this.flush(connection) // the greeting at least, which tells what this side is
+        return this.flush(connection) // send our greeting so the peer can diagnose the mismatch
       }
       if (!decoder.ended || connection.remoteEnded) continue
       connection.remoteEnded = true
@@ -281,7 +278,7 @@ export class Streams {
     }
   })
 
-  /** Tells the core once that the stream is over, unless the core ended it. */
+  /** Notifies the core that the stream closed, unless it already knows. */
   private finish(connection: Connection, error: string | undefined): Effect.Effect<void> {
     return Effect.suspend(() => {
       if (connection.done) return Effect.void
@@ -299,7 +296,7 @@ export class Streams {
 
 const isHandshake = Schema.is(HandshakeFailed)
 
-/** Why a connection was not had, by the code of the operating system. */
+/** Maps the OS error code of a failed connection attempt to a reason. */
 const unopened = (cause: unknown): string => {
   switch (typeof cause === "object" && cause !== null && "code" in cause ? cause.code : undefined) {
     case "ENOTFOUND":
@@ -315,9 +312,9 @@ const unopened = (cause: unknown): string => {
   }
 }
 
-/** A short constant text for a failure; undefined for a clean close. */
+/** Returns a short, constant reason for a failure, or undefined for a clean close. */
 const reasonOf = (cause: Cause.Cause<Socket.SocketError>): string | undefined => {
-  if (Cause.hasInterruptsOnly(cause)) return undefined // by this side
+  if (Cause.hasInterruptsOnly(cause)) return undefined // closed locally
   const error = Cause.squash(cause)
   if (!Socket.isSocketError(error)) return "defect"
   const { reason } = error

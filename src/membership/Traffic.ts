@@ -1,7 +1,5 @@
-/** The messages of the protocol that a member sends and receives, for programs that watch or count them.
- *
- * Job: one bounded buffer per reader; one that falls behind loses the oldest messages. Without readers nothing is copied.
- * Boundary: what could not be decoded is counted in `Metrics` and not shown here. */
+/** Lets applications observe a member's decoded protocol messages. A slow reader loses the oldest messages, and
+ * nothing is copied if there are no readers. */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
@@ -9,10 +7,10 @@ import type { Address } from "../swim/Member.ts"
 import type { Message } from "../swim/Message.ts"
 import type * as Swim from "../swim/Swim.ts"
 
-/** The messages of one datagram, or of one part of a stream. */
+/** The messages in one datagram or stream chunk. */
 export interface Exchanged {
   readonly direction: "sent" | "received"
-  /** Where they go, or came from. */
+  /** The remote address. */
   readonly peer: Address
   readonly over: "datagram" | "stream"
   readonly messages: ReadonlyArray<Message>
@@ -22,10 +20,9 @@ const capacity = 4096
 
 export class Traffic {
   private readonly readers = new Set<Queue.Queue<Exchanged>>()
-  /** the other ends of open streams */
+  /** The remote address of each open stream. */
   private readonly streams = new Map<number, Address>()
 
-  /** Notes what the core is given. */
   onInput(input: Swim.Input): void {
     if (input._tag === "StreamOpened") this.streams.set(input.stream, input.remote)
     if (this.readers.size > 0) {
@@ -35,7 +32,6 @@ export class Traffic {
     if (input._tag === "StreamClosed") this.streams.delete(input.stream)
   }
 
-  /** Notes what the core wants done. */
   onOutput(output: Swim.Output): void {
     if (this.readers.size === 0) return
     if (output._tag === "Send") this.publish("sent", "datagram", output.to, output.messages)
@@ -54,7 +50,7 @@ export class Traffic {
     messages: ReadonlyArray<Message>
   ): void {
     for (const reader of this.readers) {
-      Queue.offerUnsafe(reader, structuredClone({ direction, over, peer, messages })) // each reader may write into it
+      Queue.offerUnsafe(reader, structuredClone({ direction, over, peer, messages })) // readers may mutate their copy
     }
   }
 

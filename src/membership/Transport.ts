@@ -1,9 +1,7 @@
-/** How bytes reach other nodes: datagrams for gossip, streams for state exchange and for calls between nodes.
+/** The network abstraction: datagrams for gossip, and streams for state exchange and RPC.
  *
- * Job: one seam under everything that touches a network. The node's layer speaks UDP and TCP, the simulator's layer
- * carries the same bytes over a simulated network on a virtual clock; nothing above knows which.
- * Boundary: no framing, no encryption, no names of members here; those belong to `wire`, `Hello` and their users.
- * This is also the one file through which Effect's (experimental) datagram and (unstable) stream sockets are reached. */
+ * Real nodes implement it with UDP and TCP, and the simulator with a virtual network. It carries raw bytes, leaving
+ * framing and member identity to higher layers. */
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -14,13 +12,13 @@ import type * as DatagramSocket from "effect/socket/DatagramSocket"
 import type * as Socket from "effect/socket/Socket"
 import type { Address } from "../swim/Member.ts"
 
-/** A socket of this node could not be opened, or failed for good; `cause` is the error of the operating system. Fault:
- * configuration or operating system. State: nothing is listening. Retry: only after the cause is gone. */
+/** A local socket could not be opened or failed permanently, so it is not listening. Fix the OS error in `cause`
+ * before retrying. */
 export class TransportError extends Schema.TaggedError<TransportError>()("TransportError", {
   reason: Schema.Literals(["AddressInUse", "AddressNotAvailable", "PermissionDenied", "Closed", "Unknown"]),
   address: Schema.String,
   cause: Schema.Defect(),
-  /** The same with what to do about it, where that is known. */
+  /** A more specific message that suggests a fix, if one is known. */
   detail: Schema.optionalKey(Schema.String)
 }) {
   override get message(): string {
@@ -36,9 +34,9 @@ const sentences = {
   Unknown: "the socket failed"
 } as const
 
-/** The cause of a stream that could not be opened although the peer was reached. `refused`: the two have no cluster key in
- * common. `closed`: the peer closed the connection during the handshake. Fault: configuration, or a process outside the
- * cluster. State: nothing was sent. Retry: `closed` at once, `refused` after correcting the keys. */
+/** The peer was reachable but the handshake failed, so no data was sent. `refused` means the two sides share no
+ * cluster key, which must be fixed first. `closed` means the peer disconnected, and it is safe to retry
+ * immediately. */
 export class HandshakeFailed extends Schema.TaggedError<HandshakeFailed>()("HandshakeFailed", {
   reason: Schema.Literals(["refused", "closed"]),
   detail: Schema.String
@@ -50,11 +48,11 @@ export class HandshakeFailed extends Schema.TaggedError<HandshakeFailed>()("Hand
   }
 }
 
-/** The operating system refused to send datagrams, which are lost like those that the network drops. Fault: the address, the
- * network or the socket. State: the other datagrams of the batch were sent. Retry: not needed, the protocol repeats them. */
+/** The OS failed to send some datagrams in a batch, and sent the rest. There is no need to retry, as the protocol
+ * tolerates loss. */
 export class NotSent extends Schema.TaggedError<NotSent>()("NotSent", {
   reason: Schema.Literals(["too-large", "unreachable", "refused", "forbidden", "no-address", "closed", "unknown"]),
-  /** Lost datagrams, at least. */
+  /** A lower bound on the number of datagrams lost. */
   count: Schema.Finite
 }) {
   override get message(): string {
@@ -87,7 +85,7 @@ export interface Datagrams {
   readonly address: Address
   /** Waits for at least one datagram and returns all that have arrived. */
   readonly pull: Effect.Effect<NonEmptyReadonlyArray<Incoming>, TransportError>
-  /** Sends all of them, even when the operating system refuses some. */
+  /** Attempts to send every datagram, even if some fail. */
   readonly sendAll: (datagrams: NonEmptyReadonlyArray<Outgoing>) => Effect.Effect<void, NotSent>
   /** How many datagrams were lost because the receive buffer was full. */
   readonly dropped: () => number
@@ -101,44 +99,44 @@ export interface Listener {
   ) => Effect.Effect<never, TransportError, R>
 }
 
-/** The network of one node: datagrams for gossip, streams for everything else. `NodeTransport.layer` uses UDP and TCP of this
- * machine, `SimNet` in `shoal/testing` simulates a network. */
+/** A node's network access. `NodeTransport.layer` provides real UDP and TCP, and `SimNet` in `shoal/testing`
+ * provides a simulation. */
 export class Transport extends Context.Service<Transport, {
-  /** Streams are encrypted and only opened between nodes that share a cluster key. Default: false. */
+  /** Whether streams are encrypted and authenticated with a cluster key. Default: false. */
   readonly secured?: boolean
-  /** Changes when new streams should be opened because another key is in use now; open streams continue. */
+  /** Identifies the current key. When it changes, existing streams keep working but callers should open new ones. */
   readonly identity?: () => string
   /** Binds a datagram socket; port 0 selects a free port. */
   readonly datagrams: (bind: Address) => Effect.Effect<Datagrams, TransportError, Scope.Scope>
   /** Listens for streams; port 0 selects a free port. */
   readonly listen: (bind: Address, options?: ListenOptions) => Effect.Effect<Listener, TransportError, Scope.Scope>
-  /** A stream to `to`, opened when its reader is acquired; a host name is resolved each time. */
+  /** Creates a stream that connects when its reader is acquired. Host names are resolved on every attempt. */
   readonly dial: (to: Address, options?: DialOptions) => Effect.Effect<Socket.Socket>
 }>()("shoal/membership/Transport") {}
 
-/** How `Transport.listen` treats its connections. */
+/** Options for `Transport.listen`. */
 export interface ListenOptions {
-  /** Readers may learn of the end of their stream up to 100 ms later. Default: false, at once. */
+  /** Allows a delay of up to 100 ms before a reader sees that its stream has ended. Default: false. */
   readonly unhurried?: boolean
 }
 
-/** How `Transport.dial` opens a stream. */
+/** Options for `Transport.dial`. */
 export interface DialOptions {
-  /** Milliseconds after which opening fails. Default: 1,000. */
+  /** The connection timeout in milliseconds. Default: 1,000. */
   readonly openTimeoutMs?: number
-  /** Called as soon as the peer has closed the stream or is gone. When it returns true, the reader may learn of that up to 100 ms
-   * later. Default: the reader learns of it at once. */
+  /** Called as soon as the peer disconnects. Return true to allow a delay of up to 100 ms before the reader is
+   * notified. */
   readonly onEnd?: () => boolean
-  /** Called with each piece of the stream as it arrives; what it returns true for does not reach the reader. A transport may leave
-   * everything to the reader. */
+  /** Called with each incoming chunk. Return true to consume the chunk and hide it from the reader. Transports may
+   * ignore this option. */
   readonly takes?: (bytes: Uint8Array) => boolean
 }
 
-/** The text `host:port`, with IPv6 hosts in brackets. */
+/** Formats an address as `host:port`, with IPv6 hosts in brackets. */
 export const formatAddress = (address: Address): string =>
   address.host.includes(":") ? `[${address.host}]:${address.port}` : `${address.host}:${address.port}`
 
-/** Remembers parsed addresses, so that one object per peer reaches the socket; emptied when it holds 8,192. */
+/** Caches parsed addresses, so that the socket sees the same object for each peer. Cleared when full. */
 const inetCache = new Map<string, NetAddress.InetAddress>()
 const inetCacheLimit = 8192
 
@@ -152,13 +150,13 @@ const toInet = (address: Address): NetAddress.InetAddress | undefined => {
     inetCache.set(key, inet)
     return inet
   } catch {
-    return undefined // not an IP address: datagrams are only sent to addresses that members advertise
+    return undefined // members advertise only IP addresses, so names are not resolved
   }
 }
 
 const addressCache = new Map<string, Address>()
 
-/** Converts a socket address of Effect. */
+/** Converts an Effect `InetAddress` to an `Address`. */
 export const fromInet = (inet: NetAddress.InetAddress): Address => {
   const key = NetAddress.formatInet(inet)
   const known = addressCache.get(key)
@@ -169,7 +167,7 @@ export const fromInet = (inet: NetAddress.InetAddress): Address => {
   return address
 }
 
-/** Converts an open datagram socket of Effect, for transports that are built on one. */
+/** Adapts an Effect `DatagramSocket` for use in a custom transport. */
 export const fromDatagramSocket = Effect.fnUntraced(function*(
   socket: DatagramSocket.DatagramSocket,
   bind: Address
@@ -206,7 +204,7 @@ export const fromDatagramSocket = Effect.fnUntraced(function*(
   }
 })
 
-/** The system names the first that failed. */
+/** The socket reports only the first failure in a batch, so the count is always 1. */
 const refusal = ({ reason }: DatagramSocket.DatagramSocketError): NotSent =>
   new NotSent({
     reason: reason._tag === "DatagramSocketWriteError"

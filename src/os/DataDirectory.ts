@@ -1,12 +1,10 @@
-/** Makes the folder that a node, or `shoal dev`, keeps its data in.
- *
- * Boundary: only the folders; what is in them and who holds them is for `NodeStore` and `FolderLock`. */
+/** Creates data directories and writes files so that they survive a crash. */
 import * as Crypto from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as SystemError from "./SystemError.ts"
 
-/** Makes the entries of a folder durable. */
+/** Flushes a directory's entries to disk. */
 export const sync = async (folder: string): Promise<void> => {
   const handle = await Fs.open(folder, "r")
   try {
@@ -16,7 +14,7 @@ export const sync = async (folder: string): Promise<void> => {
   }
 }
 
-/** Puts a file into a folder that is there, durably and whole, in place of the one that had its name. */
+/** Atomically and durably replaces a file. Its directory must already exist. */
 export const put = async (file: string, content: string | Uint8Array): Promise<void> => {
   const temporary = `${file}.${Crypto.randomUUID()}.tmp`
   await Fs.writeFile(temporary, content, { mode: 0o600, flush: true })
@@ -24,8 +22,8 @@ export const put = async (file: string, content: string | Uint8Array): Promise<v
   await sync(Path.dirname(file))
 }
 
-/** Creates the folders that are missing, durably. One by one, because Node's own `recursive` never ends where the
- * system reports a missing folder although its parent exists, as below `/proc`. */
+/** Durably creates a directory and any missing parents. Avoids Node's `recursive` option, which loops forever if
+ * `mkdir` reports ENOENT even though the parent exists, as it does under `/proc`. */
 export const make = async (folder: string): Promise<void> => {
   try {
     await makeOne(folder)

@@ -1,13 +1,11 @@
-/** One process per data folder.
+/** Ensures that only one process uses a data directory, and recovers the lock if its holder was killed.
  *
- * Job: a lock that a living process holds, that names its holder, and that is taken over when the holder was killed.
- * The lock files are `.lock.1`, `.lock.2`, ...: the highest counts. A file appears whole (written aside, then linked, which
- * fails if the name is taken), so of two processes that find the same dead holder only one gets the next number. Numbers
- * are never used again while a higher one exists, and a leaving holder marks its file as free instead of removing it;
- * so a slow process cannot come back to a number that was given away.
- * Boundary: a holder is alive if its pid runs with the start time it wrote (Linux; elsewhere the pid alone), since the
- * same boot of the machine, or if its socket answers, from whichever container. Processes of other machines that share the
- * folder are not seen. */
+ * Lock files are numbered (`.lock.1`, `.lock.2`, ...) and the highest number is the current lock. Each is created
+ * with a hard link, which fails if the name exists, so only one contender can claim the next number. Releasing the
+ * lock marks the file as free instead of deleting it, which stops a slow contender from reusing an old number.
+ *
+ * A holder is alive if its process is running or, for another container, if its socket accepts connections. The
+ * lock does not protect a directory that is shared between machines. */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
@@ -20,14 +18,14 @@ import * as LockSocket from "./LockSocket.ts"
 import * as ProcessIdentity from "./ProcessIdentity.ts"
 import * as SystemError from "./SystemError.ts"
 
-/** Another process uses the data folder, or its lock cannot be written. Fault: the start of a second process, or the disk. State:
- * unchanged. Retry: after the holder has ended. */
+/** Another process holds the data directory, or the lock file cannot be written. Nothing changed. Retry once the
+ * holder has exited. */
 export class FolderLocked extends Schema.TaggedError<FolderLocked>()("FolderLocked", {
   folder: Schema.String,
-  /** the holder's pid; undefined when it is that of another container, or when the lock could not be written at all */
+  /** The holder's PID. Undefined if the holder is in another container or the lock file could not be written. */
   pid: Schema.UndefinedOr(Schema.Finite),
   detail: Schema.String,
-  /** where the holder takes requests, if it does */
+  /** The holder's HTTP address, if it has one. */
   http: Schema.optionalKey(Schema.String)
 }) {
   override get message(): string {
@@ -42,18 +40,17 @@ export class FolderLocked extends Schema.TaggedError<FolderLocked>()("FolderLock
 
 const addressOf = (folder: string): string => Path.join(folder, ".http")
 
-/** Lets whoever finds the folder locked know how to reach its holder. */
+/** Records the holder's HTTP address, so that `FolderLocked` errors can include it. */
 export const tellAddress = (folder: string, http: string): Effect.Effect<void> =>
   Effect.ignore(Effect.tryPromise(() => Fs.writeFile(addressOf(folder), http, { mode: 0o600 })))
 
 const Holder = Schema.Struct({
   pid: Schema.Finite,
-  /** start of the process in clock ticks since boot; "" where it is not known */
+  /** `started` and `boot` are defined by `ProcessIdentity`. */
   started: Schema.String,
-  /** boot of the machine; "" where it is not known */
   boot: Schema.String,
   free: Schema.Boolean,
-  /** the file of its socket */
+  /** The file name of the holder's `LockSocket`. */
   socket: Schema.optionalKey(Schema.String)
 })
 type Holder = typeof Holder.Type
@@ -65,9 +62,9 @@ const attempts = 100
 
 const readText = (file: string): Promise<string> => Fs.readFile(file, "utf8").catch(() => "")
 
-/** A living process has the folder. */
+/** The running process that holds the lock. */
 interface Taken {
-  /** Undefined: it is in another container. */
+  /** Undefined if the process is in another container. */
   readonly pid: number | undefined
 }
 
@@ -102,7 +99,8 @@ const writeAside = async (folder: string, holder: Holder): Promise<string> => {
   return file
 }
 
-/** Takes the next number if the holder of the highest is gone: the number, the living holder, or nothing (lost a race). */
+/** Tries to claim the next lock number. Returns that number, the current holder if it is alive, or undefined after
+ * losing a race. */
 const tryTake = async (folder: string, aside: string): Promise<number | Taken | undefined> => {
   const lock = (number: number): string => Path.join(folder, `.lock.${number}`)
   const highest = (await numbersIn(folder)).at(-1) ?? 0
@@ -171,7 +169,7 @@ const holding = Effect.fnUntraced(function*(folder: string): Effect.fn.Return<He
   })
   if (taken === undefined) return yield* refuse("too many processes are trying to lock it")
   if ("number" in taken) {
-    yield* Effect.promise(() => Fs.rm(addressOf(folder), { force: true }).catch(() => {})) // of the holder before
+    yield* Effect.promise(() => Fs.rm(addressOf(folder), { force: true }).catch(() => {})) // left by the previous holder
     return taken
   }
   return yield* taken.pid === undefined
@@ -179,8 +177,8 @@ const holding = Effect.fnUntraced(function*(folder: string): Effect.fn.Return<He
     : refuse("in use", taken.pid, yield* Effect.promise(() => readText(addressOf(folder))))
 })
 
-/** Holds the folder until the scope closes. A lock that is left because its release failed is taken over later like
- * that of a killed process. */
+/** Locks the directory until the scope closes. If releasing fails, the next process recovers the lock as it would
+ * after a crash. */
 export const acquire = (folder: string): Effect.Effect<void, FolderLocked, Scope.Scope> =>
   Effect.asVoid(Effect.acquireRelease(holding(folder), (held) =>
     Effect.promise(() => free(folder, held)).pipe(

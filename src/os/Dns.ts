@@ -1,8 +1,7 @@
-/** Looking up host names for connections.
+/** Resolves host names, rotating the results by a random offset.
  *
- * Job: gives the addresses behind a name in an order that begins anywhere. The system sorts them by nearness and so puts
- * the host's own first: members that share a name as their seed would each find themselves only, for ever.
- * Boundary: addresses need no look-up; trying one after the other is `node:net`'s. */
+ * The system resolver lists the host's own address first. Without rotation, members that share a DNS name as their
+ * seed would only ever connect to themselves. */
 import * as Crypto from "node:crypto"
 import * as Dns from "node:dns"
 import type * as Net from "node:net"

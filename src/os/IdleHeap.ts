@@ -1,16 +1,16 @@
-/** Lets V8 give back what the start of a thread needed, when the thread rests afterwards.
+/** Prompts V8 to release startup memory if a thread goes idle.
  *
- * V8 shrinks a heap when its thread hardly allocates. Since Node 24 it takes a thread that allocates nothing at all through C++ for
- * a busy one, so that heaps keep their largest size. A compiled script is such an allocation, and counts for some 100 seconds.
- * Boundary: a thread that works keeps its heap, because code that V8 has optimized for calls is lost with what it collects. */
+ * V8 shrinks a heap when the allocation rate is low, but since Node 24 it treats a thread with no C++ allocations
+ * at all as busy. Compiling an empty script makes one such allocation, which V8 remembers for about 100 seconds.
+ * Busy threads are skipped, because the collection would discard their optimized code. */
 import * as Vm from "node:vm"
 
-/** V8 looks for the first time 30 seconds after the start. */
+/** Just ahead of V8's first check, 30 seconds after startup. */
 const lookMs = 25_000
-/** Milliseconds of work until then that a thread at rest may have had. */
+/** A thread counts as idle if its event loop was active for less than this. */
 const mostWork = 1000
 
-/** Once, for the thread that calls it. */
+/** Schedules a single idle check for the calling thread. */
 export const shrink = (afterMs = lookMs): void => {
   const { active } = performance.eventLoopUtilization()
   setTimeout(() => {

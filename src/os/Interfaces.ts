@@ -1,13 +1,11 @@
-/** The addresses of this machine, by network interface or subnet, for configurations that are the same on every machine.
- *
- * Boundary: reads what the system has now; an address that comes later is found at the next start. */
+/** Finds a local address by interface name or subnet, so that every machine can use the same configuration. */
 import * as Net from "node:net"
 import * as Os from "node:os"
 
 type Interfaces = ReturnType<typeof Os.networkInterfaces>
 
-/** The address of the interface `place` (`eth0`), or the first one within the subnet `place` (`10.0.0.0/8`). IPv4 comes first;
- * addresses that need a zone are left out. */
+/** Returns the first address on an interface (`eth0`) or in a subnet (`10.0.0.0/8`). Prefers IPv4 and skips scoped
+ * IPv6 addresses. */
 export const find = (place: string, interfaces: Interfaces = Os.networkInterfaces()): string | undefined => {
   const isWithin = place.includes("/") ? within(place) : undefined
   const all = Object.entries(interfaces).flatMap(([name, own]) =>
@@ -26,7 +24,7 @@ const within = (network: string) => {
   return (address: string): boolean => familyOf(address) === familyOf(base) && list.check(address, familyOf(address))
 }
 
-/** The addresses that can be found, each with the name of its interface. */
+/** Lists the usable addresses and their interfaces, for error messages. */
 export const describe = (interfaces: Interfaces = Os.networkInterfaces()): string =>
   Object.entries(interfaces).flatMap(([name, own]) =>
     (own ?? []).filter(({ scopeid }) => !scopeid).map(({ address }) => `${address} (${name})`)

@@ -1,7 +1,5 @@
-/** Shows processes in other containers that the holder of a folder lives: it listens on a socket in that folder.
- *
- * Boundary: Linux only, where containers have process ids of their own; elsewhere, and on file systems that take no sockets, there is
- * none. Other machines that share the folder do not reach it. */
+/** A Unix socket in the data directory that proves the lock holder is alive to other containers, which cannot see
+ * its PID. Available only on Linux, and only on file systems that support sockets. */
 import * as Crypto from "node:crypto"
 import * as Fs from "node:fs"
 import * as Net from "node:net"
@@ -9,15 +7,15 @@ import * as Path from "node:path"
 import process from "node:process"
 
 export interface LockSocket {
-  /** Of its file in the folder. */
+  /** The socket's file name. */
   readonly name: string
-  /** Removes it. */
+  /** Stops listening and deletes the socket file. */
   readonly close: () => Promise<void>
 }
 
 const pattern = /^\.lock-[0-9a-f-]{36}\.s$/
 
-/** The path of a socket has about 100 bytes, that of a folder any number: the folder is named by its descriptor. */
+/** Socket paths are limited to about 100 bytes, so this refers to the directory by file descriptor. */
 const within = (descriptor: number, name: string): string => `/proc/self/fd/${descriptor}/${name}`
 
 export const open = async (folder: string): Promise<LockSocket | undefined> => {
@@ -49,7 +47,7 @@ export const open = async (folder: string): Promise<LockSocket | undefined> => {
 
 const gone: ReadonlySet<string | undefined> = new Set(["ECONNREFUSED", "ENOENT", "ENOTSOCK"])
 
-/** Whether a process listens on it, also one that stands still. */
+/** Checks whether a process is listening on the socket. A suspended process still counts. */
 export const answers = async (folder: string, name: string): Promise<boolean> => {
   if (process.platform !== "linux" || !pattern.test(name)) return false
   const descriptor = Fs.openSync(folder, "r")
@@ -63,7 +61,7 @@ export const answers = async (folder: string, name: string): Promise<boolean> =>
   return isThere
 }
 
-/** Removes the file that a killed holder left. */
+/** Deletes a socket file left behind by a killed process. */
 export const remove = async (folder: string, name: string): Promise<void> => {
   if (pattern.test(name)) await Fs.promises.rm(Path.join(folder, name), { force: true })
 }

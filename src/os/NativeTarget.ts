@@ -1,7 +1,4 @@
-/** For which machines native code was made: `linux-x64-glibc`, `darwin-arm64`.
- *
- * Job: names the machine of this process, and reads from the head of a library or add-on what it was made for.
- * Boundary: looks at formats (ELF, Mach-O, PE), loads nothing. Total: any other bytes are for no machine. */
+/** Detects the target platform of native code, such as `linux-x64-glibc`, from its ELF, Mach-O or PE header. */
 import * as Fs from "node:fs"
 import process from "node:process"
 
@@ -13,7 +10,7 @@ const isMusl = (): boolean => {
   }
 }
 
-/** The machine of this process. */
+/** Returns the target of the current process. */
 export const own = (): string =>
   `${process.platform}-${process.arch}${process.platform === "linux" ? isMusl() ? "-musl" : "-glibc" : ""}`
 
@@ -32,7 +29,7 @@ const pe: Readonly<Record<number, string>> = { 0x14c: "ia32", 0x8664: "x64", 0xa
 const known = (system: string, architecture: string | undefined): ReadonlyArray<string> =>
   architecture === undefined ? [] : [`${system}-${architecture}`]
 
-/** The machines that an add-on loads on. */
+/** Returns the targets that a native addon supports, or an empty list if the format is not recognized. */
 export const of = (bytes: Uint8Array): ReadonlyArray<string> => {
   const data = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   if (data.length < 64) return []

@@ -1,7 +1,7 @@
-/** `node:http`, without what `fetch` is made of.
+/** Loads `node:http` without the `fetch` client.
  *
- * An import of `node:http` reads all that it exports, and some of that loads the whole client behind `fetch`: 60 ms of
- * processor time and 3 MB in each thread. Types are imported as usual. */
+ * A regular import evaluates every export, which loads that client at a cost of 60 ms of CPU time and 3 MB per
+ * thread. Type-only imports are unaffected. */
 import process from "node:process"
 
 export const NodeHttp = process.getBuiltinModule("node:http")

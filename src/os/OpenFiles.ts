@@ -1,13 +1,10 @@
-/** How many files and connections this process may have open, and how many it has.
- *
- * Boundary: numbers of the operating system; what follows from them is up to the caller. */
+/** Reports this process's file descriptor limit and usage. */
 import * as Fs from "node:fs"
 import { readdir } from "node:fs/promises"
 
-/** One entry for each. */
 const folder = process.platform === "linux" ? "/proc/self/fd" : "/dev/fd"
 
-/** Infinity where there is no limit, or none to be found. */
+/** Returns the soft limit, or Infinity if it is unlimited or unknown. */
 export const limit = (): number => {
   try {
     const line = /^Max open files +(\d+|unlimited)/m.exec(Fs.readFileSync("/proc/self/limits", "utf8"))?.[1]
@@ -17,9 +14,9 @@ export const limit = (): number => {
   }
 }
 
-/** Systems without `/proc` tell it in the diagnostic report only. */
+/** Reads the limit from Node's diagnostic report, for systems without `/proc`. */
 const reported = (): number => {
-  Reflect.set(process.report, "excludeNetwork", true) // or it asks for the names of all addresses
+  Reflect.set(process.report, "excludeNetwork", true) // avoids slow reverse DNS lookups
   const report: unknown = process.report.getReport()
   if (typeof report !== "object" || report === null || !("userLimits" in report)) return Infinity
   const { userLimits } = report
@@ -29,7 +26,7 @@ const reported = (): number => {
   return typeof soft === "number" ? soft : Infinity
 }
 
-/** Undefined where it cannot be found, also because there are too many. */
+/** Counts open descriptors. Returns undefined on failure, such as when none are left. */
 export const countSync = (): number | undefined => {
   try {
     return Fs.readdirSync(folder).length - 1
@@ -38,7 +35,7 @@ export const countSync = (): number | undefined => {
   }
 }
 
-/** The same beside the event loop: with thousands it takes milliseconds. */
+/** Counts open descriptors without blocking the event loop, since listing thousands takes milliseconds. */
 export const count = async (): Promise<number | undefined> => {
   try {
     return (await readdir(folder)).length - 1

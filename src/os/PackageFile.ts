@@ -1,19 +1,18 @@
-/** Finds files of this package that run as a program of their own, also when this code was bundled into somebody's program.
- *
- * Boundary: a bundle does not contain them, so they are taken from the package as it is installed beside the bundle. */
+/** Locates Shoal's process and worker entry points. An application bundle does not include these files, so bundled
+ * code falls back to the installed package. */
 import * as Fs from "node:fs"
 import * as Module from "node:module"
 import * as Path from "node:path"
 import process from "node:process"
 import { pathToFileURL } from "node:url"
 
-/** Where bundled code may run: `import.meta.url` is empty in CommonJS. */
+/** The locations to resolve the package from. `import.meta.url` alone is not enough, since CommonJS bundles lack it. */
 const places = (own: URL | undefined): ReadonlyArray<string> =>
   [own?.href, process.argv[1] === undefined ? undefined : pathToFileURL(process.argv[1]).href]
     .filter((place) => place !== undefined)
     .concat(pathToFileURL(`${process.cwd()}/`).href)
 
-/** The same file of the package `shoal` that a program at `place` would import. */
+/** Finds the file in the `shoal` package that resolves from `place`. */
 const installed = (place: string, name: string): URL | undefined => {
   try {
     const manifest = Module.createRequire(place).resolve("shoal/package.json")
@@ -26,18 +25,19 @@ const installed = (place: string, name: string): URL | undefined => {
     const file = Path.join(Path.dirname(manifest), Path.dirname(main), `${name}${Path.extname(main)}`)
     return Fs.existsSync(file) ? pathToFileURL(file) : undefined
   } catch {
-    return undefined // none is installed there
+    return undefined // not installed here
   }
 }
 
-/** The file that `beside` names beside its source; `name` is the same one below the sources, without extension. */
+/** Returns the URL from `beside` if that file exists, or else the installed copy. `name` is the path under `src`,
+ * without an extension. */
 export const find = (name: string, beside: () => URL): URL => {
   let own: URL | undefined
   try {
     own = beside()
     if (Fs.existsSync(own)) return own
   } catch {
-    // CommonJS
+    // CommonJS bundles have no `import.meta.url`.
   }
   for (const place of places(own)) {
     const found = installed(place, name)

@@ -1,22 +1,22 @@
-/** Recognises a process again, also after the machine has given its id to another one.
+/** Identifies a process even if its PID is later reused.
  *
- * Boundary: Linux says when a process began and which boot of the machine it is; elsewhere the id alone counts. Processes in other
- * containers are not seen. */
+ * On Linux, the identity includes the start time and the kernel's boot ID. Other systems use only the PID.
+ * Processes in other containers are not visible. */
 import * as Fs from "node:fs/promises"
 import process from "node:process"
 
 export interface ProcessIdentity {
   readonly pid: number
-  /** start of the process in clock ticks since boot; "" where it is not known */
+  /** The process start time in clock ticks since boot, or "" if unknown. */
   readonly started: string
-  /** boot of the machine; "" where it is not known */
+  /** The kernel's boot ID, or "" if unknown. */
   readonly boot: string
 }
 
 const readText = (file: string): Promise<string> => Fs.readFile(file, "utf8").catch(() => "")
 
-/** State and start of a process: fields 3 and 22 of /proc/PID/stat. The name before them may contain anything, so count
- * from its closing bracket. */
+/** Extracts the state and start time, fields 3 and 22 of /proc/PID/stat. The command name can contain any character,
+ * so fields are counted from its closing parenthesis. */
 export const parseStat = (stat: string): { readonly state: string; readonly started: string } => {
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ")
   return { state: fields[0] ?? "", started: fields[19] ?? "" }
@@ -31,7 +31,6 @@ export const of = async (pid: number): Promise<ProcessIdentity> => {
   return { pid, started, boot: await bootOf() }
 }
 
-/** Of this process. */
 export const own = (): Promise<ProcessIdentity> => of(process.pid)
 
 const runs = (pid: number): boolean => {

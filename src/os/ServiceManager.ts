@@ -1,9 +1,7 @@
-/** What passes between a process and its service manager, such as systemd: sockets that were opened for it, and whether it is ready,
- * works or ends.
+/** Integrates with systemd: socket activation, status notifications and the watchdog.
  *
- * Node cannot send datagrams to a Unix socket, and to start `systemd-notify` for each message would hold gossip up
- * (see `handlers/Starter`). So a shell that was started once passes lines on to it.
- * Boundary: the caller defines ready and alive. Without a service manager nothing here has an effect. */
+ * Node cannot send Unix datagrams, and spawning `systemd-notify` for each message would stall gossip (see
+ * `hooks/Starter`), so a long-lived shell relays the notifications. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import { type ChildProcess, spawn } from "node:child_process"
@@ -12,23 +10,24 @@ import { NodeHttp } from "./NodeHttp.ts"
 
 type Env = typeof process.env
 
-/** The first descriptor that is handed over (sd_listen_fds(3)). */
+/** The first inherited file descriptor; see sd_listen_fds(3). */
 const firstDescriptor = 3
 
 const take = (env: Env, name: string): string | undefined => {
   const value = env[name]
-  Reflect.deleteProperty(env, name) // it is not for processes that this one starts
+  Reflect.deleteProperty(env, name) // child processes must not inherit it
   return value === "" ? undefined : value
 }
 
-/** `Foreign`: they are for another process, such as a shell around this one. `Unclear`: there is no single socket for HTTP. */
+/** `Foreign` means the sockets were meant for another process, such as a wrapper shell. `Unclear` means the HTTP
+ * socket is ambiguous. */
 export type Sockets =
   | { readonly _tag: "None" }
   | { readonly _tag: "Http"; readonly descriptor: number }
   | { readonly _tag: "Foreign"; readonly owner: string }
   | { readonly _tag: "Unclear"; readonly message: string }
 
-/** The sockets that were handed over. */
+/** Finds the HTTP socket passed by socket activation. */
 export const sockets = (env: Env, pid: number): Sockets => {
   const [count, names = "", owner = ""] = ["LISTEN_FDS", "LISTEN_FDNAMES", "LISTEN_PID"].map((name) => take(env, name))
   if (count === undefined || count === "0") return { _tag: "None" }
@@ -44,7 +43,8 @@ export const sockets = (env: Env, pid: number): Sockets => {
   return { _tag: "Http", descriptor: firstDescriptor + Math.max(0, named) }
 }
 
-/** What a program needs that takes over this process, before `make` takes it away. */
+/** Returns the variables to preserve across a re-exec. Call this before `make`, which removes them from the
+ * environment. */
 export const variables = (env: Env): Env =>
   Object.fromEntries(
     ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"].flatMap((name) =>
@@ -52,8 +52,7 @@ export const variables = (env: Env): Env =>
     )
   )
 
-/** Whether something started this process that acts when it ends: a service manager, a container whose first process it is, or a
- * terminal. */
+/** Checks whether a service manager, container runtime or terminal would react to this process exiting. */
 export const isWatching = (env: Env, { isTerminal, pid, ppid }: {
   readonly pid: number
   readonly ppid: number
@@ -63,18 +62,18 @@ export const isWatching = (env: Env, { isTerminal, pid, ppid }: {
   env["SYSTEMD_EXEC_PID"] === String(pid)
 
 export interface Manager {
-  /** Passes on `NAME=value` (sd_notify(3)). */
+  /** Sends a `NAME=value` notification; see sd_notify(3). */
   readonly say: (state: string) => void
-  /** The process is killed when it says nothing for so long. */
+  /** The service manager kills the process after this long without a watchdog ping. */
   readonly watchdogMs: number | undefined
 }
 
-/** Each line becomes a message. The shell ends with its input, and by no signal that ends the service. */
+/** Sends each input line as a notification. The shell ignores shutdown signals and exits when its stdin closes. */
 const relay = `trap "" TERM INT HUP
 command -v systemd-notify >/dev/null || exit 127
 while IFS= read -r state; do systemd-notify "$state"; done`
 
-/** The service manager of this process, if it has one that listens. */
+/** Connects to the service manager. Returns undefined if NOTIFY_SOCKET is not set. */
 export const make = (env: Env, pid: number): Effect.Effect<Manager | undefined, never, Scope.Scope> =>
   Effect.gen(function*() {
     const socket = take(env, "NOTIFY_SOCKET")
@@ -106,7 +105,7 @@ export interface Service {
   readonly status: string
 }
 
-/** Reports that the service is ready and then, for the watchdog, that it works, for as long as that is so. */
+/** Reports readiness, then pings the watchdog while the service is healthy. */
 export const report = ({ say, watchdogMs }: Manager, service: Service): Effect.Effect<void> =>
   Effect.gen(function*() {
     say("READY=1")
@@ -124,7 +123,7 @@ export const report = ({ say, watchdogMs }: Manager, service: Service): Effect.E
 
 const extendMs = 15_000
 
-/** Reports that the service goes on with another program, for as long as that takes. */
+/** Reports an upgrade in progress and pings the watchdog until interrupted. */
 export const reportChange = ({ say, watchdogMs = Infinity }: Manager, status: string): Effect.Effect<never> =>
   Effect.gen(function*() {
     say(`STATUS=${status}`)
@@ -134,7 +133,7 @@ export const reportChange = ({ say, watchdogMs = Infinity }: Manager, status: st
     }
   })
 
-/** Reports that the service ends, and asks for time as long as it does. */
+/** Reports that the service is stopping, and keeps extending the stop timeout until interrupted. */
 export const reportEnd = ({ say, watchdogMs = Infinity }: Manager, status: string): Effect.Effect<never> =>
   Effect.gen(function*() {
     say("STOPPING=1")
@@ -146,7 +145,7 @@ export const reportEnd = ({ say, watchdogMs = Infinity }: Manager, status: strin
     }
   })
 
-/** The status of the answer from `url`; 0 when there is none. */
+/** Returns the HTTP status of `url`, or 0 if the request fails. */
 export const probe = (url: string): Effect.Effect<number> =>
   Effect.callback((resume) => {
     const request = NodeHttp.get(url, { agent: false }, (response) => {

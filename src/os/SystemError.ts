@@ -1,7 +1,4 @@
-/** What the operating system refuses, in the words of an operator: the cause, and what to do.
- *
- * Boundary: only errors that stand for the machine and its configuration; any other keeps its own text. It looks at owners and
- * interfaces, and changes nothing. */
+/** Turns common OS errors into messages that give the cause and a fix. Other errors keep their original message. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
@@ -16,7 +13,7 @@ const fieldOf = (cause: unknown, field: "code" | "path"): string | undefined => 
 
 export const codeOf = (cause: unknown): string | undefined => fieldOf(cause, "code")
 
-/** The file or folder that was refused: the nearest one above `path` that this user can see. */
+/** Finds the path that blocks access: `path` itself, or its nearest ancestor that this user can stat. */
 const obstacle = (path: string): { readonly path: string; readonly uid: number } | undefined => {
   try {
     return { path, uid: Fs.statSync(path).uid }
@@ -42,7 +39,7 @@ const foreign = (cause: unknown, folder: string): string => {
 
 export const noFiles = "too many open files; raise the limit (ulimit -n, or LimitNOFILE= in the systemd unit)"
 
-/** Why a file that somebody named cannot be read, with `name` for it. */
+/** Explains why a user-supplied file cannot be read. `name` describes the file in the message. */
 export const ofReading = (cause: unknown, name: string, path: string): string =>
   codeOf(cause) === "ENOENT"
     ? `${name} ${path} does not exist`
@@ -53,7 +50,7 @@ const missing = (path: string): string | undefined => {
   return Fs.existsSync(folder) ? undefined : `the directory ${folder} does not exist; create it or choose another path`
 }
 
-/** Why a file or folder at or below `path` cannot be used. */
+/** Explains a file system error at or under `path`. */
 export const ofFile = (cause: unknown, path: string): string => {
   switch (codeOf(cause)) {
     case "EACCES":
@@ -74,10 +71,10 @@ export const ofFile = (cause: unknown, path: string): string => {
   }
 }
 
-/** The first port that every user may listen on, unless the system was told otherwise. */
+/** The lowest unprivileged port on a default system. */
 const firstFreePort = 1024
 
-/** Why an address cannot be listened on, and what to do; nothing where the text of the error says it all. */
+/** Explains a failure to listen, or returns undefined if there is nothing to add to the original error. */
 export const ofListener = (
   code: string | undefined,
   { host, port }: { readonly host: string; readonly port: number }

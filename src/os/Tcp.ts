@@ -1,12 +1,11 @@
-/** Byte connections of a node: plain TCP without a cluster key, TLS 1.3 with one.
+/** Connections between nodes: plain TCP without a cluster key, and TLS 1.3 with one.
  *
- * Job: makes servers and connections that behave alike. With a keyring both sides prove that they hold a key of the
- * ring by a pre-shared key derived from it; its fingerprint is the identity in the handshake. The caller uses the key
- * that seals, the called one takes any. A node that missed a change of keys finds that every peer refuses it: it tries the
- * other keys of its ring in turn. When a key is removed nothing more is opened with it, and the connections that
- * were end `lingerMs` later, so that answers on their way (also to the removal itself) arrive.
- * Boundary: who the peer is (member, label) is told by the hello that follows. There are no certificates: a server that
- * has one is a stranger. Session tickets are off, or a removed key would live on in them. */
+ * TLS uses a pre-shared key derived from the cluster key, with its fingerprint as the PSK identity. Certificates
+ * are never accepted. Servers accept any key in the keyring. Clients use the primary key and try the others if
+ * peers reject it, which lets a node recover from a missed rotation.
+ *
+ * Removing a key closes its connections after `lingerMs`, so that in-flight responses still arrive. Session tickets
+ * are disabled because they would outlive a removed key. */
 import * as Redacted from "effect/Redacted"
 import * as Crypto from "node:crypto"
 import * as Net from "node:net"
@@ -15,11 +14,11 @@ import type { Address } from "../swim/Member.ts"
 import { lookup } from "./Dns.ts"
 
 export interface Tcp {
-  /** A server that is not listening yet; it hears only of connections that may talk. */
+  /** Creates a server without starting it. `onConnection` runs only after a successful handshake. */
   readonly createServer: (onConnection: (socket: Net.Socket) => void) => Net.Server
-  /** A connection being opened; writes wait until it may be used, which `onOpen` tells. */
+  /** Starts connecting. Writes are buffered until the connection is ready and `onOpen` is called. */
   readonly connect: (to: Address, onOpen?: () => void) => Net.Socket
-  /** The key that connections are opened with now: those of another one should be replaced when they are idle. */
+  /** The primary key's fingerprint. Callers should replace idle connections when it changes. */
   readonly identity: () => string
 }
 
@@ -29,22 +28,21 @@ export const plain: Tcp = {
   identity: () => ""
 }
 
-/** A key of the ring, as far as connections need it. */
 export interface Key {
-  /** fingerprint */
+  /** The key's fingerprint. */
   readonly id: string
   readonly psk: Redacted.Redacted<Uint8Array>
 }
 
-/** The ring as it is now; read at every handshake. */
+/** A live view of the keyring, read on every handshake. */
 export interface Keys {
   readonly primary: () => Key
   readonly get: (id: string) => Key | undefined
-  /** Calls back with the fingerprint of every key that is removed from now on. */
+  /** Registers a listener that receives the fingerprint of each removed key. */
   readonly onRemoved: (listener: (id: string) => void) => void
 }
 
-/** A stranger that was turned away. */
+/** A rejected incoming connection. */
 export interface Refused {
   readonly reason: "unknown-key" | "wrong-key" | "no-key" | "not-tls" | "handshake-timeout" | "handshake"
   readonly remote: string
@@ -53,20 +51,20 @@ export interface Refused {
 const handshakeTimeout = 3000
 export const lingerMs = 5000
 
-/** The only cipher suite whose hash fits keys that come from outside (RFC 8446, 4.2.11). */
+/** External pre-shared keys default to SHA-256, so the cipher suite must use it too (RFC 8446, 4.2.11). */
 const common = {
   minVersion: "TLSv1.3",
   maxVersion: "TLSv1.3",
   ciphers: "TLS_AES_128_GCM_SHA256"
 } as const
 
-/** The codes of a handshake that the peer, or this side, ended for want of a common key. */
+/** Matches the error codes of a handshake that failed because the two sides share no key. */
 export const refusal = /^ERR_(SSL|TLS)|^EPROTO$|CERT|ISSUER|CHAIN/
 
 export const secured = (options: {
   readonly ring: Keys
   readonly onRefused: (refused: Refused) => void
-  /** Other keys to try while peers refuse the one that seals, and what to do with one that a peer accepts. */
+  /** Fallback keys to try if peers reject the primary key. */
   readonly others?: Others
   readonly lingerMs?: number
 }): Tcp => {
@@ -94,7 +92,7 @@ export const secured = (options: {
         }
       }, (socket) => {
         const identity = asked.get(socket)?.id ?? ""
-        if (ring.get(identity) === undefined) socket.destroy() // removed while the handshake went on
+        if (ring.get(identity) === undefined) socket.destroy() // the key was removed mid-handshake
         else {
           open.add(identity, socket)
           onConnection(socket)
@@ -103,7 +101,7 @@ export const secured = (options: {
       server.on("tlsClientError", (error: NodeJS.ErrnoException, socket) => {
         const reason = reasonOf(error.code ?? "", asked.get(socket)?.known)
         if (reason !== undefined) onRefused({ reason, remote: socket.remoteAddress ?? "" })
-        if (reason === "handshake-timeout") socket.destroy() // after any other error it ends itself, having told why
+        if (reason === "handshake-timeout") socket.destroy() // other errors close the socket after a TLS alert
       })
       return server
     },
@@ -138,14 +136,14 @@ interface Others {
   readonly onAccepted: (id: string) => void
 }
 
-/** A key that a peer has accepted within this time is not given up: others may be strangers. */
+/** Rejections are ignored for this long after a successful handshake, since they may come from outside the cluster. */
 const trustedMs = 60_000
 
-/** The key that connections are opened with. */
+/** Selects the key for outgoing connections. */
 class Choice {
   readonly #ring: Keys
   readonly #others: Others | undefined
-  /** refusals in a row */
+  /** The number of consecutive rejections. */
   #turn = 0
   #acceptedAt = -Infinity
 
@@ -160,7 +158,7 @@ class Choice {
     return keys[this.#turn % keys.length] ?? primary
   }
 
-  /** Several connections are opened at once: only the first refusal of a key counts. */
+  /** Moves on to the next key. Concurrent rejections of the same key count only once. */
   refused(id: string): void {
     if (id === this.key().id && performance.now() - this.#acceptedAt > trustedMs) this.#turn++
   }
@@ -172,7 +170,7 @@ class Choice {
   }
 }
 
-/** What a failed handshake says of the other end; undefined when it only went away. */
+/** Classifies a failed handshake. Returns undefined if the peer simply disconnected. */
 const reasonOf = (code: string, known: boolean | undefined): Refused["reason"] | undefined => {
   if (code === "ECONNRESET" || code === "EPIPE") return undefined
   if (code === "ERR_TLS_HANDSHAKE_TIMEOUT") return "handshake-timeout"
@@ -182,7 +180,7 @@ const reasonOf = (code: string, known: boolean | undefined): Refused["reason"] |
   return code === "ERR_SSL_HTTP_REQUEST" || code === "ERR_SSL_WRONG_VERSION_NUMBER" ? "not-tls" : "handshake"
 }
 
-/** Open sockets by the key that opened them. */
+/** Tracks open sockets by key fingerprint. */
 class Identities {
   readonly #sockets = new Map<string, Set<Net.Socket>>()
 

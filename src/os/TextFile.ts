@@ -1,11 +1,9 @@
-/** Text as editors save it.
- *
- * Boundary: encodings that a file marks or that are UTF-8; what the text means is up to the reader. */
+/** Reads text files in the encodings that editors commonly use. */
 import { readFileSync, statSync } from "node:fs"
 
 const maxSmallBytes = 65_536
 
-/** UTF-8, or UTF-16 with its mark; the mark itself is left out. Nothing for any other encoding. */
+/** Decodes UTF-8, or UTF-16 with a BOM, and strips the BOM. Returns undefined if the bytes are invalid. */
 export const decode = (bytes: Uint8Array): string | undefined => {
   const [first, second] = bytes
   const encoding = first === 0xff && second === 0xfe
@@ -20,7 +18,7 @@ export const decode = (bytes: Uint8Array): string | undefined => {
   }
 }
 
-/** The text of a small file, at once; nothing when there is none that can be read. */
+/** Synchronously reads a text file of up to 64 KiB. Returns undefined if it is missing, unreadable or too large. */
 export const readNow = (path: string): string | undefined => {
   try {
     const status = statSync(path)

@@ -1,15 +1,13 @@
-/** Keeps a node from waiting for V8's compiler when it matters.
+/** Compiles the node's code eagerly, so that a failover does not wait for the compiler.
  *
- * V8 compiles a function when it is first called, and forgets it when it has not been called for long. What a node does when its
- * master fails is called on all nodes at once, perhaps after months. So what loads with the node is compiled as a whole, which
- * Node's compile cache spares all starts but the first.
- * Boundary: V8 takes code from a cache only under the flags with which it was written. Node's own code is written without
- * any, so it is loaded before, and the flag is set for a moment only. */
-import "node:child_process" // the last that the code of nodes needs
+ * V8 normally compiles functions on first use and discards unused bytecode, and failover code may not run for
+ * months. Node's compile cache limits the extra cost to the first start. V8 accepts cached code only under the
+ * flags it was built with, so Node's built-in modules are loaded first and the flag is set only briefly. */
+import "node:child_process" // preloaded under the default flags
 import * as Module from "node:module"
 import * as V8 from "node:v8"
 
-/** Imports the code of nodes. */
+/** Runs an import with lazy compilation disabled. */
 export const load = async <M>(load: () => Promise<M>): Promise<M> => {
   V8.setFlagsFromString("--no-lazy")
   const loaded = await load()
@@ -17,8 +15,8 @@ export const load = async <M>(load: () => Promise<M>): Promise<M> => {
   return loaded
 }
 
-/** From now on nothing is forgotten, and a moment later what was compiled is on the disk: Node itself writes it at the end of a
- * process, which some never see. */
+/** Disables bytecode flushing and saves the compile cache shortly afterward. Node would otherwise save it only on a
+ * clean exit. */
 export const keep = (): void => {
   V8.setFlagsFromString("--no-flush-bytecode")
   setTimeout(Module.flushCompileCache, 2000).unref()

@@ -1,20 +1,18 @@
-/** Clients kept at hand between calls, because to take a connection for each call costs half as much as the call.
+/** Caches an RPC client per peer, because acquiring a connection adds about 50% to the cost of a call.
  *
- * Job: takes the client of a peer once and holds its connection for `holdFor`, whatever calls come meanwhile.
- * Boundary: a connection is closed long after it was let go (`Peers`), so that no call loses it; one that broke is taken
- * anew. Whoever stays on a connection longer than a call takes it in a scope of its own. */
+ * Entries expire after `holdFor`. `Peers` keeps a released connection open much longer, so short calls are not cut
+ * off. Long-running calls must acquire the connection in their own scope. */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import type { BootId } from "../swim/Member.ts"
 import type * as Peers from "./Peers.ts"
 
-/** Much shorter than an idle connection is kept. */
+/** Must be well below the idle timeout in `Peers`. */
 const holdFor = "20 seconds"
-/** One that has ended is closed here a moment later, when there may be less to do. */
+/** Delays the cleanup of a closed connection, since the node may be busy with a failover. */
 const closeAfter = "1 second"
 
-/** What is used of a connection besides the client on it. */
 export type Connection = Pick<Peers.Connection, "closed" | "isClosed">
 
 export interface Held<Client> {
@@ -23,7 +21,7 @@ export interface Held<Client> {
 }
 
 export interface ClientCache<Client> {
-  /** What is at hand. */
+  /** Returns the cached client if its connection is still open. */
   readonly find: (peer: Peers.Peer) => Held<Client> | undefined
   readonly take: (peer: Peers.Peer) => Effect.Effect<Held<Client>, Peers.PeerUnavailable>
 }
@@ -49,7 +47,7 @@ export const make = Effect.fnUntraced(function*<Client>(
     )
     const other = find(peer)
     if (other !== undefined) {
-      yield* Scope.close(holding, Exit.void) // taken by another call meanwhile
+      yield* Scope.close(holding, Exit.void) // a concurrent call cached a client first
       return other
     }
     all.set(peer.bootId, held)

@@ -1,7 +1,4 @@
-/** One call, tried with one member after another.
- *
- * Job: judges every failure: whether the call was sent, whether it may be repeated, whose fault it is.
- * Boundary: who may be asked, and in which order, is the caller's. */
+/** Tries an RPC on each candidate server in turn, moving on only when it is safe to retry. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -15,7 +12,6 @@ import { type Failure, NoPeer, OtherSchema, PeerLost, TooLarge } from "./PeerFai
 import type { Server } from "./PeerNetwork.ts"
 import * as Peers from "./Peers.ts"
 
-/** What is called. */
 export interface Target {
   readonly service: string
   readonly procedure: string
@@ -28,14 +24,14 @@ interface MethodOptions {
   readonly streamBufferSize?: number | undefined
 }
 
-/** What a procedure fails with passes through here unread. */
+/** An opaque stand-in for the procedure's own errors, which pass through unchanged. */
 interface Unread {
   readonly "~shoal/peers/Unread": true
 }
 
 type Fails = Unread | Failure | Peers.PeerUnavailable | RpcClientError
 
-/** A procedure of a client on one connection. */
+/** An RPC client method with its types erased. */
 export type Method = (
   payload: unknown,
   options?: MethodOptions
@@ -47,11 +43,11 @@ interface Call {
   readonly target: Target
   readonly candidates: Effect.Effect<ReadonlyArray<Server>>
   readonly attempt: Attempt
-  /** the services that members announce */
+  /** All service names in the cluster, for error messages. */
   readonly announced: Effect.Effect<ReadonlyArray<string>>
 }
 
-/** What became of one attempt: the end of the call, or a reason to try the next member. */
+/** Whether a failed attempt ends the call or moves on to the next server. */
 type Verdict =
   | { readonly _tag: "Ended"; readonly cause: Cause.Cause<Fails> }
   | { readonly _tag: "Next"; readonly reason: string; readonly failure?: Failure }
@@ -67,7 +63,7 @@ const judge = (target: Target, { peer, schema }: Server, cause: Cause.Cause<Fail
   const about = { service, procedure, member: peer.id }
   const error = Result.getOrUndefined(Cause.findError(cause))
   if (isUnavailable(error)) return { _tag: "Next", reason: error.detail === "" ? error.reason : error.detail }
-  // a server that closes ends its calls by interruption
+  // A server interrupts its running calls when it shuts down.
   if (isBroken(error) || Cause.hasInterruptsOnly(cause)) {
     if (midStream) return ended(new PeerLost({ ...about, midStream }))
     const lost = new PeerLost(about)
@@ -90,14 +86,14 @@ const judge = (target: Target, { peer, schema }: Server, cause: Cause.Cause<Fail
     reason,
     detail: line(isUnknown ? defect.slice(unknownTag.length) : defect)
   })
-  // a handler that dies with a text looks like a payload that was refused
+  // A handler that dies with a string is indistinguishable from a rejected payload, so the call may have run.
   return isUnknown || isIdempotent ? { _tag: "Next", reason, failure } : ended(failure)
 }
 
 const maxDetail = 200
 const line = (text: string): string => text.replaceAll(/\s+/g, " ").slice(0, maxDetail)
 
-/** The attempts of one call so far. */
+/** Tracks which servers a call has tried. */
 class Attempts {
   private readonly tried: Array<{ readonly member: Server["peer"]["id"]; readonly reason: string }> = []
   private failure: Failure | undefined
@@ -113,12 +109,12 @@ class Attempts {
     return this.servers[this.tried.length]
   }
 
-  /** Fails when the call has ended; completes when the next member may be tried. */
+  /** Records a failed attempt. Succeeds if the next server may be tried, and fails otherwise. */
   failed(server: Server, cause: Cause.Cause<Fails>, midStream = false): Effect.Effect<void, Fails> {
     const verdict = judge(this.call.target, server, cause, midStream)
     if (verdict._tag === "Ended") return Effect.failCause(verdict.cause)
     this.tried.push({ member: server.peer.id, reason: verdict.reason })
-    // a call that may have been done says more than one that was not begun
+    // Prefer `PeerLost`, because the caller needs to know that the call may have run.
     if (this.failure === undefined || verdict.failure?._tag === "PeerLost") this.failure = verdict.failure
     return Effect.void
   }
@@ -134,7 +130,7 @@ class Attempts {
   })
 }
 
-/** A procedure with one answer. */
+/** Adds failover to a unary procedure. */
 export const calling = (call: Call): Method => (payload, options) =>
   Effect.gen(function*() {
     const attempts = new Attempts(call, yield* call.candidates)
@@ -154,7 +150,7 @@ export const calling = (call: Call): Method => (payload, options) =>
 
 const defaultBuffer = 16
 
-/** A procedure with a stream of answers; after the first one it is not tried elsewhere. */
+/** Adds failover to a streaming procedure. A stream is never retried after its first element. */
 export const streaming = (call: Call): Method => (payload, options) => {
   const from = (attempts: Attempts): Stream.Stream<unknown, Fails> => {
     const server = attempts.next()

@@ -1,8 +1,7 @@
-/** Messages that a peer cannot read end where they begin, and a connection that cannot be read any more is closed.
+/** Rejects oversized RPC messages at the sender, and closes connections that receive undecodable data.
  *
- * The RPC library reads frames of at most 16 MiB. After a larger one, or a damaged one, its parser refuses all that follows, but the
- * connection stays open, and so every later call on it fails.
- * Boundary: what the caller learns of a message that was too large is decided in `Attempts`. */
+ * After a corrupt frame or one over 16 MiB, Effect's RPC parser rejects all further input but leaves the connection
+ * open, which would fail every later call. */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
@@ -12,13 +11,13 @@ import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as Schema from "effect/Schema"
 import type { Pongs } from "./Pongs.ts"
 
-/** Largest message, bytes. */
+/** The maximum message size in bytes. */
 export const limit = 16 * 1024 * 1024
 
 const text = (bytes: number): string => `a message of ${bytes} bytes is above the limit`
 const pattern = /^a message of (\d+) bytes is above the limit$/
 
-/** The size of a message that was not sent, if this defect says so. */
+/** Extracts the size from an oversized-message defect. Returns undefined for other defects. */
 export const sizeOf = (defect: unknown): number | undefined => {
   const found = pattern.exec(defect instanceof Error ? defect.message : typeof defect === "string" ? defect : "")
   return found === null ? undefined : Number(found[1])
@@ -26,7 +25,7 @@ export const sizeOf = (defect: unknown): number | undefined => {
 
 const Refusal = Schema.Exit(Schema.Never, Schema.Never, Schema.Defect())
 
-/** For this tag a server closes the connection. */
+/** Uses the error tag that makes Effect's RPC server close the connection. */
 const unreadable = (cause: unknown): Error =>
   Object.assign(new Error("received an undecodable message from a peer", { cause }), { _tag: "MaxBufferSizeExceeded" })
 
@@ -60,10 +59,10 @@ type Serialization = Layer.Layer<RpcSerialization.RpcSerialization>
 const map = (self: Serialization, f: typeof limited): Serialization =>
   Layer.provide(Layer.effect(RpcSerialization.RpcSerialization, Effect.map(RpcSerialization.RpcSerialization, f)), self)
 
-/** The serialization with its limits. */
+/** Adds the size limit to a serialization. */
 export const layer = (self: Serialization): Serialization => map(self, limited)
 
-/** Calls `broken` when the other end sent what cannot be read; `pongs` watches over the parser. */
+/** Calls `broken` when decoding fails, and lets `pongs` observe incoming messages. */
 export const watched = (self: Serialization, { broken, pongs }: {
   readonly broken: () => void
   readonly pongs: Pongs

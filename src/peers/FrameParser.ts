@@ -1,14 +1,12 @@
-/** The binary serialization of the RPC library, with the short frames of look-ups between its own.
- *
- * Job: finds where frames begin, reads the short ones itself and leaves the others to the library, untouched and in order.
- * Boundary: `LookUpFrames` knows how the short ones look, `LookUps` who sends them. */
+/** Extends Effect's binary RPC serialization with the compact frames in `LookupFrames`. All other frames pass
+ * through to Effect's parser, unchanged and in order. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as RpcMessage from "effect/rpc/RpcMessage"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as LookupFrames from "./LookupFrames.ts"
 
-/** In the place of an encoded payload: the message as it goes out. */
+/** A pre-encoded frame. When used as a payload, it is sent as is in place of the whole message. */
 export class Framed {
   readonly bytes: Uint8Array
 
@@ -18,7 +16,7 @@ export class Framed {
 }
 
 export interface Parser extends RpcSerialization.Parser {
-  /** Whether all that was decoded ended with a message; undefined where that is not known. */
+  /** Returns true if the parser is at a message boundary. Not all parsers provide this. */
   readonly isBetween?: () => boolean
 }
 
@@ -33,7 +31,7 @@ const framed = (message: Message): Uint8Array | undefined => {
   return payload instanceof Framed ? payload.bytes : undefined
 }
 
-/** What the RPC library sees of a short frame. */
+/** Converts a lookup frame to an Effect RPC message. */
 const toMessage = (frame: LookupFrames.Asked | LookupFrames.Answered): unknown =>
   frame instanceof LookupFrames.Asked
     ? { _tag: "Request", id: frame.request, tag: LookupFrames.tag, payload: frame, headers: [] }
@@ -48,10 +46,10 @@ const joined = (first: Uint8Array, second: Uint8Array): Uint8Array => {
   return bytes
 }
 
-/** Longest length of a frame, as a varint. */
+/** The maximum size of a frame's varint length prefix. */
 const maxLengthBytes = 10
 
-/** A frame at a place: where it ends and of which kind it is; undefined while its first bytes are not all there. */
+/** Reads the frame header at `from`. Returns undefined if the header is incomplete. */
 const frameAt = (bytes: Uint8Array, from: number): { readonly end: number; readonly short: boolean } | undefined => {
   let length = 0
   for (let i = 0; i < maxLengthBytes; i++) {
@@ -63,13 +61,13 @@ const frameAt = (bytes: Uint8Array, from: number): { readonly end: number; reado
     if (kind === undefined) return undefined
     return { end: from + i + 1 + length, short: i === 1 && LookupFrames.isKind(kind) }
   }
-  return { end: Infinity, short: false } // no library reads that
+  return { end: Infinity, short: false } // Effect's parser will reject this length
 }
 
 export const make = (library: RpcSerialization.Parser): Parser => {
-  /** the beginning of a frame, while it is not known whose it is, or of a short one */
+  /** An incomplete header or lookup frame, buffered until more data arrives. */
   let held = empty
-  /** bytes to come of a frame of the library */
+  /** The bytes remaining in the current Effect frame. */
   let missing = 0
   const decode = (data: Uint8Array): ReadonlyArray<unknown> => {
     const bytes = held.length === 0 ? data : joined(held, data)
@@ -80,14 +78,14 @@ export const make = (library: RpcSerialization.Parser): Parser => {
     }
     let at = Math.min(missing, bytes.length)
     missing -= at
-    let done = 0 // up to here it is read
+    let done = 0 // the number of bytes decoded so far
     while (at < bytes.length) {
       const frame = frameAt(bytes, at)
       if (frame === undefined || frame.short && frame.end > bytes.length) {
         held = bytes.slice(at)
         break
       }
-      // a short one that is malformed is refused by the library
+      // Malformed lookup frames fall through to Effect's parser, which rejects them.
       const read = frame.short ? LookupFrames.decode(bytes, at, frame.end) : undefined
       if (read !== undefined) {
         if (done < at) append(library.decode(bytes.subarray(done, at)))

@@ -1,44 +1,40 @@
-/** The first bytes on every stream between nodes: who calls, for what, and which protocol. PURE.
- *
- * Job: magic, protocol range, kind of connection, cluster label, member, bootId, epoch of the reign and the
- * serializations the sender can speak, as one frame of at most 1 KiB; read incrementally and refused with a reason.
- * Boundary: only bytes. What a connection carries afterwards is its kind's business; who may call is decided by the
- * reader of the hello. */
+/** The handshake that opens every RPC and data connection. Each side sends a hello of up to 1 KiB with its identity,
+ * cluster label, protocol versions and serializations. PURE. */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 
 /** The protocol versions that this release supports; a peer must share at least one. */
 export const protocol = { min: 1, max: 1 } as const
 
-/** What the connection is for: calls of the control plane, or invocations of functions. */
+/** Whether the connection carries RPCs or function invocations. */
 export type Kind = "control" | "data"
 
 export interface Hello {
   readonly min: number
   readonly max: number
   readonly kind: Kind
-  /** clusters with different labels never talk */
+  /** The cluster label. Nodes with different labels reject each other. */
   readonly label: string
   readonly id: string
   readonly bootId: number
-  /** epoch of the reign the sender obeys, 0 if none */
+  /** The epoch of the master that the sender follows, or 0 if there is none. */
   readonly epoch: number
-  /** RPC serializations in order of preference, or the one chosen in the answer */
+  /** The client lists its RPC serializations in order of preference, and the server responds with its choice. */
   readonly serializations: ReadonlyArray<string>
-  /** the service that is called, if it is one of the program's own and not the control plane */
+  /** The application service to call. Absent for control plane connections. */
   readonly service?: string
-  /** set in an answer that refuses */
+  /** The reason, if the server rejects the connection. */
   readonly refused?: string
 }
 
-/** "SHOL" and the version of the hello's own frame. */
+/** "SHOL", followed by the version of the frame format. */
 const magic = Uint8Array.of(0x53, 0x48, 0x4f, 0x4c, 1)
 const headerBytes = magic.length + 2
 const limitBytes = 1024
 
 const isText = (value: unknown): value is string => typeof value === "string"
 
-/** The text of a hello; undefined when it is none. Read by hand, for the gateway's thread loads as little as it can. */
+/** Parses a hello, or returns undefined if it is invalid. Avoids Schema so that the gateway thread need not load it. */
 const decode = (text: string): Hello | undefined => {
   try {
     const value: unknown = JSON.parse(text)
@@ -61,7 +57,7 @@ const isHello = (value: unknown): value is Hello => {
     && Array.isArray(serializations) && serializations.every(isText)
 }
 
-/** The frame of a hello. A hello of our own that is too large is a defect. */
+/** Encodes a hello. Throws if it exceeds 1 KiB. */
 export const toBytes = (hello: Hello): Uint8Array => {
   const body = new TextEncoder().encode(JSON.stringify(hello))
   if (body.length > limitBytes) throw new RangeError("the handshake exceeds 1 KiB; shorten the cluster label or node name")
@@ -79,7 +75,8 @@ export interface Read {
   readonly rest: Uint8Array
 }
 
-/** Reads a hello from the bytes received so far: `None` while it is incomplete, a reason when it cannot be one. */
+/** Reads a hello from the bytes received so far. Returns `None` if it is incomplete, and fails with a reason if it
+ * is invalid. */
 export const read = (bytes: Uint8Array): Result.Result<Option.Option<Read>, string> => {
   const compared = Math.min(bytes.length, magic.length)
   for (let i = 0; i < compared; i++) {
@@ -96,11 +93,11 @@ export const read = (bytes: Uint8Array): Result.Result<Option.Option<Read>, stri
   return Result.succeed(Option.some({ hello, rest: bytes.subarray(headerBytes + size) }))
 }
 
-/** In what two hellos do not fit together. */
+/** The field that makes two hellos incompatible. */
 export type Mismatch = "label" | "protocol" | "kind" | "serialization"
 
 export const mismatch = (own: Hello, theirs: Hello): Mismatch | undefined => {
-  // a service is called by a member that knows its run from gossip, which has looked at the label
+  // Service callers find the server through gossip, which has already checked the label.
   if (own.service === undefined && own.label !== theirs.label) return "label"
   if (theirs.min > own.max || theirs.max < own.min) return "protocol"
   if (own.kind !== theirs.kind) return "kind"
@@ -108,7 +105,7 @@ export const mismatch = (own: Hello, theirs: Hello): Mismatch | undefined => {
   return speaks ? undefined : "serialization"
 }
 
-/** Why a node with `own` must refuse a peer with `theirs`, if it must. */
+/** Returns the reason to reject a peer, or undefined if the hellos are compatible. */
 export const refusal = (own: Hello, theirs: Hello): string | undefined => {
   if (theirs.refused !== undefined) return theirs.refused
   switch (mismatch(own, theirs)) {

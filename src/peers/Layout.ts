@@ -1,8 +1,7 @@
-/** What tells whether two nodes write the binary serialization alike: a digest of the bytes that samples of it become.
+/** Fingerprints Effect's binary RPC layout by hashing sample messages.
  *
- * The RPC library checks each message against its exact layout, and the layout belongs to the Effect that a node runs with,
- * which a program with an embedded node chooses. Nodes of two versions of Effect may share it or not: the bytes tell.
- * Boundary: only a name to compare. What nodes speak when it differs is decided by `Peers`. */
+ * Applications that embed a node choose their own Effect version, and the layout can change between versions.
+ * `Peers` falls back to JSON when two nodes have different fingerprints. */
 import * as Exit from "effect/Exit"
 import * as Result from "effect/Result"
 import type * as RpcSerialization from "effect/rpc/RpcSerialization"
@@ -45,7 +44,7 @@ const Payload = Schema.Exit(
   Schema.Never
 )
 
-/** 16 hexadecimal digits. */
+/** Returns the fingerprint as 16 hex digits. */
 export const digest = (library: RpcSerialization.RpcSerialization["Service"]): string => {
   const parser = library.makeUnsafe()
   const encode = Schema.encodeUnknownResult(library.codecFor(Payload))

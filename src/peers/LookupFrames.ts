@@ -1,16 +1,17 @@
-/** Look-ups and their answers as short frames, which may stand between any two frames of the binary serialization. PURE.
+/** Compact frames for lookup requests and responses, interleaved with binary RPC frames. PURE.
  *
- *   length 2 | 1 | request u32 | live u32 | version             who asks
- *   length 2 | 2 | request u32 | (length u8 | id | boot id u48)*  what is known
+ *   length 2 | 1 | request u32 | live u32 | version                 request
+ *   length 2 | 2 | request u32 | (length u8 | id | boot id u48)*  response
  *
- * The length is a varint of always two bytes, the first byte behind it tells these frames from all others.
- * Boundary: whatever does not fit here (other answers, other letters, large numbers) is not encoded, and takes the long way. */
+ * The length is always a two-byte varint, and the next byte distinguishes these frames from regular ones.
+ * Other response types, non-ASCII text and large numbers fall back to the regular encoding. */
 import * as Member from "../swim/Member.ts"
 
-/** The call that these frames stand for. */
+/** The RPC that these frames encode. */
 export const tag = "ClusterQuery"
 
-/** Where a function version is warm, asked by a node that has `live` entries in the table. */
+/** Asks which nodes have a warm instance of a function version. `live` is the requester's own entry count in the
+ * table. */
 export interface LookUp {
   readonly version: string
   readonly live: number
@@ -21,7 +22,7 @@ export interface Known {
   readonly nodes: ReadonlyArray<{ readonly id: Member.MemberId; readonly bootId: number }>
 }
 
-/** What a frame held. */
+/** A decoded request frame. */
 export class Asked {
   readonly request: number
   readonly lookUp: LookUp
@@ -44,16 +45,16 @@ export class Answered {
 
 const asked = 1
 const answered = 2
-/** Length and kind. */
+/** Two bytes for the length and one for the kind. */
 const headBytes = 3
 export const maxBytes = 2 ** 14 - 1
 
-/** Whether a frame is one of these, by the byte behind its length. */
+/** Checks whether the byte after the length prefix marks a lookup frame. */
 export const isKind = (byte: number): boolean => byte === asked || byte === answered
 
 const isU32 = (value: string | number): value is number => typeof value === "number" && value >>> 0 === value
 
-/** Frames are cut from a larger piece of memory: one of its own costs each ten times as much. */
+/** Frames are sliced from a shared buffer, which is ten times faster than allocating each one. */
 const pieceBytes = 2 ** 15
 let piece = new Uint8Array(0)
 let used = 0
@@ -88,7 +89,7 @@ const writeU32 = (bytes: Uint8Array, at: number, value: number): number => {
 const readU32 = (bytes: Uint8Array, at: number): number =>
   ((bytes[at] ?? 0) | (bytes[at + 1] ?? 0) << 8 | (bytes[at + 2] ?? 0) << 16 | (bytes[at + 3] ?? 0) << 24) >>> 0
 
-/** Where it ends; undefined when it has other letters than ASCII has. */
+/** Writes ASCII text and returns the end offset, or undefined if the text is not ASCII. */
 const writeText = (bytes: Uint8Array, at: number, text: string): number | undefined => {
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i)
@@ -126,7 +127,7 @@ export const encodeKnown = (request: string | number, { nodes }: Known): Uint8Ar
   return bytes
 }
 
-/** What the frame between two places holds; undefined for one that is none. */
+/** Decodes the frame between two offsets. Returns undefined if it is malformed. */
 export const decode = (bytes: Uint8Array, from: number, to: number): Asked | Answered | undefined => {
   const request = readU32(bytes, from + headBytes)
   let at = from + headBytes + 4

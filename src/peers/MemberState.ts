@@ -29,11 +29,11 @@ export class StateTooLarge extends Schema.TaggedError<StateTooLarge>()("StateToo
   }
 }
 
-/** The settings of `make`. */
+/** Options for `make`. */
 export interface Options<A, I> {
   /** The same on all members, at most 58 bytes. It is announced as the service `state/NAME`. */
   readonly name: string
-  /** Values travel as JSON. A member whose value does not match is left out, with a warning. */
+  /** Values are encoded as JSON. A member whose value does not match is omitted, with a warning. */
   readonly schema: Schema.Codec<A, I>
   readonly initial: NoInfer<A>
 }
@@ -44,7 +44,7 @@ export interface MemberState<A> {
   readonly set: (value: A) => Effect.Effect<void, StateTooLarge | Schema.SchemaError>
   /** Atomically replaces this member's value with a function of the current one. */
   readonly update: (change: (value: A) => A) => Effect.Effect<void, StateTooLarge | Schema.SchemaError>
-  /** The latest known value of each living member, including this one. */
+  /** The latest known value of each live member, including this one. */
   readonly all: Effect.Effect<ReadonlyMap<MemberId, A>>
   /** Emits `all` now and after changes. A slow reader skips to the latest state. */
   readonly changes: Stream.Stream<ReadonlyMap<MemberId, A>>

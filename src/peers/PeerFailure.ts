@@ -1,15 +1,15 @@
-/** Why a call between members fails, beside the errors of the procedure itself. PURE. */
+/** The errors that `PeerRpc` adds to a procedure's own. PURE. */
 import * as Schema from "effect/Schema"
 import { MemberIdSchema } from "../swim/Member.ts"
 
 const Tried = Schema.Array(Schema.Struct({ member: MemberIdSchema, reason: Schema.String }))
 
-/** No member could take the call. `unserved`: no living member that the client accepts announces the service. `unreachable`: none of
- * those that do could be reached. Fault: the other members or the network. State: nothing was done. Retry: safe, later. */
+/** No member could handle the call: either no live member matching the filter offers the service (`unserved`), or
+ * none could be reached (`unreachable`). The call was not sent, so it is safe to retry. */
 export class NoPeer extends Schema.TaggedError<NoPeer>()("NoPeer", {
   service: Schema.String,
   reason: Schema.Literals(["unserved", "unreachable"]),
-  /** The services that living members announce. */
+  /** The services that live members offer. */
   announced: Schema.Array(Schema.String),
   tried: Tried
 }) {
@@ -30,8 +30,8 @@ export class NoPeer extends Schema.TaggedError<NoPeer>()("NoPeer", {
   }
 }
 
-/** The connection ended before the answer came. Fault: the member or the network. State: the call may have been done. Retry: only if
- * that does no harm; calls marked `Idempotent` are repeated by the client. */
+/** The connection closed before the response arrived, so the call may have run. Retry only if running it twice is
+ * harmless. The client retries `Idempotent` procedures automatically. */
 export class PeerLost extends Schema.TaggedError<PeerLost>()("PeerLost", {
   service: Schema.String,
   procedure: Schema.String,
@@ -49,9 +49,8 @@ export class PeerLost extends Schema.TaggedError<PeerLost>()("PeerLost", {
   }
 }
 
-/** The member runs another version of the service, whose shapes do not fit. `procedure-unknown` and `payload`: it did not begin the
- * call. `answer`: it did the call, and its answer cannot be read here. Fault: the releases of the program. State: see the reason.
- * Retry: useless until both run the same release. */
+/** The server runs an incompatible version of the service. For `procedure-unknown` and `payload`, the call did not
+ * run. For `answer`, it ran but the response could not be decoded. Retries fail until the versions are compatible. */
 export class OtherSchema extends Schema.TaggedError<OtherSchema>()("OtherSchema", {
   service: Schema.String,
   procedure: Schema.String,
@@ -71,8 +70,8 @@ const mismatches = {
   answer: "this member cannot decode its response to"
 } as const
 
-/** The payload or the answer has more bytes than a message may have. Fault: the program. State: a call with such a payload was not
- * begun, one with such an answer was done. Retry: useless; send it in parts, such as a stream of answers. */
+/** A message exceeds 16 MiB. If `what` is `payload`, the call did not run. If it is `answer`, the call ran but its
+ * response was dropped. Split the data or stream it instead of retrying. */
 export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   service: Schema.String,
   procedure: Schema.String,
@@ -86,5 +85,5 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   }
 }
 
-/** Why a call failed beside the errors of the procedure itself. */
+/** Any error that `PeerRpc` adds to a procedure's own. */
 export type Failure = NoPeer | PeerLost | OtherSchema | TooLarge

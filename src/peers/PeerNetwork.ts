@@ -1,7 +1,5 @@
-/** The connections of one member with its peers, in both directions, for services of the program that it runs.
- *
- * Job: a table of living members with what they announce; this member's own announcement; the accepting side and the dialling one.
- * Boundary: which calls exist is `PeerRpc`'s. Nodes use the listener of their control plane, other members open one. */
+/** Service discovery and connections for `PeerRpc`. Tracks the services that live members offer and advertises the
+ * local ones. Nodes reuse their control plane listener, while other members open their own. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -22,21 +20,22 @@ import * as PeerMeta from "./PeerMeta.ts"
 import * as Peers from "./Peers.ts"
 import * as PeerServer from "./PeerServer.ts"
 
-/** A living member, as its peers choose it. */
+/** A live member, with its tags and services. */
 export interface Peer {
   readonly id: MemberId
   readonly bootId: BootId
-  /** Where its gossip listens. */
+  /** The member's gossip address. */
   readonly address: Address
-  /** What it announces of itself; of a node the tags of its settings. */
+  /** The tags that the member advertises. */
   readonly tags: Readonly<Record<string, string>>
-  /** The names of the services that it serves. */
+  /** The names of the services that the member offers. */
   readonly serves: ReadonlyArray<string>
 }
 
-/** This member cannot announce what it serves. `metadata`: its metadata is no JSON object. `too-large`: tags and names of services
- * do not fit. `twice`: the program serves this name already. `name`: it must have 1 to 64 bytes. `bind`: calls arrive at another
- * address already. Fault: the program. State: unchanged, peers do not call the service. Retry: useless. */
+/** A service or tags could not be advertised. The member's metadata is not a JSON object (`metadata`) or would
+ * exceed its limit (`too-large`), the service name is already in use (`twice`) or is not 1 to 64 bytes long
+ * (`name`), or the member already listens on a different address (`bind`). Nothing changed, and a retry fails
+ * again. */
 export class NotAnnounced extends Schema.TaggedError<NotAnnounced>()("NotAnnounced", {
   reason: Schema.Literals(["metadata", "too-large", "twice", "name", "bind"]),
   service: Schema.String
@@ -57,28 +56,31 @@ const causes = {
   bind: "a member can have only one; pass the same `bind` to every PeerRpc.layer, or set `rpc` on the node"
 } as const
 
-/** A member that serves something, and where. */
+/** A member that offers a service, with its RPC address and schema digest. */
 export interface Server {
   readonly peer: Peer
   readonly rpc: Address
   readonly schema: string
 }
 
-/** What `PeerRpc` needs of a member: `PeerRpc.layer` provides it for any member, `Node.layer` for a node. */
+/** The networking service behind `PeerRpc`, provided by `PeerRpc.layer` or `Node.layer`. */
 export class PeerNetwork extends Context.Service<PeerNetwork, {
-  /** The living members, this one included. */
+  /** The live members, including this one. */
   readonly peers: Effect.Effect<ReadonlyArray<Peer>>
   /** @internal Emits `peers` now and after membership changes. */
   readonly changes: Stream.Stream<ReadonlyArray<Peer>>
-  /** @internal Those that serve `service`. */
+  /** Returns the members that offer `service`.
+   * @internal */
   readonly servers: (service: string) => Effect.Effect<ReadonlyArray<Server>>
-  /** @internal Announces a service until the scope closes, after `open` has made it ready. */
+  /** Starts a service with `open`, then advertises it until the scope closes.
+   * @internal */
   readonly serve: <R>(options: {
     readonly service: string
     readonly schema: string
     readonly open: (sockets: PeerServer.Sockets) => Effect.Effect<void, never, R>
   }) => Effect.Effect<void, NotAnnounced, R | Scope.Scope>
-  /** @internal Announces tags beside those that this member has. */
+  /** Merges `tags` into this member's advertised tags.
+   * @internal */
   readonly announce: (tags: Readonly<Record<string, string>>) => Effect.Effect<void, NotAnnounced>
   /** @internal */
   readonly connections: Peers.Peers["Service"]
@@ -100,14 +102,14 @@ const toKnown = ({ address, bootId, id, meta }: Member): Known => {
   }
 }
 
-/** Living members by name. What they announce is read when it is asked for, because most nodes never ask. */
+/** Live members by name. Their metadata is decoded lazily, because most nodes never need it. */
 class Directory {
   readonly readers = new Latest()
   private readonly all = new Map<MemberId, () => Known>()
   private readonly found = new Map<string, ReadonlyArray<Server>>()
   private own: Member | undefined
 
-  /** What this member announces counts at once, ahead of the changes that tell of it. */
+  /** Applies local metadata immediately, without waiting for the change stream. */
   announced(self: Member): void {
     if (this.own !== undefined && sameBytes(this.own.meta, self.meta)) return
     this.own = self
@@ -148,14 +150,14 @@ class Directory {
 }
 
 const maxNameBytes = 64
-/** Calls wait for the first contact with another member, for as long after the start. */
+/** How long after startup calls will wait for first contact with a peer. */
 const firstContact = "5 seconds"
 const encoder = new TextEncoder()
 
 const make = Effect.fnUntraced(function*(options: {
   readonly connections: Peers.Peers["Service"]
   readonly server: PeerServer.PeerServer["Service"]
-  /** A node has announced the address of its listener. */
+  /** Nodes already advertise an RPC address, which must be preserved. */
   readonly isNode: boolean
 }): Effect.fn.Return<PeerNetwork["Service"], never, Membership | Scope.Scope> {
   const { connections, isNode, server } = options
@@ -182,10 +184,10 @@ const make = Effect.fnUntraced(function*(options: {
         () => new NotAnnounced({ reason: "too-large", service })
       )
     })
-  // a program that has just started knows no other member yet
+  // A member that has just started does not know its peers yet.
   const learn = Effect.map(membership.members, (members) => members.forEach((member) => directory.set(member)))
   const contacted = yield* Effect.forkScoped(
-    Effect.andThen(Effect.timeoutOption(membership.ready, firstContact), learn) // the stream of changes may be a moment behind
+    Effect.andThen(Effect.timeoutOption(membership.ready, firstContact), learn) // the change stream may lag slightly
   )
   const current = Effect.map(membership.self, (self) => {
     directory.announced(self)
@@ -216,7 +218,7 @@ const make = Effect.fnUntraced(function*(options: {
       yield* open(callers.track(service, server.socketsOf(service)))
       served.set(service, schema)
       const forget = Effect.sync(() => served.delete(service))
-      // peers look for another server before this one closes
+      // Withdraw the service before closing it, so that peers switch to another server.
       yield* Effect.addFinalizer(() => Effect.andThen(forget, Effect.ignore(announce(service))))
       yield* announce(service)
     }),
@@ -228,7 +230,7 @@ const make = Effect.fnUntraced(function*(options: {
 interface Opened {
   readonly network: PeerNetwork["Service"]
   readonly address: Address
-  /** As the program gave it. */
+  /** The original `bind` option. */
   readonly bind?: string | undefined
 }
 
@@ -236,12 +238,12 @@ type OpenError = TransportError | Discovery.InvalidAddress
 
 interface Shared {
   readonly opened: RcRef.RcRef<Opened, OpenError>
-  /** Where the next one listens. */
+  /** The address to bind when the listener is next opened. */
   readonly next: { bind?: string | undefined }
 }
 
-/** The network of each member, for all layers that a program builds on it: peers know one address of a member. By the effect `self`,
- * which the membership that a node gives to its program has in common with the node's own. */
+/** All layers on a member share one network, because a member advertises a single RPC address. The key is the `self`
+ * effect, which is the same for a node's internal `Membership` and the one it exposes to the application. */
 const networks = new WeakMap<Membership["Service"]["self"], Shared>()
 
 const share = <R>(
@@ -253,12 +255,13 @@ const share = <R>(
     const forget = Effect.sync(() => next.bind = undefined)
     const acquire = Effect.andThen(Effect.addFinalizer(() => forget), Effect.suspend(() => open(next.bind)))
     const opened = yield* Scope.provide(RcRef.make({ acquire }), Scope.makeUnsafe())
-    const shared = networks.get(self) ?? { opened, next } // another layer may have made one meanwhile
+    const shared = networks.get(self) ?? { opened, next } // a concurrent layer may have created it first
     networks.set(self, shared)
     return shared
   })
 
-/** @internal For nodes: on the listener and the connections of the control plane. */
+/** The layer for nodes, which reuses the control plane's listener and connections.
+ * @internal */
 export const layerNode: Layer.Layer<PeerNetwork, never, Membership | Peers.Peers | PeerServer.PeerServer> = Layer
   .effect(
     PeerNetwork,
@@ -270,13 +273,13 @@ export const layerNode: Layer.Layer<PeerNetwork, never, Membership | Peers.Peers
     })
   )
 
-/** The settings of `layer`. */
+/** Options for `layer`. */
 export interface Options {
-  /** Short texts by which peers choose this member, for example `{ zone: "eu" }`; with the names of services at most about 400
-   * bytes. Default: none. */
+  /** Tags that clients can filter on, such as `{ zone: "eu" }`. Tags and service names share about 400 bytes.
+   * Default: none. */
   readonly tags?: Readonly<Record<string, string>> | undefined
-  /** "host:port" to listen on for calls. Default: the address of the membership with a free port; set a port where a firewall must
-   * know it. */
+  /** The "host:port" to listen on for RPCs. Set it if your firewall needs a fixed port. Default: a free port on the
+   * member's address. */
   readonly bind?: string | undefined
 }
 
@@ -300,8 +303,8 @@ const listensAt = ({ address, bind }: Opened, wanted: string): boolean => {
   return host === address.host && (port === 0 || port === address.port)
 }
 
-/** Opens a listener for calls on any member. Encrypted like the member's other connections when it has cluster keys. All layers on
- * one member share one listener, on a node that of the node, so that each part of a program can bring its own. */
+/** Opens an RPC listener, which is encrypted if the member has a cluster key. All layers on a member or node share
+ * one listener, so it is safe to provide this layer in several places. */
 export const layer = (
   options: Options = {}
 ): Layer.Layer<PeerNetwork, NotAnnounced | TransportError | Discovery.InvalidAddress, Membership | Transport> =>

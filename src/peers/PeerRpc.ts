@@ -1,8 +1,7 @@
-/** Calls between members: an Effect RPC group that some of them serve, and a client that finds them.
+/** Effect RPC between members, with service discovery, load balancing and failover.
  *
- * Job: serves a group under a name; spreads calls over the members that serve it. A call that was never sent is tried with another
- * member; one that may have been done is repeated only if its procedure is marked `Idempotent`.
- * Boundary: who is there and what they serve is `PeerNetwork`'s; connections are `Peers`'s, one per member and service. */
+ * A call that could not be sent is retried on another member. A call that may have run is retried only if it is
+ * marked `Idempotent`. */
 import * as Arr from "effect/Array"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
@@ -32,18 +31,19 @@ import * as SchemaDigest from "./SchemaDigest.ts"
 export { type Failure, NoPeer, OtherSchema, PeerLost, TooLarge } from "./PeerFailure.ts"
 export { layer, NotAnnounced, type Options, type Peer, PeerNetwork } from "./PeerNetwork.ts"
 
-/** Annotation of a procedure that may be done twice: after its connection broke it is tried with another member. Default: false. */
+/** Marks a procedure as safe to run twice, so that it is retried on another member if the connection drops. Default:
+ * false. */
 export const Idempotent: Context.Reference<boolean> = Context.Reference<boolean>("shoal/peers/Idempotent", {
   defaultValue: () => false
 })
 
-/** The member that sent the call; in the handlers of `layerServer`, elsewhere none. */
+/** The member that made the current call, or `None` outside a `layerServer` handler. */
 export const caller: Effect.Effect<Option.Option<{ readonly id: MemberId; readonly bootId: BootId }>> = Effect.map(
   Effect.serviceOption(PeerServer.Caller),
   Option.map(({ bootId, id }) => ({ id: id as MemberId, bootId }))
 )
 
-/** The settings of `layerServer`. */
+/** Options for `layerServer`. */
 export interface ServerOptions {
   /** How long closing the layer waits for running calls and streams before it interrupts them. Default: 5 seconds, or 0 inside a
    * leader's work, which must end with its term. */
@@ -86,14 +86,18 @@ export const layerServer = <Rpcs extends Rpc.Any>(
     yield* serve({ service, schema: SchemaDigest.digest(group), open })
   }))
 
-/** How a client chooses members. */
+/** Options for `client` and `router`. */
 export interface ClientOptions {
-  /** Accepts a member, for example by its tags. Default: every member that serves the service, this one included. */
+  /** Filters servers, for example by tag. Default: all members that offer the service, including this one. */
   readonly where?: ((peer: Peer) => boolean) | undefined
 }
 
-/** A client of `group`: each call goes to one of the members that serve `service`, chosen at random; members with the same schemas
- * come first. It follows the cluster by itself. */
+/** Creates a client that sends each call to a random member offering `service`, preferring members with matching
+ * schemas. The client tracks membership changes automatically.
+ *
+ * @example
+ * const squares = yield* PeerRpc.client("squares", Squares, { where: ({ tags }) => tags["zone"] === "eu"
+ * }) */
 export const client = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   service: string,
   group: RpcGroup.RpcGroup<Rpcs>,
@@ -152,8 +156,8 @@ export const router = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   }
 })
 
-/** Emits the living members that `where` accepts, now and whenever they, their tags or their services change. A slow reader skips to
- * the latest list. */
+/** Emits the live members that match `where`, now and whenever they, their tags or their services change. A slow
+ * reader skips to the latest list. */
 export const watchPeers = (
   where: (peer: Peer) => boolean = () => true
 ): Stream.Stream<ReadonlyArray<Peer>, never, PeerNetwork> =>

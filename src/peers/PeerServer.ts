@@ -1,9 +1,5 @@
-/** The accepting side of connections between nodes.
- *
- * Job: listens, reads and checks the caller's hello, answers with ours, and hands the stream to the RPC server of the
- * serialization both speak, with the caller's identity beside it. Strangers, junk and slow hellos are refused, counted
- * and forgotten.
- * Boundary: which calls exist is decided by whoever runs an RPC server on `sockets`. */
+/** Accepts peer connections, performs the handshake, and hands each connection to the RPC server for its service and
+ * serialization. Invalid or slow handshakes are rejected and counted. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -20,14 +16,14 @@ import type { Address } from "../swim/Member.ts"
 import * as Hello from "./Hello.ts"
 import * as Peers from "./Peers.ts"
 
-/** The peer on whose connection a call arrived; in the context of every RPC handler. */
+/** The peer that made the current call. Available in every RPC handler. */
 export class Caller extends Context.Service<Caller, {
   readonly id: string
   readonly bootId: number
   readonly epoch: number
 }>()("shoal/peers/Caller") {}
 
-/** One socket server per serialization; each serves the accepted streams that chose it. */
+/** One socket server per serialization, which receives the connections that negotiated it. */
 export type Sockets = ReadonlyArray<{
   readonly server: SocketServer.SocketServer["Service"]
   readonly serialization: Layer.Layer<RpcSerialization.RpcSerialization>
@@ -35,21 +31,20 @@ export type Sockets = ReadonlyArray<{
 
 export class PeerServer extends Context.Service<PeerServer, {
   readonly address: Address
-  /** For calls of the control plane. */
+  /** The sockets for control plane RPCs. */
   readonly sockets: Sockets
-  /** For calls of a service of this program. */
+  /** Returns the sockets for an application service. */
   readonly socketsOf: (service: string) => Sockets
 }>()("shoal/peers/PeerServer") {}
 
-/** Connections refused before they became one, by reason. */
 export const rejected = Metric.counter("shoal_peer_rejected_total", {
   description: "Peer connections rejected during the handshake, by reason",
   incremental: true
 })
 
-/** Connections served at once; more are closed at once and counted. */
+/** The maximum number of concurrent connections. */
 const limit = 4096
-/** Of these for services of the program, so that the control plane always has some. */
+/** The share of `limit` available to application services. The rest is reserved for the control plane. */
 const serviceLimit = 3072
 const helloTimeout = "2 seconds"
 
@@ -57,7 +52,7 @@ const unheard = "closed before its hello"
 const starting = "not serving yet"
 const notServed = "service not served"
 
-/** A reason may come from the peer: as a label only what is known here is counted by itself. */
+/** The reasons allowed as metric labels. Peers can send arbitrary reasons, so the rest are counted as "other". */
 const counted = new Set([
   "too many connections",
   unheard,
@@ -86,7 +81,7 @@ const keyOf = (service: string | undefined, serialization: string): string =>
 
 interface Accepted {
   readonly handlers: Map<string, Handler>
-  /** connections to services of the program */
+  /** The number of open connections to application services. */
   services: number
 }
 
@@ -106,7 +101,7 @@ export const layer = (options: {
       const refuse = (reason: string, remote: Address) =>
         Effect.gen(function*() {
           yield* Metric.update(Metric.withAttributes(rejected, { reason: countedAs(reason) }), 1)
-          // whoever only looks whether somebody listens says nothing; a peer that was too early comes back
+          // Neither case needs a warning: port probes send no hello, and peers that connect during startup will retry.
           if (reason === unheard || reason === starting) return
           if (!complaints.due(remote.host, yield* monotonicTime)) return
           yield* Effect.annotateLogs(LibraryLog.at(level, Effect.logWarning("refused a peer connection")), {
@@ -175,7 +170,7 @@ const greet = Effect.fnUntraced(function*(self: Peers.Self, accepted: Accepted, 
   yield* Effect.ensuring(serving, Effect.sync(() => accepted.services--))
 })
 
-/** Registers the handler for streams of one serialization until it is interrupted. */
+/** Registers the connection handler for one serialization until interrupted. */
 const runHandler = Effect.fnUntraced(function*<R, E, A>(
   handlers: Map<string, Handler>,
   names: ReadonlyArray<string>,

@@ -1,10 +1,7 @@
-/** Connections to other nodes for calls of the control plane.
+/** Pools outgoing RPC connections and creates typed clients for them.
  *
- * Job: one stream per peer, opened on demand behind our own hello, kept while it is used, closed when idle; typed
- * clients of any RPC group on top of it; and the accepting side, which checks the hello and hands the stream to the RPC
- * server of the serialization that both speak.
- * Boundary: who is a member and what is said is decided above. A connection that breaks is never retried here: the
- * caller learns it at once (`closed`), because a refused reconnect is evidence. */
+ * Connections open on demand and close when idle. They never reconnect automatically, because callers use a dropped
+ * connection followed by a refused one as evidence that the peer has crashed. */
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
@@ -34,72 +31,69 @@ import * as Hello from "./Hello.ts"
 import * as Layout from "./Layout.ts"
 import { Pongs } from "./Pongs.ts"
 
-/** Which process to talk to. A connection belongs to one run of one member at one address. */
+/** The process to connect to. A restarted member has a new boot ID and gets a new connection. */
 export interface Peer {
   /** @internal Selects a separate connection, for traffic that must not delay other calls. */
   readonly lane?: string | undefined
   readonly id: string
   readonly bootId: number
   readonly rpc: Address
-  /** A service of the peer's program; each has connections of its own. Default: the control plane. */
+  /** The application service to call. Each service has its own connection. Default: the control plane. */
   readonly service?: string | undefined
 }
 
-/** The peer could not be reached or did not accept us. Fault: the peer, the network or, for `Incompatible`, the
- * configuration. State: nothing was sent. Retry: safe; `Refused` means that no process listens there, `Unreachable` nothing about it: the network or this machine
- * did not let us ask. */
+/** The peer was unreachable or rejected the connection. Nothing was sent, so it is safe to retry. `Refused` means
+ * that no process is listening, whereas `Unreachable` is a network or local error that says nothing about the peer. */
 export class PeerUnavailable extends Schema.TaggedError<PeerUnavailable>()("PeerUnavailable", {
   id: Schema.String,
   reason: Schema.Literals(["Refused", "Timeout", "Unreachable", "Incompatible", "OtherMember", "Closed"]),
   detail: Schema.String
 }) {}
 
-/** An open connection to a peer. */
 export interface Connection {
   readonly peer: Peer
   readonly hello: Hello.Hello
   readonly protocol: RpcClient.Protocol["Service"]
-  /** Completes when the connection is gone. */
+  /** Completes when the connection closes. */
   readonly closed: Effect.Effect<void>
   readonly isClosed: () => boolean
   readonly scope: Scope.Scope
   readonly nextRequestId: () => RpcMessage.RequestId
-  /** Whether the other end reads look-ups in short frames. */
+  /** Whether the peer supports `LookupFrames`. */
   readonly hasShortFrames: boolean
-  /** Called at each sign of life that the other end gives by itself, a `Pong`. */
+  /** Callbacks to run for each `Pong` from the peer. */
   readonly listeners: Set<() => void>
 }
 
-/** What a node says of itself in every hello. */
+/** The identity that this node sends in every handshake. */
 export interface Self {
   readonly id: string
   readonly bootId: number
   readonly label: string
-  /** epoch of the reign this node obeys, now */
+  /** The epoch of the master that this node currently follows. */
   readonly epoch: Effect.Effect<number>
 }
 
 export class Peers extends Context.Service<Peers, {
-  /** The connection to `peer`, shared by all who use it at the same time and closed 60 s after the last. */
+  /** Acquires a shared connection to `peer`. It closes 60 seconds after the last user releases it. */
   readonly connect: (peer: Peer) => Effect.Effect<Connection, PeerUnavailable, Scope.Scope>
-  /** Whether its machine says that nobody listens at the peer's address: the process is gone. It says nothing to a process
-   * that is there. */
+  /** Probes the peer's port without sending a hello. Returns true if the connection is refused, which means the
+   * process has exited. */
   readonly isGone: (peer: Peer) => Effect.Effect<boolean>
 }>()("shoal/peers/Peers") {}
 
-/** A way to write messages between nodes. */
 export interface Serialization {
-  /** What it is called in a hello, the best name first. */
+  /** The names to offer in the handshake, in order of preference. */
   readonly names: ReadonlyArray<string>
   readonly layer: Layer.Layer<RpcSerialization.RpcSerialization>
   readonly hasShortFrames: boolean
 }
 
-/** How release 0.1.0 calls its binary serialization, and the layout it has there. */
+/** The name and layout digest of the binary serialization in release 0.1.0. */
 const first = { name: "binary+look-ups/effect-4.1.0", layout: "92eecfecdc835a31" }
 
-/** Best first. The binary one is bound to the exact layout of the Effect that a node runs with, so its name carries the
- * digest of that layout; nodes whose layouts differ speak newline-delimited JSON. */
+/** Lists the serializations in order of preference. The binary format's name includes its layout digest, so nodes
+ * with incompatible Effect versions fall back to NDJSON. */
 export const serializationsOf = (layout: string): ReadonlyArray<Serialization> => [
   {
     names: [`binary+look-ups/${layout}`, ...(layout === first.layout ? [first.name] : [])],
@@ -111,7 +105,7 @@ export const serializationsOf = (layout: string): ReadonlyArray<Serialization> =
 
 let own: ReadonlyArray<Serialization> | undefined
 
-/** What this process speaks; the layout is looked at once. */
+/** The serializations that this process supports, computed once. */
 export const serializations: Effect.Effect<ReadonlyArray<Serialization>> = Effect.suspend(() =>
   own === undefined
     ? Effect.provide(
@@ -121,11 +115,11 @@ export const serializations: Effect.Effect<ReadonlyArray<Serialization>> = Effec
     : Effect.succeed(own)
 )
 
-/** Between two looks whether the peers are there, at all connections at once: an idle node wakes once for it. */
+/** All connections share one liveness timer, so an idle node wakes only once per interval. */
 const lookEvery = "5 seconds"
 const helloTimeout = "2 seconds"
 const idleTimeToLive = "60 seconds"
-/** Peers a node keeps connections to; beyond it a new one is refused as `Closed`. */
+/** The maximum number of pooled connections. Further attempts fail with `Closed`. */
 const capacity = 4096
 
 export const ownHello = (self: Self, kind: Hello.Kind, service?: string): Effect.Effect<Hello.Hello> =>
@@ -142,7 +136,7 @@ export const ownHello = (self: Self, kind: Hello.Kind, service?: string): Effect
 
 type Pull = Socket.Reader["pull"]
 
-/** Reads the peer's hello; the bytes behind it come first from the resulting pull. */
+/** Reads the peer's hello. The returned `pull` starts with any bytes that followed it. */
 export const readHello = Effect.fnUntraced(function*(pull: Pull): Effect.fn.Return<
   { readonly hello: Hello.Hello; readonly size: number; readonly pull: Pull },
   Socket.SocketError | HelloRejected
@@ -174,12 +168,11 @@ const withFirst = (first: Uint8Array, pull: Pull): Pull => {
   })
 }
 
-/** The first bytes of a stream were not an acceptable hello. Fault: the peer. State: unchanged. Retry: pointless. */
+/** The handshake was invalid or incompatible. No call was made. */
 export class HelloRejected extends Schema.TaggedError<HelloRejected>()("HelloRejected", { reason: Schema.String }) {}
 
 const isHandshake = Schema.is(HandshakeFailed)
 
-/** Nobody listens there. */
 const isRefusal = ({ reason }: Socket.SocketError): boolean =>
   reason._tag === "SocketOpenError" && Predicate.hasProperty(reason.cause, "code") &&
   reason.cause.code === "ECONNREFUSED"
@@ -187,7 +180,7 @@ const isRefusal = ({ reason }: Socket.SocketError): boolean =>
 const whyOf = (error: Socket.SocketError, { rpc }: Peer): readonly [PeerUnavailable["reason"], string] => {
   const { reason } = error
   if (reason._tag !== "SocketOpenError") return ["Closed", error.message]
-  // Somebody answers there: no evidence that the process is gone.
+  // A failed handshake shows that something is listening, so it is not evidence of a crash.
   if (isHandshake(reason.cause)) {
     return [reason.cause.reason === "closed" ? "Closed" : "Incompatible", reason.cause.message]
   }
@@ -195,10 +188,10 @@ const whyOf = (error: Socket.SocketError, { rpc }: Peer): readonly [PeerUnavaila
   return [kind, formatAddress(rpc)]
 }
 
-/** Looks whether one peer is there. */
 type Look = Effect.Effect<void>
 
-/** Has one connection looked at while the scope lasts; it ends with `reading`. */
+/** Registers a liveness check for the lifetime of the scope. The check closes `reading` if the peer stops
+ * responding. */
 const watchOver = (looks: Set<Look>, { pongs, reading, writer }: {
   readonly pongs: Pongs
   readonly reading: Scope.Closeable
@@ -216,7 +209,7 @@ const watchOver = (looks: Set<Look>, { pongs, reading, writer }: {
   ))
 }
 
-/** The RPC library on a connection that `watchOver` looks at. */
+/** Creates the RPC protocol with Effect's pings and retries disabled, since this module checks liveness itself. */
 const protocolOn = (socket: Socket.Socket, { chosen, onEnd, pongs }: {
   readonly chosen: Serialization
   readonly onEnd: () => unknown
@@ -224,7 +217,7 @@ const protocolOn = (socket: Socket.Socket, { chosen, onEnd, pongs }: {
 }) =>
   RpcClient.makeProtocolSocket({ retryPolicy: Schedule.recurs(0), pingInterval: Duration.infinity }).pipe(
     Effect.provideService(Socket.Socket, socket),
-    // a peer that is silent for too long ends the connection without an error of its stream
+    // A liveness timeout closes the connection without a stream error, so listen for the disconnect too.
     Effect.provideService(RpcClient.ConnectionHooks, { onConnect: Effect.void, onDisconnect: Effect.sync(onEnd) }),
     Effect.provide(FrameLimit.watched(chosen.layer, { broken: onEnd, pongs }))
   )
@@ -244,7 +237,7 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, looks: Set<Loo
   const closed = Deferred.makeUnsafe<void>()
   let isOpen = false
   let gone = false
-  // When a process ends, all others have work with it at the same moment, and whoever watches it comes first.
+  // Notify watchers of `closed` first and defer the reader's cleanup, since a crash makes every node busy at once.
   const onEnd = () => {
     gone = true
     Deferred.doneUnsafe(closed, Exit.void)
@@ -297,8 +290,7 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, looks: Set<Loo
   }
 })
 
-/** With the identity of the transport: when another key is used, calls move to a new connection, and the old one ends
- * when it was idle. */
+/** The pool key includes the transport's identity, so calls move to a new connection after a key rotation. */
 const toKey = (peer: Peer, identity: string): string =>
   JSON.stringify([peer.id, peer.bootId, peer.rpc.host, peer.rpc.port, identity, peer.service, peer.lane])
 
@@ -327,7 +319,7 @@ export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
             )),
         idleTimeToLive
       })
-      const get = (key: string) => Effect.onError(RcMap.get(connections, key), () => RcMap.invalidate(connections, key)) // a failed dial is not kept
+      const get = (key: string) => Effect.onError(RcMap.get(connections, key), () => RcMap.invalidate(connections, key)) // do not cache failures
       const connect = Effect.fnUntraced(function*(peer: Peer) {
         const key = toKey(peer, identity())
         if (!(yield* RcMap.has(connections, key)) && [...(yield* RcMap.keys(connections))].length >= capacity) {
@@ -346,19 +338,20 @@ export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
     })
   )
 
-/** Whether calls between nodes are traced: only when a tracer is there to see it, because it costs every call. */
+/** RPC tracing adds overhead to every call, so it is enabled only if a tracer is installed. */
 export const traced: Effect.Effect<boolean> = Effect.map(Tracer.Tracer, (tracer) => tracer !== Tracer.nativeTracer)
 
-/** A typed client of `group` on a connection. */
+/** A typed RPC client bound to one connection. */
 export type Client<Rpcs extends Rpc.Any> = RpcClient.RpcClient<Rpcs, RpcClientError.RpcClientError>
 
 interface Made {
-  /** What calls of the client pass through: tracing and middleware. */
+  /** The tracing flag and middleware that the client was built with. */
   readonly around: ReadonlyArray<unknown>
   readonly client: unknown
 }
 
-/** The clients on a connection by group. Each lasts as long as its connection, so a program that asks for one per call gets the same. */
+/** Caches clients by connection and RPC group. A client lives as long as its connection, so creating one per call
+ * would leak. */
 const made = new WeakMap<Connection, Map<unknown, Array<Made>>>()
 
 const madeOn = (connection: Connection, group: unknown): Array<Made> => {
@@ -373,7 +366,8 @@ const middlewareOf = <Rpcs extends Rpc.Any>(group: RpcGroup.RpcGroup<Rpcs>, cont
     Array.from((rpc as Rpc.AnyWithProps).middlewares, ({ key }) => context.mapUnsafe.get(`${key}/Client`))
   )
 
-/** Clients of one RPC group: one per connection, made when first asked for; `met` hears who answered the hello. */
+/** Returns a function that lazily creates one client per connection. `met` receives the peer's hello on first use of
+ * a connection. */
 export const clientsOf = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   group: RpcGroup.RpcGroup<Rpcs>,
   met: (hello: Hello.Hello) => Effect.Effect<void> = () => Effect.void

@@ -1,8 +1,7 @@
-/** Signs of life of a peer, noted as their bytes arrive: no reader wakes for one.
+/** Tracks a peer's liveness without waking the connection's reader.
  *
- * Job: takes a `Pong` that stands alone from the connection before it is read, and knows whether the peer was silent. What could
- * belong to another message is left to the reader.
- * Boundary: who sends them unasked is `Beats`'s, who looks and asks `Peers`'s. */
+ * A chunk that is exactly one `Pong` at a message boundary is consumed on arrival. Everything else goes to the
+ * reader. */
 import * as RpcMessage from "effect/rpc/RpcMessage"
 import type * as RpcSerialization from "effect/rpc/RpcSerialization"
 import { sameBytes } from "../swim/Member.ts"
@@ -12,16 +11,16 @@ const isPong = (message: unknown): boolean => (message as RpcMessage.FromServerE
 
 export class Pongs {
   readonly listeners = new Set<() => void>()
-  /** Bytes that have arrived and were not read yet. */
+  /** The number of bytes received but not yet decoded. */
   private unread = 0
   private isHeard = true
   private isAsked = false
   private parser: FrameParser.Parser | undefined
   private one: Uint8Array | undefined
-  /** The question for one. */
+  /** An encoded `Ping` message. */
   ping: Uint8Array | string | undefined
 
-  /** For each piece as it arrives; true when the reader need not see it. */
+  /** Inspects an incoming chunk. Returns true if it was consumed and the reader should skip it. */
   takes(bytes: Uint8Array): boolean {
     const { one, parser, unread } = this
     this.isHeard = true
@@ -33,12 +32,13 @@ export class Pongs {
     return false
   }
 
-  /** So many bytes were read. */
+  /** Records that the reader consumed this many bytes. */
   read(bytes: number): void {
     this.unread -= bytes
   }
 
-  /** What became of the peer since the last look. One that is silent is asked, and lost if it is silent still. */
+  /** Reports activity since the last check. The caller should ping a "silent" peer, which becomes "lost" if it stays
+   * silent. */
   look(): "heard" | "silent" | "lost" {
     const seen = this.isHeard ? "heard" : this.isAsked ? "lost" : "silent"
     this.isHeard = false
@@ -50,7 +50,7 @@ export class Pongs {
     for (const hear of this.listeners) hear()
   }
 
-  /** The parser of the connection, with an eye on what passes. */
+  /** Wraps the connection's parser to observe incoming messages. */
   watching(parser: FrameParser.Parser): RpcSerialization.Parser {
     const one = parser.encode(RpcMessage.constPong)
     this.one = typeof one === "string" ? undefined : one

@@ -1,7 +1,7 @@
-/** A digest of the shapes that an RPC group sends and expects.
+/** Hashes the schemas of an RPC group, ignoring annotations and checks.
  *
- * Members prefer peers with the same one, and blame a difference when a call does not fit. Annotations and checks do not count.
- * Boundary: only a name to compare; shapes that differ may still understand each other. */
+ * Clients use the digest to prefer matching servers and to explain decoding errors. Different digests may still be
+ * compatible. */
 import type * as Rpc from "effect/rpc/Rpc"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"
@@ -16,7 +16,7 @@ const shapeOf = (schema: Schema.Top): string => {
     const encoded = Schema.toRepresentation(Schema.toEncoded(Schema.toCodecJson(schema)))
     return JSON.stringify(encoded, (key, value: unknown) => ignored.has(key) ? undefined : value)
   } catch {
-    return "" // it has no shape that can be written down
+    return "" // the schema has no serializable representation
   }
 }
 

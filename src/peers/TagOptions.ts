@@ -1,12 +1,12 @@
-/** Tags as settings give them: texts by name, or values that a schema turns into texts. PURE. */
+/** Types for the `tags` option, which accepts plain strings or schema-encoded values. PURE. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 
-/** Texts by name. */
+/** Tag values by name. */
 export type Texts = Readonly<Record<string, string>>
 
-/** The tags cannot be announced. `invalid`: they do not fit their schema. `too-large`: there is no room for them. `metadata`: this
- * member announces metadata that holds no tags. Fault: the caller. State: unchanged. Retry: with other tags. */
+/** The tags do not match their schema (`invalid`) or exceed the size limit (`too-large`), or the member's metadata
+ * is not a JSON object (`metadata`). Nothing changed. Fix the cause before retrying. */
 export class TagsRefused extends Schema.TaggedError<TagsRefused>()("TagsRefused", {
   reason: Schema.Literals(["invalid", "too-large", "metadata"]),
   detail: Schema.String
@@ -24,7 +24,7 @@ const sentences = {
     `cannot set tags on this member: ${detail}; start it with tags instead of raw metadata`
 }
 
-/** Tags for the setting `tags` of a member or a node: texts by name, or what `Tags.of` makes of typed values. */
+/** The `tags` option of a member or node: a record of strings, or the result of `Tags.of`. */
 export type Given = Texts | Typed
 
 /** Typed tags that a layer encodes when it is built. */
@@ -37,11 +37,13 @@ export class Typed {
   }
 }
 
-/** @internal The texts of a setting. */
+/** Encodes a `tags` option as strings.
+ * @internal */
 export const texts = (given: Given): Result.Result<Texts, TagsRefused> =>
   given instanceof Typed ? given.encode() : Result.succeed(given)
 
-/** @internal What is over the size of all that a member announces. */
+/** Creates the error for tags that exceed the metadata limit.
+ * @internal */
 export const tooLarge = ({ bytes, limit }: { readonly bytes: number; readonly limit: number }): TagsRefused =>
   new TagsRefused({
     reason: "too-large",

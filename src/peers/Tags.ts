@@ -1,7 +1,4 @@
-/** Tags: short texts that a member announces of itself, with the types of a schema.
- *
- * Job: writes the tags of one schema beside everything else that the member announces, and reads them from others.
- * Boundary: names and values travel as text, as `shoal members` shows them; where they stand is `PeerMeta`'s. */
+/** Schema-typed member tags. They are stored as strings in the member's metadata and appear in `shoal members`. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -15,28 +12,30 @@ export { type Given, TagsRefused, type Texts, Typed } from "./TagOptions.ts"
 
 type Texts = TagOptions.Texts
 
-/** A living member and its tags. */
+/** A live member and its decoded tags. */
 export interface Tagged<A> {
   readonly member: Member
   readonly tags: A
 }
 
-/** Tags of one schema. */
+/** Reads and writes the tags described by one schema. */
 export interface Tags<A> {
-  /** For the setting `tags` of `NodeMember.layer` and `Node.layer`. */
+  /** Creates a value for the `tags` option of `NodeMember.layer` or `Node.layer`. */
   readonly of: (tags: A) => TagOptions.Typed
-  /** Changes these tags of this member and announces them. Everything else that it announces stays. */
+  /** Updates and advertises this member's tags. Tags outside the schema are preserved. */
   readonly set: (tags: A) => Effect.Effect<void, TagOptions.TagsRefused, Membership>
-  /** The tags of a member; none if it does not have all of them. */
+  /** Decodes a member's tags. Returns `None` if they do not match the schema. */
   readonly read: (member: Pick<Member, "meta">) => Option.Option<A>
-  /** The living members that have these tags, this one included. */
+  /** The live members whose tags match the schema, including this one. */
   readonly members: Effect.Effect<ReadonlyArray<Tagged<A>>, never, Membership>
-  /** For the option `where` of `PeerRpc.client`. */
+  /** Creates a filter for the `where` option of `PeerRpc.client`. */
   readonly where: (accepts: (tags: A) => boolean) => (peer: { readonly tags: Texts }) => boolean
 }
 
-/** Tags that keep to `schema`, whose values are encoded as text, such as
- * `Schema.Struct({ zone: Schema.String, slots: Schema.NumberFromString })`. */
+/** Defines typed tags. Every field in `schema` must encode to a string.
+ *
+ * @example
+ * const Placement = Tags.define(Schema.Struct({ zone: Schema.String, slots: Schema.NumberFromString })) */
 export const define = <A>(schema: Schema.Codec<A, Texts>): Tags<A> => {
   const decode = Schema.decodeUnknownResult(schema)
   const encodeValue = Schema.encodeUnknownResult(schema)
