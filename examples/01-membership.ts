@@ -1,4 +1,4 @@
-/** Membership inside another Effect program: three members in one process, on real loopback sockets.
+/** Embeds membership in an Effect program: three members in one process, on real loopback sockets.
  *
  * Run: node examples/01-membership.ts
  *
@@ -18,7 +18,7 @@ import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
 import { Membership, NodeTransport } from "shoal"
 
-/** One member per scope; a program of its own would simply provide the layer once. */
+/** Builds a fresh layer for each member. A real application has one member and provides the layer once. */
 const member = Effect.fn("member")(function*(name: string, join: ReadonlyArray<string>) {
   const layer = Membership.layer({ name, bind: "127.0.0.1:0", join, profile: "local" })
   const context = yield* Layer.build(Layer.fresh(layer).pipe(Layer.provide(NodeTransport.layer)))
@@ -28,7 +28,7 @@ const member = Effect.fn("member")(function*(name: string, join: ReadonlyArray<s
 const addressOf = (membership: Membership.Membership["Service"]) =>
   Effect.map(membership.self, ({ address }) => `${address.host}:${address.port}`)
 
-/** Waits until the view of `membership` satisfies `holds`. */
+/** Waits until the member list satisfies `holds`. */
 const until = (
   membership: Membership.Membership["Service"],
   holds: (names: ReadonlyArray<string>) => boolean

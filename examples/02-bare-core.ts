@@ -1,8 +1,8 @@
-/** The protocol without Effect: two machines driven by hand, a loop that carries their packets, a clock that is a number.
+/** Drives two SWIM state machines by hand, without the Effect runtime, using a fake network and clock.
  *
  * Run: node examples/02-bare-core.ts
  *
- * Expected output (the same at every run: time and randomness are inputs):
+ * Expected output (deterministic, because time and randomness are inputs):
  *      3 ms  bob: Joined ada
  *      3 ms  bob: JoinDone contacted 1
  *      4 ms  ada: Joined bob
@@ -10,7 +10,7 @@
  *   2000 ms  bob's machine stops
  *   3998 ms  ada: Suspected bob
  *   7998 ms  ada: Failed bob
- *  15000 ms  it runs again
+ *  15000 ms  bob's machine resumes
  *  15003 ms  ada: Joined bob
  *   ada sees ada:alive, bob:alive
  *   bob sees bob:alive, ada:alive
@@ -19,19 +19,19 @@ import { Codec, Member, type Message, Packet, Params, Swim } from "shoal"
 
 const packet = Packet.make(Codec.binary)
 
-/** One machine and the moment at which it wants to be woken. */
+/** A state machine and its next timer. */
 interface Node {
   readonly address: Member.Address
   readonly swim: Swim.Swim
   wakeAt: number
-  cut: boolean
+  paused: boolean
 }
 
 let now = 0
 const nodes: Array<Node> = []
-/** What is under way: a datagram takes 1 ms, a stream message as well. */
-const carried: Array<{ readonly at: number; readonly deliver: () => void }> = []
-const carry = (deliver: () => void) => carried.push({ at: now + 1, deliver })
+/** Messages in flight. Each takes 1 ms to arrive. */
+const inFlight: Array<{ readonly at: number; readonly deliver: () => void }> = []
+const transmit = (deliver: () => void) => inFlight.push({ at: now + 1, deliver })
 
 const start = (name: string, port: number, seed: number): Node => {
   const address = { host: "127.0.0.1", port }
@@ -43,19 +43,19 @@ const start = (name: string, port: number, seed: number): Node => {
     sizeOf: packet.sizeOf,
     packetOverhead: packet.overhead
   })
-  const node = { address, swim, wakeAt: now, cut: false }
+  const node = { address, swim, wakeAt: now, paused: false }
   nodes.push(node)
   return node
 }
 
 const at = (to: Member.Address): Node | undefined => nodes.find(({ address }) => Member.sameAddress(address, to))
 
-/** The other end of each stream, by name and number; accepted ends get odd numbers. */
+/** The remote end of each stream, keyed by member name and stream ID. Incoming streams have odd IDs. */
 const peers = new Map<string, { readonly node: Node; readonly stream: number }>()
 let accepted = -1
 
-const give = (node: Node, input: Swim.Input): void => {
-  if (node.cut) return
+const step = (node: Node, input: Swim.Input): void => {
+  if (node.paused) return
   const outputs: Array<Swim.Output> = []
   Swim.step(node.swim, input, outputs)
   for (const output of outputs) interpret(node, output)
@@ -65,13 +65,13 @@ const interpret = (node: Node, output: Swim.Output): void => {
   const name = node.swim.self.id
   switch (output._tag) {
     case "Send": {
-      // Through bytes, as on a real network.
+      // Encode and decode the messages, as a real network would require.
       const bytes = packet.encode(output.messages)
-      return void carry(() => {
+      return void transmit(() => {
         const to = at(output.to)
         const messages: Array<Message.Message> = []
         if (to === undefined || packet.decode(bytes, messages) !== undefined) return
-        give(to, { _tag: "Received", now, from: node.address, messages })
+        step(to, { _tag: "Received", now, from: node.address, messages })
       })
     }
     case "SetTimer": {
@@ -80,27 +80,27 @@ const interpret = (node: Node, output: Swim.Output): void => {
     }
     case "OpenStream": {
       const { stream } = output
-      return void carry(() => {
+      return void transmit(() => {
         const to = at(output.to)
-        if (to === undefined || to.cut) return give(node, { _tag: "StreamClosed", now, stream, error: "refused" })
+        if (to === undefined || to.paused) return step(node, { _tag: "StreamClosed", now, stream, error: "refused" })
         accepted += 2
         const far = { node: to, stream: accepted }
         peers.set(`${name} ${stream}`, far)
         peers.set(`${to.swim.self.id} ${far.stream}`, { node, stream })
-        give(to, { _tag: "StreamOpened", now, stream: far.stream, remote: node.address, initiator: false })
-        give(node, { _tag: "StreamOpened", now, stream, remote: to.address, initiator: true })
+        step(to, { _tag: "StreamOpened", now, stream: far.stream, remote: node.address, initiator: false })
+        step(node, { _tag: "StreamOpened", now, stream, remote: to.address, initiator: true })
       })
     }
     case "StreamSend": {
       const peer = peers.get(`${name} ${output.stream}`)
       if (peer === undefined) return
       const { messages } = output
-      return void carry(() => give(peer.node, { _tag: "StreamReceived", now, stream: peer.stream, messages }))
+      return void transmit(() => step(peer.node, { _tag: "StreamReceived", now, stream: peer.stream, messages }))
     }
     case "CloseStream": {
       const peer = peers.get(`${name} ${output.stream}`)
       if (peer === undefined) return
-      return void carry(() => give(peer.node, { _tag: "StreamClosed", now, stream: peer.stream }))
+      return void transmit(() => step(peer.node, { _tag: "StreamClosed", now, stream: peer.stream }))
     }
     case "Notify": {
       const { event } = output
@@ -113,23 +113,23 @@ const interpret = (node: Node, output: Swim.Output): void => {
   }
 }
 
-/** Advances time to the next packet or timer until `end`. */
+/** Runs packets and timers in time order until `end`. */
 const runUntil = (end: number): void => {
   for (;;) {
-    const packetAt = carried[0]?.at ?? Infinity
-    const timerAt = Math.min(...nodes.map(({ cut, wakeAt }) => cut ? Infinity : wakeAt))
+    const packetAt = inFlight[0]?.at ?? Infinity
+    const timerAt = Math.min(...nodes.map(({ paused, wakeAt }) => paused ? Infinity : wakeAt))
     const next = Math.min(packetAt, timerAt)
     if (next > end) break
     now = Math.max(now, next)
     if (packetAt <= timerAt) {
-      carried.shift()?.deliver()
+      inFlight.shift()?.deliver()
       continue
     }
     for (const node of nodes) {
-      if (node.wakeAt > now || node.cut) continue
+      if (node.wakeAt > now || node.paused) continue
       node.wakeAt = Infinity
-      give(node, { _tag: "TimerFired", now })
-      give(node, { _tag: "Drained", now }) // no packet is waiting: now silence may be judged
+      step(node, { _tag: "TimerFired", now })
+      step(node, { _tag: "Drained", now }) // no packets are pending, so timeouts can take effect
     }
   }
   now = end
@@ -137,15 +137,15 @@ const runUntil = (end: number): void => {
 
 const ada = start("ada", 7946, 1)
 const bob = start("bob", 7947, 2)
-give(bob, { _tag: "Command", now, command: { _tag: "Join", seeds: [ada.address] } })
+step(bob, { _tag: "Command", now, command: { _tag: "Join", seeds: [ada.address] } })
 runUntil(1000)
-give(ada, { _tag: "Command", now, command: { _tag: "SetMeta", meta: new TextEncoder().encode("hello") } })
+step(ada, { _tag: "Command", now, command: { _tag: "SetMeta", meta: new TextEncoder().encode("hello") } })
 runUntil(2000)
 console.log(`${String(now).padStart(6)} ms  bob's machine stops`)
-bob.cut = true
+bob.paused = true
 runUntil(15_000)
-console.log(`${String(now).padStart(6)} ms  it runs again`)
-bob.cut = false
+console.log(`${String(now).padStart(6)} ms  bob's machine resumes`)
+bob.paused = false
 runUntil(25_000)
 for (const { swim } of nodes) {
   console.log(`${swim.self.id} sees ${Swim.members(swim).map(({ id, status }) => `${id}:${status}`).join(", ")}`)

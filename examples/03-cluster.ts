@@ -1,8 +1,8 @@
-/** Five nodes of a cluster in one process, built from Layers, running a function deployed from code.
+/** Runs a five-node cluster in one process and deploys a function to it programmatically.
  *
  * Run: npx node examples/03-cluster.ts
  *
- * Expected output ("..." stands for what differs):
+ * Expected output ("..." marks text that varies):
  *   5 nodes: n1 master, 2 replicas, 2 workers
  *   deployed greet
  *   n1 answers "hello from greet", ...
@@ -26,8 +26,8 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { Catalog, ClusterManager, Node, type NodeConfig, Transport } from "shoal"
 
-const folder = mkdtempSync(join(tmpdir(), "shoal-example-"))
-process.once("exit", () => rmSync(folder, { recursive: true, force: true }))
+const directory = mkdtempSync(join(tmpdir(), "shoal-example-"))
+process.once("exit", () => rmSync(directory, { recursive: true, force: true }))
 const anyPort = { host: "127.0.0.1", port: 0 }
 
 const config = (name: string, seeds: ReadonlyArray<string>): NodeConfig.NodeConfig => ({
@@ -37,7 +37,7 @@ const config = (name: string, seeds: ReadonlyArray<string>): NodeConfig.NodeConf
   rpc: anyPort,
   data: anyPort,
   join: seeds,
-  dataDir: join(folder, name),
+  dataDir: join(directory, name),
   profile: "local",
   tags: {},
   release: "example",
@@ -46,7 +46,7 @@ const config = (name: string, seeds: ReadonlyArray<string>): NodeConfig.NodeConf
   lingerMs: 0
 })
 
-/** A program of its own provides `Node.layer(config)` once; five nodes in one process need a fresh layer each. */
+/** Builds a fresh layer for each node. A real application has one node and provides `Node.layer(config)` once. */
 const start = Effect.fn("start")(function*(name: string, seeds: ReadonlyArray<string>) {
   const context = yield* Layer.build(Layer.fresh(Node.layer(config(name, seeds))))
   return {

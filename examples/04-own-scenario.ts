@@ -1,14 +1,14 @@
-/** A scenario of your own in the simulator: names, metadata, protocol settings, network and faults as data.
+/** Defines a custom simulator scenario, with its own members, protocol settings, network and faults.
  *
- * Seven members of a shop in two racks. One rack loses its uplink for a minute while a register restarts; afterwards all
- * must see each other again. Everything happens in virtual time: half an hour of three runs takes a moment.
+ * A shop runs seven members in two racks. One rack loses its uplink for a minute while a till restarts, and the cluster
+ * must then converge. The three runs cover half an hour of virtual time but finish in moments.
  *
  * Run: node examples/04-own-scenario.ts
  *
- * Expected output (the same at every run):
- *   run 1: no violation; a split while the racks were apart; equal again within 30 s: yes
- *   run 2: no violation; a split while the racks were apart; equal again within 30 s: yes
- *   run 3: no violation; a split while the racks were apart; equal again within 30 s: yes
+ * Expected output (deterministic):
+ *   run 1: no violation; views diverged during the partition; converged within 30 s: yes
+ *   run 2: no violation; views diverged during the partition; converged within 30 s: yes
+ *   run 3: no violation; views diverged during the partition; converged within 30 s: yes
  *   shop: 3 runs, 7 members at the start, lan, shoal, loss 5 %, seeds from 1
  */
 import { Plan, Report, Series, Trial } from "shoal/testing"
@@ -17,7 +17,7 @@ const minute = 60_000
 const members = ["till-1", "till-2", "till-3", "stock", "office", "kitchen", "door"]
 const upperRack = [0, 1, 2]
 
-/** What `shoal simulate --plan FILE` reads is the same thing as JSON. */
+/** `shoal simulate --plan FILE` accepts the same structure as JSON. */
 const plan = (seed: number): Plan.Plan => ({
   name: "shop",
   seed,
@@ -55,13 +55,13 @@ for (const seed of [1, 2, 3]) {
   })
   Series.add(series, outcome)
   const [violation] = outcome.violations
-  // How many different views there were, every few hundred milliseconds of virtual time.
+  // Each point samples the number of distinct membership views, every few hundred virtual milliseconds.
   const during = outcome.points.filter(({ at }) => at > minute && at < 2 * minute)
   const after = outcome.points.filter(({ at }) => at > 2 * minute + 30_000 && at < 4 * minute)
   console.log([
     `run ${seed}: ${violation === undefined ? "no violation" : violation.what}`,
-    during.some(({ views }) => views > 1) ? "a split while the racks were apart" : "no split",
-    `equal again within 30 s: ${after.every(({ views }) => views === 1) ? "yes" : "no"}`
+    during.some(({ views }) => views > 1) ? "views diverged during the partition" : "no split",
+    `converged within 30 s: ${after.every(({ views }) => views === 1) ? "yes" : "no"}`
   ].join("; "))
 }
 console.log(Report.title(series))

@@ -1,14 +1,14 @@
-/** Three nodes replace their own program by a higher version, while a function is called fifty times a second.
+/** Upgrades a three-node cluster while calling a function 50 times per second.
  *
- * `shoal dev --upgrade` shows the same in a terminal, with every step. Here a program reads its events.
+ * This script reads the JSON events of `shoal dev --upgrade`. Run that command directly to watch each step.
  *
  * Run: npx node examples/05-upgrade.ts
  *
- * Expected output ("..." stands for what differs):
+ * Expected output ("..." marks text that varies):
  *   3 nodes are ready
- *   n... takes the place of n...
- *   n... takes the place of n...
- *   n... takes the place of n...
+ *   n... replaces n...
+ *   n... replaces n...
+ *   n... replaces n...
  *   every node runs ... instead of ...: 0 calls were lost
  */
 import { spawn } from "node:child_process"
@@ -27,7 +27,7 @@ for await (const line of createInterface({ input: dev.stdout })) {
       console.log(`${event.nodes} nodes are ready`)
       break
     case "replaced":
-      console.log(`${event.name} takes the place of ${event.former}`)
+      console.log(`${event.name} replaces ${event.former}`)
       break
     case "released":
       console.log(`every node runs ${event.to} instead of ${event.from}: ${event.lost} calls were lost`)

@@ -1,4 +1,4 @@
-// cache.ts: every process forgets a user who has changed
+// cache.ts: evicts a changed user from every process's cache
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { Console, Effect, Schema, Stream } from "effect"
 import { Broadcast, Membership, NodeMember } from "shoal"

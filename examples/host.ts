@@ -1,4 +1,4 @@
-// host.ts: an application with a node in it, which runs functions of the cluster
+// host.ts: embeds a node that runs the cluster's functions
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { Console, Effect } from "effect"
 import { FetchHttpClient, HttpClient } from "effect/http"

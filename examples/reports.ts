@@ -1,4 +1,4 @@
-// reports.ts: one process sends the reports; when it ends, another one does
+// reports.ts: one process sends the reports, and another takes over if it stops
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { Console, Effect, Layer, Schedule } from "effect"
 import { Leader, NodeMember } from "shoal"

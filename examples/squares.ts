@@ -1,4 +1,4 @@
-// squares.ts: every process serves a procedure, and calls one in the zone eu
+// squares.ts: every process serves a procedure, and calls go to the eu zone
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { Console, Effect, Layer, Schema } from "effect"
 import { Rpc, RpcGroup } from "effect/rpc"

@@ -1,4 +1,4 @@
-/** Users can name what the package gives them: the rule over the real declarations, and the mistakes it must catch. */
+/** Checks that the public API is documented and its types are importable, and tests the checker itself. */
 import { assert, describe, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
@@ -14,7 +14,7 @@ const root = Path.resolve(import.meta.dirname, "..")
 const entries = { shoal: "index.d.ts", "shoal/testing": "testing/index.d.ts" }
 const patience = 600_000
 
-/** What projects export, each from a file that imports nothing else of the package. */
+/** Sample user modules, each of which imports only what it needs from the package. */
 const exported = {
   leader: `import { Leader } from "shoal"\nexport const leader = Leader.layer()`,
   member: `import { NodeMember } from "shoal"\nexport const member = NodeMember.layer({ name: "a" })`,
@@ -46,7 +46,7 @@ describe("The package", () => {
     surface = new Surface(files, entries)
   }, patience)
 
-  it("names every type and error that its exports mention", () => {
+  it("exports every type and error in its public signatures", () => {
     assert.deepStrictEqual(surface.unnamed(), [])
   })
 
@@ -54,7 +54,7 @@ describe("The package", () => {
     assert.deepStrictEqual(surface.undocumented(), [])
   })
 
-  it("lets projects that emit declarations export its layers without a type of their own", async () => {
+  it("lets projects that emit declarations export its layers without annotations", async () => {
     Fs.symlinkSync(Path.join(root, "node_modules/effect"), Path.join(project, "node_modules/effect"))
     Fs.writeFileSync(Path.join(folder, "package.json"), Published.manifestText(root, "."))
     Fs.writeFileSync(Path.join(project, "package.json"), `{ "type": "module" }`)
@@ -68,11 +68,11 @@ describe("The package", () => {
   }, patience)
 })
 
-describe("A type that an export mentions", () => {
+describe("A type in a public signature", () => {
   const index = `export * as Shop from "./Shop.ts"`
   const other = `export interface Ware { readonly price: number }\nexport declare class Sold extends Error {}`
 
-  it("cannot be named when only its own file exports it", () => {
+  it("is reported if no entry point exports it", () => {
     const mentions = [
       `import type { Ware } from "./Ware.ts"\nexport declare const buy: (ware: Ware) => void`,
       `import type * as Ware from "./Ware.ts"\nexport interface Shop { readonly wares: ReadonlyArray<Ware.Ware> }`,
@@ -86,7 +86,7 @@ describe("A type that an export mentions", () => {
     }
   })
 
-  it("needs no name where one of its members is taken, but what that mentions does", () => {
+  it("needs no export when indexed, but the member's types do", () => {
     const taken = {
       "index.d.ts": index,
       "Shop.d.ts": `import type { Ware } from "./Ware.ts"\nexport type Price = Ware["price"]`
@@ -99,7 +99,7 @@ describe("A type that an export mentions", () => {
     ])
   })
 
-  it("can be named when it is exported again, under whatever name, and is not asked for where only the package goes", () => {
+  it("is accepted if re-exported under any name, or used only internally", () => {
     const named = [
       `import type { Ware } from "./Ware.ts"\nexport type { Ware } from "./Ware.ts"\nexport declare const buy: (ware: Ware) => void`,
       `import type * as Other from "./Ware.ts"\nexport type Thing = Other.Ware\nexport declare const buy: (ware: Other.Ware) => void`,
@@ -111,7 +111,7 @@ describe("A type that an export mentions", () => {
     }
   })
 
-  it("is missed without a comment", () => {
+  it("is reported if undocumented", () => {
     const shop = `/** Sells. */\nexport declare const sell: () => void\nexport declare const buy: () => void`
     assert.deepStrictEqual(of({ "index.d.ts": index, "Shop.d.ts": shop }).undocumented(), [
       "shoal.Shop.buy (Shop.d.ts)"

@@ -1,4 +1,4 @@
-/** The house rules over the real files, each rule shown a violation it must catch. */
+/** Applies the architecture rules to the repository, and tests each rule against valid and invalid examples. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -62,13 +62,13 @@ const examples: ReadonlyArray<Example> = [
   },
   {
     rule: Architecture.knownFolders,
-    holds: "src has the folders of the house only",
+    holds: "src contains only known directories",
     bad: [{ "src/extra/Noun.ts": "" }, { "src/Noun.ts": "" }],
     good: [{ "src/index.ts": "", "src/executor/HostMain.ts": "", "src/testing/World.ts": "" }]
   },
   {
     rule: Architecture.platform,
-    holds: "the platform is reached from src/node",
+    holds: "only platform directories use Node APIs",
     bad: [
       { "src/rollout/Source.ts": `import * as Fs from "node:fs"` },
       { "src/wire/Seal.ts": `import * as Crypto from "node:crypto"` },
@@ -109,7 +109,7 @@ const examples: ReadonlyArray<Example> = [
   },
   {
     rule: Architecture.pureGlobals,
-    holds: "pure modules take time and chance as input",
+    holds: "pure modules take time and randomness as input",
     bad: [
       { "src/swim/Swim.ts": "const now = Date.now()" },
       { "src/swim/Swim.ts": "const now = new Date()" },
@@ -149,7 +149,7 @@ const examples: ReadonlyArray<Example> = [
   },
   {
     rule: Architecture.oldestNode,
-    holds: "sources are written for the oldest Node, too",
+    holds: "sources run on the oldest supported Node",
     bad: [
       { "src/node/Node.ts": "using file = open()" },
       { "src/node/Node.ts": "export const read = async () => { await using file = await open() }" }
@@ -158,7 +158,7 @@ const examples: ReadonlyArray<Example> = [
   },
   {
     rule: Architecture.deadFiles,
-    holds: "every source is reached from an entry",
+    holds: "every source is reachable from an entry point",
     bad: [
       { "src/index.ts": "", "src/swim/Swim.ts": "" },
       { "src/index.ts": "", "src/swim/Swim.ts": `import "./Probe.ts"\nimport "../index.ts"`, "src/cli/main.ts": "" }
@@ -176,7 +176,7 @@ const examples: ReadonlyArray<Example> = [
   },
   {
     rule: Architecture.names,
-    holds: "sources are named by PascalCase nouns",
+    holds: "sources are named with PascalCase nouns",
     bad: ["swim", "Swim-er", "utils", "Utils", "PacketHelpers", "Types", "RouterLive", "Scheduler"].map((name) => ({
       [`src/swim/${name}.ts`]: ""
     })).concat([{ "src/swim/helpers/Probe.ts": "" }]),
@@ -184,7 +184,7 @@ const examples: ReadonlyArray<Example> = [
   },
   {
     rule: Architecture.wholeTests,
-    holds: "no test is switched off, singled out, retried or mocked",
+    holds: "no test is skipped, focused, retried or mocked",
     bad: [
       `it.skip("sleeps", run)`,
       `it.effect.only("alone", run)`,
@@ -197,7 +197,7 @@ const examples: ReadonlyArray<Example> = [
   },
   {
     rule: Architecture.patientTests,
-    holds: "no test reads the clock or has a time limit of its own",
+    holds: "no test reads the clock or sets its own timeout",
     bad: [`it("sends", run, 60_000)`, `it.effect("sends", run, { timeout: 1000 })`, `const began = performance.now()`]
       .map(
         (text) => ({ "test/swim/Swim.test.ts": text })
@@ -231,7 +231,7 @@ describe("architecture", () => {
   for (const { bad, good, holds, rule } of examples) {
     it(holds, () => assert.deepStrictEqual(rule(files), []))
 
-    it(`the rule "${holds}" sees a violation and nothing else`, () => {
+    it(`the rule "${holds}" reports only violations`, () => {
       for (const example of bad) {
         assert.lengthOf(rule(new Map(Object.entries(example))), 1, JSON.stringify(example).slice(0, 200))
       }

@@ -1,18 +1,19 @@
-/** How the tests run. Seven projects: `unit` is what a change needs (`npm test`); `long` needs minutes; `clusters` starts real
- * nodes, a file at a time; `browser` does so too, and looks at their page in Chromium; `platforms` runs them under a service manager
- * and in containers; `packages` needs what `test/packages/run.sh` installs; `suites.ts` runs all of these. `trials` are whole releases on
- * platforms: for `npm run test:release`.
+/** The test projects. `unit` runs with `npm test`, and `long` takes minutes. `clusters` starts real nodes, one file
+ * at a time, and `browser` also opens their dashboard in Chromium. `platforms` uses systemd and containers.
+ * `packages` needs the dependencies from `test/packages/run.sh`. `suites.ts` runs all of those, while `trials`
+ * tests full upgrades with `npm run test:release`.
  *
- * A new file belongs to a project by its place: `test/e2e` to `clusters`, `test/browser` to `browser`, `test/platforms` to
- * `platforms`, `*.long.test.ts` to `long`, all others to `unit`.
- * The files of a worker share their modules, so that it loads each once: what a test changes it takes back. Each long one has a process
- * of its own, because hundreds of simulated clusters fill the memory of one. */
+ * A file's path selects its project: `test/e2e` is `clusters`, `test/browser` is `browser`, `test/platforms` is
+ * `platforms`, `*.long.test.ts` is `long`, and the rest are `unit`.
+ *
+ * Files in a worker share their modules, so tests must undo any global changes. Each long test file gets its own
+ * process, because hundreds of simulated clusters would exhaust the memory of one. */
 import * as Path from "node:path"
 import { defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
 
 const root = Path.resolve(import.meta.dirname, "..")
 
-/** A limit for a test that hangs. How long one may take is never measured by the clock of a machine that has more to do. */
+/** Catches hung tests only. Wall time is too unreliable on a busy machine to enforce speed. */
 const hangs = 600_000
 
 const clusters = ["test/e2e/**/*.test.ts"]

@@ -1,8 +1,8 @@
-# One node, from the built package:
+# Builds a node image from the built package:
 #   npm run build && docker build --tag shoal --file examples/container/Dockerfile dist
 ARG NODE=docker.io/library/node:26-slim
 FROM ${NODE}
-# Process 1 has to clear away what functions start and leave; Node does not.
+# PID 1 must reap the orphaned processes that functions leave behind, which Node does not do.
 RUN command -v tini >/dev/null || { apt-get update && apt-get install --yes --no-install-recommends tini && rm -r /var/lib/apt/lists; }
 COPY . /opt/shoal
 RUN ln -s /opt/shoal/cli/shoal.js /usr/local/bin/shoal && mkdir /data && chown 1000:1000 /data

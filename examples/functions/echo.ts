@@ -1,4 +1,4 @@
-/** Sends the body back as it comes in, piece by piece, in capitals with `?upper`; without a body it tells what it was asked.
+/** Streams the request body back, in uppercase with `?upper`. If there is no body, it describes the request.
  *
  * curl --data 'a long text' 'http://127.0.0.1:8080/function/echo?upper'
  * A LONG TEXT */

@@ -1,4 +1,4 @@
-/** Greets. The smallest shape of a function: a default export that takes a Request and gives a Response.
+/** The simplest function: a default export that takes a Request and returns a Response.
  *
  * curl 'http://127.0.0.1:8080/function/hello?name=Ada'
  * Hello, Ada! */

@@ -1,4 +1,4 @@
-# What a node may do so that the cluster can release itself: see docs/release-nodes.md
+# The permissions that nodes need to upgrade their own cluster.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

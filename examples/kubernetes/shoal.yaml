@@ -1,10 +1,10 @@
-# A cluster of three nodes. First: kubectl create secret generic shoal --from-literal=key="$(shoal key generate)"
+# A three-node cluster. First run: kubectl create secret generic shoal --from-literal=key="$(shoal key generate)"
 apiVersion: v1
 kind: Service
 metadata:
   name: shoal-nodes
 spec:
-  # The addresses of all pods: new nodes find the others by this name, before they are ready.
+  # Resolves to every pod, ready or not, so that new nodes can find their peers.
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
@@ -35,9 +35,9 @@ spec:
   selector:
     matchLabels:
       app: shoal
-      # Tells these pods from those of the next release, which have the same services.
+      # Distinguishes these pods from those of the next release, which share the same Services.
       turn: first
-  # One new node at a time, and only then an old one leaves: a pod is ready once it holds its share of the code.
+  # Start each new pod before stopping an old one. A pod is ready once it holds its share of the code.
   minReadySeconds: 5
   strategy:
     type: RollingUpdate
@@ -50,9 +50,9 @@ spec:
         app: shoal
         turn: first
     spec:
-      # An upper bound; a pod exits as soon as it is done. 600 s to hand over code,
-      # 2 s until the other nodes know, SHOAL_LINGER, the longest time limit of a function (30 s by default), 30 s for slow
-      # clients, and 5 s.
+      # An upper bound; a pod exits as soon as it is done. It allows for 600 s to hand over code,
+      # 2 s to notify peers, SHOAL_LINGER, the longest function timeout (30 s by default), 30 s for slow
+      # clients, and a 5 s margin.
       terminationGracePeriodSeconds: 677
       automountServiceAccountToken: false
       securityContext:
@@ -96,7 +96,7 @@ spec:
               value: $(POD_IP):7948
             - name: SHOAL_JOIN
               value: shoal-nodes:7946
-            # Longer than Kubernetes needs to send no more calls to a pod that ends.
+            # Must exceed the time Kubernetes takes to stop routing to a terminating pod.
             - name: SHOAL_LINGER
               value: 10s
           ports:
@@ -131,7 +131,7 @@ spec:
             - name: tmp
               mountPath: /tmp
       volumes:
-        # Ends with its pod. A terminating pod first hands its code over to the pods that remain.
+        # Deleted with the pod. A terminating pod first hands its code over to the pods that remain.
         - name: data
           emptyDir: {}
         - name: tmp

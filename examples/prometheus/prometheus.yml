@@ -1,4 +1,4 @@
-# Metrics of all nodes. List them here, or make a file for `file_sd_configs` of what `--members-file members.json` writes:
+# Scrapes every node. List them here, or generate `file_sd_configs` targets from `--members-file members.json`:
 #   jq '[{ targets: [.[] | select(.status == "alive") | .metadata.http // empty] }]' members.json > targets.json
 rule_files: [alerts.yml]
 scrape_configs:

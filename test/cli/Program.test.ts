@@ -65,7 +65,7 @@ describe("wrong usage", () => {
     [["members", "--jsno"], /unknown flag --jsno for "shoal members" \(did you mean --json\?\)/],
     [
       ["up", "--key", "abc"],
-      /^shoal: --key: a cluster key is 16, 24 or 32 random bytes in base64; make one with `shoal key generate`$/m
+      /^shoal: --key: a cluster key is 16, 24 or 32 random bytes in base64; create one with `shoal key generate`$/m
     ],
     [["up", "--bind", "here"], /--bind: "here" is not HOST:PORT/],
     [["up", "--bind", "0.0.0.0:1"], /--bind: .* needs a cluster key/],

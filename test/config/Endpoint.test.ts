@@ -33,14 +33,14 @@ describe("Endpoint", () => {
     ["1.2.3:1", /neither an IP address nor a host name/],
     ["under score:1", /is not HOST:PORT/],
     ["-bad-:1", /neither an IP address nor a host name/],
-    ["::1:7946", /goes into brackets/],
-    ["[::1", /goes into brackets/],
+    ["::1:7946", /needs brackets/],
+    ["[::1", /needs brackets/],
     ["[1::2::3]:1", /not an IPv6 address/],
     ["[1:2:3]:1", /not an IPv6 address/],
     ["http://10.0.0.1:7946", /is a URL; write only HOST:PORT, such as 10\.0\.0\.1:7946$/],
     ["10.0.0.1:7946/", /is a URL; .* such as 10\.0\.0\.1:7946$/],
-    ["a:1 b:2", /is several addresses: write a:1,b:2 in a variable, or give the flag once for each/],
-    ["10.0.0.1:7946;10.0.0.2:7946", /is several addresses: write 10\.0\.0\.1:7946,10\.0\.0\.2:7946 /]
+    ["a:1 b:2", /contains several addresses; use a:1,b:2 in an environment variable, or repeat the flag/],
+    ["10.0.0.1:7946;10.0.0.2:7946", /contains several addresses; use 10\.0\.0\.1:7946,10\.0\.0\.2:7946 /]
   ]
   for (const [text, why] of bad) {
     it(`refuses "${text}" and says why`, () => {

@@ -155,7 +155,7 @@ describe("NodeSettings", () => {
     [{ trustProxy: ["10.0.0.1", "proxy.example"] }, {}, /^--trust-proxy: "proxy.example" is not an IP address/],
     [{}, { SHOAL_TRUST_PROXY: "10.0.0.0/33" }, /^SHOAL_TRUST_PROXY: /],
     [{ datagramSize: "900" }, {}, /^--datagram-size: "900" must be between 1200 and 65507 bytes/],
-    [{}, { SHOAL_JOIN: "a:1 b:2" }, /^SHOAL_JOIN: .* write a:1,b:2 in a variable/],
+    [{}, { SHOAL_JOIN: "a:1 b:2" }, /^SHOAL_JOIN: .* use a:1,b:2 in an environment variable/],
     [{ linger: "5" }, {}, /^--linger: "5" must be a duration of up to an hour/],
     [{}, { SHOAL_LINGER: "61m" }, /^SHOAL_LINGER: "61m" must be a duration of up to an hour/],
     [{ on: ["./alert.sh"] }, {}, /^--on: ".\/alert.sh" is not EVENT=COMMAND, such as member-failed/],

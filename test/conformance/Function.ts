@@ -1,12 +1,12 @@
-/** What a call of a function is, whatever the shape of the function. */
+/** The behavior that every handler style must provide. */
 import { assert, describe, it } from "@effect/vitest"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as Calls from "../executor/Calls.ts"
 
 export interface Shape {
-  /** Answers as `test/fixtures/functions/shapes` do. */
+  /** A function that behaves like those in `test/fixtures/functions/shapes`. */
   readonly spec: Executor.StartSpec
-  /** False: its bodies are whole, and it is not told when its caller leaves. */
+  /** False if the handler style buffers bodies and cannot detect client disconnects. */
   readonly streams: boolean
 }
 
@@ -29,7 +29,7 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
     const call = async (...[url, changes]: [string, Parameters<typeof Calls.call>[2]?]): Promise<Calls.Reply> =>
       Calls.call(await instance(), url, { ...asked, ...changes })
 
-    it("gets method, path, query, headers, cookies, caller and body, and answers with status, headers and cookies", async () => {
+    it("receives method, path, query, headers, cookies, caller and body, and sets status, headers and cookies", async () => {
       const reply = await call("/echo?a=1&a=%C3%BC+x", {
         method: "PATCH",
         headers: [
@@ -61,7 +61,7 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
       assert.isAtLeast(reply.trailer.execMs ?? -1, 0)
     })
 
-    it("gets no body when there is none, and none by HEAD", async () => {
+    it("handles bodyless and HEAD requests", async () => {
       for (const method of ["GET", "POST", "DELETE", "OPTIONS"]) {
         const { body } = await call("/echo", { method })
         assert.deepInclude(JSON.parse(body), { method, body: "" })
@@ -71,7 +71,7 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
       assert.deepStrictEqual(valuesOf(head, "x-kind"), ["echo"])
     })
 
-    it("gets a body that comes in parts, with and without its length", async () => {
+    it("receives a streamed body, with or without a content length", async () => {
       for (const headers of [[], [["content-length", "10"]]] as const) {
         const stream = Calls.open(await instance(), "/echo", { ...asked, method: "POST", headers: [...headers] })
         const reply = Calls.read(stream)
@@ -84,11 +84,11 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
       }
     })
 
-    it("answers in parts", async () => {
+    it("streams its response", async () => {
       assert.strictEqual((await call("/parts")).body, "one,two,three")
     })
 
-    it("takes and gives large bodies, byte for byte, several at once", async () => {
+    it("round-trips large bodies concurrently", async () => {
       const part = bytes(100_000)
       const whole = Buffer.concat(Array.from({ length: 20 }, () => part))
       const back = async (): Promise<void> => {
@@ -112,7 +112,7 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
       await Promise.all(Array.from({ length: 6 }, back))
     })
 
-    it("redirects, and answers without a body where there is none", async () => {
+    it("returns redirects and empty responses", async () => {
       const redirect = await call("/redirect")
       assert.deepStrictEqual([redirect.status, valuesOf(redirect, "location")], [302, ["/elsewhere?x=1"]])
       assert.deepStrictEqual([(await call("/empty")).status, (await call("/empty")).body], [204, ""])
@@ -121,7 +121,7 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
       assert.deepStrictEqual([(await call("/nowhere")).status, (await call("/nowhere")).body], [404, "not here"])
     })
 
-    it("fails one call when it throws, with the cause for the log", async () => {
+    it("fails only the call that throws, and logs the cause", async () => {
       for (const [path, cause] of [["/throw", /^Error: no luck\n/], ["/reject", /^TypeError: rejected\n/]] as const) {
         const { error, status } = await call(path)
         assert.deepStrictEqual([status, error?.code], [0, "handler-error"])
@@ -131,7 +131,7 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
     })
 
     if (streams) {
-      it("is told when its caller leaves", async () => {
+      it("is notified when the client disconnects", async () => {
         const running = await instance()
         const stream = Calls.open(running, "/wait", asked)
         await log.until((line) => line.instance === running.id && line.text === "waiting")
@@ -139,7 +139,7 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
         await log.until((line) => line.instance === running.id && line.text.startsWith("the caller has gone"))
       })
 
-      it("leaves a line in the log when it did not answer in its time", async () => {
+      it("logs a timeout", async () => {
         const running = await instance()
         const stream = Calls.open(running, "/wait", { ...asked, callId: "late", timeoutMs: 1 })
         await log.until(({ callId, text }) => callId === "late" && text === "waiting")
@@ -155,7 +155,7 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
       })
     }
 
-    it("keeps calls apart that run at the same time", async () => {
+    it("isolates concurrent calls", async () => {
       const replies = await Promise.all(
         Array.from({ length: 200 }, (_, index) => call(`/echo?${index}`, { method: index % 2 === 0 ? "GET" : "POST" }))
       )

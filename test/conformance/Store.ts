@@ -1,4 +1,4 @@
-/** What every layer of the store must do. */
+/** The behavior that every `Store` implementation must provide. */
 import { assert, layer } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
@@ -8,10 +8,10 @@ import * as Store from "../../src/cluster/Store.ts"
 
 const bytes = (text: string) => new TextEncoder().encode(text)
 
-/** Each test has files of its own. */
+/** The tests share one store, so each uses its own files. */
 export const suiteWith = <E>(name: string, store: Layer.Layer<Store.Store, E>): void => {
   layer(store)(`${name} as a store`, (it) => {
-    it.effect("reads what was put in place last, and nothing where nothing was", () =>
+    it.effect("reads the latest write, and nothing for a missing file", () =>
       Effect.gen(function*() {
         const files = yield* Store.Store
         assert.isTrue(Option.isNone(yield* files.read("replace/none")))
@@ -20,7 +20,7 @@ export const suiteWith = <E>(name: string, store: Layer.Layer<Store.Store, E>): 
         assert.deepStrictEqual(yield* files.read("replace/a"), Option.some(bytes("two")))
       }))
 
-    it.effect("appends to what is there", () =>
+    it.effect("appends to an existing file", () =>
       Effect.gen(function*() {
         const files = yield* Store.Store
         yield* files.append("append/log", bytes("a"))
@@ -28,7 +28,7 @@ export const suiteWith = <E>(name: string, store: Layer.Layer<Store.Store, E>): 
         assert.deepStrictEqual(yield* files.read("append/log"), Option.some(bytes("abc")))
       }))
 
-    it.effect("removes, twice if need be", () =>
+    it.effect("removes files idempotently", () =>
       Effect.gen(function*() {
         const files = yield* Store.Store
         yield* files.replace("remove/a", bytes("x"))
@@ -38,7 +38,7 @@ export const suiteWith = <E>(name: string, store: Layer.Layer<Store.Store, E>): 
         assert.isTrue(Option.isNone(yield* files.read("remove/a")))
       }))
 
-    it.effect("moves a file over another one, also into a new folder, and does not mind one that is gone", () =>
+    it.effect("moves a file over another or into a new directory, and ignores a missing source", () =>
       Effect.gen(function*() {
         const files = yield* Store.Store
         yield* files.replace("move/a", bytes("a"))
@@ -52,7 +52,7 @@ export const suiteWith = <E>(name: string, store: Layer.Layer<Store.Store, E>): 
         assert.strictEqual((yield* Effect.flip(files.move("moved/to/c", "../c"))).reason, "Path")
       }))
 
-    it.effect("reads many in their order, with what is in the way of each", () =>
+    it.effect("reads many files in order, with a separate error for each", () =>
       Effect.gen(function*() {
         const files = yield* Store.Store
         const contents = [new Uint8Array(0), bytes("small"), new Uint8Array(64 * 1024).fill(1), bytes("last")]
@@ -76,7 +76,7 @@ export const suiteWith = <E>(name: string, store: Layer.Layer<Store.Store, E>): 
         assert.deepStrictEqual(yield* files.list("none"), [])
       }))
 
-    it.effect("refuses paths that leave the folder or hide in it", () =>
+    it.effect("rejects hidden paths and paths outside the directory", () =>
       Effect.gen(function*() {
         const files = yield* Store.Store
         for (
@@ -88,7 +88,7 @@ export const suiteWith = <E>(name: string, store: Layer.Layer<Store.Store, E>): 
         }
       }))
 
-    it.effect("refuses a file over the limit", () =>
+    it.effect("rejects a file over the size limit", () =>
       Effect.gen(function*() {
         const files = yield* Store.Store
         const error = yield* Effect.flip(files.replace("large", new Uint8Array(Store.maxFileBytes + 1)))
@@ -99,7 +99,7 @@ export const suiteWith = <E>(name: string, store: Layer.Layer<Store.Store, E>): 
         assert.strictEqual(Option.getOrThrow(yield* files.read("full")).length, Store.maxFileBytes)
       }))
 
-    it.effect("keeps one of two concurrent writes whole", () =>
+    it.effect("keeps one of two concurrent writes intact", () =>
       Effect.gen(function*() {
         const files = yield* Store.Store
         const texts = Array.from({ length: 20 }, (_, i) => String(i).repeat(5000))

@@ -114,7 +114,7 @@ describe("a node in trouble", () => {
     const run = await up({ name: "n2", "data-dir": Path.join(folder, "twin"), join: cluster.node("n1").gossip })
     assert.strictEqual(run.code, 1, run.stderr)
     assert.include(run.stderr, "n2")
-    assert.include(run.stderr, "is taken by a living member")
+    assert.include(run.stderr, "is taken by a live member")
     await cluster.settled(2)
   })
 

@@ -1,4 +1,4 @@
-/** Runs a numbered example from its source, and knows the output that its header promises. */
+/** Runs a numbered example and reads the expected output from its header. */
 import { spawn } from "node:child_process"
 import { readdirSync, readFileSync } from "node:fs"
 import * as Path from "node:path"
@@ -28,7 +28,7 @@ const run = async (file: string, env: Readonly<Record<string, string>>): Promise
 
 const runs = new Map<string, Promise<Ended>>()
 
-/** One run of an example, for all its tests. */
+/** Runs an example once and shares the result between tests. */
 export const runOf = (file: string, env = {}): Promise<Ended> => {
   const running = runs.get(file) ?? run(file, env)
   runs.set(file, running)
@@ -45,7 +45,7 @@ export const expected = (file: string): ReadonlyArray<string> => {
 export const lines = (output: string): ReadonlyArray<string> =>
   output.split("\n").map((line) => line.trim()).filter((line) => line !== "")
 
-/** "..." stands for anything within a line. */
+/** "..." matches any text within a line. */
 const pattern = (line: string): RegExp =>
   new RegExp(`^${line.split("...").map((part) => part.replace(/[.*+?^${}()|[\]\\]/g, "\\$&")).join(".*")}$`)
 

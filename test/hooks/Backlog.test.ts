@@ -27,17 +27,17 @@ const filled = (happened: typeof Happened.Type, capacity = 1000) => {
 const last = <A>(values: ReadonlyArray<A>) => values.at(-1)
 
 describe("Backlog", () => {
-  it("gives all members of one event together", () => {
+  it("batches all members with the same event", () => {
     const batches = drain(filled([["member-join", "a"], ["member-failed", "b"], ["member-join", "c"]]))
     assert.deepStrictEqual(batches, [["member-join", ["a", "c"]], ["member-failed", ["b"]]])
   })
 
-  it("tells a member that failed and came back as both, in this order", () => {
+  it("reports a failure and a rejoin in order", () => {
     const batches = drain(filled([["member-join", "a"], ["member-failed", "a"], ["member-join", "a"]]))
     assert.deepStrictEqual(batches, [["member-failed", ["a"]], ["member-join", ["a"]]])
   })
 
-  it.prop("loses no kind of event of a member, repeats none, and ends with the last", [Happened], ([happened]) => {
+  it.prop("delivers each of a member's event types once, ending with the latest", [Happened], ([happened]) => {
     const given = drain(filled(happened)).flatMap(([event, members]) => members.map((name) => `${event} ${name}`))
     const all = happened.map(([event, name]) => `${event} ${name}`)
     assert.deepStrictEqual([...given].sort(), [...new Set(all)].sort())
@@ -56,7 +56,7 @@ describe("Backlog", () => {
     if (newest !== undefined) assert.isTrue(drain(backlog).some(([event]) => event === newest[0]))
   })
 
-  it("gives every message to a run of its own, in order", () => {
+  it("delivers each message in its own batch, in order", () => {
     const backlog = filled([["member-join", "a"]])
     const origin = member("a").id
     Backlog.add(backlog, { name: "deploy", origin, text: "1", count: 1 })

@@ -15,12 +15,12 @@ const seen = (...changes: ReadonlyArray<Change>): ReadonlyArray<string> => {
 const snapshot = (...members: ReadonlyArray<Member.Member>): Change => ({ _tag: "Snapshot", members, items: [] })
 
 describe("Events", () => {
-  it("tells of every living member at the start, and of no other", () => {
+  it("reports only live members at startup", () => {
     const members = [member("self"), member("a", { status: "suspect" }), member("b", { status: "dead" })]
     assert.deepStrictEqual(seen(snapshot(...members)), ["member-join self", "member-join a"])
   })
 
-  it("names what happens to a member from its first to its last day", () => {
+  it("reports each stage of a member's lifecycle", () => {
     const a = member("a")
     assert.deepStrictEqual(
       seen(
@@ -38,7 +38,7 @@ describe("Events", () => {
     )
   })
 
-  it("tells nothing of the end of this member", () => {
+  it("does not report the local member's departure", () => {
     assert.deepStrictEqual(
       seen(snapshot(member("self")), { _tag: "Left", member: member("self", { status: "left" }) }),
       ["member-join self"]

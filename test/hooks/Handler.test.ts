@@ -10,7 +10,7 @@ const self = shown("a", { role: "web", "x-y.z": "q w" })
 const message = { name: "deploy", origin: member("b").id, text: "pay\tload", count: 1 }
 
 describe("Handler", () => {
-  it("gives members as JSON, and the event in variables", () => {
+  it("passes members as JSON and the event in environment variables", () => {
     const members = [shown("b", { zone: "$(reboot)" })]
     const given = { _tag: "Members", event: "member-failed", members, json: JSON.stringify(members) } as const
     const { stdin, variables } = Handler.input("shoal", self, given)
@@ -18,8 +18,8 @@ describe("Handler", () => {
     assert.deepStrictEqual(JSON.parse(stdin), members)
   })
 
-  // As Serf 0.9.4 gives them to a script, apart from the order of tags, which is random there.
-  it("gives members as Serf does", () => {
+  // Matches Serf 0.9.4, except that Serf orders tags randomly.
+  it("formats members like Serf", () => {
     const members = [shown("b", { role: "db", u: "1,2\t3\\4\n" }), shown("c", {}, "::1")]
     assert.deepStrictEqual(Handler.input("serf", self, { _tag: "Members", event: "member-join", members, json: "" }), {
       variables: {
@@ -33,7 +33,7 @@ describe("Handler", () => {
     })
   })
 
-  it("gives a message as Serf gives a user event", () => {
+  it("formats a message like a Serf user event", () => {
     const { stdin, variables } = Handler.input("serf", shown("a", {}), { _tag: "Message", message })
     assert.strictEqual(stdin, "pay\tload\n")
     assert.deepStrictEqual(variables, {
@@ -49,12 +49,12 @@ describe("Handler", () => {
     )
   })
 
-  it("never puts a NUL into a variable, which no process could be started with", () => {
+  it("strips NUL from environment variables", () => {
     const { variables } = Handler.input("serf", shown("a", { role: "w\0eb" }), { _tag: "Message", message })
     assert.strictEqual(variables["SERF_TAG_ROLE"], "web")
   })
 
-  it("names the program of a command without what may be secret", () => {
+  it("extracts the program name without arguments or variables", () => {
     assert.strictEqual(Handler.program("TOKEN=abc ./alert.sh --password x"), "./alert.sh")
     assert.strictEqual(Handler.program("TOKEN=abc"), "sh")
   })

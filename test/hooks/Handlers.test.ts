@@ -18,7 +18,7 @@ const handler = (events: Handler.Handler["events"], command: string): Handler.Ha
   form: "shoal"
 })
 
-/** Handlers over changes that a test makes; a run takes as many seconds as its command says. */
+/** Runs handlers against scripted changes. Each fake command is the number of seconds that it takes. */
 const world = Effect.fnUntraced(function*(handlers: ReadonlyArray<Handler.Handler>, limitMs = 60_000) {
   const changes = yield* Queue.unbounded<Change>()
   const log: Array<string> = []
@@ -45,7 +45,7 @@ const world = Effect.fnUntraced(function*(handlers: ReadonlyArray<Handler.Handle
 })
 
 describe("Handlers", () => {
-  it.effect("run once at a time, and get together what happened meanwhile", () =>
+  it.effect("never overlap with themselves, and batch the events that arrive during a run", () =>
     Effect.gen(function*() {
       const { close, happen, log } = yield* world([handler(["member-join"], "10")])
       yield* happen("Joined", "a")
@@ -62,7 +62,7 @@ describe("Handlers", () => {
       yield* Effect.all([close, TestClock.adjust("1 minute")], { concurrency: 2 })
     }))
 
-  it.effect("do not wait for each other, and one that hangs is ended at its limit", () =>
+  it.effect("run independently, and are killed on timeout", () =>
     Effect.gen(function*() {
       const all = [handler(["member-join", "member-failed"], "1000"), handler(["member-failed"], "0")]
       const { close, happen, log } = yield* world(all, 30_000)
@@ -76,7 +76,7 @@ describe("Handlers", () => {
       yield* Effect.all([close, TestClock.adjust("1 minute")], { concurrency: 2 })
     }))
 
-  it.effect("have five seconds to finish when the node ends, and begin nothing new", () =>
+  it.effect("get five seconds to finish at shutdown, and start no new runs", () =>
     Effect.gen(function*() {
       const all = [handler(["member-join"], "4"), handler(["member-join"], "9")]
       const { close, happen, log } = yield* world(all)

@@ -14,7 +14,7 @@ const folder = Effect.acquireRelease(
   (path) => Effect.sync(() => Fs.rmSync(path, { recursive: true, force: true }))
 )
 
-/** A member, and one snapshot of it. */
+/** A fake membership that emits one snapshot with one member. */
 const membership = (id: string): Parameters<typeof MembersFile.keep>[0] => {
   const members: ReadonlyArray<Member.Member> = [{
     id: Member.id(id),
@@ -32,8 +32,8 @@ const membership = (id: string): Parameters<typeof MembersFile.keep>[0] => {
 const idsIn = (file: string): ReadonlyArray<string> =>
   (JSON.parse(Fs.readFileSync(file, "utf8")) as ReadonlyArray<{ readonly id: string }>).map(({ id }) => id)
 
-describe("the members file", () => {
-  it.effect("that cannot be written for a while is written when it can be, without a change of the members", () =>
+describe("The members file", () => {
+  it.effect("is retried after a failed write, even if membership has not changed", () =>
     Effect.gen(function*() {
       const file = Path.join(yield* folder, "later", "members.json")
       const keeping = yield* Effect.forkChild(MembersFile.keep(membership("a"), file))
@@ -47,7 +47,7 @@ describe("the members file", () => {
       yield* Fiber.interrupt(keeping)
     }))
 
-  it.effect("is written where a link leads, and keeps its mode and group", () =>
+  it.effect("follows symlinks and keeps its mode and group", () =>
     Effect.gen(function*() {
       const root = yield* folder
       const [file, link, dangling] = ["real.json", "link.json", "new.json"].map((name) => Path.join(root, name))

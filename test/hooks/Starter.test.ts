@@ -26,15 +26,15 @@ const pids = (file: string, count: number) =>
 
 const isGone = (pid: number): boolean => {
   try {
-    // What has ended may wait for process 1 to ask for it.
+    // An exited process may remain a zombie until PID 1 reaps it.
     return !isRunning(pid) || readFileSync(`/proc/${pid}/stat`, "latin1").includes(") Z ")
   } catch {
     return true
   }
 }
 
-describe("A run of a handler", () => {
-  it.live("gets input and variables, as text and never as code", () =>
+describe("A handler command", () => {
+  it.live("receives stdin and variables as data, never as code", () =>
     Effect.gen(function*() {
       const stdin = `${"$(false) `false` ; exit 3 ".repeat(10_000)}\n`
       assert.isUndefined(yield* run("cat > \"$FOLDER/input\" && [ \"$NAME\" = '$(false)' ]", stdin))
@@ -47,10 +47,10 @@ describe("A run of a handler", () => {
     }))
 
   const failures: ReadonlyArray<readonly [command: string, problem: RegExp, remedy: RegExp]> = [
-    ["./no-such-handler.sh", /not found/, /path, from \//],
+    ["./no-such-handler.sh", /not found/, /absolute path, or one relative to \//],
     ["/etc/passwd", /cannot be executed/, /chmod/],
-    ["exit 3", /exit code 3/, /by hand/],
-    ["kill -9 $$", /SIGKILL/, /by hand/],
+    ["exit 3", /exited with code 3/, /manually/],
+    ["kill -9 $$", /SIGKILL/, /manually/],
     ["yes", /more than 1 MiB/, /to a file/]
   ]
   for (const [command, problem, remedy] of failures) {
@@ -62,19 +62,19 @@ describe("A run of a handler", () => {
       }))
   }
 
-  it.live("says what it wrote last", () =>
+  it.live("reports its last line of output", () =>
     Effect.gen(function*() {
       const trouble = yield* run("echo first; printf 'no route\\033[0m\\tto host\\n\\n' >&2; exit 1")
       assert.strictEqual(trouble?.output, "no route [0m to host")
     }))
 
-  it.live("lasts as long as the work in its background", () =>
+  it.live("lasts until its background jobs finish", () =>
     Effect.gen(function*() {
       assert.isUndefined(yield* run("(sleep 0.3; echo done > \"$FOLDER/late\") > /dev/null 2>&1 &"))
       assert.strictEqual(readFileSync(join(folder, "late"), "utf8"), "done\n")
     }))
 
-  it.live("is ended with everything that it started, also when that does not want to", () =>
+  it.live("is killed along with its children, even if they ignore SIGTERM", () =>
     Effect.gen(function*() {
       const started = "echo $$ >> \"$FOLDER/pids\""
       const stubborn = `trap '' TERM; ${started}; while true; do sleep 0.1; done`

@@ -65,7 +65,7 @@ const alive = (name: string, port: number) =>
   }) as const
 
 describe("Actor", () => {
-  it("starts the core with its first turn and is woken only when it is due", () => {
+  it("starts the core on the first turn and fires the timer only when due", () => {
     const { actor } = setup()
     assert.isTrue(actor.fire(0))
     const at = actor.timerAt
@@ -74,7 +74,7 @@ describe("Actor", () => {
     assert.isTrue(actor.fire(at))
   })
 
-  it("takes a whole batch and says how many datagrams it held", () => {
+  it("processes a batch and returns its datagram count", () => {
     const { actor, counters, packet, published } = setup()
     const one = packet.encode([alive("a", 1)])
     const two = packet.encode([alive("b", 2), alive("c", 3)])
@@ -87,7 +87,7 @@ describe("Actor", () => {
     assert.strictEqual(counters.bytesIn, one.length + two.length)
   })
 
-  it("counts what it refuses by reason and keeps the good part of a packet", () => {
+  it("counts rejections by reason and keeps the valid part of a packet", () => {
     const { actor, counters, packet, published } = setup()
     const good = packet.encode([alive("a", 1)])
     const torn = new Uint8Array(good.length + 3)
@@ -99,14 +99,14 @@ describe("Actor", () => {
     assert.deepStrictEqual([...counters.rejected], [["truncated", 1], ["not-ours", 1]])
   })
 
-  it("counts reasons beyond its bound together", () => {
+  it("groups rejection reasons beyond the limit", () => {
     const { counters } = setup()
     for (let i = 0; i < 100; i++) counters.reject(`reason ${i}`)
     assert.strictEqual(counters.rejected.size, 65)
     assert.strictEqual(counters.rejected.get("other"), 36)
   })
 
-  it("keeps what it has to send until the end of the turn, within the budget", () => {
+  it("buffers datagrams until the turn ends, within the size budget", () => {
     const { actor, counters, packet } = setup()
     const messages = Array.from({ length: 10 }, (_, i) => alive(`m${i}`, 100 + i))
     actor.take([{ _tag: "Datagrams", batch: [{ payload: packet.encode(messages), from }] }], 0)

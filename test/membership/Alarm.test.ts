@@ -14,7 +14,7 @@ const start = Effect.gen(function*() {
 })
 
 describe("Alarm", () => {
-  it.effect("rings at the armed moment, never before it", () =>
+  it.effect("rings at the deadline and never earlier", () =>
     Effect.gen(function*() {
       const { alarm, from, rings } = yield* start
       yield* alarm.arm(from + 99.5)
@@ -24,7 +24,7 @@ describe("Alarm", () => {
       assert.deepStrictEqual(rings, [from + 100])
     }))
 
-  it.effect("moves to an earlier moment and rings once", () =>
+  it.effect("rings once when moved earlier", () =>
     Effect.gen(function*() {
       const { alarm, from, rings } = yield* start
       yield* alarm.arm(from + 1000)
@@ -33,7 +33,7 @@ describe("Alarm", () => {
       assert.deepStrictEqual(rings, [from + 10])
     }))
 
-  it.effect("moves to a later moment and rings once", () =>
+  it.effect("rings once when postponed", () =>
     Effect.gen(function*() {
       const { alarm, from, rings } = yield* start
       for (const at of [10, 50, 90]) yield* alarm.arm(from + at)
@@ -44,7 +44,7 @@ describe("Alarm", () => {
       assert.deepStrictEqual(rings, [from + 90, from + 3000])
     }))
 
-  it.effect("is disarmed", () =>
+  it.effect("can be canceled", () =>
     Effect.gen(function*() {
       const { alarm, from, rings } = yield* start
       yield* alarm.arm(from + 10)

@@ -33,7 +33,7 @@ const show = (change: Change): string =>
     : change._tag
 
 describe("Changes", () => {
-  it.effect("begins with a snapshot and then gives every change", () =>
+  it.effect("emits a snapshot followed by every change", () =>
     Effect.gen(function*() {
       const { changes, publish } = source(16)
       publish(1)
@@ -51,7 +51,7 @@ describe("Changes", () => {
       assert.deepStrictEqual(seen, ["snapshot 1", "2", "3"])
     }))
 
-  it.effect("resynchronises a slow reader with a snapshot that holds what it missed", () =>
+  it.effect("resynchronizes a slow reader with a snapshot", () =>
     Effect.gen(function*() {
       const { changes, publish } = source(2)
       const gate = yield* Queue.unbounded<void>()
@@ -78,7 +78,7 @@ describe("Changes", () => {
       yield* Fiber.interrupt(reading)
     }))
 
-  it.effect("gives each reader its own pace", () =>
+  it.effect("lets readers progress independently", () =>
     Effect.gen(function*() {
       const { changes, publish } = source(1)
       const slow = yield* Effect.forkChild(Stream.runForEach(changes.stream, () => Effect.never), {
@@ -100,7 +100,7 @@ describe("Changes", () => {
       yield* Fiber.interrupt(fast)
     }))
 
-  it.effect("ends with the cause of a death, also for later readers", () =>
+  it.effect("propagates a defect to current and future readers", () =>
     Effect.gen(function*() {
       const { changes } = source(4)
       changes.end(Cause.die("gone"))

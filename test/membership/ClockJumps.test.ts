@@ -4,7 +4,7 @@ import { ClockJumps } from "../../src/membership/ClockJumps.ts"
 const hour = 3_600_000
 
 describe("ClockJumps", () => {
-  it("notices each jump once, and neither small corrections nor long waits", () => {
+  it("reports each jump once, and ignores small adjustments and long waits", () => {
     const jumps = new ClockJumps()
     const start = 1_700_000_000_000
     const seen = [

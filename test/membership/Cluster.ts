@@ -1,4 +1,4 @@
-/** Real members on a simulated network: what the membership tests share. */
+/** A test harness that runs real members on a simulated network. */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -28,7 +28,7 @@ export interface Node {
 export class Cluster {
   readonly world: World
   readonly net: SimNet
-  /** processes started so far: each draws its own random numbers */
+  /** Counts started processes, so that each gets its own random seed. */
   private started = 0
 
   constructor(options: { readonly seed?: number; readonly conditions?: Partial<Conditions> } = {}) {
@@ -75,14 +75,14 @@ export class Cluster {
     return { name, ip, service, fiber, changes, logs, registry }
   }
 
-  /** `kill -9`: the sockets close, the program is gone. */
+  /** Simulates `kill -9`. */
   kill(node: Node): void {
     this.net.kill(node.ip)
     node.fiber.interruptUnsafe()
     this.world.runFor(0)
   }
 
-  /** Runs an effect of a member to its end in virtual time. */
+  /** Runs an effect to completion in virtual time. */
   run<A, E>(effect: Effect.Effect<A, E>, millis = 60_000): A {
     const exit = this.world.join(this.world.fork(effect), millis)
     if (exit === undefined) throw new Error("did not end in time")
@@ -94,12 +94,12 @@ export class Cluster {
     return this.run(node.service.members, 1)
   }
 
-  /** "name:status" of everybody that `node` knows, sorted. */
+  /** Returns the node's member list as sorted "name:status" strings. */
   view(node: Node): Array<string> {
     return this.members(node).map((member) => `${member.id}:${member.status}`).sort()
   }
 
-  /** Runs until `holds`, in steps of 50 virtual ms; returns how long it took. */
+  /** Advances virtual time in 50 ms steps until `holds` is true, and returns the elapsed time. */
   until(holds: () => boolean, millis: number, what: string): number {
     const start = this.world.now
     while (!holds()) {
@@ -109,7 +109,7 @@ export class Cluster {
     return this.world.now - start
   }
 
-  /** Runs until every node of `nodes` has the view `expected`. */
+  /** Runs until all `nodes` have the expected view. */
   agree(nodes: ReadonlyArray<Node>, expected: ReadonlyArray<string>, millis: number): number {
     const wanted = [...expected].sort().join(" ")
     return this.until(

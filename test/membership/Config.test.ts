@@ -24,7 +24,7 @@ describe("Config", () => {
     })
   })
 
-  it("names the field that is impossible", () => {
+  it("names the invalid field", () => {
     assert.strictEqual(refused({ name: "" }), "name")
     assert.strictEqual(refused({ name: "a\nb" }), "name")
     assert.strictEqual(refused({ name: "x".repeat(200) }), "name")
@@ -46,7 +46,7 @@ describe("Config", () => {
     assert.strictEqual(refused({ maxStreamBytes: 1 }), "maxStreamBytes")
   })
 
-  it("tells the rule in the message", () => {
+  it("includes the violated rule in the message", () => {
     const resolved = Config.resolve({ ...base, probeTimeout: "2 seconds" })
     assert.isTrue(Result.isFailure(resolved) && resolved.failure.message.includes("below probeInterval"))
   })

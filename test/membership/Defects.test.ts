@@ -1,4 +1,4 @@
-/** Defects of other implementations that have no other place among the tests. */
+/** Regression tests for bugs seen in other SWIM implementations. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -18,7 +18,7 @@ const start = (cluster: Cluster, count: number, options: Parameters<Cluster["sta
 }
 
 describe("Membership", () => {
-  it("heals through its seeds when a partition lasted until everybody beyond it was forgotten", () => {
+  it("heals through seeds after a partition that outlasts the tombstones", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 4, {
       tombstoneRetention: "2 minutes",
@@ -33,7 +33,7 @@ describe("Membership", () => {
     cluster.agree(nodes, ["n1:alive", "n2:alive", "n3:alive", "n4:alive"], 60_000)
   })
 
-  it("may be called by whoever reads its changes, in the middle of one", () => {
+  it("can be called from inside a change handler", () => {
     const cluster = new Cluster()
     const [first, ...rest] = start(cluster, 3)
     assert.isDefined(first)
@@ -44,7 +44,7 @@ describe("Membership", () => {
         if (change._tag === "Snapshot") return
         yield* first.service.setItem(`seen-${seen.length}`, Uint8Array.of(1))
         const members = yield* first.service.members
-        yield* first.service.setMetadata(Uint8Array.of(members.length)) // a change too, unless it is the same
+        yield* first.service.setMetadata(Uint8Array.of(members.length)) // emits another change if the value differs
         seen.push(`${change._tag} ${members.length}`)
       })))
     cluster.world.runFor(0)
@@ -53,7 +53,7 @@ describe("Membership", () => {
     cluster.until(() => seen.includes("Left 3"), 5000, "the change was handled to its end")
   })
 
-  it("never changes a member that it has handed out", () => {
+  it("never mutates a member that it has returned", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 3)
     const [first, second] = nodes
@@ -69,7 +69,7 @@ describe("Membership", () => {
     assert.deepStrictEqual([...held], before)
   })
 
-  it("is not changed by who writes into what it was given", () => {
+  it("is unaffected when callers mutate returned values", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 2)
     const [first, second] = nodes
@@ -101,7 +101,7 @@ describe("Membership", () => {
     assert.deepStrictEqual(read(), before)
   })
 
-  it("goes on sending to others when one address cannot be used, and counts it", () => {
+  it("counts an unusable address and keeps sending to the others", () => {
     const cluster = new Cluster()
     const a = cluster.net.transport("10.0.0.1")
     const b = cluster.net.transport("10.0.0.2")
@@ -124,18 +124,18 @@ describe("Membership", () => {
 })
 
 describe("A member", () => {
-  it("whose address nobody can use dies like any other that does not answer", () => {
+  it("with an unusable address is declared dead like any unresponsive member", () => {
     const machine = among(3, { streamPing: false, confirmProbes: false })
     machine.receive(1, alive(9, 0, { address: { host: "no.such.host", port: 1 } }))
     for (let i = 0; i < 60 && machine.status(9) !== "dead"; i++) {
-      // the others answer
+      // the other members respond
       machine.receive(1, alive(1, 2 * i + 1), alive(2, 2 * i + 1), alive(3, 2 * i + 1))
       machine.advance(1000)
     }
     assert.strictEqual(machine.status(9), "dead")
   })
 
-  it("that alone accuses somebody does not get its way, however often it repeats itself", () => {
+  it("cannot confirm its own suspicion by repeating it", () => {
     const machine = among(10, { confirmProbes: false })
     machine.answers = true
     for (let i = 0; i < 50; i++) machine.receive(3, accuse("Suspect", 1, 0, 3))

@@ -20,9 +20,9 @@ describe("Discovery", () => {
     )
   })
 
-  it("says what is wrong with a seed and shows the seed", () => {
+  it("quotes an invalid seed and explains the problem", () => {
     assert.strictEqual(problemOf(""), "it is empty")
-    assert.strictEqual(problemOf("http://a:1"), "it is a URL, leave out the scheme")
+    assert.strictEqual(problemOf("http://a:1"), "it is a URL; remove the scheme")
     assert.strictEqual(problemOf("node1"), "the port is missing")
     assert.strictEqual(problemOf(":7946"), "the host is missing")
     assert.strictEqual(problemOf("a:b"), "the port is not a number")
@@ -34,7 +34,7 @@ describe("Discovery", () => {
     assert.isTrue(Result.isFailure(parsed) && parsed.failure.message.includes(`"nowhere"`))
   })
 
-  it("accepts port 0 only where any port will do", () => {
+  it("accepts port 0 only with anyPort", () => {
     assert.deepStrictEqual(
       Discovery.parseAddress("127.0.0.1:0", { anyPort: true }),
       Result.succeed({ host: "127.0.0.1", port: 0 })

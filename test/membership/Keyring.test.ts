@@ -24,7 +24,7 @@ const open = Effect.fnUntraced(function*(options: Partial<Keyring.Options> = {})
 const ids = (keys: ReadonlyArray<Keyring.KeyInfo>) => keys.map(({ id }) => id)
 
 describe("ClusterKey", () => {
-  it("reads base64 in both alphabets, padded or not, and writes it back", () => {
+  it("round-trips base64 and base64url, with or without padding", () => {
     const bytes = Uint8Array.from({ length: 32 }, (_, i) => 255 - i)
     const text = ClusterKey.format(Result.getOrThrow(ClusterKey.make(bytes)))
     for (const given of [text, ` ${text}\n`, text.replaceAll("+", "-").replaceAll("/", "_").replace(/=+$/, "")]) {
@@ -32,7 +32,7 @@ describe("ClusterKey", () => {
     }
   })
 
-  it("refuses what is no key without repeating it", () => {
+  it("rejects an invalid key without echoing it", () => {
     for (const given of ["", "hunter2", "AAAA", "A".repeat(44), "!".repeat(44), "x".repeat(10_000)]) {
       const parsed = ClusterKey.parse(given)
       assert.isTrue(Result.isFailure(parsed))
@@ -40,7 +40,7 @@ describe("ClusterKey", () => {
     }
   })
 
-  it.effect("derives for every purpose something that does not give the key away", () =>
+  it.effect("derives a separate value for each purpose without revealing the key", () =>
     Effect.gen(function*() {
       const { keyring } = yield* open()
       const key = keyring.ring.primary()
@@ -54,7 +54,7 @@ describe("ClusterKey", () => {
 })
 
 describe("Keyring", () => {
-  it.effect("rotates: installs, uses, removes, and writes every step down", () =>
+  it.effect("saves each step of a rotation", () =>
     Effect.gen(function*() {
       const { keyring, written } = yield* open()
       const gone: Array<string> = []
@@ -74,7 +74,7 @@ describe("Keyring", () => {
       assert.deepStrictEqual(written.at(-1)?.removed, [first?.id ?? ""])
     }).pipe(Effect.provide(NodeCipher.layer)))
 
-  it.effect("refuses what would leave it without a key that seals", () =>
+  it.effect("always keeps a primary key", () =>
     Effect.gen(function*() {
       const { keyring, written } = yield* open()
       const { id } = keyring.ring.primary()
@@ -84,14 +84,14 @@ describe("Keyring", () => {
       assert.strictEqual(written.length, 1)
     }).pipe(Effect.provide(NodeCipher.layer)))
 
-  it.effect("does not repeat what was typed in place of a fingerprint", () =>
+  it.effect("does not echo input that is not a fingerprint", () =>
     Effect.gen(function*() {
       const { keyring } = yield* open()
       const typed = ClusterKey.format(secret(9))
       assert.notInclude((yield* Effect.flip(keyring.use(typed))).message, typed)
     }).pipe(Effect.provide(NodeCipher.layer)))
 
-  it.effect("holds a bounded number of keys, and the same key once", () =>
+  it.effect("limits the number of keys and ignores duplicates", () =>
     Effect.gen(function*() {
       const { keyring } = yield* open()
       for (let i = 2; i <= Keyring.maxKeys; i++) yield* keyring.install(secret(i))
@@ -100,7 +100,7 @@ describe("Keyring", () => {
       assert.strictEqual((yield* keyring.list).length, Keyring.maxKeys)
     }).pipe(Effect.provide(NodeCipher.layer)))
 
-  it.effect("stays as it was when it cannot be written", () =>
+  it.effect("is unchanged when saving fails", () =>
     Effect.gen(function*() {
       let full = false
       const { keyring } = yield* open({
@@ -111,7 +111,7 @@ describe("Keyring", () => {
       assert.strictEqual((yield* keyring.list).length, 1)
     }).pipe(Effect.provide(NodeCipher.layer)))
 
-  it.effect("is the same after a restart, whatever the configuration still says", () =>
+  it.effect("survives a restart with a stale configuration", () =>
     Effect.gen(function*() {
       const before = yield* open()
       const first = before.keyring.ring.primary().id
@@ -124,7 +124,7 @@ describe("Keyring", () => {
       assert.strictEqual((yield* after.keyring.list).length, 2)
     }).pipe(Effect.provide(NodeCipher.layer)))
 
-  it.effect("takes a removed key back when it is installed on purpose", () =>
+  it.effect("allows a removed key to be reinstalled explicitly", () =>
     Effect.gen(function*() {
       const { keyring, written } = yield* open({ given: [secret(1), secret(2)] })
       const { id } = yield* keyring.install(secret(2))
@@ -133,7 +133,7 @@ describe("Keyring", () => {
       assert.deepStrictEqual(written.at(-1)?.removed, [])
     }).pipe(Effect.provide(NodeCipher.layer)))
 
-  it.effect("is no ring without keys, and no ring from a broken file", () =>
+  it.effect("is not created without keys or from a corrupt file", () =>
     Effect.gen(function*() {
       const none = yield* Keyring.make({ given: [], saved: undefined, save: () => Effect.void })
       assert.isUndefined(none)

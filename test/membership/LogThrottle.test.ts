@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import { LogThrottle } from "../../src/membership/LogThrottle.ts"
 
 describe("LogThrottle", () => {
-  it("are due once per peer and minute", () => {
+  it("allows one line per minute for each peer", () => {
     const complaints = new LogThrottle()
     assert.isTrue(complaints.due("a", 0))
     assert.isFalse(complaints.due("a", 59_999))
@@ -11,7 +11,7 @@ describe("LogThrottle", () => {
     assert.isFalse(complaints.due("a", 60_001))
   })
 
-  it("are bounded per minute, whoever may send, and go on in the next", () => {
+  it("caps the lines per minute across peers, and resumes the next minute", () => {
     const complaints = new LogThrottle()
     let lines = 0
     for (let i = 0; i < 10_000; i++) if (complaints.due(`peer ${i}`, i)) lines++

@@ -21,7 +21,7 @@ import { Cluster, type Node } from "./Cluster.ts"
 
 const seed = ["10.0.0.1:7946"]
 
-/** `count` members that joined through the first. */
+/** Starts `count` members, using the first as the seed. */
 const joined = (cluster: Cluster, count: number): readonly [Node, Node, ...Array<Node>] => {
   const member = (i: number) => cluster.start(`n${i}`, `10.0.0.${i}`, i === 1 ? {} : { join: seed })
   const nodes: [Node, Node, ...Array<Node>] = [member(1), member(2)]
@@ -45,7 +45,7 @@ describe("Membership on a simulated network", () => {
     }
   })
 
-  it("shows a killed member as failed at all others", () => {
+  it("reports a killed member as failed everywhere", () => {
     const cluster = new Cluster()
     const nodes = joined(cluster, 4)
     cluster.kill(last(nodes))
@@ -54,7 +54,7 @@ describe("Membership on a simulated network", () => {
     for (const node of rest) assert.include(tags(node), "Failed n4")
   })
 
-  it("shows a member that left as left, and tells it once enough others know", () => {
+  it("reports a graceful leave, and completes it once enough peers know", () => {
     const cluster = new Cluster()
     const nodes = joined(cluster, 4)
     const rest = nodes.slice(0, 3)
@@ -68,14 +68,14 @@ describe("Membership on a simulated network", () => {
     }
   })
 
-  it("declares nobody failed while a fifth of all datagrams is lost", () => {
+  it("declares no failures at 20% packet loss", () => {
     const cluster = new Cluster({ seed: 5, conditions: { loss: 0.2, latency: [1, 10] } })
     const nodes = joined(cluster, 8)
     cluster.world.runFor(120_000)
     for (const node of nodes) assert.isEmpty(tags(node).filter((tag) => tag.startsWith("Failed")))
   })
 
-  it("brings two halves together again after they were parted", () => {
+  it("heals after a partition", () => {
     const cluster = new Cluster()
     const nodes = joined(cluster, 4)
     const [left, right] = [nodes.slice(0, 2), nodes.slice(2)]
@@ -87,7 +87,7 @@ describe("Membership on a simulated network", () => {
     cluster.agree(nodes, ["n1:alive", "n2:alive", "n3:alive", "n4:alive"], 60_000)
   })
 
-  it("spreads new metadata to all", () => {
+  it("propagates metadata to all members", () => {
     const cluster = new Cluster()
     const nodes = joined(cluster, 3)
     const [a, b] = nodes
@@ -98,7 +98,7 @@ describe("Membership on a simulated network", () => {
     assert.include(tags(a), "Updated n3")
   })
 
-  it("shows a member its own new metadata among its changes, once", () => {
+  it("emits a local metadata change exactly once", () => {
     const cluster = new Cluster()
     const node = cluster.start("a", "10.0.0.1")
     for (const text of ["busy", "busy", "idle"]) {
@@ -109,7 +109,7 @@ describe("Membership on a simulated network", () => {
     assert.deepStrictEqual(updates.map(({ meta }) => new TextDecoder().decode(meta)), ["busy", "idle"])
   })
 
-  it("loses no change of metadata to another one at the same time", () => {
+  it("keeps concurrent metadata updates", () => {
     const cluster = new Cluster()
     const node = cluster.start("a", "10.0.0.1", { metadata: Uint8Array.of(0) })
     const append = (byte: number) => node.service.updateMetadata((meta) => Uint8Array.of(...meta, byte))
@@ -117,10 +117,10 @@ describe("Membership on a simulated network", () => {
     cluster.world.runFor(100)
     assert.deepStrictEqual(cluster.run(node.service.self).meta, Uint8Array.of(0, 1, 2, 3))
     const grown = node.service.updateMetadata(() => new Uint8Array(513))
-    assert.include(cluster.run(Effect.flip(grown)).message, "at most 512")
+    assert.include(cluster.run(Effect.flip(grown)).message, "the limit is 512")
   })
 
-  it("changes its settings while it runs, and names those that cannot change", () => {
+  it("changes settings at runtime and rejects immutable ones by name", () => {
     const cluster = new Cluster()
     const nodes = joined(cluster, 3)
     const [a] = nodes
@@ -132,13 +132,13 @@ describe("Membership on a simulated network", () => {
     cluster.until(() => tags(a).includes("Failed n3"), 1500, "a failure noticed in a second, not in six")
     const wrong = (settings: Config.Changeable) => cluster.run(Effect.flip(a.service.configure(settings))).message
     assert.include(wrong({ probeTimeout: "1 second" }), `"probeTimeout": must be above 0 and below probeInterval`)
-    assert.include(wrong({ params: { maxMembers: 99 } }), `"maxMembers": cannot change while the member runs`)
+    assert.include(wrong({ params: { maxMembers: 99 } }), `"maxMembers": cannot change while the member is running`)
     cluster.run(a.service.configure({ profile: "wan" }))
     cluster.world.runFor(10)
     assert.deepInclude(cluster.run(a.service.params), { probeInterval: 5000, streamTimeout: 10_000 })
   })
 
-  it("shows the messages that it sends and receives", () => {
+  it("exposes the messages that it sends and receives", () => {
     const cluster = new Cluster()
     const [a, b] = joined(cluster, 2)
     const seen = new Set<string>()
@@ -220,7 +220,7 @@ describe("Membership on a simulated network", () => {
     cluster.agree([...nodes, late], ["late:alive", "n1:alive", "n2:alive"], 5000)
   })
 
-  it("counts a message that only a newer release knows, and goes on with the stream", () => {
+  it("counts an unknown message type and keeps reading the stream", () => {
     const cluster = new Cluster()
     const [first] = joined(cluster, 2)
     const stranger = cluster.net.transport("10.0.0.66")
@@ -245,7 +245,7 @@ describe("Membership on a simulated network", () => {
     assert.deepStrictEqual(statistics.rejected, { "malformed-message": 1 })
   })
 
-  it("fails the younger of two members with one name and keeps the older", () => {
+  it("rejects the newer of two members with the same name", () => {
     const cluster = new Cluster()
     const [a, b] = joined(cluster, 2)
     cluster.world.runFor(1000)
@@ -254,14 +254,14 @@ describe("Membership on a simulated network", () => {
     const exit = twin.fiber.pollUnsafe()
     assert.isTrue(
       exit !== undefined && Exit.isFailure(exit) &&
-        `${Cause.squash(exit.cause)}`.includes("is taken by a living member")
+        `${Cause.squash(exit.cause)}`.includes("is taken by a live member")
     )
     assert.isUndefined(b.fiber.pollUnsafe())
     const member = cluster.members(a).find((member) => member.id === "n2")
     assert.strictEqual(member?.address.host, "10.0.0.2")
   })
 
-  it("takes in members whose clocks are wrong, logs both clocks, and never notices one that jumps", () => {
+  it("tolerates and logs clock skew and clock jumps", () => {
     const cluster = new Cluster()
     const day = 86_400_000
     const seeds = { join: ["10.0.0.1:7946"] }
@@ -273,7 +273,7 @@ describe("Membership on a simulated network", () => {
     const nodes = [first, behind, ahead]
     cluster.agree(nodes, ["a:alive", "b:alive", "c:alive"], 15_000)
     for (const [node, clock] of [[behind, "2022-07-02"], [ahead, "2025-03-28"]] as const) {
-      const lines = node.logs.filter((line) => line.startsWith("the clock of this machine differs"))
+      const lines = node.logs.filter((line) => line.startsWith("the system clock differs"))
       assert.lengthOf(lines, 1)
       assert.include(lines[0] ?? "", `"clock":"${clock}T`)
       assert.include(lines[0] ?? "", `"lastMemberStarted":"2023-11-14T`)
@@ -284,11 +284,11 @@ describe("Membership on a simulated network", () => {
       cluster.world.runFor(60_000)
     }
     assert.isEmpty(nodes.flatMap(({ logs }) => logs.filter((line) => /suspected|failed/.test(line))))
-    assert.lengthOf(first.logs.filter((line) => line.startsWith("the clock of this machine jumped")), 3)
+    assert.lengthOf(first.logs.filter((line) => line.startsWith("the system clock jumped")), 3)
     cluster.agree(nodes, ["a:alive", "b:alive", "c:alive"], 0)
   })
 
-  it("heals a member that starts before its seed, with one log line per minute until then", () => {
+  it("joins a seed that starts late, warning once a minute until then", () => {
     const cluster = new Cluster()
     const early = cluster.start("early", "10.0.0.2", { join: seed })
     cluster.world.runFor(150_000)
@@ -301,7 +301,7 @@ describe("Membership on a simulated network", () => {
     cluster.agree([early, first], ["early:alive", "first:alive"], 45_000)
   })
 
-  it("lets a restarted process replace its former self", () => {
+  it("replaces a member when its process restarts", () => {
     const cluster = new Cluster()
     const nodes = joined(cluster, 3)
     cluster.kill(last(nodes))
@@ -311,7 +311,7 @@ describe("Membership on a simulated network", () => {
     assert.include(tags(nodes[0]), "Replaced n3")
   })
 
-  it("does the same again with the same seed, and something else with another", () => {
+  it("is deterministic for a given seed", () => {
     const trace = (seed: number) => {
       const cluster = new Cluster({ seed, conditions: { loss: 0.1, latency: [1, 20] } })
       const nodes = joined(cluster, 4)
@@ -328,7 +328,7 @@ describe("Membership on a simulated network", () => {
     assert.notStrictEqual(trace(8), first)
   })
 
-  it("ends the changes when the member left", () => {
+  it("ends the change stream after leaving", () => {
     const cluster = new Cluster()
     const [, b] = joined(cluster, 2)
     cluster.run(b.service.leave, 10_000)
@@ -338,7 +338,7 @@ describe("Membership on a simulated network", () => {
     assert.strictEqual(cluster.run(b.service.statistics).datagramsIn, stopped)
   })
 
-  it("refuses to join after it left, and joins again when it is built again", () => {
+  it("rejects join after leaving, and rejoins when rebuilt", () => {
     const cluster = new Cluster()
     const [a, b] = joined(cluster, 2)
     cluster.run(b.service.leave, 10_000)
@@ -348,7 +348,7 @@ describe("Membership on a simulated network", () => {
     cluster.agree([a, again], ["n1:alive", "n2:alive"], 1000)
   })
 
-  it("ends visibly when one of its loops dies", () => {
+  it("stops and reports the defect when a loop crashes", () => {
     const cluster = new Cluster()
     const transport = cluster.net.transport("10.0.0.1")
     let lifetime = 3
@@ -372,7 +372,7 @@ describe("Membership on a simulated network", () => {
     assert.isTrue(late !== undefined && Exit.isSuccess(late) && Exit.isFailure(late.value))
   })
 
-  it("resynchronises a reader that was too slow for its buffer", () => {
+  it("resynchronizes a reader whose buffer overflowed", () => {
     const cluster = new Cluster()
     const first = cluster.start("n1", "10.0.0.1", { changesBuffer: 2 })
     const seen: Array<Change> = []
@@ -389,19 +389,19 @@ describe("Membership on a simulated network", () => {
     assert.isAtLeast(cluster.run(first.service.statistics).resyncs, 1)
   })
 
-  it("refuses metadata and items that gossip cannot carry", () => {
+  it("rejects oversized metadata and items", () => {
     const cluster = new Cluster()
     const { service } = cluster.start("n1", "10.0.0.1")
     const failure = <E>(effect: Effect.Effect<void, E>) => `${cluster.run(Effect.flip(effect), 1)}`
-    assert.include(failure(service.setMetadata(new Uint8Array(513))), "at most 512")
-    assert.include(failure(service.setItem("reign", new Uint8Array(97))), "at most 96")
-    assert.include(failure(service.setItem("k".repeat(65), new Uint8Array(1))), "at most 64")
+    assert.include(failure(service.setMetadata(new Uint8Array(513))), "the limit is 512")
+    assert.include(failure(service.setItem("reign", new Uint8Array(97))), "the limit is 96")
+    assert.include(failure(service.setItem("k".repeat(65), new Uint8Array(1))), "the limit is 64")
     assert.include(failure(service.join(["nowhere"])), `"nowhere"`)
     const many = Array.from({ length: 65 }, (_, i) => `10.0.1.${i}:7946`)
-    assert.include(failure(service.join(many)), "at most 64 seeds")
+    assert.include(failure(service.join(many)), "the limit is 64 seeds")
   })
 
-  it("contacts none of the seeds of a join that it refuses", () => {
+  it("contacts no seeds when a join is rejected", () => {
     const cluster = new Cluster()
     const nodes = [cluster.start("n1", "10.0.0.1"), cluster.start("n2", "10.0.0.2")] as const
     const many = [...seed, ...Array.from({ length: 64 }, (_, i) => `10.0.1.${i}:7946`)]
@@ -412,7 +412,7 @@ describe("Membership on a simulated network", () => {
     cluster.agree(nodes, ["n1:alive", "n2:alive"], 5000)
   })
 
-  it("starts with the first 64 of more seeds and logs the others", () => {
+  it("uses the first 64 seeds and warns about the rest", () => {
     const cluster = new Cluster()
     const first = cluster.start("n1", "10.0.0.1")
     const join = [...seed, ...Array.from({ length: 69 }, (_, i) => `10.0.1.${i}:7946`)]
@@ -421,7 +421,7 @@ describe("Membership on a simulated network", () => {
     assert.lengthOf(second.logs.filter((line) => line.includes(`{"seeds":70,"limit":64}`)), 1)
   })
 
-  it("shows what it counts as metrics without paying per packet", () => {
+  it("exports its counters as metrics", () => {
     const cluster = new Cluster()
     const [first] = joined(cluster, 3)
     cluster.world.runFor(10_000)
@@ -439,7 +439,7 @@ describe("Membership on a simulated network", () => {
     assert.isAbove(values.get("shoal_probe_rtt_milliseconds") ?? 0, 5)
   })
 
-  it("speaks another codec where all members use it, and refuses those that do not", () => {
+  it("supports a custom codec and rejects members that use a different one", () => {
     const cluster = new Cluster()
     const json = (ip: string) => Layer.merge(cluster.net.layer(ip), Config.layerCodec(Codec.json))
     const a = cluster.start("a", "10.0.0.1", {}, json("10.0.0.1"))
@@ -451,7 +451,7 @@ describe("Membership on a simulated network", () => {
     assert.isAtLeast(cluster.run(a.service.statistics).rejected["malformed-message"] ?? 0, 1)
   })
 
-  it("is ready at once when its only seed is itself", () => {
+  it("is ready immediately when it is its own only seed", () => {
     const cluster = new Cluster()
     const first = cluster.start("n1", "10.0.0.1", { join: seed })
     cluster.run(first.service.ready, 1)
@@ -460,10 +460,10 @@ describe("Membership on a simulated network", () => {
     assert.isEmpty(second.logs.filter((line) => line.startsWith("cannot reach a seed")))
   })
 
-  it("finds the others behind a name that led to itself first, and is ready alone", () => {
+  it("becomes ready alone, then finds peers behind a name that first resolved to itself", () => {
     const cluster = new Cluster()
     const behind = ["10.0.0.1", "10.0.0.2"]
-    /** Looks the name up as a resolver does that puts the host's own address first, three times. */
+    /** Simulates a resolver that returns the host's own address for the first three lookups. */
     const resolving = (ip: string) => {
       const transport = cluster.net.transport(ip)
       let asked = 0
@@ -482,7 +482,7 @@ describe("Membership on a simulated network", () => {
     cluster.agree(nodes, ["n1:alive", "n2:alive"], 5000)
   })
 
-  it("moves to other seeds when it is told so", () => {
+  it("joins new seeds on request", () => {
     const cluster = new Cluster()
     const lonely = cluster.start("lonely", "10.0.0.9", { join: ["10.0.0.77:7946"] })
     const other = cluster.start("other", "10.0.0.1")

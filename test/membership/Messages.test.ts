@@ -29,7 +29,7 @@ const at = (nodes: ReadonlyArray<Node>, index: number): Node => {
   return node
 }
 
-/** What a node reads from now on. */
+/** Collects the messages that a node receives from now on. */
 const read = <A>(cluster: Cluster, node: Node, definition: Broadcast.Broadcast<A>) => {
   const messages: Array<Broadcast.Message<A>> = []
   const fiber = cluster.world.fork(
@@ -40,7 +40,7 @@ const read = <A>(cluster: Cluster, node: Node, definition: Broadcast.Broadcast<A
 }
 
 describe("Messages", () => {
-  it("reach all members in the order in which they were sent, the sender included", () => {
+  it("reach all members in order, including the sender", () => {
     const cluster = new Cluster({ conditions: { loss: 0.1, latency: [1, 20] } })
     const nodes = start(cluster, 6)
     const readers = nodes.map((node) => read(cluster, node, Note))
@@ -56,7 +56,7 @@ describe("Messages", () => {
     }
   })
 
-  it("are not lost to a burst of 3,000: what does not fit the queue waits", () => {
+  it("survive a burst of 3,000 through backpressure", () => {
     const cluster = new Cluster()
     const nodes = Array.from(
       { length: 5 },
@@ -80,7 +80,7 @@ describe("Messages", () => {
     }
   })
 
-  it("to one member reach that one only, and complete when it has them", () => {
+  it("sent directly reach only the recipient, and complete on delivery", () => {
     const cluster = new Cluster({ conditions: { loss: 0.2, latency: [1, 5] } })
     const nodes = start(cluster, 3)
     const readers = nodes.map((node) => read(cluster, node, Note))
@@ -96,7 +96,7 @@ describe("Messages", () => {
     assert.deepStrictEqual(readers.map(({ messages }) => messages.length), [0, 0, 10])
   })
 
-  it("to a member that is unknown or dies fail with the reason", () => {
+  it("to an unknown or failed member fail with a reason", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 3)
     const reason = (to: string) =>
@@ -109,7 +109,7 @@ describe("Messages", () => {
     assert.deepInclude(reason("n3"), { _tag: "Undelivered", reason: "member-gone" })
   })
 
-  it("of a kind that nobody here reads are skipped and still passed on", () => {
+  it("with no local reader are skipped but still forwarded", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 4)
     const reader = read(cluster, at(nodes, 3), Note)
@@ -118,7 +118,7 @@ describe("Messages", () => {
     assert.strictEqual(cluster.run(at(nodes, 1).service.statistics).messagesSkipped, 1)
   })
 
-  it("of another shape under the same name are counted and skipped", () => {
+  it("that do not match the schema are counted and skipped", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 2)
     const reader = read(cluster, at(nodes, 1), Note)
@@ -129,7 +129,7 @@ describe("Messages", () => {
     assert.strictEqual(cluster.run(at(nodes, 1).service.statistics).rejected["malformed-user-message"], 1)
   })
 
-  it("that are too large are refused at once", () => {
+  it("that are too large are rejected immediately", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 2)
     const text = "x".repeat(2000)
@@ -141,7 +141,7 @@ describe("Messages", () => {
     assert.strictEqual(cluster.run(Effect.flip(direct))._tag, "MessageTooLarge")
   })
 
-  it("with a key replace older ones that still wait", () => {
+  it("replace queued messages with the same key", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 3)
     const reader = read(cluster, at(nodes, 2), Latest)
@@ -156,7 +156,7 @@ describe("Messages", () => {
     assert.deepStrictEqual(seen, seen.toSorted((a, b) => a - b))
   })
 
-  it("that are urgent do not wait for others", () => {
+  it("that are urgent skip the queue", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 3)
     const order: Array<string> = []
@@ -180,7 +180,7 @@ describe("Messages", () => {
     assert.isBelow(order.indexOf("urgent"), 150)
   })
 
-  it("end with the membership, and nothing is sent after a leave", () => {
+  it("end when the member stops, and cannot be sent after leaving", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 2)
     const reader = read(cluster, at(nodes, 0), Note)
@@ -193,7 +193,7 @@ describe("Messages", () => {
     assert.deepInclude(cluster.run(Effect.flip(late)), { reason: "stopped" })
   })
 
-  it("fail a reader that does not keep up, and nobody else", () => {
+  it("fail a slow reader without affecting the others", () => {
     const cluster = new Cluster()
     const nodes = start(cluster, 2)
     const slow = cluster.world.fork(

@@ -34,7 +34,7 @@ const sees = (membership: Membership.Membership["Service"], ...expected: Readonl
   )
 
 describe("Membership on real loopback sockets", () => {
-  it.live("joins by host name, spreads metadata and items, and says goodbye", () =>
+  it.live("joins by host name, propagates metadata and items, and leaves", () =>
     Effect.gen(function*() {
       const a = yield* member("a", [])
       const { address } = yield* a.self
@@ -58,12 +58,12 @@ describe("Membership on real loopback sockets", () => {
       assert.deepStrictEqual(rejected, {})
     }).pipe(Effect.scoped, Effect.provide(Logger.layer([]))))
 
-  it.live("speaks to members with IPv4 addresses where it listens on every address of the machine", () =>
+  it.live("reaches IPv4 members when bound to all interfaces", () =>
     Effect.gen(function*() {
       const a = yield* member("a", [], { bind: "[::]:0", advertise: "127.0.0.1:0" })
       const b = yield* member("b", [Transport.formatAddress((yield* a.self).address)])
       for (const one of [a, b]) yield* sees(one, "a:alive", "b:alive")
-      // b answers the pings of a at its IPv4 address.
+      // b responds to a's pings over IPv4.
       yield* Effect.repeat(a.statistics, {
         until: ({ datagramsOut }) => datagramsOut >= 8,
         schedule: Schedule.spaced("20 millis")
@@ -73,16 +73,16 @@ describe("Membership on real loopback sockets", () => {
       assert.deepStrictEqual((yield* a.health).routes, [])
     }).pipe(Effect.scoped, Effect.provide(Logger.layer([]))))
 
-  it.live("says which address is taken", () =>
+  it.live("reports which address is in use", () =>
     Effect.gen(function*() {
       const a = yield* member("a", [])
       const { address } = yield* a.self
       const layer = Membership.layer({ name: "b", bind: `127.0.0.1:${address.port}` })
       const error = yield* Effect.flip(Layer.build(Layer.fresh(layer).pipe(Layer.provide(NodeTransport.layer))))
-      assert.include(error.message, `port ${address.port} is in use (127.0.0.1); end the process that has it`)
+      assert.include(error.message, `port ${address.port} is in use (127.0.0.1); stop the process that is using it`)
     }).pipe(Effect.scoped, Effect.provide(Logger.layer([]))))
 
-  it.live("announces an IP address where a name is bound", () =>
+  it.live("advertises an IP address when bound to a host name", () =>
     Effect.gen(function*() {
       const layer = Membership.layer({ name: "a", bind: "localhost:0" }).pipe(Layer.provide(NodeTransport.layer))
       const { address } = yield* Context.get(yield* Layer.build(layer), Membership.Membership).self
@@ -90,7 +90,7 @@ describe("Membership on real loopback sockets", () => {
       assert.isAbove(address.port, 0)
     }).pipe(Effect.scoped, Effect.provide(Logger.layer([]))))
 
-  it.live("frees its port when it left", () =>
+  it.live("releases its port after leaving", () =>
     Effect.gen(function*() {
       const a = yield* member("a", [])
       const { address } = yield* a.self
@@ -99,7 +99,7 @@ describe("Membership on real loopback sockets", () => {
       yield* Layer.build(Layer.fresh(layer).pipe(Layer.provide(NodeTransport.layer)))
     }).pipe(Effect.scoped, Effect.provide(Logger.layer([]))))
 
-  it.live("sends to others what it can when the system refuses a part, and says why", () =>
+  it.live("sends the rest of a batch when some datagrams fail, and reports why", () =>
     Effect.gen(function*() {
       const transport = yield* Transport.Transport
       const near = yield* transport.datagrams({ host: "127.0.0.1", port: 0 })
@@ -119,8 +119,8 @@ describe("Membership on real loopback sockets", () => {
       assert.deepStrictEqual(heard, [expected, expected])
     }).pipe(Effect.scoped, Effect.timeout(patience), Effect.provide(NodeTransport.layer)))
 
-  // What "drain, then judge" rests on: a turn of the event loop brings what waits in the kernel.
-  it.live("hears everything that waits in the kernel before a turn is quiet", () =>
+  // Draining before a timeout relies on an event loop turn delivering the datagrams buffered in the kernel.
+  it.live("receives all buffered datagrams before a turn comes up empty", () =>
     Effect.gen(function*() {
       const transport = yield* Transport.Transport
       const near = yield* transport.datagrams({ host: "127.0.0.1", port: 0 })
@@ -130,7 +130,7 @@ describe("Membership on real loopback sockets", () => {
         heard += batch.length
       })
       yield* Effect.forkScoped(Effect.forever(hear), { startImmediately: true })
-      yield* Effect.yieldNow // the membership's actor, too, runs among the tasks of the scheduler
+      yield* Effect.yieldNow // run as a scheduler task, like the membership actor
       const outgoing = { payload: new Uint8Array(100), to: far.address }
       yield* near.sendAll([outgoing, ...Array.from({ length: 99 }, () => outgoing)])
       for (let before = -1; heard > before;) {
@@ -140,7 +140,7 @@ describe("Membership on real loopback sockets", () => {
       assert.strictEqual(heard, 100)
     }).pipe(Effect.scoped, Effect.provide(NodeTransport.layer)))
 
-  it.live("closes a connection that its peer has ended when its reader lets go of it", () =>
+  it.live("closes a half-closed connection when its reader is released", () =>
     Effect.gen(function*() {
       const transport = yield* Transport.Transport
       const seen: Array<string> = []
@@ -163,7 +163,7 @@ describe("Membership on real loopback sockets", () => {
     }).pipe(Effect.timeout(patience), Effect.scoped, Effect.provide(NodeTransport.layer)))
 
   for (const [how, leave] of [["ended", "end"], ["broken", "resetAndDestroy"]] as const) {
-    it.live(`tells that a connection is ${how} before its reader hears of it`, () =>
+    it.live(`reports that a connection is ${how} before its reader finds out`, () =>
       Effect.gen(function*() {
         const transport = yield* Transport.Transport
         const accepted: Array<Net.Socket> = []
@@ -187,9 +187,9 @@ describe("Membership on real loopback sockets", () => {
       }).pipe(Effect.timeout(patience), Effect.scoped, Effect.provide(NodeTransport.layer)))
   }
 
-  // The kernel hands over what had arrived even after a write has found the connection broken; a stream that counts as destroyed
-  // by then throws where nobody can catch it, which ends the process (and here the run).
-  it.live("stands bytes that are read after a write has failed", () =>
+  // The kernel still delivers buffered data after a write fails. A destroyed stream would then throw an uncaught
+  // exception and crash the process.
+  it.live("tolerates data that arrives after a failed write", () =>
     Effect.gen(function*() {
       const transport = yield* Transport.Transport
       const accepted: Array<Net.Socket> = []
@@ -211,7 +211,7 @@ describe("Membership on real loopback sockets", () => {
       yield* Effect.callback<void>((resume) => void server.close(() => resume(Effect.void)))
     }).pipe(Effect.timeout(patience), Effect.scoped, Effect.provide(NodeTransport.layer)))
 
-  it.live("tells an unhurried reader later than others that its peer is gone", () =>
+  it.live("delays the disconnect for an unhurried reader", () =>
     Effect.gen(function*() {
       const transport = yield* Transport.Transport
       const seen: Array<string> = []

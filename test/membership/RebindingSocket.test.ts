@@ -7,7 +7,7 @@ import { Cluster } from "./Cluster.ts"
 
 const broken = new Transport.TransportError({ reason: "Closed", address: "10.0.0.2:7946", cause: "gone" })
 
-/** A transport whose datagram socket fails when told, and cannot be opened while it shall not. */
+/** A transport that can be made to fail its datagram socket and to reject new binds. */
 const fragile = (cluster: Cluster, ip: string) => {
   const state = { failing: false, opened: 0, fail: () => {} }
   const transport = cluster.net.transport(ip)
@@ -25,7 +25,7 @@ const fragile = (cluster: Cluster, ip: string) => {
 const alive = ["n1:alive", "n2:alive"]
 
 describe("RebindingSocket", () => {
-  it("opens a failed socket again at the same address, and the member stays one", () => {
+  it("rebinds a failed socket to the same address without losing membership", () => {
     const cluster = new Cluster()
     const first = cluster.start("n1", "10.0.0.1")
     const { layer, state } = fragile(cluster, "10.0.0.2")
@@ -44,7 +44,7 @@ describe("RebindingSocket", () => {
     assert.isUndefined(second.fiber.pollUnsafe())
   })
 
-  it("tries for ever with growing pauses, is held dead meanwhile and comes back", () => {
+  it("keeps retrying with backoff, and rejoins after being declared dead", () => {
     const cluster = new Cluster()
     const first = cluster.start("n1", "10.0.0.1", { params: { streamPing: false } })
     const { layer, state } = fragile(cluster, "10.0.0.2")

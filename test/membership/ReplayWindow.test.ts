@@ -11,7 +11,7 @@ const nonce = (sender: number, counter: number): Uint8Array => {
 }
 
 describe("ReplayWindow", () => {
-  it("knows a packet that it was shown", () => {
+  it("detects a replayed packet", () => {
     const replays = ReplayWindow.make()
     assert.isTrue(ReplayWindow.isFresh(replays, nonce(1, 0)))
     assert.isFalse(ReplayWindow.isFresh(replays, nonce(1, 0)))
@@ -20,7 +20,7 @@ describe("ReplayWindow", () => {
     assert.isFalse(ReplayWindow.isFresh(replays, nonce(1, 1)))
   })
 
-  it("takes packets out of order, each once", () => {
+  it("accepts each out-of-order packet once", () => {
     const random = Prng.make(5)
     const replays = ReplayWindow.make()
     const shown = new Set<number>()
@@ -33,7 +33,7 @@ describe("ReplayWindow", () => {
     }
   })
 
-  it("refuses what is older than its window, also after a leap", () => {
+  it("rejects packets older than the window, even after a large jump", () => {
     const replays = ReplayWindow.make()
     for (const counter of [5, 6, 40]) assert.isTrue(ReplayWindow.isFresh(replays, nonce(1, counter)))
     assert.isTrue(ReplayWindow.isFresh(replays, nonce(1, 0xffffffff)))
@@ -41,7 +41,7 @@ describe("ReplayWindow", () => {
     for (let back = 1; back < 992; back++) assert.isTrue(ReplayWindow.isFresh(replays, nonce(1, 0xffffffff - back)))
   })
 
-  it("remembers a bounded number of senders, those heard last", () => {
+  it("remembers only the most recent senders", () => {
     const replays = ReplayWindow.make()
     for (let sender = 0; sender < ReplayWindow.maxSenders; sender++) ReplayWindow.isFresh(replays, nonce(sender, 1))
     ReplayWindow.isFresh(replays, nonce(0, 2))

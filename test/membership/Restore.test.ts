@@ -13,7 +13,7 @@ const tags = (node: Node): Array<string> =>
   node.changes.map((change) => "member" in change ? `${change._tag} ${change.member.id}` : change._tag)
 
 describe("Saved and restored members", () => {
-  it("bring a member back that knows no seed any more", () => {
+  it("let a member rejoin without seeds", () => {
     const cluster = new Cluster()
     const [first, ...rest] = start(cluster, 4)
     const restore = cluster.run(first.service.saved)
@@ -35,7 +35,7 @@ describe("Saved and restored members", () => {
     cluster.agree(again, ["n1:alive", "n2:alive", "n3:alive"], 20_000)
   })
 
-  it("never let a stale life override a newer death", () => {
+  it("never override a newer failure with a stale alive state", () => {
     const cluster = new Cluster()
     const [first, second, third] = start(cluster, 3)
     assert.isDefined(third)
@@ -51,7 +51,7 @@ describe("Saved and restored members", () => {
     assert.strictEqual(tags(second).filter((tag) => tag === "Joined n3").length, 1)
   })
 
-  it("remember the dead with their ages, and forget them in time", () => {
+  it("keep their tombstone ages and expire on schedule", () => {
     const cluster = new Cluster()
     const options = { tombstoneRetention: "2 minutes", rejoinFor: "1 minute" } as const
     const first = cluster.start("n1", "10.0.0.1", options)
@@ -65,20 +65,20 @@ describe("Saved and restored members", () => {
     cluster.world.runFor(30_000)
     const again = cluster.start("n1", "10.0.0.1", { ...options, restore })
     assert.deepStrictEqual(cluster.view(again), ["n1:alive", "n2:left"])
-    cluster.run(again.service.ready, 1) // nobody is left to wait for
+    cluster.run(again.service.ready, 1) // there are no peers to wait for
     cluster.until(() => cluster.view(again).length === 1, 100_000, "the tombstone is forgotten")
     cluster.kill(again)
     cluster.world.runFor(120_000)
     assert.deepStrictEqual(cluster.view(cluster.start("n1", "10.0.0.1", { ...options, restore })), ["n1:alive"])
   })
 
-  it("that are none are refused with the name of the setting", () => {
+  it("are rejected if malformed, with an error that names the option", () => {
     const cluster = new Cluster()
     const restore = Uint8Array.of(1, 2, 3)
     assert.throws(() => cluster.start("n1", "10.0.0.1", { restore }), /restore/)
   })
 
-  it("are tried for a bounded time", () => {
+  it("are retried for a limited time", () => {
     const cluster = new Cluster()
     const [first, second] = start(cluster, 2)
     const restore = cluster.run(first.service.saved)

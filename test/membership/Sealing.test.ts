@@ -14,7 +14,7 @@ const label = Envelope.label("shoal")
 const payload = Uint8Array.of(0, 3, 1, 2, 3)
 const secret = (fill: number, bytes = 32) => Result.getOrThrow(ClusterKey.make(new Uint8Array(bytes).fill(fill)))
 
-/** A node's keyring and what it seals with. */
+/** Creates a keyring and its `Sealing`. */
 const node = Effect.fnUntraced(function*(keys: ReadonlyArray<ClusterKey.Secret>, name = "shoal") {
   const cipher = yield* Cipher
   const made = yield* Keyring.make({ given: keys, saved: undefined, save: () => Effect.void })
@@ -27,7 +27,7 @@ const refused = (result: Result.Result<Uint8Array, string>): string | undefined 
   Result.isFailure(result) ? result.failure : undefined
 
 describe("Sealing without a key", () => {
-  it("opens what it sealed and refuses another label, a sealed packet and an envelope in an envelope", () => {
+  it("round-trips packets and rejects wrong labels, encrypted packets and nested envelopes", () => {
     const one = Sealing.clear(label)
     const bytes = one.seal(payload)
     assert.strictEqual(bytes.length, payload.length + one.overhead)
@@ -36,7 +36,7 @@ describe("Sealing without a key", () => {
     assert.strictEqual(refused(one.open(one.seal(bytes))), "nested")
   })
 
-  it.effect("cannot open what is sealed", () =>
+  it.effect("cannot open encrypted packets", () =>
     Effect.gen(function*() {
       const keyed = yield* node([secret(1)])
       assert.strictEqual(refused(Sealing.clear(label).open(keyed.seal(payload))), "sealed-without-key")
@@ -45,7 +45,7 @@ describe("Sealing without a key", () => {
 
 describe("Sealing with a keyring", () => {
   for (const bytes of [16, 24, 32]) {
-    it.effect(`carries packets between nodes with a key of ${bytes * 8} bits`, () =>
+    it.effect(`round-trips packets with a ${bytes * 8}-bit key`, () =>
       Effect.gen(function*() {
         const [a, b] = [yield* node([secret(1, bytes)]), yield* node([secret(1, bytes)])]
         const sealed = a.seal(payload)
@@ -56,7 +56,7 @@ describe("Sealing with a keyring", () => {
       }).pipe(Effect.provide(NodeCipher.layer)))
   }
 
-  it.effect("opens nothing in which a single bit was changed", () =>
+  it.effect("rejects any single-bit change", () =>
     Effect.gen(function*() {
       const [a, b] = [yield* node([secret(1)]), yield* node([secret(1)])]
       const sealed = a.seal(payload)
@@ -71,7 +71,7 @@ describe("Sealing with a keyring", () => {
       assert.deepStrictEqual(b.open(sealed), Result.succeed(payload))
     }).pipe(Effect.provide(NodeCipher.layer)))
 
-  it.effect("says why it refuses: other key, other label, in clear, forged, nested", () =>
+  it.effect("gives a reason for wrong keys, wrong labels, and plaintext, forged or nested packets", () =>
     Effect.gen(function*() {
       const [a, b] = [yield* node([secret(1)]), yield* node([secret(1)])]
       const stranger = yield* node([secret(2)])
@@ -88,7 +88,7 @@ describe("Sealing with a keyring", () => {
       assert.strictEqual(refused(a.open(deep)), "nested")
     }).pipe(Effect.provide(NodeCipher.layer)))
 
-  it.effect("opens a packet once, and none of its own", () =>
+  it.effect("rejects replayed and reflected packets", () =>
     Effect.gen(function*() {
       const [a, b] = [yield* node([secret(1)]), yield* node([secret(1)])]
       const sealed = a.seal(payload)
@@ -151,7 +151,7 @@ describe("Sealing with a keyring", () => {
       assert.strictEqual(drawn, 1)
     }).pipe(Effect.provide(NodeCipher.layer)))
 
-  it.effect("is total and refuses all of 20,000 mutated, truncated and random packets", () =>
+  it.effect("rejects 20,000 mutated, truncated and random packets without throwing", () =>
     Effect.gen(function*() {
       const [a, b] = [yield* node([secret(1)]), yield* node([secret(1)])]
       const random = Prng.make(21)

@@ -28,7 +28,7 @@ const ringOf = (...fills: ReadonlyArray<number>): Keyring.Keyring["Service"] => 
   return made === undefined ? assert.fail("no ring") : made.keyring
 }
 
-/** Members with keys on the simulated network, whose streams count as secured; `sent` is what went over the wire. */
+/** A simulated cluster with keys, whose streams are marked as secure. `sent` records the network traffic. */
 class Secured extends Cluster {
   readonly sent: Array<Outgoing> = []
 
@@ -61,7 +61,7 @@ class Secured extends Cluster {
     return nodes
   }
 
-  /** Sends datagrams from the host `ip`, as anybody on the network can. */
+  /** Sends raw datagrams from the host `ip`. */
   shout(ip: string, payloads: ReadonlyArray<Uint8Array>, to = "10.0.0.1"): void {
     const stranger = this.net.transport(ip)
     this.run(Effect.scoped(Effect.gen({ self: this }, function*() {
@@ -77,7 +77,7 @@ const seed = ["10.0.0.1:7946"]
 const all = ["n1:alive", "n2:alive", "n3:alive"]
 const packet = Packet.make(Codec.binary)
 
-/** What a malicious program would say: that n2 is dead, that it left, that a new member is there. */
+/** Forged messages claiming that n2 is dead, that it left, and that a new member joined. */
 const lies = (node: Node, cluster: Cluster) => {
   const victim = cluster.members(node).find(({ id }) => id === "n2") ?? assert.fail("no n2")
   const { bootId, id, incarnation } = victim
@@ -88,14 +88,14 @@ const lies = (node: Node, cluster: Cluster) => {
   ])
 }
 
-/** Everything a node knows, to see that it did not change. */
+/** Serializes a node's state, for checking that it has not changed. */
 const known = (cluster: Cluster, node: Node): string =>
   JSON.stringify(cluster.members(node).map(({ bootId, id, incarnation, status }) => [id, bootId, incarnation, status]))
 
 const rejected = (cluster: Cluster, node: Node) => cluster.run(node.service.statistics).rejected
 
 describe("Membership with a cluster key", () => {
-  it("joins, and says nothing on the wire that can be read", () => {
+  it("joins without sending plaintext", () => {
     const cluster = new Secured()
     const nodes = cluster.trio()
     cluster.world.runFor(5000)
@@ -107,7 +107,7 @@ describe("Membership with a cluster key", () => {
     for (const node of nodes) assert.deepStrictEqual(rejected(cluster, node), {})
   })
 
-  it("changes nothing for what a stranger says, counts it by reason and logs it once a minute", () => {
+  it("ignores unauthenticated packets, counts them by reason and warns once a minute", () => {
     const cluster = new Secured()
     const [n1 = assert.fail("no n1")] = cluster.trio()
     const bytes = lies(n1, cluster)
@@ -139,23 +139,23 @@ describe("Membership with a cluster key", () => {
       nested: 20,
       "unknown-version": 20
     })
-    const lines = n1.logs.filter((line) => line.includes("refused a message"))
+    const lines = n1.logs.filter((line) => line.includes("rejected a message"))
     assert.lengthOf(lines, 1)
     assert.include(lines[0], "10.0.0.66")
     cluster.world.runFor(60_000)
     cluster.shout("10.0.0.66", [bytes])
-    assert.lengthOf(n1.logs.filter((line) => line.includes("refused a message")), 2)
+    assert.lengthOf(n1.logs.filter((line) => line.includes("rejected a message")), 2)
   })
 
-  it("logs a bounded number of lines, however many addresses junk comes from", () => {
+  it("bounds its logging when junk arrives from many addresses", () => {
     const cluster = new Secured()
     const [n1 = assert.fail("no n1")] = cluster.trio()
     for (let i = 0; i < 200; i++) cluster.shout(`10.1.0.${i}`, [Uint8Array.of(1, 2, 3)])
     assert.strictEqual(rejected(cluster, n1)["not-ours"], 200)
-    assert.isAtMost(n1.logs.filter((line) => line.includes("refused a message")).length, 64)
+    assert.isAtMost(n1.logs.filter((line) => line.includes("rejected a message")).length, 64)
   })
 
-  it("changes nothing for a replayed packet, at members that saw it and at one that has restarted since", () => {
+  it("is unaffected by replayed packets, even after a restart", () => {
     const cluster = new Secured()
     const nodes = [...cluster.trio()]
     const third = nodes[2] ?? assert.fail("no n3")
@@ -187,7 +187,7 @@ describe("Membership with a cluster key", () => {
     }
   })
 
-  it("rotates its key while it runs: no member is suspected, no packet refused, the old key is worth nothing then", () => {
+  it("rotates its key with no suspicions or rejected packets, then rejects the old key", () => {
     const cluster = new Secured()
     const rings = [ringOf(1), ringOf(1), ringOf(1)]
     let next = 0
@@ -231,7 +231,7 @@ describe("Membership with a cluster key", () => {
     assert.isAtMost(Math.max(...cluster.sent.map(({ payload }) => payload.length)), 1400)
   })
 
-  it("is not started on a transport whose streams are open", () => {
+  it("fails to start on a transport with unencrypted streams", () => {
     const cluster = new Cluster()
     const layer = Membership.layer({ name: "n1", bind: "10.0.0.1:7946" }).pipe(
       Layer.provide(Layer.merge(cluster.net.layer("10.0.0.1"), Layer.succeed(Keyring.Keyring, ringOf(1))))
@@ -240,7 +240,7 @@ describe("Membership with a cluster key", () => {
     assert.include(error.message, "transport")
   })
 
-  it("keeps its state through 5,000 mutated packets of its own cluster", () => {
+  it("is unaffected by 5,000 mutated copies of real packets", () => {
     const cluster = new Secured()
     const [n1 = assert.fail("no n1")] = cluster.trio()
     const random = Prng.make(8)
@@ -261,7 +261,7 @@ describe("Membership with a cluster key", () => {
 })
 
 describe("Membership without a key", () => {
-  it("keeps clusters of different labels apart, by datagrams and by streams", () => {
+  it("isolates clusters with different labels, for both datagrams and streams", () => {
     const cluster = new Cluster()
     const ours = [cluster.start("n1", "10.0.0.1"), cluster.start("n2", "10.0.0.2", { join: seed })]
     const other = cluster.start("x", "10.0.0.8", { join: seed, label: "other" })
@@ -269,6 +269,6 @@ describe("Membership without a key", () => {
     for (const node of ours) assert.deepStrictEqual(cluster.view(node), ["n1:alive", "n2:alive"])
     assert.deepStrictEqual(cluster.view(other), ["x:alive"])
     assert.isAbove(rejected(cluster, ours[0] ?? assert.fail("no n1"))["other-label"] ?? 0, 0)
-    assert.lengthOf((ours[0]?.logs ?? []).filter((line) => line.includes("refused a message")), 1)
+    assert.lengthOf((ours[0]?.logs ?? []).filter((line) => line.includes("rejected a message")), 1)
   })
 })

@@ -9,7 +9,7 @@ import { SimNet } from "../../src/testing/SimNet.ts"
 import { World } from "../../src/testing/World.ts"
 import type { StreamFrame } from "../../src/wire/StreamFrame.ts"
 
-/** One byte per message, 0 ends, 255 is broken. */
+/** A framing with one byte per message, where 0 marks the end and 255 is malformed. */
 const framing: StreamFrame = {
   encode: (messages) => Uint8Array.from(messages, (message) => message._tag === "Nack" ? message.seq : 255),
   end: Uint8Array.of(0),
@@ -33,7 +33,7 @@ const framing: StreamFrame = {
 
 const ack = (seq: number): Message => ({ _tag: "Nack", seq })
 
-/** One host with streams whose inputs are recorded; `react` plays the core. */
+/** A host that records its stream inputs. `react` stands in for the core. */
 const host = (
   world: World,
   net: SimNet,
@@ -86,7 +86,7 @@ const setup = () => {
 const to = { host: "10.0.0.2", port: 7946 }
 
 describe("Streams", () => {
-  it("carries a conversation and closes when both sides have ended", () => {
+  it("exchanges messages and closes when both sides finish", () => {
     const { net, world } = setup()
     const a = host(world, net, "10.0.0.1", (input, streams) => {
       if (input._tag === "StreamOpened") streams.send(input.stream, [ack(1)], false)
@@ -102,7 +102,7 @@ describe("Streams", () => {
     assert.strictEqual(a.streams.open + b.streams.open, 0)
   })
 
-  it("tells the core that nobody answers", () => {
+  it("reports a failed dial to the core", () => {
     const { net, world } = setup()
     const a = host(world, net, "10.0.0.1")
     a.streams.dial(2, { host: "10.0.0.1", port: 1 })
@@ -112,7 +112,7 @@ describe("Streams", () => {
     assert.strictEqual(a.counters.streamsFailed, 2)
   })
 
-  it("gives up a silent stream after its time", () => {
+  it("times out a silent stream", () => {
     const { net, world } = setup()
     const a = host(world, net, "10.0.0.1")
     const b = host(world, net, "10.0.0.2")
@@ -124,7 +124,7 @@ describe("Streams", () => {
     assert.strictEqual(b.streams.open, 0)
   })
 
-  it("counts a broken frame, ends that connection and serves others", () => {
+  it("counts a malformed frame and closes only that connection", () => {
     const { net, world } = setup()
     const b = host(world, net, "10.0.0.2")
     const speak = (bytes: Uint8Array) =>
@@ -141,7 +141,7 @@ describe("Streams", () => {
     assert.deepStrictEqual(b.inputs, ["opened", "7", "closed broken-frame"])
   })
 
-  it("refuses connections beyond the limit and frees the place when one ends", () => {
+  it("rejects connections over the limit until a slot is free", () => {
     const { net, world } = setup()
     const a = host(world, net, "10.0.0.1", () => {}, { maxStreams: 9 })
     const b = host(world, net, "10.0.0.2", () => {}, { maxStreams: 2 })
@@ -157,7 +157,7 @@ describe("Streams", () => {
     assert.strictEqual(b.streams.open, 1)
   })
 
-  it("ends a stream that carries more bytes than allowed, in either direction", () => {
+  it("closes a stream that exceeds the byte limit in either direction", () => {
     const { net, world } = setup()
     const a = host(world, net, "10.0.0.1", (input, streams) => {
       if (input._tag === "StreamOpened") { for (let i = 0; i < 9; i++) streams.send(input.stream, [ack(1)], false) }
@@ -176,7 +176,7 @@ describe("Streams", () => {
     assert.strictEqual(c.inputs.at(-1), "closed stream-too-large")
   })
 
-  it("still carries the answer to what arrived just before the other side closed, and nothing after that", () => {
+  it("responds to data that arrived just before the peer closed, then sends nothing more", () => {
     const { net, world } = setup()
     const a = host(world, net, "10.0.0.1", (input, streams) => {
       if (input._tag !== "StreamOpened") return

@@ -135,7 +135,7 @@ describe("NodeStore on a real folder", () => {
       const holder = { pid: 1, started: "1", boot: "", free: false, socket: socket.name }
       Fs.writeFileSync(Path.join(dir, ".lock.3"), JSON.stringify(holder))
       const error = yield* Effect.flip(useStore(dir, () => Effect.void))
-      assert.include(error.message, "a node in another container uses it")
+      assert.include(error.message, "a node in another container is using it")
       assert.sameMembers(Fs.readdirSync(dir), [".lock.3", socket.name])
       yield* Effect.promise(socket.close)
       yield* useStore(dir, () => Effect.void)

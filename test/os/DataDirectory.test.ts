@@ -20,7 +20,7 @@ describe("DataDirectory", () => {
     }
   })
 
-  it("makes every folder that is missing, for its owner only, and leaves those that are there", async () => {
+  it("creates missing directories as owner-only and leaves existing ones alone", async () => {
     const root = await Fs.mkdtemp(Path.join(Os.tmpdir(), "shoal-folder-"))
     try {
       const deep = Path.join(root, "a", "b", "c")
@@ -36,7 +36,7 @@ describe("DataDirectory", () => {
   })
 
   it.skipIf(process.platform !== "linux")(
-    "gives up where the system makes none although all above is there",
+    "fails instead of looping when mkdir reports ENOENT under an existing parent",
     async () => {
       assert.match(await refusal("/proc/shoal"), /ENOENT/)
       assert.match(await refusal("/proc/shoal/below"), /ENOENT/)

@@ -7,7 +7,7 @@ const behind: ReadonlyArray<Dns.LookupAddress> = ["10.0.0.1", "10.0.0.2", "10.0.
   family: 4
 }))
 
-/** What a look-up gives that begins at `start`. */
+/** Runs a lookup whose results are rotated by `start`. */
 const found = (options: { readonly all: boolean; readonly start?: number; readonly none?: boolean }): unknown => {
   let result: unknown
   const lookup = Names.lookupWith(
@@ -21,16 +21,16 @@ const found = (options: { readonly all: boolean; readonly start?: number; readon
 }
 
 describe("Dns", () => {
-  it("begin with any of their addresses, so that nobody finds only itself", () => {
+  it("rotates addresses, so that a member does not always find itself", () => {
     const first = [0, 1, 2].map((start) => found({ all: false, start }))
     assert.deepStrictEqual(first, ["10.0.0.1", "10.0.0.2", "10.0.0.3"])
   })
 
-  it("keep all addresses, for when one does not answer", () => {
+  it("keeps all addresses as fallbacks", () => {
     assert.deepStrictEqual(found({ all: true, start: 2 }), [behind[2], behind[0], behind[1]])
   })
 
-  it("without an address are an error", () => {
+  it("fails for a name with no addresses", () => {
     assert.strictEqual(found({ all: true, none: true }), "ENOTFOUND")
   })
 })

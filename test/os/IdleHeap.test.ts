@@ -6,8 +6,8 @@ import { pathToFileURL } from "node:url"
 
 const idleHeap = pathToFileURL(Path.resolve(import.meta.dirname, "../../src/os/IdleHeap.ts")).href
 
-/** Makes a heap of some 100 MB, drops it and rests until V8 has given most of that back; what it waits for comes in the usual 30 s
- * after the start, unless V8 is told to look sooner. */
+/** Allocates about 100 MB, drops it, and idles until V8 releases most of it. By default, V8 first checks after 30
+ * seconds. */
 const program = `
   const { shrink } = await import(${JSON.stringify(idleHeap)})
   shrink(0)
@@ -17,7 +17,7 @@ const program = `
   setInterval(() => process.memoryUsage().heapTotal < full / 4 && process.exit(0), 20)`
 
 describe("IdleHeap", () => {
-  it("has V8 give back what a thread needed once, when it rests", () => {
+  it("makes V8 release an idle thread's startup memory", () => {
     const flags = ["--gc-memory-reducer-start-delay-ms=50", "--memory-reducer-delay-ms=50"]
     const { status, stderr } = spawnSync(process.execPath, [...flags, "--input-type=module", "-e", program], {
       encoding: "utf8",

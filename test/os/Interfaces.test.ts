@@ -27,7 +27,7 @@ const machine = {
 }
 
 describe("Interfaces", () => {
-  it("gives the first IPv4 address of an interface or within a subnet", () => {
+  it("returns the first IPv4 address of an interface or subnet", () => {
     for (
       const [place, address] of [
         ["eth0", "192.168.1.5"],

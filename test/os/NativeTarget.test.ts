@@ -4,7 +4,7 @@ import * as Fs from "node:fs"
 import process from "node:process"
 import * as NativeTarget from "../../src/os/NativeTarget.ts"
 
-/** The head of a program: numbers of two or four bytes at their places. */
+/** Builds a binary header with the given bytes at each offset. */
 const head = (fields: ReadonlyArray<readonly [at: number, bytes: string]>, more = ""): Uint8Array => {
   const bytes = Buffer.alloc(200)
   for (const [at, hex] of fields) Buffer.from(hex, "hex").copy(bytes, at)
@@ -12,11 +12,11 @@ const head = (fields: ReadonlyArray<readonly [at: number, bytes: string]>, more 
 }
 
 describe("NativeTarget", () => {
-  it("knows the machine it runs on from the program that runs", () => {
+  it("detects the current target from the Node executable", () => {
     assert.include(NativeTarget.of(Fs.readFileSync(process.execPath)), NativeTarget.own())
   })
 
-  it("reads for which machines native code is", () => {
+  it("reads the targets of a native binary", () => {
     const x64 = [[0, "7f454c460201"], [18, "3e00"]] as const
     assert.deepStrictEqual(NativeTarget.of(head(x64, "libc.so.6")), ["linux-x64-glibc"])
     assert.deepStrictEqual(NativeTarget.of(head(x64, "libc.musl-x86_64.so.1")), ["linux-x64-musl"])
@@ -32,7 +32,7 @@ describe("NativeTarget", () => {
     assert.deepStrictEqual(NativeTarget.of(head([[0, "4d5a"], [60, "50"], [0x50, "504500006486"]])), ["win32-x64"])
   })
 
-  it.prop("takes any other bytes for no machine's", [Schema.Uint8Array], ([bytes]) => {
+  it.prop("returns no targets for unrecognized bytes", [Schema.Uint8Array], ([bytes]) => {
     assert.isArray(NativeTarget.of(bytes))
     assert.deepStrictEqual(NativeTarget.of(Buffer.concat([Buffer.from("#!/bin/sh\n"), bytes])), [])
   })

@@ -5,7 +5,7 @@ import * as Path from "node:path"
 import { pathToFileURL } from "node:url"
 import * as PackageFile from "../../src/os/PackageFile.ts"
 
-/** A folder with a bundle, and the package beside it as npm installs it. */
+/** Creates a directory with an application bundle and an installed copy of the package. */
 const withBundle = <A>(installed: Readonly<Record<string, string>>, use: (folder: string) => A): A => {
   const folder = Fs.realpathSync(Fs.mkdtempSync(Path.join(tmpdir(), "shoal-own-file-")))
   try {
@@ -23,15 +23,15 @@ const besideBundle = (folder: string) => () => new URL("./Main.js", pathToFileUR
 const manifest = (main: unknown) =>
   JSON.stringify({ name: "shoal", exports: { ".": main, "./package.json": "./package.json" } })
 
-describe("a file that runs on its own", () => {
-  it("is the one beside its source", () => {
+describe("PackageFile.find", () => {
+  it("prefers the file next to its source", () => {
     withBundle({ "Main.js": "" }, (folder) => {
       const beside = besideBundle(folder)
       assert.strictEqual(PackageFile.find("node/Main", beside).href, beside().href)
     })
   })
 
-  it("is that of the installed package when the code was bundled, in each shape of the package", () => {
+  it("falls back to the installed package when bundled, for each package layout", () => {
     for (
       const [main, file] of [
         [{ types: "./index.d.ts", default: "./index.js" }, "node/Main.js"],
@@ -47,11 +47,11 @@ describe("a file that runs on its own", () => {
     }
   })
 
-  it("is said to be missing, with the remedy, when no package is installed there", () => {
+  it("explains the fix when the package is not installed", () => {
     withBundle({}, (folder) => {
       assert.throws(
         () => PackageFile.find("node/Main", besideBundle(folder)),
-        /node\/Main\.js.*is not there: leave shoal out of the bundle \(esbuild: --external:shoal/
+        /node\/Main\.js.*was bundled; leave shoal out of the bundle \(esbuild: --external:shoal/
       )
     })
   })

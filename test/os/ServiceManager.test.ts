@@ -17,7 +17,7 @@ describe("ServiceManager.sockets", () => {
 describe("ServiceManager.isWatching", () => {
   const own = { pid: 500, ppid: 400, isTerminal: false }
 
-  it("knows systemd, containers and terminals", () => {
+  it("detects systemd, containers and terminals", () => {
     for (const one of [{ pid: 1 }, { ppid: 1 }, { isTerminal: true }]) {
       assert.isTrue(ServiceManager.isWatching({}, { ...own, ...one }))
     }
@@ -26,7 +26,7 @@ describe("ServiceManager.isWatching", () => {
     }
   })
 
-  it("does not take the process of a script for one of systemd", () => {
+  it("does not mistake a script's child process for a systemd service", () => {
     assert.isFalse(ServiceManager.isWatching({ SYSTEMD_EXEC_PID: "400", INVOCATION_ID: "a" }, own))
   })
 })

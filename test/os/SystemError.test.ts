@@ -5,24 +5,24 @@ import * as SystemError from "../../src/os/SystemError.ts"
 const failed = (code: string) => Object.assign(new Error(`${code}: no`), { code })
 
 describe("SystemError", () => {
-  it("names cause and remedy for a port that only some may use", () => {
+  it("explains a privileged port", () => {
     const refused = SystemError.ofListener("EACCES", { host: "127.0.0.1", port: 80 })
-    assert.match(refused ?? "", /^no permission to listen on port 80 .* from 1024 on, or grant CAP_NET_BIND_SERVICE/)
+    assert.match(refused ?? "", /^no permission to listen on port 80 .* 1024 or higher, or grant CAP_NET_BIND_SERVICE/)
     assert.notInclude(SystemError.ofListener("EACCES", { host: "127.0.0.1", port: 8080 }) ?? "", "1024")
     assert.include(SystemError.ofListener("EMFILE", { host: "127.0.0.1", port: 8080 }) ?? "", "ulimit -n")
   })
 
-  it("says what to do about a port that another process has", () => {
+  it("explains a port that is in use", () => {
     const taken = SystemError.ofListener("EADDRINUSE", { host: "127.0.0.1", port: 8080 })
-    assert.strictEqual(taken, "port 8080 is in use (127.0.0.1); end the process that has it, or take another port")
+    assert.strictEqual(taken, "port 8080 is in use (127.0.0.1); stop the process that is using it or choose another port")
   })
 
-  it("lists the addresses that there are in place of a missing one", () => {
+  it("lists the available addresses when the requested one is missing", () => {
     const missing = SystemError.ofListener("EADDRNOTAVAIL", { host: "10.77.0.1", port: 80 })
     assert.match(missing ?? "", /^this machine does not have the address 10\.77\.0\.1; it has .*127\.0\.0\.1 \(lo/)
   })
 
-  it("says what to do about files, and keeps what it does not know", () => {
+  it("explains file errors and passes unknown ones through", () => {
     const told = (code: string) => SystemError.ofFile(failed(code), "/data")
     assert.include(told("ENOSPC"), "free some space for /data")
     assert.include(told("EROFS"), "read-only")
@@ -30,10 +30,10 @@ describe("SystemError", () => {
     assert.strictEqual(told("EISDIR"), "EISDIR: no")
     assert.strictEqual(told("ENOENT"), "ENOENT: no")
     const lost = SystemError.ofFile(failed("ENOENT"), `${Os.tmpdir()}/not/there`)
-    assert.include(lost, `the folder ${Os.tmpdir()}/not does not exist; make it`)
+    assert.include(lost, `the directory ${Os.tmpdir()}/not does not exist; create it`)
   })
 
-  it("names the owner of a folder that this process may not use", () => {
+  it("names the owner of an inaccessible directory", () => {
     const own = process.geteuid?.() ?? 0
     assert.include(SystemError.ofFile(failed("EACCES"), Os.tmpdir()), `user ${own}`)
     assert.match(

@@ -25,7 +25,6 @@ const node = Effect.fnUntraced(function*(...fills: ReadonlyArray<number>) {
   return { keyring: made.keyring, tcp, refused }
 })
 
-/** A server that answers everything it reads. */
 const echo = (tcp: Tcp.Tcp) =>
   Effect.acquireRelease(
     Effect.callback<{ readonly port: number; readonly sockets: Array<Net.Socket>; readonly server: Net.Server }>(
@@ -49,7 +48,7 @@ const echo = (tcp: Tcp.Tcp) =>
       })
   )
 
-/** Sends a word and reads it back; the error if that cannot be done. */
+/** Sends a word and returns its echo, or the error. */
 const ask = (socket: Net.Socket) =>
   Effect.callback<string, NodeJS.ErrnoException>((resume) => {
     socket.on("error", (error) => resume(Effect.fail(NodeTransport.openFailure(error))))
@@ -69,7 +68,7 @@ const waitFor = (what: () => boolean) =>
   )
 
 describe("Connections with a cluster key", () => {
-  it.live("carry bytes between holders of one key, by TLS 1.3 and without certificates", () =>
+  it.live("use TLS 1.3 without certificates", () =>
     Effect.gen(function*() {
       const [a, b] = [yield* node(1), yield* node(1)]
       const { port, sockets } = yield* echo(a.tcp)
@@ -78,7 +77,7 @@ describe("Connections with a cluster key", () => {
         if (socket instanceof Tls.TLSSocket) ephemeral = JSON.stringify(socket.getEphemeralKeyInfo())
       })
       assert.strictEqual(yield* ask(socket), "hello")
-      // Forward secrecy: the key alone does not open a recording.
+      // Forward secrecy: the cluster key alone cannot decrypt recorded traffic.
       assert.include(ephemeral, "X25519")
       const [server] = sockets
       assert.instanceOf(server, Tls.TLSSocket)
@@ -88,7 +87,7 @@ describe("Connections with a cluster key", () => {
       assert.deepStrictEqual(Object.keys(server.getPeerCertificate()), [])
     }).pipe(Effect.scoped, Effect.provide(NodeCipher.layer)))
 
-  it.live("take any key of the ring, and use the first", () =>
+  it.live("accept any key in the keyring and dial with the primary key", () =>
     Effect.gen(function*() {
       const [a, b, c] = [yield* node(1, 2), yield* node(2), yield* node(3, 1)]
       const { port } = yield* echo(a.tcp)
@@ -100,7 +99,7 @@ describe("Connections with a cluster key", () => {
       assert.deepStrictEqual(a.refused, ["unknown-key"])
     }).pipe(Effect.scoped, Effect.provide(NodeCipher.layer)))
 
-  it.live("are refused to strangers: no key, a guessed key, no TLS, nothing at all", () =>
+  it.live("reject clients with no key, a wrong key, no TLS or no handshake", () =>
     Effect.gen(function*() {
       const a = yield* node(1)
       const { port, sockets } = yield* echo(a.tcp)
@@ -121,7 +120,7 @@ describe("Connections with a cluster key", () => {
       assert.deepStrictEqual(sockets, [])
     }).pipe(Effect.scoped, Effect.provide(NodeCipher.layer)))
 
-  it.live("are not opened to a server that has a certificate instead of the key; it reads nothing", () =>
+  it.live("send nothing to a server that presents a certificate", () =>
     Effect.gen(function*() {
       const fixture = (name: string) => readFileSync(Path.join(import.meta.dirname, "../fixtures/tls", name))
       let read = ""
@@ -138,7 +137,7 @@ describe("Connections with a cluster key", () => {
       assert.strictEqual(read, "")
     }).pipe(Effect.scoped, Effect.provide(NodeCipher.layer)))
 
-  it.live("end on both sides when their key is removed, and are not resumed by a ticket", () =>
+  it.live("close on both sides when their key is removed, and cannot be resumed", () =>
     Effect.gen(function*() {
       const [a, b] = [yield* node(1, 2), yield* node(1, 2)]
       const [first, second] = a.keyring.ring.keys().map(({ id }) => id)
@@ -166,7 +165,7 @@ describe("Connections with a cluster key", () => {
       assert.isTrue(refusedBy(yield* Effect.flip(ask(Tls.connect({ ...options, session })))))
     }).pipe(Effect.scoped, Effect.provide(NodeCipher.layer)))
 
-  it("tell a process that is not there from one that does not know us", () => {
+  it("distinguish a refused connection from a rejected key", () => {
     const gone = Object.assign(new Error("connect ECONNREFUSED"), { code: "ECONNREFUSED" })
     assert.strictEqual(NodeTransport.openFailure(gone), gone)
     const reset = NodeTransport.openFailure(Object.assign(new Error("reset"), { code: "ECONNRESET" }))

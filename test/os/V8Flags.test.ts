@@ -9,7 +9,7 @@ import { pathToFileURL } from "node:url"
 
 const compiled = pathToFileURL(Path.resolve(import.meta.dirname, "../../src/os/V8Flags.ts")).href
 
-/** Nothing calls what is in it. */
+/** A module whose function is never called. */
 const uncalled = `export const later = () => { ${"console.log(Math.random() + 'x'); ".repeat(500)} }`
 
 const program = (how: string): string => `
@@ -19,7 +19,7 @@ const program = (how: string): string => `
   keep()
   process.exit(typeof later === "function" ? 0 : 1)`
 
-/** Two starts of a program that imports the code in this way: what Node says of that code, and how large the cache is. */
+/** Runs a program twice, and returns Node's compile cache diagnostics and the cache size. */
 const startTwice = (folder: string, how: string) => {
   Fs.mkdirSync(folder)
   Fs.writeFileSync(Path.join(folder, "later.mjs"), uncalled)
@@ -40,7 +40,7 @@ const startTwice = (folder: string, how: string) => {
 }
 
 describe("V8Flags", () => {
-  it("has all functions in the cache after the first start, and takes them from there", () => {
+  it("caches every function on the first start and reuses the cache", () => {
     const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-compiled-"))
     try {
       const whole = startTwice(Path.join(folder, "whole"), `load(() => import("./later.mjs"))`)
@@ -53,7 +53,7 @@ describe("V8Flags", () => {
     }
   })
 
-  it("has it there although the process is killed", async () => {
+  it("saves the cache even if the process is killed", async () => {
     const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-compiled-"))
     const cache = Path.join(folder, "cache")
     Fs.writeFileSync(Path.join(folder, "later.mjs"), uncalled)

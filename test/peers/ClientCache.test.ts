@@ -7,7 +7,7 @@ import type * as Peers from "../../src/peers/Peers.ts"
 
 const peer: Peers.Peer = { id: "a", bootId: 1, rpc: { host: "10.0.0.1", port: 7000 } }
 
-/** Connections that are counted while somebody holds them; each client bears the number of its connection. */
+/** Fake connections that count their holders. Each client is identified by its connection number. */
 const counting = () => {
   const counts = { made: 0, held: 0, closed: false }
   const ended = Latch.makeUnsafe(false)
@@ -27,7 +27,7 @@ const counting = () => {
 }
 
 describe("ClientCache", () => {
-  it.effect("holds one connection for all calls of a while, and then lets it go", () =>
+  it.effect("reuses one connection for a while, then releases it", () =>
     Effect.gen(function*() {
       const { clientOf, connect, counts } = counting()
       const clients = yield* ClientCache.make(connect, clientOf)
@@ -41,7 +41,7 @@ describe("ClientCache", () => {
       assert.strictEqual(counts.held, 0)
     }))
 
-  it.effect("finds no client whose connection is closed", () =>
+  it.effect("does not return a client whose connection is closed", () =>
     Effect.gen(function*() {
       const { clientOf, connect, counts } = counting()
       const clients = yield* ClientCache.make(connect, clientOf)
@@ -53,7 +53,7 @@ describe("ClientCache", () => {
       assert.strictEqual(clients.find({ ...peer, bootId: 2 }), next)
     }))
 
-  it.effect("lets go of a connection a moment after its end", () =>
+  it.effect("releases a connection shortly after it closes", () =>
     Effect.gen(function*() {
       const { clientOf, connect, counts, end } = counting()
       const clients = yield* ClientCache.make(connect, clientOf)

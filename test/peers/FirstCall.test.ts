@@ -1,4 +1,4 @@
-/** A call right at the start of a program, before its member has found the others. */
+/** Calls made at startup, before the member has discovered its peers. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -12,7 +12,7 @@ import * as TestCluster from "../../src/testing/TestCluster.ts"
 class Names extends RpcGroup.make(Rpc.make("name", { success: Schema.String })) {}
 
 describe("The first call of a program", () => {
-  it.effect("waits until its member knows others, and fails soon when none can be reached", () =>
+  it.effect("waits for peer discovery, and fails promptly if no peer is reachable", () =>
     Effect.gen(function*() {
       const answers: Array<string> = []
       const serving = PeerRpc.layerServer("names", Names).pipe(

@@ -21,7 +21,7 @@ const known: LookupFrames.Known = {
   nodes: [{ id: Member.id("b"), bootId: Member.maxBootId }, { id: Member.id("node-7"), bootId: 1 }]
 }
 
-/** A message to encode, and what it is read as. */
+/** A message to encode and its expected decoded form. */
 type Pair = readonly [out: unknown, read: unknown]
 
 const lookUp = (id: number): Pair => {
@@ -40,14 +40,14 @@ const answer = (requestId: number): Pair => {
   }]
 }
 
-/** Of the library: one that fits a byte of length, and one that does not. */
+/** A regular Effect RPC message. `size` controls whether its length prefix fits in one byte. */
 const other = (id: number, size: number): Pair => {
   const message = { _tag: "Request", id, tag: "Other", payload: new Uint8Array(size).fill(1), headers: [] }
   return [message, message]
 }
 
 describe("FrameParser", () => {
-  it.effect("reads short frames and those of the library in order, wherever the stream is cut", () =>
+  it.effect("decodes lookup and regular frames in order, however the stream is split", () =>
     Effect.gen(function*() {
       const random = Prng.make(1)
       for (let round = 0; round < 300; round++) {
@@ -67,7 +67,7 @@ describe("FrameParser", () => {
       }
     }))
 
-  it.effect("leaves what is malformed to the library, which refuses it", () =>
+  it.effect("passes malformed frames to Effect's parser, which rejects them", () =>
     Effect.gen(function*() {
       for (
         const frame of [LookupFrames.encodeLookUp(1, { version: "", live: 0 }), LookupFrames.encodeKnown(1, known)]
@@ -77,7 +77,7 @@ describe("FrameParser", () => {
         const reader = yield* parser
         assert.throws(() => reader.decode(bytes))
       }
-      // a length of one byte, where these frames always have two
+      // Lookup frames always have a two-byte length, so a one-byte length is invalid.
       for (const junk of [new Uint8Array(20).fill(0xff), Uint8Array.of(7, 2, 0, 0, 0, 0, 0, 0)]) {
         const reader = yield* parser
         assert.throws(() => reader.decode(junk))
@@ -85,8 +85,8 @@ describe("FrameParser", () => {
     }))
 })
 
-describe("LookUpFrames", () => {
-  it("has no frame for what would not come out the same", () => {
+describe("LookupFrames", () => {
+  it("does not encode values that would not round-trip", () => {
     assert.isUndefined(LookupFrames.encodeLookUp(1, { version: "fünf", live: 0 }))
     assert.isUndefined(LookupFrames.encodeLookUp(1, { version: "f", live: 2 ** 32 }))
     assert.isUndefined(LookupFrames.encodeLookUp("1", { version: "f", live: 0 }))

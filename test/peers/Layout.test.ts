@@ -5,7 +5,7 @@ import * as Layout from "../../src/peers/Layout.ts"
 
 const library = Effect.provide(RpcSerialization.RpcSerialization, RpcSerialization.layerSchemaBinary())
 
-/** Written by Effect 4.1.0, and alike by 4.2.1. */
+/** Frames captured from Effect 4.1.0. Effect 4.2.1 produces the same bytes. */
 const frames: ReadonlyArray<readonly [string, unknown]> = [
   ["1a21a71fbf488612ff6b0700026420020002015406010401610162", {
     _tag: "Request",
@@ -18,8 +18,8 @@ const frames: ReadonlyArray<readonly [string, unknown]> = [
   ["0a21a71fbf488612ff6b03", { _tag: "Ping" }]
 ]
 
-describe("the layout of binary messages", () => {
-  it.effect("is that of release 0.1.0, whose frames are read and written", () =>
+describe("The binary RPC layout", () => {
+  it.effect("is compatible with release 0.1.0 in both directions", () =>
     Effect.gen(function*() {
       const serialization = yield* library
       assert.strictEqual(Layout.digest(serialization), "92eecfecdc835a31")
@@ -30,7 +30,7 @@ describe("the layout of binary messages", () => {
       }
     }))
 
-  it.effect("has another digest when one kind of message or the payloads are written otherwise", () =>
+  it.effect("gets a different digest when a message or payload encoding changes", () =>
     Effect.gen(function*() {
       const serialization = yield* library
       const known = Layout.digest(serialization)

@@ -1,4 +1,4 @@
-/** Parts of one program that each bring a `PeerRpc.layer` of their own. */
+/** Programs that provide `PeerRpc.layer` more than once. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -29,8 +29,8 @@ const ask = (service: string) =>
 
 const both = Effect.all([ask("images"), ask("mails")])
 
-describe("Parts of a program with a PeerRpc.layer each", () => {
-  it.effect("are all reached, on a member", () =>
+describe("Multiple PeerRpc layers", () => {
+  it.effect("are all reachable on a member", () =>
     Effect.gen(function*() {
       const parts = Layer.merge(part("images"), part("mails", { tags: { zone: "eu" } }))
       const cluster = yield* TestCluster.make({ layer: parts })
@@ -41,7 +41,7 @@ describe("Parts of a program with a PeerRpc.layer each", () => {
       assert.deepStrictEqual(peers.map(({ tags }) => tags), [{ zone: "eu" }, { zone: "eu" }])
     }))
 
-  it.effect("are all reached, on a node", () =>
+  it.effect("are all reachable on a node", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.makeNodes({ layer: Layer.merge(part("images"), part("mails")) })
       const [a] = yield* cluster.startAll(["a", "b"])
@@ -49,7 +49,7 @@ describe("Parts of a program with a PeerRpc.layer each", () => {
       assert.deepStrictEqual(yield* a.run(both), ["images of b", "mails of b"])
     }))
 
-  it.effect("are reached again after all were closed", () =>
+  it.effect("are reachable after closing and reopening", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: Layer.empty })
       const [a, b] = yield* cluster.startAll(["a", "b"])
@@ -59,7 +59,7 @@ describe("Parts of a program with a PeerRpc.layer each", () => {
       assert.strictEqual(yield* a.run(Effect.provide(ask("images"), PeerRpc.layer())), "images of b")
     }))
 
-  it.effect("leave nothing behind on a connection when each call has a client of its own", () =>
+  it.effect("do not leak when each call creates its own client", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: part("images") })
       const [a] = yield* cluster.startAll(["a", "b"])
@@ -78,13 +78,13 @@ describe("Parts of a program with a PeerRpc.layer each", () => {
       assert.strictEqual(yield* a.run(held), before)
     }))
 
-  it.effect("cannot listen at two addresses", () =>
+  it.effect("cannot listen on two addresses", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: ({ ip }) => PeerRpc.layer({ bind: `${ip}:9000` }) })
       const a = yield* cluster.start("a")
       const open = (port: number) => Effect.scoped(Layer.build(PeerRpc.layer({ bind: `${a.ip}:${port}` })))
       yield* a.run(open(9000))
       const refused = yield* a.run(Effect.flip(open(9001)))
-      assert.match(refused.message, /second address for calls: .* give the same `bind`/)
+      assert.match(refused.message, /second RPC address: .* pass the same `bind`/)
     }))
 })

@@ -73,7 +73,7 @@ const resize = (count: number, options?: PeerRpc.ClientOptions) =>
   }))
 
 describe("PeerRpc", () => {
-  it.effect("spreads calls over the members that serve them, or over those that are accepted", () =>
+  it.effect("balances calls across all servers, or those that match the filter", () =>
     Effect.gen(function*() {
       const { a, b } = yield* three
       assert.deepStrictEqual(yield* a.run(resize(30)), new Set(["b", "c"]))
@@ -82,7 +82,7 @@ describe("PeerRpc", () => {
       assert.deepStrictEqual(yield* b.run(resize(30)), new Set(["b", "c"]))
     }))
 
-  it.effect("does the same among nodes, on the listener that they have", () =>
+  it.effect("balances calls across nodes, using their existing listener", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.makeNodes({ layer: ({ name }) => name === "a" ? Layer.empty : images })
       const [a] = yield* cluster.startAll(["a", "b", "c"])
@@ -90,14 +90,14 @@ describe("PeerRpc", () => {
       assert.deepStrictEqual(yield* a.run(resize(30)), new Set(["b", "c"]))
     }))
 
-  it.effect("tries another member before gossip knows that one is gone", () =>
+  it.effect("fails over before gossip detects the failure", () =>
     Effect.gen(function*() {
       const { a, c } = yield* three
       yield* c.kill
       assert.deepStrictEqual(yield* a.run(resize(30)), new Set(["b"]))
     }))
 
-  it.effect("gives the errors of a procedure, and streams", () =>
+  it.effect("supports procedure errors and streams", () =>
     Effect.gen(function*() {
       const { a } = yield* three
       const refused = Effect.gen(function*() {
@@ -113,7 +113,7 @@ describe("PeerRpc", () => {
       assert.deepStrictEqual([...yield* a.run(Effect.scoped(counted))], expected)
     }))
 
-  it.effect("repeats a call on a lost connection only if its procedure is idempotent", () =>
+  it.effect("retries after a lost connection only if the procedure is idempotent", () =>
     Effect.gen(function*() {
       const { a, c } = yield* three
       const eight = (procedure: "Render" | "Charge") =>
@@ -128,13 +128,13 @@ describe("PeerRpc", () => {
       const rendered = yield* eight("Render")
       const charged = yield* eight("Charge")
       yield* TestClock.adjust("1 second")
-      yield* c.kill // some of both are under way there
+      yield* c.kill // both kinds of call are in flight on c
       yield* TestClock.adjust("15 seconds")
       assert.deepStrictEqual(new Set(yield* Fiber.join(rendered)), new Set(["x by b for a"]))
       assert.deepStrictEqual(new Set(yield* Fiber.join(charged)), new Set(["x by b for a", "PeerLost"]))
     }))
 
-  it.effect("refuses a payload and an answer that are too large, and nothing else on their connection", () =>
+  it.effect("rejects oversized payloads and responses without affecting other calls", () =>
     Effect.gen(function*() {
       const { a } = yield* three
       const calls = Effect.gen(function*() {
@@ -149,11 +149,11 @@ describe("PeerRpc", () => {
       })
       const { errors, slow } = yield* a.run(Effect.scoped(calls))
       assert.strictEqual(slow, "x by b for a")
-      assert.match(errors[0]?.message ?? "", /the payload of "Resize" of "images" has 1700\d+ bytes, at most 16 MiB/)
-      assert.match(errors[1]?.message ?? "", /the answer of "Resize" .* send it in parts/)
+      assert.match(errors[0]?.message ?? "", /the payload of "Resize" in service "images" is 1700\d+ bytes, but the limit is 16 MiB/)
+      assert.match(errors[1]?.message ?? "", /the answer of "Resize" .* split it up/)
     }))
 
-  it.effect("says who serves what when no member serves it", () =>
+  it.effect("lists the available services when no server matches", () =>
     Effect.gen(function*() {
       const { a } = yield* three
       const ask = (service: string, options?: PeerRpc.ClientOptions) =>
@@ -164,10 +164,10 @@ describe("PeerRpc", () => {
       assert.match((yield* ask("image")).message, /no member serves "image"; members announce "images"/)
       const refused = yield* ask("images", { where: () => false })
       assert.strictEqual(refused._tag, "NoPeer")
-      assert.match(refused.message, /members serve "images", but the filter `where` .* accepts none/)
+      assert.match(refused.message, /members serve "images", but this client.s `where` filter accepts none/)
     }))
 
-  it.effect("names a member whose schemas do not fit, and prefers those whose do", () =>
+  it.effect("prefers servers with matching schemas, and names an incompatible one", () =>
     Effect.gen(function*() {
       const Newer = RpcGroup.make(
         Rpc.make("Resize", { payload: { id: Schema.String, width: Schema.Finite }, success: Schema.Finite }),

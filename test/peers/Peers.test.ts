@@ -12,7 +12,7 @@ import { World } from "../../src/testing/World.ts"
 
 const peer: Peers.Peer = { id: "b", bootId: 2, rpc: { host: "10.0.0.2", port: 7000 } }
 
-/** A machine on which every dial fails with this error of the system. */
+/** A transport whose dials all fail with this error code. */
 const failing = (code: string): Layer.Layer<Transport> => {
   const cause = Object.assign(new Error(code), { code })
   const error = new Socket.SocketError({ reason: new Socket.SocketOpenError({ kind: "Unknown", cause }) })
@@ -37,8 +37,8 @@ const reasonOf = (code: string) =>
     )
   )
 
-describe("a dial that fails", () => {
-  it.effect("is evidence that the process is gone only when the machine refuses it", () =>
+describe("A failed dial", () => {
+  it.effect("proves that the process is gone only if the connection was refused", () =>
     Effect.gen(function*() {
       assert.strictEqual(yield* reasonOf("ECONNREFUSED"), "Refused")
       for (const code of ["ENETUNREACH", "EHOSTUNREACH", "EMFILE", "ETIMEDOUT"]) {
@@ -49,11 +49,11 @@ describe("a dial that fails", () => {
 
 interface Listening {
   readonly logs?: Array<unknown>
-  /** whether its node has started so far that it serves */
+  /** Whether the node has finished starting. */
   readonly serves?: boolean
 }
 
-/** What a server answers to a peer that speaks these serializations; `logs` gets what it logs. */
+/** Returns a server's response to a peer that offers these serializations. `logs` collects the server's log. */
 const answerTo = (spoken: ReadonlyArray<string>, { logs = [], serves = true }: Listening = {}) => {
   const world = new World({ seed: 1 })
   const net = new SimNet(world, { latency: [1, 1] })
@@ -83,8 +83,8 @@ const answerTo = (spoken: ReadonlyArray<string>, { logs = [], serves = true }: L
   return exit.value
 }
 
-describe("the serialization between two nodes", () => {
-  it.effect("is the binary one with every node of the same layout, also under its name in release 0.1.0", () =>
+describe("The negotiated serialization", () => {
+  it.effect("is binary when layouts match, including under its 0.1.0 name", () =>
     Effect.gen(function*() {
       const [binary, json] = yield* Peers.serializations
       assert.lengthOf(binary?.names ?? [], 2)
@@ -96,15 +96,15 @@ describe("the serialization between two nodes", () => {
       assert.deepStrictEqual(json?.names, ["ndjson"])
     }))
 
-  it("is JSON when their layouts differ", () => {
+  it("is JSON when layouts differ", () => {
     const other = Peers.serializationsOf("0123456789abcdef").flatMap(({ names }) => names)
     assert.deepStrictEqual(other, ["binary+look-ups/0123456789abcdef", "ndjson"])
     assert.deepStrictEqual(answerTo(other).serializations, ["ndjson"])
   })
 })
 
-describe("a connection on which the peer sends what cannot be read", () => {
-  it("is closed, and the next call has another one", () => {
+describe("A connection that receives undecodable data", () => {
+  it("is closed, and the next call reconnects", () => {
     const world = new World({ seed: 1 })
     const net = new SimNet(world)
     const server = { id: "b", bootId: 2, label: "", epoch: Effect.succeed(0) }
@@ -137,8 +137,8 @@ describe("a connection on which the peer sends what cannot be read", () => {
   })
 })
 
-describe("a server whose node is still starting", () => {
-  it("refuses peers without a warning, for they come back", () => {
+describe("A server that is still starting", () => {
+  it("rejects peers without a warning, since they will retry", () => {
     const logs: Array<unknown> = []
     assert.strictEqual(answerTo(["ndjson"], { logs, serves: false }).refused, "not serving yet")
     assert.deepStrictEqual(logs, [])

@@ -9,12 +9,12 @@ import * as Prng from "../../src/swim/Prng.ts"
 const library = Effect.provide(RpcSerialization.RpcSerialization, FrameParser.layer)
 
 describe("Pongs", () => {
-  it.effect("are heard and never cost a byte of another message, wherever the stream is cut", () =>
+  it.effect("detects pongs without consuming other messages, however the stream is split", () =>
     Effect.gen(function*() {
       const serialization = yield* library
       const encode = (message: unknown) => Buffer.from(serialization.makeUnsafe().encode(message) ?? "")
       const pong = encode(RpcMessage.constPong)
-      // its payload looks like signs of life
+      // the payload looks like a series of pongs
       const message = { _tag: "Request", id: 1, tag: "Other", payload: Buffer.concat([pong, pong, pong]), headers: [] }
       const whole = encode(message)
       const random = Prng.make(1)
@@ -50,10 +50,10 @@ describe("Pongs", () => {
       assert.isAbove(taken, 500)
     }))
 
-  it("of a silent peer are asked for once, and then it is lost", () => {
+  it("pings a silent peer once, then reports it as lost", () => {
     const pongs = new Pongs()
     const bytes = new Uint8Array(1)
-    assert.strictEqual(pongs.look(), "heard") // it has just answered the hello
+    assert.strictEqual(pongs.look(), "heard") // the handshake counts as activity
     assert.strictEqual(pongs.look(), "silent")
     pongs.takes(bytes)
     assert.strictEqual(pongs.look(), "heard")

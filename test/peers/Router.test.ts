@@ -25,7 +25,7 @@ const start = Effect.gen(function*() {
 })
 
 describe("PeerRpc.router", () => {
-  it.effect("spreads keys alike on every member, and moves only those of a member that leaves", () =>
+  it.effect("assigns keys identically on every member, and moves only a departed member's keys", () =>
     Effect.gen(function*() {
       const [a, b, c] = yield* start
       const keys = Array.from({ length: 60 }, (_, i) => `user-${i}`)

@@ -18,7 +18,7 @@ const zones = Effect.map(
 )
 
 describe("Tags", () => {
-  it.effect("are read by all members with the types of their schema", () =>
+  it.effect("are decoded by every member", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: Layer.empty })
       const [a, b, c] = yield* cluster.startAll(["a", "b", "c"])
@@ -28,7 +28,7 @@ describe("Tags", () => {
       assert.deepStrictEqual(yield* c.run(zones), ["a eu 5", "b us 2"])
     }))
 
-  it.effect("change only what their schema names, beside other tags and the services of the member", () =>
+  it.effect("preserve other tags and services when updated", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: PeerRpc.layer({ tags: { disk: "ssd" } }) })
       const a = yield* cluster.start("a")
@@ -41,7 +41,7 @@ describe("Tags", () => {
       assert.include(text, /"rpc":"[^"]+"/.exec(new TextDecoder().decode(before?.meta))?.[0] ?? "no address")
     }))
 
-  it.effect("are refused when they are too long, are none for their schema, or there is other metadata", () =>
+  it.effect("are rejected if too long or invalid, or if the metadata is not JSON", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({
         layer: Layer.empty,
@@ -49,14 +49,14 @@ describe("Tags", () => {
       })
       const [a, old] = yield* cluster.startAll(["a", "old"])
       const long = yield* a.run(Effect.flip(Place.set({ zone: "x".repeat(600), slots: 4 })))
-      assert.match(long.message, /the tags are too long: .* they have 6\d\d bytes, and 512 fit; shorten/)
+      assert.match(long.message, /the tags are too long: .* would be 6\d\d bytes, but the limit is 512; shorten/)
       const Port = Tags.define(Schema.Struct({ port: Schema.NumberFromString.check(Schema.isLessThan(65_536)) }))
-      assert.match((yield* a.run(Effect.flip(Port.set({ port: 70_000 })))).message, /do not fit their schema: .*port/s)
-      assert.match((yield* old.run(Effect.flip(Place.set({ zone: "eu", slots: 4 })))).message, /is no JSON object/)
+      assert.match((yield* a.run(Effect.flip(Port.set({ port: 70_000 })))).message, /do not match their schema: .*port/s)
+      assert.match((yield* old.run(Effect.flip(Place.set({ zone: "eu", slots: 4 })))).message, /is not a JSON object/)
       for (const member of yield* old.members) assert.isTrue(Option.isNone(Place.read(member)))
     }))
 
-  it("choose peers", () => {
+  it("filter peers", () => {
     const inEurope = Place.where(({ slots, zone }) => zone === "eu" && slots > 2)
     assert.deepStrictEqual(
       [{ zone: "eu", slots: "4" }, { zone: "eu", slots: "1" }, { zone: "eu" }].map((tags) => inEurope({ tags })),

@@ -6,9 +6,9 @@ import { waitUntil } from "../tools/Waiting.ts"
 /** By what the log says of them. */
 const handlers = {
   "a command was not found": "./missing.sh",
-  "it ended with exit code 3": "exit 3",
-  "it took longer than 2s and was ended": "for i in $(seq 50); do (while :; do sleep 60; done) & done; wait",
-  "it wrote more than 1 MiB and was ended": "head -c 100000000 /dev/zero | tr '\\0' x"
+  "exited with code 3": "exit 3",
+  "timed out after 2s": "for i in $(seq 50); do (while :; do sleep 60; done) & done; wait",
+  "killed after writing more than 1 MiB of output": "head -c 100000000 /dev/zero | tr '\\0' x"
 }
 
 const agent = (name: string, ...args: ReadonlyArray<string>) =>

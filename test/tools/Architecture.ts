@@ -1,7 +1,7 @@
-/** The rules of the house that types and lint cannot express, as functions from files to violations.
+/** Project rules that types and lint cannot express.
  *
- * Files are a map of path (from the root, with `/`) to text, so every rule can be shown a violation without a disk.
- * A violation reads `path: what is wrong`. */
+ * Each rule takes a map from repository path to source text, so it can be tested in memory, and returns `path:
+ * problem` strings. */
 import * as Path from "node:path"
 import { isEntry } from "./Entries.ts"
 import { isNode, type Node, parse } from "./Source.ts"
@@ -49,7 +49,7 @@ const folderOf = (file: string): string => file.split("/").length > 2 ? file.spl
 const resolve = (file: string, specifier: string): string | undefined =>
   /^\.\.?\//.test(specifier) ? Path.posix.join(Path.posix.dirname(file), specifier) : undefined
 
-/** For each import of a file in src: the violation `check` sees in it, if any. */
+/** Builds a rule that runs `check` on every import in src. */
 const eachImport = (
   check: (at: { readonly file: string; readonly specifier: string; readonly lazy: boolean }) => string | undefined
 ): Rule =>
@@ -99,8 +99,8 @@ export const direction: Rule = eachImport(({ file, lazy, specifier }) => {
 export const knownFolders: Rule = (files) =>
   inSrc(files).flatMap(([file]) => {
     const folder = folderOf(file)
-    if (folder === "") return file === "src/index.ts" ? [] : [`${file}: belongs into a folder`]
-    return folders.includes(folder) ? [] : [`${file}: ${folder} is no folder of src`]
+    if (folder === "") return file === "src/index.ts" ? [] : [`${file}: must be in a subdirectory`]
+    return folders.includes(folder) ? [] : [`${file}: ${folder} is not a known src directory`]
   })
 
 export const platform: Rule = eachImport(({ file, specifier }) => {
@@ -142,7 +142,7 @@ export const pureImports: Rule = (files) =>
     return pureEffectModules.has(name) || name.startsWith("encoding/") ? undefined : "not a data module of Effect"
   })(files)
 
-/** Time and chance come in as input: no clock, timer, `Math.random` or process in a pure module. */
+/** Pure modules receive time and randomness as inputs, and may not use clocks, timers, `Math.random` or `process`. */
 export const pureGlobals: Rule = (files) =>
   eachNode((file) => file.startsWith("src/") && isPure(file, files.get(file) ?? ""), (node) => {
     const used = node.type === "MemberExpression" ? node["object"] : node["callee"]
@@ -153,7 +153,7 @@ export const pureGlobals: Rule = (files) =>
     return ambient || ambientNames.has(used["name"]) ? `a pure module does not use ${used["name"]}` : undefined
   })(files)
 
-/** Programs of earlier releases, kept as they were written. */
+/** Programs written for earlier releases, which must not be edited. */
 const kept = "test/compat/"
 
 export const sizes: Rule = (files) =>
@@ -173,7 +173,7 @@ export const headers: Rule = (files) =>
     `${file}: opens without a comment`
   )
 
-/** Every file is reached from an entry. Says nothing before there is a `src/index.ts` to reach from. */
+/** Every file must be reachable from an entry point. Skipped if there is no `src/index.ts`. */
 export const deadFiles: Rule = (files) => {
   if (!files.has("src/index.ts")) return []
   const reached = new Set([...files.keys()].filter(isEntry))
@@ -201,7 +201,7 @@ export const names: Rule = (files) =>
     return []
   })
 
-/** The name a chain of members and calls starts from: `it` in `it.effect.skip("…")`. */
+/** Returns the first identifier in a call chain, such as `it` in `it.effect.skip("…")`. */
 const rootOf = (node: unknown): string | undefined => {
   if (!isNode(node)) return undefined
   if (node.type === "Identifier") return typeof node["name"] === "string" ? node["name"] : undefined
@@ -225,7 +225,7 @@ const testSwitch = (node: Node): string | undefined => {
   return typeof found === "string" ? `{ ${found} }` : undefined
 }
 
-/** No test is switched off, singled out or retried, and no module is mocked. */
+/** Forbids skipped, focused and retried tests, and module mocks. */
 export const wholeTests: Rule = eachNode((file) => file.startsWith("test/"), (node) => {
   const found = testSwitch(node)
   if (found !== undefined) return `${found}: every test runs, once, or is deleted`
@@ -233,8 +233,8 @@ export const wholeTests: Rule = eachNode((file) => file.startsWith("test/"), (no
   return ["mock", "doMock"].includes(String(node["property"]["name"])) ? "vi.mock: fakes are layers" : undefined
 })
 
-/** A test waits for events; what must be quick is counted in virtual time, processor time or pauses (`Waiting.ts`). Only the
- * tests of real clusters may let time pass and say when something happened. */
+/** Tests must wait for events, and measure speed in virtual time, CPU time or polls (`Waiting.ts`). Only tests of
+ * real clusters may read the clock. */
 export const patientTests: Rule = eachNode(
   (file) => file.endsWith(".test.ts") && !file.startsWith("test/e2e/"),
   (node) => {
@@ -250,7 +250,7 @@ export const patientTests: Rule = eachNode(
     const options = rest.filter(({ type }) => type === "ObjectExpression")
       .flatMap(({ properties }) => Array.isArray(properties) ? properties.filter(isNode) : [])
     const named = options.some(({ key }) => isNode(key) && key["name"] === "timeout")
-    return limits || named ? "a test has no time limit of its own: the one for all ends what hangs" : undefined
+    return limits || named ? "tests must use the global timeout" : undefined
   }
 )
 
@@ -261,7 +261,7 @@ export const doubleCasts: Rule = eachNode(() => true, (node) => {
     : undefined
 })
 
-/** The oldest Node that the package supports knows no `using`. */
+/** The oldest supported Node version lacks `using`. */
 export const oldestNode: Rule = eachNode(
   (file) => file.startsWith("src/"),
   ({ kind, type }) =>

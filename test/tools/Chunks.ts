@@ -1,21 +1,20 @@
-/** Which modules of the command stand in one file.
+/** Groups the CLI's modules into bundle chunks.
  *
- * To find a file takes longer than to load some more code, and a node loads nearly all that it has. So there is a file for what
- * each thread and command needs, one for all commands, one for those that ask a node, and one for nodes. What is loaded
- * when it is needed stays apart. */
+ * Resolving a file costs more than loading some extra code, so there are only a few chunks: code shared with
+ * threads, common CLI code, client commands and the node. Lazily loaded modules stay separate. */
 import * as Path from "node:path"
 import type { CodeSplittingGroup } from "rolldown"
 
 type Find = (id: string) => { readonly importedIds: ReadonlyArray<string> } | null
 
-/** The files that are loaded at once with these. */
+/** Returns the modules that `roots` import statically, including transitive imports. */
 const reached = (roots: ReadonlyArray<string>, find: Find): ReadonlySet<string> => {
   const found = new Set(roots)
   for (const id of found) for (const next of find(id)?.importedIds ?? []) found.add(next)
   return found
 }
 
-/** Each takes what those before it have left, with all that it imports. */
+/** Each group claims its modules and their imports, unless an earlier group already has. */
 export const groups = (src: string): Array<CodeSplittingGroup> => {
   let parts: ReadonlyMap<string, (id: string) => boolean> | undefined
   const prepare = (find: Find) => {

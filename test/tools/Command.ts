@@ -1,5 +1,4 @@
-/** The command as `shoal dev` and the published package run it: bundled, because a start from the sources takes five times
- * the processor time. The bundle is made once for a state of the sources. */
+/** The bundled CLI, cached until the sources change. Starting from source takes five times as much CPU. */
 import * as Effect from "effect/Effect"
 import * as Path from "node:path"
 import * as DevEntry from "../../src/cli/dev/DevEntry.ts"

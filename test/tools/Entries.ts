@@ -1,22 +1,20 @@
-/** The files nothing imports: where the package, the command and the executor processes begin.
- *
- * The build bundles them, knip and the dead-file rule start from them. */
+/** The entry points used by the build, knip and the dead-file rule. */
 
-/** Imported by users of the package; dependencies stay imports. */
+/** The library entry points. Their dependencies are not bundled. */
 export const library = ["src/index.ts", "src/testing/index.ts"]
 
-/** The command as npm links it. It loads `command`, in a clone and in the package. */
+/** The `bin` script, which loads `command` in both a checkout and the published package. */
 export const launcher = "src/cli/shoal.js"
 
-/** The command; bundled with its dependencies for a quick start. */
+/** The CLI, bundled with its dependencies for fast startup. */
 export const command = "src/cli/main.ts"
 
-/** Started by path as a process or worker thread of its own, and bundled with its dependencies. */
+/** Process and worker entry points, bundled with their dependencies. */
 export const executor = ["src/executor/HostMain.ts", "src/executor/WorkerMain.ts"]
 export const gateway = ["src/gateway/GatewayMain.ts"]
 export const handlers = ["src/hooks/StarterMain.ts"]
 
-/** The page that every node serves, made into one file. */
+/** The dashboard, built into a single file. */
 export const page = "src/dashboard/DashboardMain.ts"
 
 export const isEntry = (file: string): boolean =>

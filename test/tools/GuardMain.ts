@@ -1,7 +1,7 @@
-/** Outlives a test run, to clean up after it: `node GuardMain.ts FOLDER`.
+/** Cleans up after a test run: `node GuardMain.ts DIRECTORY`.
  *
- * Its input is a pipe that the run holds open. However the run ends, SIGKILL included, the pipe closes with it; then what
- * belongs to the run is ended and its folder removed. */
+ * The run holds this process's stdin open. When the pipe closes, even after SIGKILL, this kills the run's processes
+ * and deletes its directory. */
 import process from "node:process"
 import * as Leftovers from "./Leftovers.ts"
 

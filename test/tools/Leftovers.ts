@@ -1,7 +1,7 @@
-/** What a test run started and left: found by its folder, which is TMPDIR of every process of the run.
+/** Finds and kills the processes that a test run leaked.
  *
- * A process belongs to a run when it was started with that TMPDIR, names the folder in its command line, works in it, or
- * descends from one of these. Nothing else is ever ended. */
+ * A process belongs to the run if its TMPDIR, command line or working directory refers to the run's directory, or
+ * if it descends from such a process. No other process is touched. */
 import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import process from "node:process"
@@ -21,7 +21,7 @@ const read = (path: string): string => {
   try {
     return Fs.readFileSync(path, "latin1")
   } catch {
-    return "" // it has ended, or is another user's
+    return "" // the process has exited or belongs to another user
   }
 }
 
@@ -43,7 +43,7 @@ const seenInProc = (folder: string): Array<Seen> =>
     return [{ pid: Number(pid), parent: Number(parent), command, isMarked }]
   })
 
-/** Where there is no `/proc`: `-E` shows the environment after the command. */
+/** The fallback for systems without `/proc`. `ps -E` prints the environment after the command. */
 const seenByPs = (folder: string): Array<Seen> =>
   execFileSync("ps", ["-AEww", "-o", "pid=,ppid=,command="], { encoding: "utf8", maxBuffer: 1 << 28 }).split("\n")
     .flatMap((line) => {
@@ -53,7 +53,7 @@ const seenByPs = (folder: string): Array<Seen> =>
         : [{ pid: Number(pid), parent: Number(parent), command, isMarked: command.includes(folder) }]
     })
 
-/** The living processes of the run with this folder, except this one, with what descends from them. */
+/** Lists the run's live processes, excluding the current one. */
 export const processes = (folder: string): ReadonlyArray<Process> => {
   const others = (Fs.existsSync("/proc/self/stat") ? seenInProc(folder) : seenByPs(folder))
     .filter(({ pid }) => pid !== process.pid)
@@ -62,10 +62,10 @@ export const processes = (folder: string): ReadonlyArray<Process> => {
   return [...found].map(({ command, parent, pid }) => ({ pid, parent, command }))
 }
 
-/** A node that was killed takes what it started with it, within this time on the busiest machine. */
+/** How long a killed node's children may take to exit on a heavily loaded machine. */
 const patience = 20_000
 
-/** Waits until no process of the run is left but those that are expected; gives what stays. */
+/** Waits for unexpected processes to exit, and returns any that remain. */
 export const wait = async (
   folder: string,
   isExpected: (one: Process) => boolean
@@ -82,12 +82,12 @@ export const end = (ended: ReadonlyArray<Process>): void => {
     try {
       process.kill(pid, "SIGKILL")
     } catch {
-      // it has ended by itself
+      // The process has already exited.
     }
   }
 }
 
-/** Ends every process of the run and removes its folder. */
+/** Kills the run's processes and deletes its directory. */
 export const sweep = async (folder: string): Promise<void> => {
   for (let left = processes(folder); left.length > 0; left = processes(folder)) {
     end(left)

@@ -14,8 +14,8 @@ interface Manifest {
 const clone: Manifest = JSON.parse(Fs.readFileSync(Path.join(root, "package.json"), "utf8"))
 const published = (builtIn: "." | "dist"): Manifest => JSON.parse(Published.manifestText(root, builtIn))
 
-describe("the manifest of the package", () => {
-  it("is for a git URL what npm read in its clone, except for what it reads later", () => {
+describe("The published manifest", () => {
+  it("preserves the fields that npm reads before preparing a git install", () => {
     const read = [
       "name",
       "version",
@@ -29,7 +29,7 @@ describe("the manifest of the package", () => {
     for (const field of read) assert.deepStrictEqual(published("dist")[field], clone[field], field)
   })
 
-  it("leads to built files, and has no scripts that npm would run", () => {
+  it("points to built files and has no lifecycle scripts", () => {
     assert.deepStrictEqual(published(".").exports["."], { types: "./index.d.ts", default: "./index.js" })
     assert.deepStrictEqual(published("dist").exports["."], { types: "./dist/index.d.ts", default: "./dist/index.js" })
     assert.strictEqual(published(".").bin.shoal, "./cli/shoal.js")

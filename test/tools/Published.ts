@@ -1,5 +1,4 @@
-/** The manifest of the published package: the one of the repository without what only development needs, and with the
- * built files in place of the sources. */
+/** Generates the published package.json, which omits development fields and points to built files. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Entries from "./Entries.ts"
@@ -29,19 +28,19 @@ const kept = [
 /** `src/cli/main.ts` becomes `cli/main`. */
 export const outputName = (file: string): string => Path.posix.relative("src", file).replace(/\.[jt]s$/, "")
 
-/** The modules that an entry of the library exports, by their names: `Leader` is `src/cluster/Leader.ts`. */
+/** Lists the modules that an entry point exports, such as `Leader` from `src/cluster/Leader.ts`. */
 export const modules = (root: string, entry: string): ReadonlyArray<readonly [name: string, file: string]> =>
   Array.from(
     Fs.readFileSync(Path.join(root, entry), "utf8").matchAll(/^export \* as (\w+) from "(.+)"$/gm),
     ([, name = "", file = ""]) => [name, Path.posix.join(Path.posix.dirname(entry), file)] as const
   )
 
-/** Of a package whose folder is `dist` itself, or the root of the repository, with the built files in `dist`. */
+/** Generates the manifest. `builtIn` is the location of the built files relative to the package root. */
 export const manifestText = (root: string, builtIn: "." | "dist"): string => {
   const manifest = source(root)
   const built = builtIn === "." ? "." : `./${builtIn}`
-  // Each module has a path of its own, as those of Effect: without them TypeScript could not write the types of what a program exports
-  // into its declarations, and every import would load the whole package.
+  // Like Effect, export each module under its own path. TypeScript needs these paths to emit users' declarations, and
+  // they avoid loading the whole package.
   const exports = Entries.library.flatMap((entry) => {
     const folder = Path.posix.dirname(outputName(entry))
     const path = folder === "." ? "." : `./${folder}`

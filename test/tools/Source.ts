@@ -1,6 +1,4 @@
-/** A source text and what the architecture rules ask about it: imports, header, functions, syntax nodes.
- *
- * Parsing is rolldown's; nothing here knows any rule. */
+/** Parses a source file with rolldown and extracts what the architecture rules need. */
 import { parseSync } from "rolldown/utils"
 
 export interface Node {
@@ -12,13 +10,13 @@ export interface Node {
 
 export interface Import {
   readonly specifier: string
-  /** `import()` or `new URL(…, import.meta.url)`: not loaded with the module. */
+  /** True for `import()` and `new URL(…, import.meta.url)`. */
   readonly lazy: boolean
 }
 
 export interface FunctionSize {
   readonly line: number
-  /** Lines of the function without the lines inside functions nested in it. */
+  /** The function's line count, excluding nested functions. */
   readonly ownLines: number
 }
 

@@ -1,4 +1,4 @@
-/** The line a test run ends with, for people and scripts: `N passed, N failed`, then `, N skipped` if any were. */
+/** The final line of a test run: `N passed, N failed`, followed by `, N skipped` if any were skipped. */
 
 export interface Counts {
   readonly passed: number
@@ -9,15 +9,15 @@ export interface Counts {
 export const render = ({ failed, passed, skipped }: Counts): string =>
   `${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ""}`
 
-/** What the last line says, if it is such a line. */
+/** Parses the last line of output as a summary. */
 const read = (output: string): Counts | undefined => {
   const [, passed, failed, skipped = 0] = /(?:^|\n)(\d+) passed, (\d+) failed(?:, (\d+) skipped)?\s*$/.exec(output) ??
     []
   return passed === undefined ? undefined : { passed: Number(passed), failed: Number(failed), skipped: Number(skipped) }
 }
 
-/** The counts of a command from the end of its output and its exit code. One that says nothing is one test, and one that
- * ends badly or ran nothing has failed whatever it says. */
+/** Derives counts from a command's output and exit code. A command with no summary counts as one test. A nonzero
+ * exit code or an empty run always counts as a failure. */
 export const judge = (output: string, code: number | null): Counts => {
   const said = read(output)
   const counts = said ?? { passed: code === 0 ? 1 : 0, failed: 0, skipped: 0 }

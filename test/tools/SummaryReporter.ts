@@ -1,6 +1,4 @@
-/** Ends a run of vitest with one line a script can read, see `Summary`.
- *
- * A module that fails to load and an error outside any test count as failed, so `0 failed` means the run was good. */
+/** A vitest reporter that prints the `Summary` line. Load failures and errors outside tests count as failures. */
 import * as Fs from "node:fs"
 import process from "node:process"
 import type { Reporter, SerializedError, TestModule } from "vitest/node"
@@ -28,8 +26,8 @@ export default class SummaryReporter implements Reporter {
   #counts: Summary.Counts | undefined
 
   onInit(): void {
-    // At exit, because the default reporter and vitest itself still print after the run has ended, and a run may fail at its
-    // very end: when a test has left a process behind.
+    // Print on exit, because vitest writes more output after the run, and the check for leaked processes can still fail
+    // it.
     process.once("exit", (code) => {
       if (this.#counts === undefined) return
       const line = Summary.render(this.#counts)

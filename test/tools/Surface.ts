@@ -1,16 +1,12 @@
-/** What the package lets its users name, from its declaration files.
- *
- * Job: finds types that exported signatures mention and that no export names, so that a user can write down every type and
- * catch every error of what is exported; and exports without documentation.
- * Boundary: reads the text that the compiler emits, paths from their root with `/`. Types of other packages can be imported
- * from there. Declarations with `@internal` in their comment are for the package itself: neither they nor what they mention
- * is looked at. */
+/** Checks the emitted declarations for undocumented exports, and for types that public signatures use but users
+ * cannot import. Ignores internal declarations and types from other packages.
+ * @internal */
 import * as Path from "node:path"
 import { childrenOf, isNode, type Node, parse } from "./Source.ts"
 
 export type Files = ReadonlyMap<string, string>
 
-/** A declaration by its file and name; the name `*` is the file itself. */
+/** Identifies a declaration. The name `*` refers to the whole module. */
 interface Place {
   readonly file: string
   readonly name: string
@@ -27,13 +23,13 @@ interface Module {
 
 interface Declaration {
   readonly node: Node
-  /** The comment in front of it. */
+  /** The leading doc comment. */
   readonly comment: string
 }
 
 interface Mention {
   readonly place: Place
-  /** The member that is taken in, or the whole declaration; undefined when it is only named. */
+  /** The member or whole declaration that is inlined. Undefined for a plain reference. */
   readonly inlined: string | undefined
 }
 
@@ -41,7 +37,7 @@ const whole = "*"
 
 const keyOf = ({ file, name }: Place): string => `${file}#${name}`
 
-/** The name of an identifier, the text of a literal. */
+/** Returns an identifier's name or a literal's text. */
 const nameOf = (node: unknown): string => {
   const name = isNode(node) ? node["name"] ?? node["value"] : undefined
   return typeof name === "string" ? name : ""
@@ -49,14 +45,14 @@ const nameOf = (node: unknown): string => {
 
 const listOf = (value: unknown): ReadonlyArray<Node> => Array.isArray(value) ? value.filter(isNode) : []
 
-/** The file that an import of `from` leads to; undefined for another package. */
+/** Resolves an import in `from`. Returns undefined for external packages. */
 const resolve = (from: string, source: unknown): string | undefined => {
   const specifier = nameOf(source)
   if (!specifier.startsWith(".")) return undefined
   return Path.posix.join(Path.posix.dirname(from), specifier).replace(/\.ts$/, ".d.ts")
 }
 
-/** The documentation that ends right before `start`. */
+/** Returns the doc comment immediately before `start`. */
 const commentBefore = (text: string, start: number): string => {
   let end = start
   while (end > 0 && text.charCodeAt(end - 1) <= 32) end--
@@ -111,7 +107,7 @@ const read = (file: string, text: string): Module => {
 
 export class Surface {
   private readonly modules: ReadonlyMap<string, Module>
-  /** Every declaration that can be named, with the name that a user writes. */
+  /** Maps each importable declaration to its public name. */
   private readonly named = new Map<string, string>()
 
   constructor(files: Files, entries: Readonly<Record<string, string>>) {
@@ -120,7 +116,7 @@ export class Surface {
     for (const [key, name] of this.named) this.alias(key, name)
   }
 
-  /** Names everything that a file exports, below `prefix`. */
+  /** Records a file's exports under `prefix`. */
   private name(file: string, prefix: string): void {
     for (const [name, place] of this.exportsOf(file)) {
       const end = this.follow(place)
@@ -138,14 +134,14 @@ export class Surface {
     return new Map([...module.passed.flatMap((from) => [...this.exportsOf(from)]), ...module.exports])
   }
 
-  /** The declaration behind re-exports; undefined in another package. */
+  /** Follows re-exports to the declaration. Returns undefined for external packages. */
   private follow(place: Place): Place | undefined {
     if (place.name === "*") return this.modules.has(place.file) ? place : undefined
     const next = this.exportsOf(place.file).get(place.name)
     return next === undefined || keyOf(next) === keyOf(place) ? place : this.follow(next)
   }
 
-  /** `export type A = B` names B as well. */
+  /** `export type A = B` also makes B importable. */
   private alias(key: string, shown: string): void {
     for (const { node } of this.declarationsOf(key)) {
       const type = node["typeAnnotation"]
@@ -160,7 +156,7 @@ export class Surface {
     return this.modules.get(fileOf(key))?.declarations.get(key.slice(key.indexOf("#") + 1)) ?? []
   }
 
-  /** What `a.b.c` refers to, as far as it is ours. */
+  /** Resolves a qualified name such as `a.b.c` within this package. */
   private target(file: string, name: unknown): Place | undefined {
     const path: Array<string> = []
     let node = name
@@ -186,7 +182,7 @@ export class Surface {
     return this.declarationsOf(key).some(({ comment }) => comment.includes("@internal"))
   }
 
-  /** One line for each type that cannot be named: where it is, and what mentions it. */
+  /** Lists the types that users cannot import, with their locations and the exports that use them. */
   unnamed(): ReadonlyArray<string> {
     const found = new Map<string, string>()
     for (const [key, shown] of this.named) {
@@ -206,14 +202,15 @@ export class Surface {
     return Array.from(found, ([key, by]) => `${key.replace(".d.ts#", ".ts: ")} (mentioned by ${by})`).sort()
   }
 
-  /** A whole declaration, or its members of one name. */
+  /** Returns a whole declaration, or only its members named `name`. */
   private partsOf(key: string, name: string): ReadonlyArray<Node> {
     const all = this.declarationsOf(key).map(({ node }) => node)
     if (name === whole) return all
     return all.flatMap(({ body }) => isNode(body) ? listOf(body["body"]) : []).filter(({ key }) => nameOf(key) === name)
   }
 
-  /** Ours that a declaration refers to. What it inherits from, or takes one member of, needs no name but is a part of it. */
+  /** Finds the local types that a declaration uses. Base types and indexed types count as part of it and need no
+   * export. */
   private mentions(file: string, node: Node): ReadonlyArray<Mention> {
     const found: Array<Mention> = []
     const add = (place: Place | undefined, inlined?: string): void => {
@@ -241,7 +238,7 @@ export class Surface {
     return found
   }
 
-  /** Exports without a comment of their own. */
+  /** Lists the exports that have no doc comment. */
   undocumented(): ReadonlyArray<string> {
     return Array.from(this.named).flatMap(([key, shown]) => {
       const all = this.declarationsOf(key)
@@ -250,7 +247,7 @@ export class Surface {
   }
 }
 
-/** What may have a comment of its own within a declaration. */
+/** Checks whether a node is a member that can have its own doc comment. */
 const isMember = ({ type }: Node): boolean =>
   type === "TSPropertySignature" || type === "TSMethodSignature" || type === "PropertyDefinition" ||
   type === "MethodDefinition" || type === "Identifier"

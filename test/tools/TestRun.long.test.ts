@@ -1,4 +1,4 @@
-/** However a test run ends, nothing it started is left: tried on runs of vitest that start a real node. */
+/** Checks that a test run leaks no processes, using nested vitest runs that start a real node. */
 import { assert, describe, it } from "@effect/vitest"
 import { type ChildProcess, spawn } from "node:child_process"
 import * as Fs from "node:fs"
@@ -12,15 +12,15 @@ const root = Path.resolve(import.meta.dirname, "../..")
 const urlOf = (path: string): string => JSON.stringify(Path.join(root, path))
 
 interface Started {
-  /** the process of vitest */
+  /** The vitest process. */
   readonly runner: ChildProcess
-  /** what the test started: a process that outlives everything, a node, and what serves the functions of that */
+  /** The processes that the test started: a long-lived one, a node and its executor. */
   readonly pids: ReadonlyArray<number>
   readonly temporary: string
   readonly ended: Promise<{ readonly code: number | null; readonly output: string }>
 }
 
-/** A run of vitest with one test, which starts a node that runs a function, and then does this. */
+/** Starts vitest with one test, which runs a function on a node and then executes `then`. */
 const start = async (folder: string, then: string): Promise<Started> => {
   const report = Path.join(folder, "report.json")
   Fs.writeFileSync(
@@ -71,7 +71,7 @@ it("starts a node", async () => {
   return { runner, ended, ...JSON.parse(Fs.readFileSync(report, "utf8")) }
 }
 
-/** Runs in a folder that vitest resolves packages from. */
+/** Provides a directory from which vitest can resolve packages. */
 const inFolder = async (use: (folder: string) => Promise<void>): Promise<void> => {
   const cache = Path.join(root, "node_modules/.cache")
   Fs.mkdirSync(cache, { recursive: true })
@@ -90,7 +90,7 @@ const nothingLeft = ({ pids, temporary }: Started): Promise<true> => {
 }
 
 describe("a test run", () => {
-  it("ends what a failed test left, says so, and counts it as failed", () =>
+  it("kills and reports leaked processes, and fails the run", () =>
     inFolder(async (folder) => {
       const started = await start(folder, `throw new Error("as planned")`)
       const { code, output } = await started.ended
@@ -101,7 +101,7 @@ describe("a test run", () => {
     }))
 
   for (const signal of ["SIGINT", "SIGTERM", "SIGKILL"] as const) {
-    it(`leaves nothing when its runner gets ${signal} in the middle of a test`, () =>
+    it(`cleans up when the runner receives ${signal} during a test`, () =>
       inFolder(async (folder) => {
         const started = await start(folder, `await new Promise(() => {})`)
         started.runner.kill(signal)

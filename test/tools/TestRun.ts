@@ -1,6 +1,5 @@
-/** The room of a test run: a folder that is TMPDIR for all it starts, and a guard that clears both when the run is over.
- *
- * As `globalSetup` of vitest it holds for every test; `suites.ts` uses it for suites of other kinds. */
+/** Gives a test run its own TMPDIR and a guard process that cleans up afterward. Used as vitest's `globalSetup` and
+ * by `suites.ts`. */
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -11,11 +10,11 @@ import * as Leftovers from "./Leftovers.ts"
 const root = Path.resolve(import.meta.dirname, "../..")
 
 export interface TestRun {
-  /** The processes that are left when what runs now has ended, and that do not end by themselves; ends them. */
+  /** Kills and returns the processes that do not exit on their own. */
   readonly leftovers: () => Promise<ReadonlyArray<Leftovers.Process>>
 }
 
-/** From here on everything that this process starts belongs to the run. */
+/** Starts a run. Every process spawned from now on belongs to it. */
 export const begin = (): TestRun => {
   const folder = Fs.mkdtempSync(Path.join(Fs.realpathSync(Os.tmpdir()), "shoal-"))
   const guard = spawn(process.execPath, [Path.join(import.meta.dirname, "GuardMain.ts"), folder], {
@@ -24,9 +23,9 @@ export const begin = (): TestRun => {
   })
   guard.unref()
   process.env["TMPDIR"] = folder
-  // compiled code outlives the run
+  // keep the compile cache between runs
   process.env["NODE_COMPILE_CACHE"] ??= Path.join(root, "node_modules/.cache/compiled")
-  // the workers of vitest are children of this process and end after this
+  // vitest's workers are children of this process and exit later
   const isExpected = ({ parent, pid }: Leftovers.Process) => parent === process.pid || pid === guard.pid
   return {
     leftovers: async () => {
@@ -39,7 +38,7 @@ export const begin = (): TestRun => {
 
 export const render = ({ command, pid }: Leftovers.Process): string => `left behind: process ${pid}, ${command}`
 
-/** For vitest: fails a run in which a test has left a process. */
+/** The vitest hook, which fails the run if a test leaked a process. */
 export default (): () => Promise<void> => {
   const run = begin()
   return async () => {

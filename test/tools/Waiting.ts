@@ -1,18 +1,17 @@
-/** Waiting for real processes: for the event, however long a busy machine needs. */
+/** Helpers that wait for real processes and tolerate a heavily loaded machine. */
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 
-/** Longer than anything here takes on the busiest machine: it ends only what hangs. */
+/** A timeout so generous that only a hang reaches it. */
 export const patience = 180_000
 
-/** A short pause and what it takes on a machine with nothing else to do. */
+/** The polling delay, and how long it really takes on an idle machine. */
 const pauseMs = 20
 const pauseTakes = 25
 
-/** Looks until `check` gives a value; says what was last seen when it hangs.
+/** Polls until `check` returns a value. On timeout, reports the last observed state.
  *
- * `within` bounds how long that may take where it matters: in milliseconds of a machine with nothing else to do, counted in
- * pauses, which take longer on a busy one as everything does. */
+ * `within` sets a tighter limit in milliseconds. It is measured by counting polls, so it stretches under load. */
 export const waitUntil = async <A>(
   what: string,
   check: () => A | undefined | false | Promise<A | undefined | false>,
@@ -33,14 +32,14 @@ export const waitUntil = async <A>(
   throw new Error(`${what}: not in time; last: ${last instanceof Error ? last.message : JSON.stringify(last)}`)
 }
 
-/** Starts a watch for bounds on real processes: milliseconds of a machine with nothing else to do, as for `waitUntil`. */
+/** Starts a stopwatch that discounts machine load, like `within` in `waitUntil`. */
 export const stopwatch = (): { readonly elapsed: () => number } & Disposable => {
   let pauses = 0
   const timer = setInterval(() => pauses++, pauseTakes)
   return { elapsed: () => pauses * pauseTakes, [Symbol.dispose]: () => clearInterval(timer) }
 }
 
-/** Whether other programs have a good part of the processors now: then a piece of work takes longer than its own time. */
+/** Checks whether other programs are using enough CPU to distort timings. */
 export const isStarved = (): boolean => {
   const work = 20_000
   const began = performance.now()

@@ -1,8 +1,7 @@
-/** Builds the package to publish into `dist`: `node test/tools/build.ts`.
+/** Builds the package into `dist` and checks it with publint: `node test/tools/build.ts`.
  *
- * The library keeps one file per module, as in `src`, and imports its dependencies. The command and the entries of
- * executor, gateway and handlers are bundled with theirs, because they start often and have to start fast. The generated
- * manifest leaves out what only development needs, the Node from npm among it. publint judges the result. */
+ * The library keeps one file per module and imports its dependencies. The CLI, executor, gateway and hook entry
+ * points are bundled with theirs for fast startup. */
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
@@ -23,8 +22,8 @@ const dist = Path.join(root, "dist")
 
 const manifest = Published.source(root)
 
-/** Lets `new URL("./Host.ts", import.meta.url)` find the built file, from a module that stays where it was (`from`
- * is undefined) or has moved into a bundle in the folder `from` of dist. */
+/** Rewrites `new URL("./Host.ts", import.meta.url)` to point to the built file. `from` is the bundle's directory in
+ * dist, or undefined for unbundled modules. */
 const moduleUrls = (from?: string): Plugin => ({
   name: "module-urls",
   transform: (code, id) => {
@@ -40,8 +39,8 @@ const moduleUrls = (from?: string): Plugin => ({
   }
 })
 
-/** An import of a module of Node reads all that it exports, and so loads parts of Node that nobody needs: of `node:http` a whole
- * client, of `node:process` the streams. A bundle takes just what it names. */
+/** Makes bundles read only the exports they use from Node's built-in modules. A regular import evaluates them all,
+ * which loads the fetch client for `node:http` and the stdio streams for `node:process`. */
 const builtins: Plugin = {
   name: "builtins",
   renderChunk: (code) =>
@@ -63,13 +62,13 @@ const bundle = async (entries: ReadonlyArray<string>, input: InputOptions, outpu
   for (const entry of entries) console.log(`built dist/${Published.outputName(entry)}.js`)
 }
 
-/** A bundle carries its dependencies except the bundler itself, which is a native binary. */
+/** Bundles every dependency except the bundler, which is a native binary. */
 const carried = (folder: string): InputOptions => ({
   external: (id) => isBuiltin(id) || id === "rolldown" || id.startsWith("rolldown/"),
   plugins: [moduleUrls(folder), builtins]
 })
 
-/** They only name modules, and stay as they are: a bundler of a user leaves out what he does not import. */
+/** Keeps the index files as plain re-exports, so that users' bundlers can tree-shake them. */
 const indexes = (): void => {
   for (const entry of Entries.library) {
     const text = Fs.readFileSync(Path.join(root, entry), "utf8").replaceAll(/\.ts"$/gm, `.js"`)
@@ -77,7 +76,7 @@ const indexes = (): void => {
   }
 }
 
-/** A module that is the text of the page: `gateway/admin/Dashboard` imports it. */
+/** Builds the dashboard into a module that `gateway/admin/Dashboard` imports. */
 const page = async (): Promise<void> => {
   const file = Path.join(dist, `${Published.outputName(Entries.page)}.js`)
   const html = await DashboardBuild.make(Path.dirname(Path.join(root, Entries.page)))
@@ -94,7 +93,7 @@ const declarations = (): void => {
     .filter((name) => name.endsWith(".d.ts"))
     .map((name) => Path.join(dist, name))
   for (const file of files) {
-    // what a file says of itself is for those who change it
+    // File headers are meant for contributors.
     const text = Fs.readFileSync(file, "utf8").replace(/^\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=import )/, "")
     Fs.writeFileSync(file, text.replace(/(from |import\(|import )"(\.[^"]+)\.ts"/g, `$1"$2.js"`))
   }
@@ -133,11 +132,11 @@ await bundle(Entries.library.flatMap((entry) => Published.modules(root, entry).m
 }, {
   preserveModules: true,
   preserveModulesRoot: src,
-  // they stand in the declarations, where editors read them
+  // editors read JSDoc from the declaration files
   comments: { jsdoc: false, legal: true, annotation: true }
 })
 indexes()
-// the gateway shares most of what it needs with the command that starts it
+// The gateway shares most of its code with the CLI.
 await bundle([Entries.command, ...Entries.gateway], carried("cli"), {
   chunkFileNames: "cli/[name]-[hash].js",
   codeSplitting: { groups: Chunks.groups(src) },

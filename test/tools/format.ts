@@ -1,7 +1,6 @@
-/** Checks or rewrites the layout of the sources: `node test/tools/format.ts [--write] [paths]`.
+/** Checks or fixes formatting: `node test/tools/format.ts [--write] [paths]`.
  *
- * dprint's formatter as WebAssembly with the settings Effect uses for itself; the `dprint` command would need an
- * install script to fetch its binary. */
+ * Uses dprint's WebAssembly formatter with Effect's settings, because the `dprint` CLI needs an install script. */
 import { createFromBuffer } from "@dprint/formatter"
 import { getPath } from "@dprint/typescript"
 import * as Fs from "node:fs"
@@ -33,7 +32,7 @@ formatter.setConfig({ indentWidth: 2, lineWidth: 120, newLineKind: "lf", useTabs
 })
 
 const wrong: Array<string> = []
-/** Programs of earlier releases, kept as they were written. */
+/** Programs written for earlier releases, which must not be edited. */
 const kept = Path.join(root, "test", "compat") + Path.sep
 const files = roots.flatMap(sources).filter((file) => !file.startsWith(kept)).sort()
 for (const file of files) {

@@ -1,9 +1,8 @@
-/** Makes the clone it stands in the package: `node test/tools/pack.ts`, and `--undo` to make it a clone again.
+/** Prepares a checkout for packing: `node test/tools/pack.ts`. `--undo` restores it.
  *
- * npm packs a folder as its manifest describes it, and the one of a clone describes sources. So this builds, and puts the
- * manifest and the README of the package in their place; everything else of the package is in `dist`. npm runs it before and
- * after `npm pack` in a clone, and once in the temporary clone of a git URL.
- * What npm reads of that clone before it is prepared (name, version, dependencies, `bin`) is the same in both manifests. */
+ * Builds `dist` and swaps in the published manifest and README. npm runs this around `npm pack` and when installing
+ * from a git URL. Both manifests must agree on the fields that npm reads beforehand: name, version, dependencies
+ * and `bin`. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"

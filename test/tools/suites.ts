@@ -1,6 +1,6 @@
-/** Runs all suites of tests, or those that are named: `node test/tools/suites.ts [NAME ...]`.
+/** Runs the named test suites, or all of them: `node test/tools/suites.ts [NAME ...]`.
  *
- * The last line of output is the sum over all of them: `N passed, N failed`. */
+ * The last line of output is the total: `N passed, N failed`. */
 import { spawn } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"
@@ -15,17 +15,17 @@ interface Suite {
 
 const root = Path.resolve(import.meta.dirname, "../..")
 
-/** A project of `vitest.config.ts`. */
+/** A project in `vitest.config.ts`. */
 const vitest = (name: string): Suite => ({
   name,
   command: process.execPath,
   args: ["node_modules/vitest/vitest.mjs", "run", "--config", "test/vitest.config.ts", "--project", name]
 })
 
-/** A check without tests: it counts as one. */
+/** An npm script, counted as one test. */
 const npm = (name: string): Suite => ({ name, command: "npm", args: ["run", name] })
 
-/** A script of bash. It counts as one test, unless it ends with a line `N passed, N failed` itself. */
+/** A bash script, counted as one test unless it prints its own summary line. */
 const bash = (name: string, file: string): Suite => ({ name, command: "bash", args: [file] })
 
 const suites: ReadonlyArray<Suite> = [
@@ -48,10 +48,10 @@ const suites: ReadonlyArray<Suite> = [
   { name: "install", command: process.execPath, args: ["test/install/main.ts"] }
 ]
 
-/** The compatibility scripts wait in seconds; this makes their limits end only what hangs. */
+/** Scales up the compatibility scripts' timeouts, so that only a hang reaches them. */
 const patience = { SHOAL_COMPAT_PATIENCE: "10" }
 
-/** Ends a suite that hangs; the longest needs a fraction of it on a busy machine. */
+/** The timeout for a hung suite, far above what the slowest one needs. */
 const hangs = 3_600_000
 
 const run = ({ args, command }: Suite): Promise<readonly [end: string, code: number | null]> =>
