@@ -349,7 +349,7 @@ const stage = Effect.fnUntraced(function*(
   )
   if (bundle.length === 0 || bundle.length > Manifest.maxBundleBytes) {
     return yield* new Invalid({
-      detail: `the bundle must be 1 to ${Manifest.maxBundleBytes} bytes, but is ${bundle.length}`
+      detail: `the bundle must be 1 to ${Manifest.maxBundleBytes} bytes, but is ${bundle.length} bytes`
     })
   }
   const digest = yield* Effect.mapError(

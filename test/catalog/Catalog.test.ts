@@ -425,7 +425,7 @@ describe("records and bundles", () => {
     cluster.disks.get("a")?.set(`bundles/${bundle}`, new TextEncoder().encode("2"))
     cluster.get(cluster.catalog("e").bundlePath(bundle))
     assert.deepStrictEqual(cluster.disks.get("e")?.get(`bundles/${bundle}`), new TextEncoder().encode("1"))
-    assert.isTrue(cluster.logs.some((line) => line.includes("other bytes")))
+    assert.isTrue(cluster.logs.some((line) => line.includes("bundle from a peer failed its checksum")))
   })
 
   it("that nobody has are an error that names who was asked", () => {

@@ -63,7 +63,7 @@ describe("a cluster with a source of releases", () => {
     cluster.errors = 0.3
     released(cluster)
     assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
-    assert.match(cluster.platform.failed[0]?.reason ?? "", /^\d+ of \d+ calls failed, with 0\.2\.0 0 of/)
+    assert.match(cluster.platform.failed[0]?.reason ?? "", /^\d+ of \d+ calls failed; on 0\.2\.0, 0 of/)
     const { steps } = cluster
     cluster.errors = 0
     cluster.runFor(60_000)

@@ -35,7 +35,7 @@ describe("a release of the platform", () => {
     const { failed, upgrade } = cluster.tell("b", { _tag: "abort" })
     assert.deepInclude(failed[0], { version: "0.3.0", digest: program.digest })
     assert.strictEqual(upgrade?.release.phase, "returning")
-    assert.match(cluster.refused("b", { _tag: "promote" }).message, /decided already: returned/)
+    assert.match(cluster.refused("b", { _tag: "promote" }).message, /already decided: returned/)
     cluster.runFor(5000)
     assert.match(cluster.refused("b", { _tag: "apply" }).message, /an operator requested a rollback.*retry/)
     assert.strictEqual(cluster.tell("b", { _tag: "retry" }).upgrade?.release.phase, "growing")

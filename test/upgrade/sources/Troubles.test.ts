@@ -57,7 +57,7 @@ const troubles: ReadonlyArray<readonly [string, () => Server.Answer, RegExp, lea
     /rate limiting requests/,
     7_200_000
   ],
-  ["is broken", () => ({ status: 500 }), /responded with status 500: /],
+  ["is broken", () => ({ status: 500 }), /responded with status 500; /],
   [
     "answers something else",
     () => ({ body: "<html>Welcome</html>" }),
