@@ -8,10 +8,10 @@ import type { Dispatcher } from "./dispatch/Dispatcher.ts"
 import type { Prewarm } from "./dispatch/Prewarm.ts"
 import type { PeerListener } from "./forward/PeerListener.ts"
 import type { PeerPool } from "./forward/PeerPool.ts"
-import type { Log } from "./Gateway.ts"
 import type { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { toldMs } from "./http/HttpServer.ts"
 import type { Listeners } from "./http/Listeners.ts"
+import type { Log } from "./Log.ts"
 
 /** How long to wait for peers to confirm that they have stopped forwarding. */
 export const goodbyeMs = 2000

@@ -22,6 +22,7 @@ import { PeerListener } from "./forward/PeerListener.ts"
 import { PeerPool } from "./forward/PeerPool.ts"
 import { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { type Address, listen, type Listener, Listeners } from "./http/Listeners.ts"
+import type { Log } from "./Log.ts"
 import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
 import * as Router from "./Router.ts"
@@ -78,12 +79,6 @@ export const tuning: Tuning = {
   routes: 10_000,
   calls: 20_000
 }
-
-export type Log = (line: {
-  readonly level: "info" | "warn" | "error"
-  readonly message: string
-  readonly fields: Readonly<Record<string, unknown>>
-}) => void
 
 export interface Options {
   readonly http: Listener
@@ -150,7 +145,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
     metrics,
     now,
     tuned,
-    onSilent: (node) => placement.silent(node)
+    onSilent: (node) => placement.forwarder.silent(node)
   })
   const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
   const placement = new Dispatcher({
@@ -275,7 +270,7 @@ const receiver = ({ front, known, link, peers, placement, warming }: {
   const trials = new Trials({ placement, link, isKnown: (version) => front.directory.versions.has(version) })
   const divide = () => {
     peers.isCareful = known.canaries?.share === Canaries.whole
-    placement.divide(known.canaries, known.members)
+    placement.forwarder.divide(known.canaries, known.members)
     warming.follow()
   }
   return {
@@ -386,7 +381,7 @@ const running = (parts: Parts, { bound, data, http }: Opened): Gateway => {
   let served = http
   const serve = (address: Listener): Listener => {
     bound.add(address.host)
-    placement.env = { SHOAL_SERVER: urlOf(address) }
+    placement.local.env = { SHOAL_SERVER: urlOf(address) }
     return served = address
   }
   serve(http)

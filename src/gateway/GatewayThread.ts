@@ -12,12 +12,13 @@ import type * as Gateway from "./Gateway.ts"
 import * as GatewayWorker from "./GatewayWorker.ts"
 import type { Listener } from "./http/Listeners.ts"
 import * as KeyringMirror from "./KeyringMirror.ts"
+import type { Log } from "./Log.ts"
 import type { FromGatewayThread, Settings, ToGatewayThread } from "./ThreadServer.ts"
 
 export interface Options extends Omit<Settings, "keys"> {
   readonly ring: Ring | undefined
   readonly link?: Link.GatewayPort
-  readonly onSaid: Gateway.Log
+  readonly onSaid: Log
   /** Receives log lines from functions. */
   readonly onWritten: (line: Executor.Log) => void
   readonly onRefused: (refused: Tcp.Refused) => void

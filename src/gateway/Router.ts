@@ -65,7 +65,7 @@ export class Router {
     this.#options = options
     this.#administration = new AdminRelay({
       ...options,
-      server: () => options.placement.env["SHOAL_SERVER"] ?? ""
+      server: () => options.placement.local.env["SHOAL_SERVER"] ?? ""
     })
     this.#trust = TrustedProxies.trust(options.trustProxy)
     const { bootId, fastHttp = true, keepAliveMs, metrics, placement, read } = options
@@ -136,7 +136,6 @@ export class Router {
     if (message !== undefined) return exchange.error("unavailable", { message })
     exchange.answer(200, "application/json", "{\"status\":\"ready\"}")
   }
-
 
   #invoke(exchange: Exchange.Exchange<Exchange.Answer>, url: string): void {
     const arrivedAt = this.#options.placement.now()
@@ -215,7 +214,7 @@ export class Router {
     if (placement.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
     const { callId } = exchange
     const pool = placement.pool(manifest)
-    const { canaries } = placement
+    const { canaries } = placement.forwarder
     const call = new HttpCall({
       asked: {
         callId,

@@ -17,6 +17,7 @@ import * as Gateway from "./Gateway.ts"
 import * as ConnectionLimit from "./http/ConnectionLimit.ts"
 import { type Listener, ListenError } from "./http/Listeners.ts"
 import { type KeyCopy, KeyringMirror } from "./KeyringMirror.ts"
+import type { Log } from "./Log.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
 
 export interface Settings extends Pick<Gateway.Options, "http" | "data" | "self" | "clients"> {
@@ -47,7 +48,7 @@ export type FromGatewayThread =
   | { readonly _tag: "Served"; readonly served: Listener; readonly failed: string | undefined }
   | { readonly _tag: "Failed"; readonly message: string }
   | { readonly _tag: "Link"; readonly message: Link.ToControl }
-  | { readonly _tag: "Said"; readonly line: Parameters<Gateway.Log>[0] }
+  | { readonly _tag: "Said"; readonly line: Parameters<Log>[0] }
   | { readonly _tag: "Written"; readonly line: Executor.Log }
   | { readonly _tag: "Refused"; readonly refused: Tcp.Refused }
   | { readonly _tag: "Drained" }

@@ -3,6 +3,7 @@ import * as Http from "node:http"
 import * as Net from "node:net"
 import type * as Link from "../../src/functions/protocol/Link.ts"
 import * as Gateway from "../../src/gateway/Gateway.ts"
+import type { Log } from "../../src/gateway/Log.ts"
 import * as Fakes from "./Fakes.ts"
 
 export interface Node {
@@ -12,7 +13,7 @@ export interface Node {
   readonly executor: Fakes.FakeExecutor
   readonly port: number
   readonly dataPort: number
-  readonly log: Array<Parameters<Gateway.Log>[0]>
+  readonly log: Array<Parameters<Log>[0]>
   /** Cuts its data connections, as if its process had been killed. */
   readonly kill: () => void
   /** Lets nothing through its data connections, without closing them, until it is told false. */

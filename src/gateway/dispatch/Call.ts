@@ -8,8 +8,10 @@ import type * as Body from "./Body.ts"
 import type * as CallError from "./CallError.ts"
 import type { Canaries } from "./Canaries.ts"
 import * as DispatchState from "./DispatchState.ts"
-import type * as InstancePool from "./InstancePool.ts"
+import type { InstancePool } from "./InstancePool.ts"
 import type { Slot } from "./Slot.ts"
+
+export type Pool = InstancePool<Call>
 
 export interface Asked {
   readonly callId: string
@@ -51,7 +53,7 @@ export abstract class Call {
   readonly invocation: DispatchState.DispatchState
   readonly arrivedAt: number
   readonly deadline: number
-  readonly pool: InstancePool.InstancePool
+  readonly pool: Pool
   body: Body.Body | undefined
   /** Position in `InFlightCalls`. */
   index = 0
@@ -74,7 +76,7 @@ export abstract class Call {
 
   constructor(
     asked: Asked,
-    pool: InstancePool.InstancePool,
+    pool: Pool,
     times: { readonly arrivedAt: number; readonly deadline: number }
   ) {
     this.asked = asked

@@ -8,7 +8,6 @@
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
-import type { Call } from "./Call.ts"
 import type * as DispatchState from "./DispatchState.ts"
 import { Slot } from "./Slot.ts"
 
@@ -24,7 +23,13 @@ const longestPauseMs = 5000
 /** Lets a deploy observe and cancel a start. */
 export type Following = Pick<Executor.StartSpec, "onLog" | "signal">
 
-export interface Owner {
+/** The fields in which the pool records a cold start on the call that caused it. */
+interface QueuedCall {
+  start: Executor.Instance["start"] | "warm"
+  initMs: number
+}
+
+export interface Owner<Call> {
   readonly executor: Executor.Executor
   /** True if the executor used to work but currently cannot start any function. */
   readonly isUnable: boolean
@@ -47,7 +52,7 @@ export interface Owner {
   readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
 }
 
-export class InstancePool {
+export class InstancePool<Call extends QueuedCall> {
   readonly manifest: Link.Version
   readonly around: DispatchState.Surroundings
   readonly slots: Array<Slot> = []
@@ -64,7 +69,7 @@ export class InstancePool {
   usedAt = 0
   /** Idle instances are kept until this time because the version is being deployed. */
   heldUntil = 0
-  readonly #owner: Owner
+  readonly #owner: Owner<Call>
   #starting = 0
   #newest: Promise<Executor.Instance | Executor.StartError> | undefined
   #failures = 0
@@ -72,7 +77,7 @@ export class InstancePool {
   /** When the backoff after a capacity error ends. */
   #fullUntil = 0
 
-  constructor(manifest: Link.Version, owner: Owner, others: Omit<DispatchState.Surroundings, "local">) {
+  constructor(manifest: Link.Version, owner: Owner<Call>, others: Omit<DispatchState.Surroundings, "local">) {
     this.manifest = manifest
     this.#owner = owner
     this.around = { local: () => this.local(), ...others }

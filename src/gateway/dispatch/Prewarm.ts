@@ -36,7 +36,7 @@ export class Prewarm {
   /** Call this whenever the members or canaries change. */
   follow(): void {
     const { now, placement } = this.#options
-    const { canaries } = placement
+    const { canaries } = placement.forwarder
     if (canaries?.told.isPromoted !== true) return this.#begun.clear()
     if (canaries.isHere) return
     for (const [version, pool] of placement.pools) {

@@ -2,10 +2,9 @@
  * builds the HTTP response. */
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import { Body } from "../dispatch/Body.ts"
-import { Call, letGo } from "../dispatch/Call.ts"
+import { Call, letGo, type Pool } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type * as DispatchState from "../dispatch/DispatchState.ts"
-import type * as InstancePool from "../dispatch/InstancePool.ts"
 import * as Hop from "./Hop.ts"
 
 export interface Driver {
@@ -20,7 +19,7 @@ export class PeerCall extends Call {
   constructor(options: {
     readonly stream: Mux.MuxStream
     readonly request: Hop.Request
-    readonly pool: InstancePool.InstancePool
+    readonly pool: Pool
     readonly now: number
     readonly driver: Driver
   }) {

@@ -80,7 +80,7 @@ export class PeerListener {
   async #warm(version: string): Promise<void> {
     const { placement, versionOf } = this.#options
     const manifest = versionOf(version)
-    if (manifest === undefined || placement.draining || placement.executor.isFull) return
+    if (manifest === undefined || placement.draining || placement.local.executor.isFull) return
     await placement.pool(manifest).warm({})
   }
 

@@ -6,6 +6,7 @@
  * Invariants: M5 (one connection and at most `maxWaiting` queued calls per peer), F1. */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as Mux from "../../functions/protocol/Mux.ts"
+import * as HostPort from "../../membership/HostPort.ts"
 import { LogThrottle } from "../../membership/LogThrottle.ts"
 import type { Tcp } from "../../os/Tcp.ts"
 import type * as Hello from "../../peers/Hello.ts"
@@ -63,14 +64,6 @@ class Peer {
     this.member = member
     this.pulse = PeerLiveness.make(now)
   }
-}
-
-/** Parses `host:port` or `[v6]:port`. */
-const parseAddress = (text: string): { readonly host: string; readonly port: number } | undefined => {
-  const matched = /^(?:\[([0-9A-Fa-f:.]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text)
-  const host = matched?.[1] ?? matched?.[2]
-  const port = Number(matched?.[3])
-  return host === undefined || !(port > 0 && port < 65_536) ? undefined : { host, port }
 }
 
 export class PeerPool {
@@ -281,8 +274,8 @@ export class PeerPool {
   }
 
   #connect(peer: Peer): void {
-    const address = peer.member.data === undefined ? undefined : parseAddress(peer.member.data)
-    if (address === undefined) return this.#unreachable(peer, this.#options.skipMs)
+    const address = HostPort.parse(peer.member.data ?? "")
+    if (typeof address === "string" || address.port === 0) return this.#unreachable(peer, this.#options.skipMs)
     peer.identity = this.#options.tcp.identity()
     peer.pulse = PeerLiveness.make(this.#attention.now)
     const socket = this.#options.tcp.connect(address)

@@ -8,7 +8,7 @@ import type * as Net from "node:net"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import * as Caller from "./Caller.ts"
-import type { Answer, Exchange } from "./Exchange.ts"
+import type { Answer, ClientConnection, Exchange } from "./Exchange.ts"
 
 /** Limits on draining an unread body to keep the connection alive. */
 export const restBytes = 1024 * 1024
@@ -62,7 +62,7 @@ interface Known extends Net.Socket {
   [key]?: Connection
 }
 
-export class Connection {
+export class Connection implements ClientConnection {
   /** The remote IP address. */
   readonly peer: string
   /** The most recent response, which may still be in progress. */

@@ -4,7 +4,6 @@ import type * as Net from "node:net"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
-import { Connection } from "./Connection.ts"
 
 /** A response that references its call, so that event handlers need no per-request closure. */
 export class Response extends NodeHttp.ServerResponse {
@@ -74,7 +73,19 @@ export interface State {
   readonly draining: boolean
 }
 
+/** The members of `Connection` that an exchange uses. */
+export interface ClientConnection {
+  readonly peer: string
+  readonly last: Answer | undefined
+  readonly broken: boolean
+  readonly surplus: boolean
+  add(response: Answer): void
+  forget(response: Answer): void
+  leave(response: Answer, length: number | undefined): boolean
+}
+
 export interface Options<A extends Answer> {
+  readonly connection: ClientConnection | undefined
   readonly request: Request
   readonly response: A
   readonly callId: string
@@ -105,7 +116,7 @@ export class Exchange<A extends Answer = Response> {
   readonly authority: string | undefined
   /** CORS headers to add to error responses. */
   readable: ReadonlyArray<string> = none
-  readonly connection: Connection | undefined
+  readonly connection: ClientConnection | undefined
   readonly #state: State
   readonly #keepAlive: string
 
@@ -113,7 +124,7 @@ export class Exchange<A extends Answer = Response> {
     this.#request = options.request
     this.#response = options.response
     this.callId = options.callId
-    this.connection = Connection.of(options.request.socket)
+    this.connection = options.connection
     const url = options.request.url ?? "/"
     const named = url.startsWith("/") ? undefined : absolute.exec(url)
     this.authority = named?.[1]

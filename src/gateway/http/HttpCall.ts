@@ -6,7 +6,6 @@
 import { Body } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
-import type * as InstancePool from "../dispatch/InstancePool.ts"
 import * as Hop from "../forward/Hop.ts"
 import * as Cors from "./Cors.ts"
 import type * as Exchange from "./Exchange.ts"
@@ -23,7 +22,7 @@ export interface Driver {
 export interface Options {
   readonly asked: Call.Asked
   readonly exchange: Exchange.Exchange<Exchange.Answer>
-  readonly pool: InstancePool.InstancePool
+  readonly pool: Call.Pool
   readonly arrivedAt: number
   readonly self: string
   readonly driver: Driver

@@ -69,7 +69,8 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
   const exchangeOf = <A extends Exchange.Answer>(request: Exchange.Request, response: A): Exchange.Exchange<A> => {
     const sent = request.headers["x-call-id"]
     const callId = Headers.callId(typeof sent === "string" ? sent : undefined) ?? newCallId()
-    return new Exchange.Exchange({ request, response, callId, state, keepAlive })
+    const connection = Connection.of(request.socket)
+    return new Exchange.Exchange({ connection, request, response, callId, state, keepAlive })
   }
   const onRequest = (request: Http.IncomingMessage, response: Exchange.Response): void => {
     const connection = Connection.of(request.socket)

@@ -1,9 +1,9 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Net from "node:net"
-import type * as Gateway from "../../../src/gateway/Gateway.ts"
 import * as ConnectionLimit from "../../../src/gateway/http/ConnectionLimit.ts"
 import type * as Exchange from "../../../src/gateway/http/Exchange.ts"
 import * as HttpServer from "../../../src/gateway/http/HttpServer.ts"
+import type { Log } from "../../../src/gateway/Log.ts"
 import { GatewayMetrics } from "../../../src/gateway/metrics/GatewayMetrics.ts"
 import * as Nodes from "../Nodes.ts"
 
@@ -27,7 +27,7 @@ describe("places", () => {
 /** A server with room for ten clients and three that are told so, and a clock that the test moves. */
 const start = async () => {
   const metrics = new GatewayMetrics()
-  const log: Array<Parameters<Gateway.Log>[0]> = []
+  const log: Array<Parameters<Log>[0]> = []
   const held: Array<Exchange.Exchange> = []
   let now = 10_000
   const server = HttpServer.createServer({
@@ -92,7 +92,7 @@ const start = async () => {
   }
 }
 
-const messages = (log: ReadonlyArray<Parameters<Gateway.Log>[0]>) => log.map(({ message }) => message)
+const messages = (log: ReadonlyArray<Parameters<Log>[0]>) => log.map(({ message }) => message)
 
 describe("ConnectionLimit", () => {
   it("closes what was idle for as long as connections are kept, and no other", async () => {

@@ -1,0 +1,202 @@
+/** Chooses peers, forwards calls to them, and retries calls that a peer refuses or loses. */
+import type * as Link from "../../functions/protocol/Link.ts"
+import type * as Mux from "../../functions/protocol/Mux.ts"
+import { unsentCode } from "../forward/DataSocket.ts"
+import * as Hop from "../forward/Hop.ts"
+import type { PeerPool } from "../forward/PeerPool.ts"
+import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import type { Tracing } from "../metrics/Telemetry.ts"
+import type { Call } from "./Call.ts"
+import * as CallError from "./CallError.ts"
+import type { CallLifecycle } from "./CallLifecycle.ts"
+import * as Canaries from "./Canaries.ts"
+import type * as DispatchState from "./DispatchState.ts"
+import * as RouteCache from "./RouteCache.ts"
+
+export interface Options {
+  readonly self: string
+  readonly peers: PeerPool
+  readonly metrics: GatewayMetrics
+  readonly routes: RouteCache.RouteCache
+  readonly now: () => number
+  readonly tracing?: Tracing | undefined
+}
+
+export class Forwarder {
+  /** Set only while an upgrade sends traffic to canary nodes. */
+  canaries: Canaries.Canaries | undefined
+  readonly #options: Options
+  readonly #lifecycle: CallLifecycle
+  #load: RouteCache.Load
+
+  constructor(options: Options, lifecycle: CallLifecycle) {
+    this.#options = options
+    this.#lifecycle = lifecycle
+    this.#load = options.peers.load
+  }
+
+  /** Creates the functions with which `DispatchState` picks peers for a version. */
+  makePickers(version: string): Omit<DispatchState.Surroundings, "local"> {
+    const { peers, routes } = this.#options
+    return {
+      pick: (tried) => RouteCache.pick(routes, version, { load: this.#load, tried }),
+      helper: (tried) => peers.helper(tried),
+      canary: (tried) => this.#canary(version, tried)
+    }
+  }
+
+  /** Updates the traffic split between baseline and canary nodes. Pass undefined when no upgrade is in progress. */
+  divide(told: Link.Canaries | undefined, members: ReadonlyArray<Link.Member>): void {
+    const { peers, self } = this.#options
+    const before = this.canaries
+    const canaries = this.canaries = told && Canaries.make(told, { self, members })
+    this.#load = canaries === undefined ? peers.load : (node) => canaries.avoids(node.id) ? -1 : peers.load(node)
+    if (canaries !== undefined) canaries.owed = before?.owed ?? 0
+  }
+
+  #canary(version: string, tried: ReadonlyArray<string>): Link.Warm | undefined {
+    const { canaries } = this
+    if (canaries === undefined) return undefined
+    const { peers, routes } = this.#options
+    // Prefer a warm canary to avoid a cold start.
+    const warm = RouteCache.pick(routes, version, {
+      load: (node) => canaries.nodes.has(node.id) ? peers.load(node) : -1,
+      tried
+    })
+    if (warm !== undefined) return warm
+    const load = (id: string): number => {
+      const node = peers.find(id)
+      return node === undefined ? -1 : peers.load(node)
+    }
+    const id = Canaries.pick(canaries, version, { load, tried })
+    return id === undefined ? undefined : peers.find(id)
+  }
+
+  forward(call: Call, { node, starts }: DispatchState.Action & { readonly _tag: "Forward" }, now: number): void {
+    const { metrics, peers, self } = this.#options
+    const { version } = call.pool.manifest
+    call.node = node.id
+    call.isOnCanary = call.asked.canaries?.nodes.has(node.id) === true
+    call.startedAt = call.placedAt = now
+    call.offered = call.body?.large === true
+    metrics.forwarded++
+    this.#options.tracing?.leaves(call)
+    const { base, callId, client, depth, headers, hops, method, origin, path, url } = call.asked
+    const head = Hop.encodeRequest({
+      callId,
+      version,
+      method,
+      url,
+      headers,
+      timeoutMs: Math.max(1, Math.ceil(call.deadline - now)),
+      depth,
+      hops: hops + 1,
+      path: [...path, self],
+      large: call.offered,
+      origin,
+      base,
+      client,
+      starts: starts || undefined
+    })
+    peers.open(node, head, (stream) => this.#opened(call, node, stream))
+  }
+
+  #opened(call: Call, node: Link.Warm, stream: Mux.MuxStream | undefined): void {
+    if (call.done || call.node !== node.id) {
+      stream?.cancel()
+      return
+    }
+    if (stream === undefined) return this.#peerLost(call, node, { sent: false })
+    call.upstream = stream
+    stream.onHead = (raw) => this.#remoteHead(call, raw)
+    stream.onData = (chunk) => call.deliver(chunk)
+    stream.onEnd = (trailer) => this.#lifecycle.complete(call, trailer)
+    stream.onCancel = () => this.#peerLost(call, node, { sent: true })
+    stream.onError = (code, message) => this.#remoteError(call, node, { code, message })
+    if (call.body === undefined) stream.end()
+    else if (call.offered) this.#offer(call, stream)
+    else call.body.attach(stream)
+  }
+
+  /** Holds back a large body until the peer accepts the call. The response head then arrives at the start of the
+   * data. */
+  #offer(call: Call, stream: Mux.MuxStream): void {
+    const reader = new Hop.PrefixReader()
+    stream.onHead = () => call.body?.attach(stream)
+    stream.onData = (chunk) => {
+      if (call.done) return
+      const read = reader.push(chunk)
+      if (read === "more") return stream.consumed(chunk.length)
+      if (read === "broken") return this.#lifecycle.fail(call, "bad-reply")
+      stream.consumed(chunk.length - read.rest.length)
+      stream.onData = (next) => call.deliver(next)
+      this.#remoteHead(call, read.head)
+      if (read.rest.length > 0) call.deliver(read.rest)
+    }
+  }
+
+  #remoteHead(call: Call, raw: Uint8Array): void {
+    if (call.done) return
+    if (call.remoteHead(raw)) call.replied = true
+    else this.#lifecycle.fail(call, "bad-reply")
+  }
+
+  #remoteError(call: Call, node: Link.Warm, error: { readonly code: string; readonly message: string }): void {
+    if (call.done) return
+    const verdict = Hop.readCode(error.code)
+    switch (verdict._tag) {
+      case "Lost":
+        return this.#peerLost(call, node, { sent: error.code !== unsentCode })
+      case "Failed":
+        // The peer shut down during the call, which is equivalent to a lost connection.
+        if (verdict.reason === "draining") return this.#peerLost(call, node, { sent: true })
+        // The canary never ran the call, so it is safe to retry on another node.
+        if (verdict.reason === "start-failed" && call.invocation.isAhead) return this.#refused(call, node, "failing")
+        return this.#lifecycle.fail(call, CallError.isReason(verdict.reason) ? verdict.reason : "peer-lost", {
+          path: verdict.reason === "loop" ? error.message.split(" ").slice(0, 16) : undefined
+        })
+      case "Refused":
+        return this.#refused(call, node, verdict.refusal)
+    }
+  }
+
+  #refused(call: Call, node: Link.Warm, refusal: DispatchState.Refusal): void {
+    if (refusal === "not-warm") RouteCache.forget(this.#options.routes, call.pool.manifest.version, node.id)
+    const { replayable } = call
+    this.#again(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
+  }
+
+  /** Retries idempotent calls that are waiting on an unresponsive peer. Other calls wait until it recovers or
+   * disconnects. */
+  silent(node: string): void {
+    this.#lifecycle.calls.forEach((call) => {
+      if (call.node !== node || call.upstream === undefined || call.replied) return
+      if (!call.invocation.idempotent || !call.replayable) return
+      call.upstream.cancel()
+      // An overloaded machine is unresponsive too, so this does not count against a canary. Crashes are detected
+      // separately.
+      this.#peerLost(call, { id: node }, { sent: true, isFault: false })
+    })
+  }
+
+  #peerLost(call: Call, { id: node }: Pick<Link.Warm, "id">, { isFault, sent }: {
+    readonly sent: boolean
+    readonly isFault?: boolean
+  }): void {
+    if (call.done) return
+    if (call.replied) return this.#lifecycle.fail(call, "peer-lost")
+    const { replayable } = call
+    this.#again(call, { _tag: "PeerLost", node, sent, replayable }, isFault ?? sent)
+  }
+
+  /** Retries a call. A fault on a canary counts against it, even though the client never sees an error. */
+  #again(call: Call, event: DispatchState.Event, isFault: boolean): void {
+    const { arrivedAt, asked: { canaries }, isOnCanary } = call
+    this.#options.metrics.retried++
+    this.#lifecycle.release(call)
+    this.#lifecycle.step(call, event)
+    // If the retry ended the call, `settle` has already counted it.
+    if (!isFault || !isOnCanary || canaries?.next === undefined || call.done) return
+    this.#options.metrics.functions.count(canaries.next, this.#options.now() - arrivedAt, true)
+  }
+}

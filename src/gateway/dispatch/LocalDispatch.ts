@@ -1,0 +1,193 @@
+/** Runs calls on local instances, and supplies each `InstancePool` with bundles and capacity. */
+import * as Executor from "../../functions/protocol/Executor.ts"
+import type * as Link from "../../functions/protocol/Link.ts"
+import { LogThrottle } from "../../membership/LogThrottle.ts"
+import type { ControlLink } from "../ControlLink.ts"
+import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import type { Tracing } from "../metrics/Telemetry.ts"
+import type { Call, Pool } from "./Call.ts"
+import * as CallError from "./CallError.ts"
+import type { CallLifecycle } from "./CallLifecycle.ts"
+import * as DispatchState from "./DispatchState.ts"
+import type { Owner } from "./InstancePool.ts"
+import type { Slot } from "./Slot.ts"
+
+export interface Options {
+  readonly self: string
+  readonly executor: Executor.Executor
+  readonly link: ControlLink
+  readonly metrics: GatewayMetrics
+  readonly now: () => number
+  readonly log: Owner<Call>["log"]
+  readonly bundleMs: number
+  readonly tracing?: Tracing | undefined
+}
+
+/** How long to wait after a stream error for the instance's exit reason. */
+const explainMs = 200
+
+export class LocalDispatch implements Owner<Call> {
+  readonly executor: Executor.Executor
+  readonly now: () => number
+  readonly log: Options["log"]
+  env: Readonly<Record<string, string>> = {}
+  readonly #options: Options
+  readonly #lifecycle: CallLifecycle
+  readonly #complaints = new LogThrottle()
+  #wasAble = false
+
+  constructor(options: Options, lifecycle: CallLifecycle) {
+    this.#options = options
+    this.#lifecycle = lifecycle
+    this.executor = options.executor
+    this.now = options.now
+    this.log = options.log
+  }
+
+  get isUnable(): boolean {
+    this.#wasAble ||= this.executor.isAble
+    return this.#wasAble && !this.executor.isAble
+  }
+
+  run(call: Call, slot: Slot): void {
+    const now = this.now()
+    if (slot.isQuiet(now)) void call.pool.ask(slot, now)
+    slot.inflight++
+    call.slot = slot
+    call.isOnCanary = call.asked.canaries?.isHere === true
+    call.accept()
+    call.startedAt = now
+    this.#options.tracing?.runs(call)
+    const { base, callId, client, depth, headers, method, origin, url } = call.asked
+    const timeoutMs = Math.max(1, Math.ceil(call.deadline - now))
+    const stream = slot.instance.call({
+      callId,
+      method,
+      url,
+      headers,
+      timeoutMs,
+      depth,
+      origin,
+      base,
+      client,
+      hasBody: call.body !== undefined
+    })
+    call.upstream = stream
+    stream.onHead = (raw) => this.#localHead(call, raw)
+    stream.onData = (chunk) => call.deliver(chunk)
+    stream.onEnd = (trailer) => this.#lifecycle.complete(call, trailer)
+    stream.onError = (code, message) => this.#localError(call, slot, { code, message })
+    if (call.body === undefined) stream.end()
+    else call.body.attach(stream)
+  }
+
+  /** Retries the idempotent calls that a blocked instance has not read. Other calls wait until it recovers or is
+   * killed. */
+  stuck(slot: Slot): void {
+    this.#lifecycle.calls.forEach((call) => {
+      const { idempotent, losses } = call.invocation
+      if (call.slot !== slot || call.replied || !slot.ignored(call.startedAt)) return
+      if (!idempotent || !call.replayable || losses >= DispatchState.maxLosses) return
+      call.upstream?.cancel()
+      this.#lost(call)
+    })
+  }
+
+  #lost(call: Call): void {
+    this.#options.metrics.retried++
+    this.#options.tracing?.ran(call, "lost")
+    const { replayable } = call
+    this.#lifecycle.release(call)
+    this.#lifecycle.step(call, { _tag: "InstanceLost", replayable })
+  }
+
+  #localHead(call: Call, raw: Uint8Array): void {
+    if (call.done) return
+    const now = this.now()
+    if (call.slot !== undefined) call.pool.heard(call.slot, now)
+    const told = {
+      start: call.start,
+      node: this.#options.self,
+      queue: Math.max(0, call.startedAt - call.placedAt - call.initMs),
+      init: call.initMs,
+      exec: now - call.startedAt
+    }
+    if (call.localHead(raw, told)) call.replied = true
+    else this.#lifecycle.fail(call, "bad-reply", { message: "the function's status or headers cannot be sent" })
+  }
+
+  #localError(call: Call, slot: Slot, error: { readonly code: string; readonly message: string }): void {
+    if (call.done) return
+    if (error.code === "handler-error") {
+      const { name, version } = call.pool.manifest
+      const { callId } = call.asked
+      this.log("error", Executor.logged.failure, { function: name, version, callId, cause: error.message })
+      return this.#lifecycle.fail(call, "handler-error")
+    }
+    if (error.code === "head-too-large") return this.#lifecycle.fail(call, "bad-reply")
+    if (error.code === "capacity") return this.#lifecycle.fail(call, "no-capacity")
+    const unread = slot.killed && slot.ignored(call.startedAt)
+    if (!call.replied && (unread || (slot.killed && call.invocation.idempotent))) return this.#lost(call)
+    if (CallError.isReason(error.code)) return this.#lifecycle.fail(call, error.code)
+    if (slot.ended !== undefined) return this.#crashed(call, slot.ended)
+    const timer = setTimeout(() => this.#lifecycle.fail(call, "crashed"), explainMs)
+    void slot.instance.exited.then((reason) => {
+      clearTimeout(timer)
+      this.#crashed(call, reason)
+    })
+  }
+
+  #crashed(call: Call, reason: Executor.ExitReason): void {
+    this.#lifecycle.fail(call, reason.kind === "stopped" ? "crashed" : reason.kind)
+  }
+
+  failed(call: Call, error: Executor.StartError): void {
+    const full = error.reason === "capacity" || error.reason === "closed"
+    if (full || this.isUnable) {
+      const { replayable } = call
+      this.#lifecycle.release(call)
+      return this.#lifecycle.step(call, { _tag: "NoRoom", replayable })
+    }
+    const message = `the function does not start (${error.reason}); the log of ${this.#options.self} says why`
+    this.#lifecycle.fail(call, "start-failed", { message })
+  }
+
+  readonly makeRoom = async (): Promise<boolean> => {
+    while (true) {
+      let found: { readonly pool: Pool; readonly slot: Slot } | undefined
+      for (const pool of this.#lifecycle.pools.values()) {
+        const slot = pool.idlest()
+        if (slot !== undefined && (found === undefined || slot.idleSince < found.slot.idleSince)) found = { pool, slot }
+      }
+      if (found === undefined) return false
+      if (await found.pool.dismiss(found.slot, "another function needs its place")) return true
+    }
+  }
+
+  full({ message }: Executor.StartError): void {
+    if (!this.#complaints.due("capacity", this.now())) return
+    const remedy = "add a node, or let each instance take more calls (--concurrency)"
+    this.log("warn", "node is at capacity; refusing new instances", { cause: message, remedy })
+  }
+
+  async bundle(manifest: Link.Version): Promise<string> {
+    const { link, bundleMs } = this.#options
+    const answer = await new Promise<Link.ToGateway | undefined>((done) =>
+      link.ask({ _tag: "Bundle", digest: manifest.bundle }, bundleMs, done)
+    )
+    if (answer?._tag === "Bundled" && answer.path !== undefined) return answer.path
+    throw new TypeError(answer?._tag === "Bundled" ? answer.message : "the bundle could not be had in time")
+  }
+
+  async repair(manifest: Link.Version): Promise<boolean> {
+    const { link, bundleMs } = this.#options
+    const answer = await new Promise<Link.ToGateway | undefined>((done) =>
+      link.ask({ _tag: "Repair", digest: manifest.bundle }, bundleMs, done)
+    )
+    return answer?._tag === "Repaired" && answer.repaired
+  }
+
+  post(message: Parameters<Owner<Call>["post"]>[0]): void {
+    this.#options.link.post(message)
+  }
+}

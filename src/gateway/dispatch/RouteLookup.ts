@@ -1,0 +1,100 @@
+/** Looks up warm nodes and start leases through the control plane, and fills the route cache. Calls to the same version share a lookup. */
+import type * as Link from "../../functions/protocol/Link.ts"
+import type { ControlLink } from "../ControlLink.ts"
+import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+import type { Call, Pool } from "./Call.ts"
+import type { CallLifecycle } from "./CallLifecycle.ts"
+import * as DispatchState from "./DispatchState.ts"
+import * as RouteCache from "./RouteCache.ts"
+
+export interface Options {
+  readonly self: string
+  readonly link: ControlLink
+  readonly metrics: GatewayMetrics
+  readonly routes: RouteCache.RouteCache
+  readonly now: () => number
+  readonly locateMs: number
+  readonly doubtMs: number
+  readonly waitMs: number
+  readonly leaseMs: number
+}
+
+export class RouteLookup {
+  readonly #options: Options
+  readonly #lifecycle: CallLifecycle
+
+  constructor(options: Options, lifecycle: CallLifecycle) {
+    this.#options = options
+    this.#lifecycle = lifecycle
+  }
+
+  locate(call: Call, lease: boolean): void {
+    const { pool } = call
+    if (pool.locating !== undefined) {
+      pool.locating.push(call)
+      return
+    }
+    const waiting = pool.locating = [call]
+    this.#ask(pool, lease, (answer) => {
+      pool.locating = undefined
+      const granted = lease && answer === "granted"
+      for (const each of waiting) {
+        if (each.invocation.entry) this.#lifecycle.step(each, { _tag: "Located", lease: answer })
+        else this.#lifecycle.step(each, DispatchState.begin(this.#lifecycle.draining))
+      }
+      // No call needs the lease anymore, so release it for other nodes.
+      if (granted && pool.isIdle) this.#options.link.post({ _tag: "LeaseEnd", version: pool.manifest.version })
+    })
+  }
+
+  /** Parks a call while another node starts its version. Parked calls share the next lookup. */
+  wait(call: Call): void {
+    const { pool } = call
+    pool.waiting.push(call)
+    if (pool.waiting.length > 1) return
+    setTimeout(() => {
+      const waiting = pool.waiting
+      pool.waiting = []
+      for (const each of waiting) if (!each.done) this.locate(each, true)
+    }, this.#options.waitMs)
+  }
+
+  /** Refreshes a stale route in the background. */
+  refresh(pool: Pool, now: number): void {
+    const { version } = pool.manifest
+    if (RouteCache.isStale(this.#options.routes, version, now) && pool.locating === undefined) this.#refresh(pool)
+  }
+
+  #refresh(pool: Pool): void {
+    const { version } = pool.manifest
+    this.#ask(pool, false, (lease) => {
+      if (lease === "granted" && pool.isIdle) this.#options.link.post({ _tag: "LeaseEnd", version })
+    })
+  }
+
+  #ask(pool: Pool, lease: boolean, done: (lease: Link.Lease) => void, again = false): void {
+    const { doubtMs, link, locateMs, metrics, routes, self } = this.#options
+    const { version } = pool.manifest
+    const askedAt = this.#options.now()
+    metrics.lookups++
+    link.ask({ _tag: "Locate", version, lease }, locateMs, (answer) => {
+      const now = this.#options.now()
+      if (answer?._tag !== "Located") {
+        metrics.lookupsTimedOut++
+        // The lookup timed out. Start locally unless another node is known to hold the lease.
+        return done(now < pool.leasedUntil ? "wait" : "granted")
+      }
+      // A slow grant usually means that the control plane reached no peer in time, as when all nodes make their first
+      // lookup at once. It should be connected by now, and one retry avoids a cold start on every node.
+      if (answer.lease === "granted" && lease && !again && now - askedAt >= doubtMs) {
+        return this.#ask(pool, lease, done, true)
+      }
+      if (answer.lease === "wait") pool.leasedUntil = now + this.#options.leaseMs
+      const nodes = answer.nodes.filter((node) => node.id !== self)
+      // An empty result may only mean that no replica responded, so keep the cached routes. Stale ones are evicted on
+      // refusal.
+      if (lease || nodes.length > 0) RouteCache.set(routes, version, nodes, now)
+      done(answer.lease)
+    })
+  }
+}
