@@ -1,8 +1,8 @@
 import { assert, describe, it } from "@effect/vitest"
+import { vi } from "vitest"
 import * as Executor from "../../../src/functions/protocol/Executor.ts"
 import type * as Mux from "../../../src/functions/protocol/Mux.ts"
 import * as Slot from "../../../src/gateway/dispatch/Slot.ts"
-import { stopwatch } from "../../tools/Waiting.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 
@@ -16,6 +16,49 @@ const holding = () => {
     held.push(stream)
   }
   return { held, handler }
+}
+
+/** Freezes the gateway's clock and timers. Sockets and fake instances keep running. */
+const fakeClock = () => {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] })
+  const stepMs = 10
+  return {
+    advance: async (ms: number) => {
+      for (let passed = 0; passed < ms; passed += stepMs) {
+        vi.advanceTimersByTime(stepMs)
+        await new Promise((done) => setImmediate(done))
+      }
+    },
+    [Symbol.dispose]: () => void vi.useRealTimers()
+  }
+}
+
+const untilGauge = async (node: Nodes.Node, name: "inflight" | "queued", value: number): Promise<void> => {
+  let text = ""
+  while (!text.includes(`\nshoal_gateway_${name} ${value}\n`)) text = (await Nodes.call(node, "/metrics")).text
+}
+
+/** Starts a node whose first instance is blocked by a call. Other calls respond with the ID of their instance. */
+const startBlocked = async (limits: Parameters<typeof Fakes.manifestOf>[1]) => {
+  const urls: Array<string> = []
+  const blocking = Promise.withResolvers<{ readonly instance: Fakes.FakeInstance; readonly stream: Mux.MuxStream }>()
+  const nodes = await Nodes.start({
+    functions: [Fakes.manifestOf("hello", limits)],
+    handler: ({ url }, stream, instance) => {
+      urls.push(url)
+      if (url !== "/spin") return Fakes.reply(stream, instance.id)
+      instance.spinning = true
+      blocking.resolve({ instance, stream })
+    }
+  })
+  const response = Nodes.call(nodes.first, `${path}/spin`)
+  const { instance, stream } = await blocking.promise
+  const unblock = async () => {
+    instance.spinning = false
+    Fakes.reply(stream, "done")
+    assert.strictEqual((await response).text, "done")
+  }
+  return { ...nodes, instance, response, unblock, urls }
 }
 
 describe("Dispatcher", () => {
@@ -93,100 +136,68 @@ describe("Dispatcher", () => {
     assert.isUndefined(nodes.first.executor.started[0]?.stopped)
   })
 
-  it("kills an instance that spins, and runs its innocent calls on another", async () => {
-    const short = Fakes.manifestOf("hello", { timeoutMs: 400, concurrency: 10 })
-    await using nodes = await Nodes.start({
-      functions: [short],
-      handler: (head, stream, instance) => {
-        if (head.url === "/spin") instance.spinning = true
-        else Fakes.reply(stream, "fine")
-      }
-    })
-    await Nodes.call(nodes.first, path)
-    const spinning = Nodes.call(nodes.first, `${path}/spin`)
-    const [instance] = nodes.first.executor.started
-    await Nodes.until(() => instance?.spinning === true)
-    const innocents = Promise.all([Nodes.call(nodes.first, path), Nodes.call(nodes.first, path)])
-    assert.strictEqual((await spinning).status, 504)
-    await Nodes.until(() => instance?.stopped === "spinning")
-    // The innocents came while it spun; what is left of their time decides between a late answer and 504.
-    for (const { status } of await innocents) assert.include([200, 504], status)
-    assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
-    assert.strictEqual(nodes.first.executor.started.length, 2)
+  it("kills a blocked instance after a timeout and reruns its unread calls on another", async () => {
+    using clock = fakeClock()
+    await using blocked = await startBlocked({ timeoutMs: 5000 })
+    const { first: node, instance } = blocked
+    await clock.advance(3000)
+    const unread = Promise.all(["/a", "/b"].map((url) => Nodes.call(node, path + url, { method: "POST" })))
+    await untilGauge(node, "inflight", 3)
+    await clock.advance(1900)
+    assert.strictEqual(instance.inflight, 3, "POST calls stay until the instance is killed")
+    await clock.advance(200)
+    assert.strictEqual((await blocked.response).status, 504)
+    assert.strictEqual(instance.stopped, "spinning")
+    for (const response of await unread) assert.include(response, { status: 200, text: node.executor.started[1]?.id })
+    assert.sameMembers(blocked.urls, ["/spin", "/a", "/b"])
+    assert.lengthOf(node.executor.started, 2)
   })
 
-  const spinning = (head: { readonly url: string }, stream: Mux.MuxStream, instance: Fakes.FakeInstance) => {
-    if (head.url === "/spin") instance.spinning = true
-    else Fakes.reply(stream, "fine")
-  }
-
-  it("starts another instance for the calls that come while one spins, and moves those it had not looked at", async () => {
-    await using nodes = await Nodes.start({ functions: [hello], handler: spinning })
-    await Nodes.call(nodes.first, path)
-    const stuck = Nodes.open(nodes.first, `${path}/spin`)
-    const [instance] = nodes.first.executor.started
-    await Nodes.until(() => instance?.spinning === true)
-    await new Promise((done) => setTimeout(done, 2 * Slot.quietMs))
-    using began = stopwatch()
-    const methods = Array.from({ length: 30 }, (_, i) => i % 3 === 0 ? "PUT" : "GET")
-    const answers = await Promise.all(methods.map((method) => Nodes.call(nodes.first, path, { method })))
-    assert.deepStrictEqual(answers.filter(({ status }) => status !== 200), [])
-    assert.isBelow(began.elapsed(), 4 * Slot.stuckMs)
-    assert.strictEqual(nodes.first.executor.started.length, 2)
-    using later = stopwatch()
-    assert.strictEqual((await Nodes.call(nodes.first, path, { method: "POST" })).status, 200)
-    assert.isBelow(later.elapsed(), Slot.stuckMs)
-    assert.isUndefined(instance?.stopped, "its call still has time")
-    if (instance !== undefined) instance.spinning = false
-    nodes.first.executor.started.forEach((each) => each.end({ kind: "stopped", message: "over" }))
-    ;(await stuck).resume()
+  it("moves idempotent calls from a blocked instance to a new one", async () => {
+    using clock = fakeClock()
+    await using blocked = await startBlocked({})
+    const { first: node, instance } = blocked
+    await clock.advance(2 * Slot.quietMs)
+    const moved = Array.from({ length: 30 }, (_, i) => Nodes.call(node, path, { method: i % 3 === 0 ? "PUT" : "GET" }))
+    await untilGauge(node, "inflight", 31)
+    await clock.advance(Slot.stuckMs + 20)
+    const responses = [...await Promise.all(moved), await Nodes.call(node, path, { method: "POST" })]
+    for (const response of responses) assert.include(response, { status: 200, text: node.executor.started[1]?.id })
+    assert.lengthOf(node.executor.started, 2)
+    assert.isUndefined(instance.stopped, "the blocking call has not timed out")
+    await blocked.unblock()
   })
 
-  it("holds calls back for an instance that computes for a moment, and starts no other", async () => {
-    let seen = 0
-    await using nodes = await Nodes.start({
-      functions: [hello],
-      handler: (head, stream, instance) => {
-        seen++
-        if (head.url === "/spin") {
-          instance.spinning = true
-          setTimeout(() => {
-            instance.spinning = false
-            Fakes.reply(stream, "done")
-          }, 3 * Slot.doubtMs)
-        } else Fakes.reply(stream, "fine")
-      }
-    })
-    await Nodes.call(nodes.first, path)
-    const computing = Nodes.call(nodes.first, `${path}/spin`)
-    await Nodes.until(() => nodes.first.executor.started[0]?.spinning === true)
-    await new Promise((done) => setTimeout(done, 2 * Slot.quietMs))
-    const behind = Nodes.call(nodes.first, path, { method: "POST" })
-    await new Promise((done) => setTimeout(done, Slot.doubtMs + 10))
-    const held = Nodes.call(nodes.first, path, { method: "POST" })
-    const answers = await Promise.all([computing, behind, held])
-    assert.deepStrictEqual(answers.map(({ text }) => text), ["done", "fine", "fine"])
-    assert.strictEqual(nodes.first.executor.started.length, 1)
-    assert.strictEqual(seen, 4, "each ran once")
+  it("queues calls for a briefly blocked instance without starting another", async () => {
+    using clock = fakeClock()
+    await using blocked = await startBlocked({})
+    const { first: node, instance } = blocked
+    await clock.advance(2 * Slot.quietMs)
+    const sent = Nodes.call(node, `${path}/sent`, { method: "POST" })
+    await untilGauge(node, "inflight", 2)
+    await clock.advance(Slot.doubtMs + 10)
+    const queued = Nodes.call(node, `${path}/queued`, { method: "POST" })
+    await untilGauge(node, "queued", 1)
+    await clock.advance(Slot.doubtMs)
+    await blocked.unblock()
+    for (const { text } of await Promise.all([sent, queued])) assert.strictEqual(text, instance.id)
+    assert.lengthOf(node.executor.started, 1)
+    assert.deepStrictEqual(blocked.urls, ["/spin", "/sent", "/queued"])
   })
 
-  it("lets calls wait for instances that compute when no other may be started", async () => {
-    const single = Fakes.manifestOf("hello", { instances: 1, timeoutMs: 2000 })
-    await using nodes = await Nodes.start({ functions: [single], handler: spinning })
-    await Nodes.call(nodes.first, path)
-    const stuck = Nodes.call(nodes.first, `${path}/spin`)
-    const [instance] = nodes.first.executor.started
-    await Nodes.until(() => instance?.spinning === true)
-    await new Promise((done) => setTimeout(done, 2 * Slot.quietMs))
-    const first = Nodes.call(nodes.first, path)
-    await new Promise((done) => setTimeout(done, 2 * Slot.stuckMs))
-    const waiting = Nodes.call(nodes.first, path)
-    setTimeout(() => {
-      if (instance !== undefined) instance.spinning = false
-    }, 100)
-    assert.deepStrictEqual((await Promise.all([first, waiting])).map(({ status }) => status), [200, 200])
-    assert.strictEqual(nodes.first.executor.started.length, 1)
-    assert.strictEqual((await stuck).status, 504)
+  it("queues calls for a blocked instance when the instance limit is reached", async () => {
+    using clock = fakeClock()
+    await using blocked = await startBlocked({ instances: 1 })
+    const { first: node, instance } = blocked
+    await clock.advance(2 * Slot.quietMs)
+    const first = Nodes.call(node, path)
+    await untilGauge(node, "inflight", 2)
+    await clock.advance(2 * Slot.stuckMs)
+    const second = Nodes.call(node, path)
+    await untilGauge(node, "queued", 2)
+    await blocked.unblock()
+    for (const { text } of await Promise.all([first, second])) assert.strictEqual(text, instance.id)
+    assert.lengthOf(node.executor.started, 1)
   })
 
   it("answers 500 with the call id when the handler throws, and puts its message in the log only", async () => {
@@ -214,6 +225,7 @@ describe("Dispatcher", () => {
   })
 
   it("answers 502 when the function does not start, ends the lease, and does not try again at once", async () => {
+    using clock = fakeClock()
     await using nodes = await Nodes.start({ functions: [hello], handler: (_head, stream) => Fakes.reply(stream, "x") })
     const { control, executor } = nodes.first
     executor.failure = new Executor.StartError({ reason: "import-failed", message: "line 1" })
@@ -226,8 +238,8 @@ describe("Dispatcher", () => {
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 502)
     assert.strictEqual(control.count("Bundle"), 1)
     executor.failure = undefined
-    let status = 0
-    while (status !== 200) status = (await Nodes.call(nodes.first, path)).status
+    await clock.advance(200)
+    assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
   })
 
   it("starts a function once more when the start failed for a damaged file that could be repaired", async () => {
