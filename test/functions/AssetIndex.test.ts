@@ -16,13 +16,13 @@ const index: AssetIndex.Index = {
 }
 
 describe("AssetIndex", () => {
-  it("reads back the index that it made, and takes other bundles for what they are", () => {
+  it("round-trips an index and recognizes ordinary bundles", () => {
     assert.deepStrictEqual(Result.getOrThrow(AssetIndex.decode(AssetIndex.encode(index))), index)
     assert.isUndefined(Result.getOrThrow(AssetIndex.decode(new TextEncoder().encode("export default () => 1"))))
     assert.isUndefined(Result.getOrThrow(AssetIndex.decode(new Uint8Array(0))))
   })
 
-  it("is a module that says what is wrong where it is run without its files", async () => {
+  it("throws an explanatory error when run without its assets", async () => {
     const url = `data:text/javascript;base64,${Buffer.from(AssetIndex.encode(index)).toString("base64")}`
     const error = await import(url).then(() => undefined, (cause: unknown) => cause)
     assert.match(String(error), /files beside its code, which need a node of a later release than 0\.1\.0/)
@@ -70,7 +70,7 @@ describe("AssetIndex", () => {
     })
   }
 
-  it.prop("never throws, whatever follows the head", [Schema.String], ([text]) => {
+  it.prop("never throws on arbitrary data after the header", [Schema.String], ([text]) => {
     const head = Buffer.from(AssetIndex.encode(index)).toString().split("{\"entry\"")[0] ?? ""
     assert.isTrue(Result.isFailure(AssetIndex.decode(new TextEncoder().encode(head + text))))
   })

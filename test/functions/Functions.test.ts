@@ -44,7 +44,7 @@ const RpcLive = Orders.toLayer({
   Count: ({ to }) => Stream.range(1, to)
 })
 
-/** A gateway with this function, which names its version in answers, and nothing else. */
+/** A fake gateway that serves one function and adds the version header. */
 const gateway = (name: string, served: Functions.Served): typeof globalThis.fetch => async (input, init) => {
   const request = new Request(input, init)
   const url = new URL(request.url)
@@ -70,7 +70,7 @@ const gateway = (name: string, served: Functions.Served): typeof globalThis.fetc
 const server = "http://node.example:8080/"
 
 describe("Functions", () => {
-  it.effect("serve an HttpApi, and give its callers a typed client", () =>
+  it.effect("serves an HttpApi to a typed client", () =>
     Effect.gen(function*() {
       const served = yield* Effect.promise(() => Functions.serve(OrdersApi, OrdersLive))
       const answers = yield* Effect.gen(function*() {
@@ -88,7 +88,7 @@ describe("Functions", () => {
       ])
     }))
 
-  it.effect("serve an RpcGroup, streams included", () =>
+  it.effect("serves an RpcGroup, including streams", () =>
     Effect.gen(function*() {
       const served = yield* Effect.promise(() => Functions.serve(Orders, RpcLive))
       yield* Effect.gen(function*() {
@@ -99,7 +99,7 @@ describe("Functions", () => {
       }).pipe(Effect.provideService(FetchHttpClient.Fetch, gateway("orders:live", served)))
     }))
 
-  it.effect("tell errors of the platform from those of the contract", () =>
+  it.effect("distinguishes platform errors from contract errors", () =>
     Effect.gen(function*() {
       const served = yield* Effect.promise(() => Functions.serve(OrdersApi, OrdersLive))
       const { orders } = yield* Functions.client(OrdersApi, "absent", { server })
@@ -110,7 +110,7 @@ describe("Functions", () => {
       assert.include(String(error), "not-found: no such function (call call-1)")
     }))
 
-  it.effect("do not start without what their handlers need", () =>
+  it.effect("fails to start if a handler's layer fails", () =>
     Effect.gen(function*() {
       const broken = Layer.provide(OrdersLive, Layer.effectDiscard(Effect.fail("no database")))
       const started = yield* Effect.promise(() => Functions.serve(OrdersApi, broken).then(() => "started", String))

@@ -21,14 +21,14 @@ const refusal = (schema: Schema.Decoder<unknown>, value: unknown): string => {
 }
 
 describe("Manifest", () => {
-  it("has one text for the same content, in whatever order it was written", () => {
+  it("has the same canonical form regardless of key order", () => {
     const { bundle, env, limits, size } = draft
     const other: Manifest.Draft = { env: { A: "1", B: "2" }, limits: { ...limits }, size, bundle, name }
     assert.isTrue("B" in env)
     assert.strictEqual(Manifest.canonical(other), Manifest.canonical(draft))
   })
 
-  it("has another text as soon as anything of it differs", () => {
+  it("changes its canonical form when any field changes", () => {
     const texts = new Set([
       draft,
       { ...draft, name: Manifest.FunctionName.make("hello2") },
@@ -41,7 +41,7 @@ describe("Manifest", () => {
     assert.strictEqual(texts.size, 7)
   })
 
-  it("takes names that fit paths and host names, no others", () => {
+  it("accepts only names that are DNS labels", () => {
     for (const good of ["a", "hello", "a1-b2", "x".repeat(63)]) {
       assert.isTrue(accepts(Manifest.FunctionName, good), good)
     }
@@ -50,7 +50,7 @@ describe("Manifest", () => {
     }
   })
 
-  it("says which limit is wrong and what it may be", () => {
+  it("reports an invalid limit with its allowed range", () => {
     assert.include(refusal(Manifest.Limits, { ...Manifest.defaults, memoryMb: 1 }), "from 16 to 16384")
     assert.include(refusal(Manifest.Limits, { ...Manifest.defaults, memoryMb: 1 }), "memoryMb")
     assert.isFalse(accepts(Manifest.Limits, { ...Manifest.defaults, timeoutMs: Number.NaN }))

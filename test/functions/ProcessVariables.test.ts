@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as ProcessVariables from "../../src/functions/ProcessVariables.ts"
 
 describe("ProcessVariables", () => {
-  it("picks what a process reads when it starts, and leaves what is read later", () => {
+  it("selects only variables that are read at process startup", () => {
     const late = {
       NODE_ENV: "production",
       NODE_TLS_REJECT_UNAUTHORIZED: "0",
@@ -19,7 +19,7 @@ describe("ProcessVariables", () => {
     )
   })
 
-  it("names the values that could not have an effect, and what to do", () => {
+  it("warns about unusable values and suggests a fix", () => {
     const problems: ReadonlyArray<readonly [env: Readonly<Record<string, string>>, problem: RegExp]> = [
       [{ TZ: "Asia/Tokio" }, /no time zone Asia\/Tokio/],
       [{ TZ: "asia/tokyo" }, /asia\/tokyo is written Asia\/Tokyo/],
@@ -32,7 +32,7 @@ describe("ProcessVariables", () => {
     for (const [env, problem] of problems) assert.match(ProcessVariables.warnings(env).join(), problem)
   })
 
-  it("has nothing against what works", () => {
+  it("does not warn about valid values", () => {
     const zones = [
       "",
       "UTC",

@@ -24,7 +24,7 @@ const manifest: Manifest.Manifest = {
   createdAt: 0
 }
 
-/** The trials of a gateway that answers with `outcome`, or never. */
+/** Sets up a gateway that responds with `outcome`, or never responds if it is omitted. */
 const setup = (outcome?: Link.Tried) => {
   const { control, gateway } = Link.pair()
   const trials = new Trials(control)
@@ -39,7 +39,7 @@ const setup = (outcome?: Link.Tried) => {
 }
 
 describe("StartupCheck", () => {
-  it.effect("publish a version after it has started, and tell the gateway that calls will come", () =>
+  it.effect("publishes a version after it starts and notifies the gateway", () =>
     Effect.gen(function*() {
       const { told, trials } = setup({ _tag: "Started", tookMs: 7 })
       const tookMs = yield* trials.during(1, (starter) => starter(manifest, Effect.succeed))
@@ -50,7 +50,7 @@ describe("StartupCheck", () => {
       ])
     }))
 
-  it.effect("publish nothing that has not started", () =>
+  it.effect("does not publish a version that fails to start", () =>
     Effect.gen(function*() {
       const outcome = { _tag: "NotStarted", reason: "crashed", message: "no", lines: ["a"], tookMs: 3 } as const
       const { told, trials } = setup(outcome)
@@ -61,14 +61,14 @@ describe("StartupCheck", () => {
       assert.deepStrictEqual(told.at(-1), { _tag: "TryEnd", trial: 1, live: false })
     }))
 
-  it.effect("tell the gateway that no call will come when publishing fails", () =>
+  it.effect("releases the instance when publishing fails", () =>
     Effect.gen(function*() {
       const { told, trials } = setup({ _tag: "Started", tookMs: 7 })
       yield* Effect.flip(trials.during(1, (starter) => starter(manifest, () => Effect.fail("too few copies"))))
       assert.deepStrictEqual(told.at(-1), { _tag: "TryEnd", trial: 1, live: false })
     }))
 
-  it.effect("leave a start whose client has gone, but not a deploy that has begun", () =>
+  it.effect("cancels on client disconnect unless publishing has begun", () =>
     Effect.gen(function*() {
       const { told, trials } = setup()
       const waiting = yield* Effect.forkChild(
@@ -94,7 +94,7 @@ describe("StartupCheck", () => {
       assert.strictEqual(yield* Fiber.join(publishing), "live")
     }))
 
-  it.effect("do not wait for a gateway that does not answer", () =>
+  it.effect("times out if the gateway does not respond", () =>
     Effect.gen(function*() {
       const { trials } = setup()
       const waiting = yield* Effect.forkChild(
@@ -106,7 +106,7 @@ describe("StartupCheck", () => {
     }))
 })
 
-describe("a deploy through the administration", () => {
+describe("deploying through the admin API", () => {
   const started = () => {
     const cluster = new CatalogCluster({ seed: 1, ids: ["a", "b", "c"] })
     cluster.world.runFor(100)
@@ -137,14 +137,14 @@ describe("a deploy through the administration", () => {
   const fails = (reason: string, detail: string): Starter => (manifest) =>
     Effect.fail(new NotStarted({ manifest, reason, detail, lines: ["loading"], tookMs: 40 }))
 
-  it("names the node on which the version was started, and the time that took", () => {
+  it("reports the node and the startup time", () => {
     const { deploy } = started()
     const answer = deploy("1", starts)
     assert.deepInclude(answer, { status: 200, name: "hello", nodes: ["a", "b", "c"] })
     assert.deepInclude(answer, { started: { node: "c", tookMs: 12 } })
   })
 
-  it("refuses a version that does not start, with the reason, the place and its last lines, and changes nothing", () => {
+  it("rejects a failing version with its error, location and logs, and changes nothing", () => {
     const { deploy, live } = started()
     const stack = "TypeError: x is not a function\n    at Object.<anonymous> (/home/ada/hello.ts:3:9)"
     const first = deploy("1", fails("import-failed", stack))
@@ -168,7 +168,7 @@ describe("a deploy through the administration", () => {
     assert.deepStrictEqual(live(), [["live"]])
   })
 
-  it("does not blame the function when the node has no place for it", () => {
+  it("does not blame the function when the node is at capacity", () => {
     const { deploy, live } = started()
     const answer = deploy("1", fails("capacity", "64 instances run already"))
     assert.deepInclude(answer, { status: 503, reason: "no-capacity", retryable: true })

@@ -1,4 +1,4 @@
-/** A gateway's thread that ends with an exception when it first hears of the members. */
+/** A gateway thread that crashes when it receives its first member list. */
 import { parentPort } from "node:worker_threads"
 import { serve, type ToGatewayThread } from "../../src/gateway/ThreadServer.ts"
 

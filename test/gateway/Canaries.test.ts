@@ -1,4 +1,4 @@
-/** Gateways that divide calls between the nodes of two releases. `n1` and `n2` run the former one. */
+/** Traffic splitting during an upgrade. `n1` and `n2` run the baseline release. */
 import { assert, describe, it } from "@effect/vitest"
 import * as CallHistogram from "../../src/functions/protocol/CallHistogram.ts"
 import * as Executor from "../../src/functions/protocol/Executor.ts"
@@ -25,7 +25,7 @@ const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) =
     nodes.cluster.canaries = { ...told, ...change }
     nodes.push()
   }
-  /** Where calls that come to the first node run, by how often. */
+  /** Sends calls to the first node and counts where they run. */
   const called = async (count: number, asking?: (at: number) => Nodes.Asking) => {
     const seen: Record<string, number> = {}
     for (let at = 0; at < count; at++) {
@@ -35,7 +35,7 @@ const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) =
     }
     return seen
   }
-  /** Calls and errors of both sides, once they are reported. */
+  /** Waits for the call and error counts of the baseline and the canary. */
   const counted = async (calls: number) => {
     const all = new CallHistogram.Tallies()
     let read = 0
@@ -57,8 +57,8 @@ const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) =
   return { ...nodes, third, divide, called, counted, [Symbol.asyncDispose]: () => nodes[Symbol.asyncDispose]() }
 }
 
-describe("Calls while another release is tried", () => {
-  it("get there by their share and nowhere else, and are counted by the side that ran them", async () => {
+describe("Calls during a canary upgrade", () => {
+  it("are split by share and counted for the release that ran them", async () => {
     await using nodes = await start()
     assert.deepStrictEqual(await nodes.called(10), { n1: 10 })
     nodes.divide()
@@ -70,14 +70,14 @@ describe("Calls while another release is tried", () => {
     assert.deepStrictEqual(await nodes.called(10), { n1: 10 })
   })
 
-  it("keep away from the nodes that are tried when they are not for them, though a function is warm only there", async () => {
+  it("avoid canaries unless assigned to them, even if only a canary is warm", async () => {
     await using nodes = await start()
     await Nodes.call(nodes.third, path)
     nodes.divide({ share: 0 })
     assert.deepStrictEqual(await nodes.called(10), { n1: 10 })
   })
 
-  it("with a key that reached the next release stay there while its share grows", async () => {
+  it("stay on the canary by affinity key as its share grows", async () => {
     await using nodes = await start()
     const withKey = (at: number) => ({ headers: { "x-shoal-version-key": `customer ${at}` } })
     const where = async (share: number) => {
@@ -91,7 +91,7 @@ describe("Calls while another release is tried", () => {
     assert.isAbove(second.filter(Boolean).length, first.filter(Boolean).length)
   })
 
-  it("are answered by the former release when a function does not start on the next one, which has the error", async () => {
+  it("fall back to the baseline after a failed start, which counts against the canary", async () => {
     await using nodes = await start()
     nodes.divide({ share: 5000 })
     nodes.third.executor.failure = new Executor.StartError({ reason: "crashed", message: "broken release" })
@@ -99,7 +99,7 @@ describe("Calls while another release is tried", () => {
     assert.deepStrictEqual(await nodes.counted(30), { "s/former": [20, 0], "s/next": [10, 10] })
   })
 
-  it("are answered by the former release when the node that is tried is gone", async () => {
+  it("fall back to the baseline when the canary dies", async () => {
     await using nodes = await start()
     nodes.divide({ share: 5000 })
     assert.deepStrictEqual(await nodes.called(10), { n1: 5, n3: 5 })
@@ -107,7 +107,7 @@ describe("Calls while another release is tried", () => {
     assert.deepStrictEqual(await nodes.called(10), { n1: 10 })
   })
 
-  it("go to the node on which their function is warm, so that none waits for a start", async () => {
+  it("prefer a warm canary", async () => {
     for (const warm of ["n2", "n3"]) {
       await using nodes = await start()
       await Nodes.call(nodes.nodes.find(({ id }) => id === warm) ?? nodes.first, path)
@@ -117,7 +117,7 @@ describe("Calls while another release is tried", () => {
     }
   })
 
-  it("are answered by the former release when the node that is tried is silent, which is no error: its machine may be busy", async () => {
+  it("fall back to the baseline when the canary is unresponsive, without counting an error", async () => {
     let held = 0
     await using nodes = await start({
       handler: (_head, stream, { id }) => id.startsWith("n3") ? void held++ : Fakes.reply(stream, id)
@@ -131,7 +131,7 @@ describe("Calls while another release is tried", () => {
     assert.deepStrictEqual(await nodes.counted(2), { "s/former": [2, 0] })
   })
 
-  it("are answered by the former release when the node that is tried leaves", async () => {
+  it("fall back to the baseline when the canary leaves", async () => {
     await using nodes = await start()
     nodes.divide({ share: 5000 })
     await nodes.called(2)
@@ -140,10 +140,10 @@ describe("Calls while another release is tried", () => {
   })
 })
 
-describe("Calls while a release is given up", () => {
+describe("Calls during an upgrade rollback", () => {
   const back: Link.Canaries = { nodes: [], share: 10_000, release: "1.0.0", isPromoted: true }
 
-  it("run on the former one, also those that come to a node that is about to leave", async () => {
+  it("run on the baseline even if they arrive at a canary", async () => {
     await using nodes = await start()
     await Nodes.call(nodes.third, path)
     nodes.divide(back)
@@ -152,7 +152,7 @@ describe("Calls while a release is given up", () => {
     assert.include(["n1", "n2"], headers["x-shoal-node"])
   })
 
-  it("reach only nodes of the former one that have just answered", async () => {
+  it("go only to baseline nodes that responded recently", async () => {
     await using nodes = await start({ tuning: { sureMs: 0 } })
     await Nodes.call(nodes.second, path)
     nodes.divide(back)
@@ -167,7 +167,7 @@ describe("Calls while a release is given up", () => {
     assert.deepStrictEqual(await ask(), [200, other.id])
   })
 
-  it("run where they come when no node of the former one takes them", async () => {
+  it("run locally if no baseline node accepts them", async () => {
     await using nodes = await start()
     await Nodes.call(nodes.third, path)
     nodes.divide(back)
@@ -177,19 +177,19 @@ describe("Calls while a release is given up", () => {
   })
 })
 
-describe("Functions while another release takes over", () => {
+describe("Functions after an upgrade is promoted", () => {
   const names = ["a", "b", "c", "d"]
   const functions = names.map((name) => Fakes.manifestOf(name))
   const startsOf = (node: Nodes.Node) => node.executor.started.length
 
-  it("begin on its nodes only", async () => {
+  it("start only on upgraded nodes", async () => {
     await using nodes = await start({ functions })
     nodes.divide({ nodes: [], share: 0, isPromoted: true })
     for (const name of names) assert.strictEqual((await Nodes.call(nodes.first, `/function/${name}`)).status, 200)
     assert.deepStrictEqual(nodes.nodes.map(startsOf), [0, 0, 4])
   })
 
-  it("that are called are warm there before the former nodes have left: nothing starts for a call then", async () => {
+  it("are pre-warmed before the old nodes leave", async () => {
     await using nodes = await start({ functions: [...functions, Fakes.manifestOf("unused")] })
     for (const name of names) await Nodes.call(nodes.first, `/function/${name}`)
     assert.deepStrictEqual(nodes.nodes.map(startsOf), [4, 0, 0])

@@ -6,8 +6,8 @@ import * as Nodes from "./Nodes.ts"
 const hello = Fakes.manifestOf("hello")
 const path = "/function/hello"
 
-describe("A gateway that leaves", () => {
-  it("has the other nodes send no more calls before it closes, and finishes those they had sent", async () => {
+describe("A draining gateway", () => {
+  it("stops peers from forwarding and finishes the calls they already sent", async () => {
     const held: Array<Parameters<Fakes.Handler>[1]> = []
     await using nodes = await Nodes.start({
       functions: [hello],
@@ -32,13 +32,13 @@ describe("A gateway that leaves", () => {
     await draining
   })
 
-  it("waits until clients have taken their answers, however slowly they read", async () => {
-    const answer = Buffer.alloc(30_000_000, "x") // more than the buffers of the system take
+  it("waits for slow clients to read their responses", async () => {
+    const answer = Buffer.alloc(30_000_000, "x") // Larger than the socket buffers.
     await using nodes = await Nodes.start({
       functions: [hello],
       handler: (_head, stream) => Fakes.reply(stream, answer)
     })
-    const response = await Nodes.open(nodes.first, path) // nothing reads it yet
+    const response = await Nodes.open(nodes.first, path) // The response is left unread for now.
     const ending = nodes.first.gateway.drain().then(() => nodes.first.gateway.close())
     for (let turn = 0; turn < 1000; turn++) await new Promise((done) => setImmediate(done))
     const { cut, text } = await Nodes.read(response)
@@ -47,7 +47,7 @@ describe("A gateway that leaves", () => {
     await ending
   })
 
-  it("answers a client that asks again on the connection of an answer that began before", async () => {
+  it("serves another request on a connection that was busy when the drain began", async () => {
     const held: Array<Parameters<Fakes.Handler>[1]> = []
     await using nodes = await Nodes.start({
       functions: [hello],
@@ -62,7 +62,7 @@ describe("A gateway that leaves", () => {
     const response = await Nodes.open(nodes.first, `${path}/hold`, { agent })
     const draining = nodes.first.gateway.drain(1)
     await Nodes.until(() => nodes.first.log.length > 0)
-    const next = Nodes.call(nodes.first, path, { agent }) // waits for the connection
+    const next = Nodes.call(nodes.first, path, { agent }) // Queued until the connection is free.
     held.forEach((stream) => stream.end())
     assert.strictEqual((await Nodes.read(response)).text, "begun ")
     const answer = await next

@@ -1,5 +1,4 @@
-/** In-memory doubles below the gateway: a control plane at the other end of the link, and an executor whose instances
- * speak the real `Mux` to handlers given as functions. */
+/** In-memory fakes for the control plane and the executor. Fake instances use the real `Mux`. */
 import * as Manifest from "../../src/functions/Manifest.ts"
 import * as Executor from "../../src/functions/protocol/Executor.ts"
 import * as Link from "../../src/functions/protocol/Link.ts"
@@ -10,7 +9,7 @@ const decoder = new TextDecoder()
 
 export const bytesOf = (text: string): Uint8Array => encoder.encode(text)
 
-/** What a fake handler works with: the head, and the worker's end of the stream. */
+/** Receives the request head and the worker's end of the stream. */
 export type Handler = (head: Executor.CallHead, stream: Mux.MuxStream, instance: FakeInstance) => void
 
 export const reply = (
@@ -32,7 +31,7 @@ export class FakeInstance implements Executor.Instance {
   stopped: string | undefined
   #exit: (reason: Executor.ExitReason) => void = () => {}
   #spinning = false
-  /** What came, or was to go, while it spun. */
+  /** Deliveries deferred while the instance is blocked. */
   #held: Array<() => void> = []
   readonly #client: Mux.Mux
   readonly #server: Mux.Mux
@@ -78,7 +77,7 @@ export class FakeInstance implements Executor.Instance {
     return this.#spinning
   }
 
-  /** Until it is set to false nothing is read or written. */
+  /** Simulates a blocked event loop by suspending all I/O. */
   set spinning(spins: boolean) {
     this.#spinning = spins
     if (!spins) { for (const receive of this.#held.splice(0)) receive() }
@@ -91,7 +90,7 @@ export class FakeInstance implements Executor.Instance {
     return promise
   }
 
-  /** It does something that no caller waits for. */
+  /** Simulates background work. */
   working = false
 
   isIdle(): Promise<boolean> {
@@ -114,10 +113,10 @@ export class FakeExecutor implements Executor.Executor {
   readonly spares = 1
   isAble = true
   readonly started: Array<FakeInstance> = []
-  /** Settles before an instance is ready. */
+  /** Starts wait for this promise. */
   gate: Promise<void> = Promise.resolve()
   failure: Executor.StartError | undefined
-  /** Instances at once. */
+  /** The instance limit. */
   places = Infinity
   readonly #name: string
   readonly #handler: Handler
@@ -165,7 +164,7 @@ export const functionOf = (manifest: Link.Version): Link.Function => ({
   manifests: [manifest]
 })
 
-/** The cluster as fakes see it: one routing table and one table of leases for all nodes, both exact. */
+/** A routing table and a lease table shared by all fake nodes. */
 export class FakeCluster {
   readonly routes = new Map<string, Map<string, number>>()
   readonly leases = new Map<string, string>()
@@ -193,15 +192,14 @@ export class FakeControl {
   readonly #cluster: FakeCluster
   #told: Array<string> = []
   readonly self: Link.Member
-  /** Questions that get no answer. */
+  /** Request types to ignore. */
   readonly silent = new Set<string>()
-  /** What happens when a bundle is said to be damaged; true if it was and is whole now. */
+  /** Handles `Repair`. Returns true if the bundle was restored. */
   repair: () => boolean = () => false
   /** Functions that only `Resolve` knows. */
   readonly hidden: Array<Link.Version> = []
-  /** The methods that administration has, when it is to tell. */
+  /** The `allow` list to include in admin responses. */
   methods: ReadonlyArray<string> | undefined
-  /** Where every bundle is. */
   bundlePath = "/bundle.mjs"
 
   constructor(cluster: FakeCluster, self: Link.Member) {

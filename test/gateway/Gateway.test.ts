@@ -12,7 +12,7 @@ const hello = Fakes.manifestOf("hello")
 const path = "/function/hello"
 
 describe("Gateway", () => {
-  it("says what it was given in place of a listening socket, and serves on", async () => {
+  it("rejects a descriptor that is not a TCP socket and keeps serving", async () => {
     await using nodes = await Nodes.start({
       functions: [hello],
       handler: (_head, stream) => Fakes.reply(stream, "served")
@@ -27,7 +27,7 @@ describe("Gateway", () => {
     assert.strictEqual((await Nodes.call(nodes.first, path)).text, "served")
   })
 
-  it("says which listener's port is in use, and leaves nothing open", async () => {
+  it("reports which port is in use and leaves nothing open", async () => {
     await using nodes = await Nodes.start({ functions: [], handler: () => {} })
     const taken = { host: "127.0.0.1", port: nodes.first.port }
     const free = { host: "127.0.0.1", port: 0 }
@@ -54,7 +54,7 @@ describe("Gateway", () => {
     again.close()
   })
 
-  it("finishes what it accepted when it drains, and accepts nothing after", async () => {
+  it("finishes accepted calls while draining and then accepts no more", async () => {
     const held: Array<Mux.MuxStream> = []
     await using nodes = await Nodes.start({ functions: [hello], handler: (_head, stream) => void held.push(stream) })
     const agent = new Http.Agent({ keepAlive: true })
@@ -75,7 +75,7 @@ describe("Gateway", () => {
     agent.destroy()
   })
 
-  it("serves on while it lingers, with connections that close", async () => {
+  it("keeps serving with Connection: close while lingering", async () => {
     await using nodes = await Nodes.start({
       functions: [hello],
       handler: (_head, stream) => Fakes.reply(stream, "x")
@@ -87,7 +87,7 @@ describe("Gateway", () => {
     await draining
   })
 
-  it("answers every call in flight when it is closed, also twice, and calls none retryable that may have run", async () => {
+  it("fails in-flight calls on close without marking started ones as retryable", async () => {
     const held: Array<Mux.MuxStream> = []
     await using nodes = await Nodes.start({ functions: [hello], handler: (_head, stream) => void held.push(stream) })
     const answers = [1, 2, 3].map(() =>

@@ -17,7 +17,7 @@ import * as Nodes from "./Nodes.ts"
 const free = { host: "127.0.0.1", port: 0 }
 const tokenOf = ({ ring }: Keyring.Keyring["Service"]) => Redacted.value(ring.primary().token)
 
-/** A gateway in a thread of its own, with a fake control plane here. */
+/** Starts a gateway thread with a fake control plane. */
 const start = async (options: Partial<GatewayThread.Options> & { readonly entry?: URL } = {}) => {
   const { entry, ...changes } = options
   const cluster = new Fakes.FakeCluster()
@@ -70,7 +70,7 @@ const ringOf = (...fills: ReadonlyArray<number>) =>
   ).then((made) => made?.keyring ?? assert.fail("no ring"))
 
 describe("GatewayThread", () => {
-  it("serves functions, tells what they write, and has its questions answered here", async () => {
+  it("serves functions and relays logs and admin requests", async () => {
     await using started = await start()
     started.serve("hello")
     const answer = await started.call("/function/hello/x")
@@ -84,7 +84,7 @@ describe("GatewayThread", () => {
     assert.include((await started.call("/metrics")).text, "shoal_gateway_calls_total")
   })
 
-  it("finishes its calls when it drains, and is gone when it is closed", async () => {
+  it("drains and then exits on close", async () => {
     await using started = await start()
     started.serve("hello")
     await started.call("/function/hello")
@@ -104,18 +104,18 @@ describe("GatewayThread", () => {
     assert.include(failure.message, `port ${port} is in use`)
   })
 
-  it("tells why it ended when nobody has closed it, and leaves nobody waiting", async () => {
+  it("reports an unexpected exit and settles pending operations", async () => {
     await using started = await start({ entry: new URL("./BreakingMain.ts", import.meta.url) })
     started.control.push()
     assert.match(await started.thread.ended, /^Error: broken on purpose\n/)
     await started.gateway.drain()
   })
 
-  it("follows the ring: who may connect and who may administrate", async () => {
+  it("applies keyring changes to peer and admin authentication", async () => {
     const [old, next] = [await ringOf(1), await ringOf(2)]
     const ring = await ringOf(1)
     await using started = await start({ ring: ring.ring })
-    /** Whether the gateway ends the handshake with a holder of that ring. */
+    /** Whether a peer with this keyring can complete the handshake. */
     const connects = (own: Keyring.Keyring["Service"]) => {
       const socket = Tcp.secured({ ring: own.ring, onRefused: () => {} }).connect(started.data)
       const { promise, resolve } = Promise.withResolvers<boolean>()

@@ -1,4 +1,4 @@
-/** Gateways on real loopback sockets over the fakes, and a client that shows everything of an answer. */
+/** Runs gateways on loopback sockets with fake backends, and provides an HTTP test client. */
 import * as Http from "node:http"
 import * as Net from "node:net"
 import type * as Link from "../../src/functions/protocol/Link.ts"
@@ -16,7 +16,7 @@ export interface Node {
   readonly log: Array<Parameters<Log>[0]>
   /** Cuts its data connections, as if its process had been killed. */
   readonly kill: () => void
-  /** Lets nothing through its data connections, without closing them, until it is told false. */
+  /** Suspends or resumes traffic on the node's data connections without closing them. */
   readonly freeze: (frozen: boolean) => void
 }
 
@@ -25,7 +25,7 @@ export interface Nodes extends AsyncDisposable {
   readonly nodes: ReadonlyArray<Node>
   readonly first: Node
   readonly second: Node
-  /** Sends view and catalog to all. */
+  /** Sends the member list and catalog to every node. */
   readonly push: () => void
 }
 
@@ -35,7 +35,7 @@ interface Way {
   readonly freeze: (frozen: boolean) => void
 }
 
-/** A way to a port that can be cut or stopped. */
+/** A TCP proxy that can be disconnected or paused. */
 const relay = (port: number): Promise<Way> =>
   new Promise((done) => {
     const sockets = new Set<Net.Socket>()
@@ -121,7 +121,7 @@ const addNode = async (
 
 type Tuning = Partial<Gateway.Tuning>
 
-/** Look-ups may take longer than a busy test machine pauses, unless a test is about that. */
+/** Generous lookup timeouts, so that a busy test machine does not trigger them. */
 const patient: Tuning = { locateMs: 5000, doubtMs: 5000 }
 
 export const start = async (options: {
@@ -162,7 +162,7 @@ export interface Answer {
   readonly status: number
   readonly headers: Http.IncomingHttpHeaders
   readonly text: string
-  /** It ended before it was complete. */
+  /** True if the response was truncated. */
   readonly cut: boolean
 }
 
@@ -206,7 +206,7 @@ export const call = async (node: Pick<Node, "port">, path: string, asking?: Aski
 
 export const errorOf = (answer: Answer): { readonly [field: string]: unknown } => JSON.parse(answer.text)
 
-/** Turns the event loop until it holds. The test's own time limit ends it. */
+/** Polls until the condition holds. The test's timeout bounds the wait. */
 export const until = async (holds: () => boolean): Promise<void> => {
   while (!holds()) await new Promise((done) => setImmediate(done))
 }

@@ -1,4 +1,4 @@
-/** A node whose places for instances are all taken. */
+/** Eviction and overflow at a node's instance limit. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Executor from "../../src/functions/protocol/Executor.ts"
 import type * as Mux from "../../src/functions/protocol/Mux.ts"
@@ -9,7 +9,7 @@ const places = 4
 const names = Array.from({ length: 3 * places }, (_, at) => `f${at}`)
 const functions = names.map((name) => Fakes.manifestOf(name))
 
-/** Calls under `/keep` stay open; `/stream` begins its answer and stays open. */
+/** Calls to `/keep` never respond. Calls to `/stream` start a response and never end it. */
 const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) => {
   const kept: Array<Mux.MuxStream> = []
   const nodes = await Nodes.start({
@@ -27,8 +27,8 @@ const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) =
   return { nodes, kept, call, stopped }
 }
 
-describe("a node whose places are all taken", () => {
-  it("ends the instance that was idle for the longest, of any function", async () => {
+describe("a node at its instance limit", () => {
+  it("evicts the longest-idle instance of any function", async () => {
     const { call, nodes, stopped } = await start()
     await using _ = nodes
     for (const name of ["f0", "f1", "f2", "f3", "f0", "f1"]) assert.strictEqual((await call(name)).status, 200)
@@ -40,7 +40,7 @@ describe("a node whose places are all taken", () => {
     assert.strictEqual(nodes.first.control.count("Stopped"), 3)
   })
 
-  it("finds a place for many new functions at once", async () => {
+  it("makes room for many new functions at once", async () => {
     const { call, nodes } = await start()
     await using _ = nodes
     for (const name of names.slice(0, places)) await call(name)
@@ -48,7 +48,7 @@ describe("a node whose places are all taken", () => {
     assert.deepStrictEqual(answers.map(({ status }) => status), answers.map(() => 200))
   })
 
-  it("ends none that has a call or an answer under way; beyond that it answers 503, and serves as soon as one is free", async () => {
+  it("never evicts a busy instance, and returns 503 until one is idle", async () => {
     const { call, kept, nodes, stopped } = await start()
     await using _ = nodes
     const open = [call("f0", "/keep"), call("f1", "/stream"), call("f2", "/keep"), call("f3", "/keep")]
@@ -68,7 +68,7 @@ describe("a node whose places are all taken", () => {
     await Promise.all(open)
   })
 
-  it("lets a busy function have a place that an idle one holds", async () => {
+  it("evicts an idle function so that a busy one can scale", async () => {
     const single = { concurrency: 1 }
     const busy = Fakes.manifestOf("busy", single)
     const { call, kept, nodes } = await start({ functions: [busy, ...functions] })
@@ -80,7 +80,7 @@ describe("a node whose places are all taken", () => {
     for (const { status } of await Promise.all(open)) assert.strictEqual(status, 200)
   })
 
-  it("ends none for a start that is refused for another reason", async () => {
+  it("evicts nothing when a start fails for another reason", async () => {
     const { call, nodes, stopped } = await start()
     await using _ = nodes
     await call("f0")
@@ -92,7 +92,7 @@ describe("a node whose places are all taken", () => {
     assert.deepStrictEqual(stopped(), [])
   })
 
-  it("ends none that works on after its answer, neither for others nor after its idle time", async () => {
+  it("never stops an instance that has background work", async () => {
     const brief = names.map((name) => Fakes.manifestOf(name, { idleMs: 1000 }))
     const { call, nodes, stopped } = await start({ functions: brief })
     await using _ = nodes
@@ -108,7 +108,7 @@ describe("a node whose places are all taken", () => {
     await Nodes.until(() => first.stopped === "idle")
   })
 
-  it("finds places for more deploys in a row than there are", async () => {
+  it("handles more consecutive deploys than its limit", async () => {
     const { nodes } = await start({ functions: [] })
     await using _ = nodes
     const { control } = nodes.first
@@ -121,7 +121,7 @@ describe("a node whose places are all taken", () => {
     assert.deepStrictEqual(outcomes, functions.map(() => "Started"))
   })
 
-  it("lets other nodes start what has no place on it", async () => {
+  it("asks peers to start functions that do not fit", async () => {
     const { call, kept, nodes } = await start({ count: 2 })
     await using _ = nodes
     const open = names.slice(0, places).map((name) => call(name, "/keep"))
@@ -133,8 +133,8 @@ describe("a node whose places are all taken", () => {
   })
 })
 
-describe("a node on which no function starts any more", () => {
-  it("lets others start them", async () => {
+describe("a node that can no longer start functions", () => {
+  it("asks peers to start them", async () => {
     const { call, nodes } = await start({ count: 2 })
     await using _ = nodes
     assert.strictEqual((await call("f0")).status, 200)

@@ -39,7 +39,7 @@ describe("Router", () => {
     assert.deepStrictEqual(answer.headers["set-cookie"], ["a=1", "b=2"])
   })
 
-  it("tells call id, start, node, version, hops and times with every answer", async () => {
+  it("adds the call ID, start type, node, version, hops and timings to responses", async () => {
     await using nodes = await start()
     const cold = await Nodes.call(nodes.first, "/function/hello", { headers: { "X-Call-Id": "my-id" } })
     assert.deepInclude(cold.headers, {
@@ -58,7 +58,7 @@ describe("Router", () => {
     assert.match(String(warm.headers["x-call-id"]), /^[a-z0-9]+-[a-z0-9]+$/)
   })
 
-  it("passes every byte of an answer on, whatever its length", async () => {
+  it("relays responses of any length intact", async () => {
     const bodies = [1, 255, 8192, 8193, 70_000].map((length) => Uint8Array.from({ length }, (_, i) => 255 - i % 256))
     await using nodes = await Nodes.start({
       functions: [hello],
@@ -80,7 +80,7 @@ describe("Router", () => {
     assert.strictEqual((await Nodes.call(nodes.first, `/function/hello@${hello.version.slice(0, 20)}/x`)).status, 201)
   })
 
-  it("asks about a function it does not know before it answers 404 in JSON", async () => {
+  it("checks with the control plane before returning 404", async () => {
     await using nodes = await start()
     const unknown = await Nodes.call(nodes.first, "/function/nobody", { headers: { "X-Call-Id": "c7" } })
     assert.strictEqual(unknown.status, 404)
@@ -99,7 +99,7 @@ describe("Router", () => {
     }
   })
 
-  it("answers 503 and not 404 when nobody can say whether the function exists", async () => {
+  it("returns 503 when it cannot tell whether a function exists", async () => {
     await using nodes = await start({ resolveMs: 20 })
     nodes.first.control.silent.add("Resolve")
     const answer = await Nodes.call(nodes.first, "/function/nobody")
@@ -107,7 +107,7 @@ describe("Router", () => {
     assert.deepInclude(Nodes.errorOf(answer), { reason: "unavailable", retryable: true })
   })
 
-  it("takes a depth from a nested call and refuses the seventeenth", async () => {
+  it("rejects calls nested more than 16 levels deep", async () => {
     await using nodes = await start()
     const at = (depth: string) => Nodes.call(nodes.first, "/function/hello", { headers: { "X-Shoal-Depth": depth } })
     assert.strictEqual(JSON.parse((await at("16")).text).depth, 16)
@@ -129,7 +129,7 @@ describe("Router", () => {
     assert.strictEqual((await Nodes.call(nodes.first, "/function/hello")).status, 204)
   })
 
-  it("ends an answer without a body with its head, however long the function goes on", async () => {
+  it("ends a bodiless response even if the function keeps writing", async () => {
     let cancelled = 0
     await using nodes = await Nodes.start({
       functions: [hello],
@@ -145,7 +145,7 @@ describe("Router", () => {
     await Nodes.until(() => cancelled === 1)
   })
 
-  it("sends the bytes of a header as the function gave them, whenever the body comes", async () => {
+  it("preserves header bytes in buffered and streamed responses", async () => {
     const head = { status: 200, headers: [["x-name", "caf\u00e9"]] }
     const bodies = { none: [], late: ["late"], whole: ["whole"] }
     await using nodes = await Nodes.start({
@@ -172,7 +172,7 @@ describe("Router", () => {
     }
   })
 
-  it("tells the node that runs a call who made it and under which address", async () => {
+  it("forwards the caller's address and origin to peers", async () => {
     await using nodes = await Nodes.start({
       functions: [hello],
       count: 2,
@@ -191,7 +191,7 @@ describe("Router", () => {
     }
   })
 
-  it("believes the host that a proxy names only when the proxy was named itself", async () => {
+  it("trusts a forwarded host only from configured proxies", async () => {
     const headers = { Host: "inner", "X-Forwarded-Host": "shop.example" }
     const origin = async (trustProxy?: ReadonlyArray<string>) => {
       await using nodes = await Nodes.start({
@@ -206,7 +206,7 @@ describe("Router", () => {
     assert.strictEqual(await origin(["10.0.0.0/8"]), "http://inner")
   })
 
-  it("lets web pages read the errors of functions, and nothing of the administration", async () => {
+  it("adds CORS headers to function errors but not to admin errors", async () => {
     await using nodes = await Nodes.start({
       functions: [hello],
       handler: ({ url }, stream) => {
@@ -232,7 +232,7 @@ describe("Router", () => {
     assert.deepStrictEqual(await allowed("/system/members", shop), [undefined, undefined])
   })
 
-  it("answers HEAD like GET for administration, and names the methods there are with 405", async () => {
+  it("treats admin HEAD requests as GET and sends Allow with 405", async () => {
     await using nodes = await start()
     const head = await Nodes.call(nodes.first, "/system/members", { method: "HEAD" })
     assert.deepInclude(nodes.first.control.seen.find((message) => message._tag === "Admin"), { method: "GET" })
@@ -242,7 +242,7 @@ describe("Router", () => {
     assert.strictEqual(refused.headers["allow"], "GET, HEAD, POST")
   })
 
-  it("forwards administration with path, query and body", async () => {
+  it("relays the path, query and body of admin requests", async () => {
     await using nodes = await start()
     const answer = await Nodes.call(nodes.first, "/system/functions?x=1", { method: "POST", body: "{}" })
     assert.strictEqual(answer.status, 200)
@@ -251,7 +251,7 @@ describe("Router", () => {
     assert.deepStrictEqual(asked?.body, Fakes.bytesOf("{}"))
   })
 
-  it("refuses administration from web pages, by foreign names and through proxies, with 403 in JSON", async () => {
+  it("rejects admin requests from web pages, foreign hosts and proxies with 403", async () => {
     await using nodes = await start()
     const attempts: ReadonlyArray<Record<string, string>> = [
       { Origin: "http://localhost" },
@@ -270,13 +270,13 @@ describe("Router", () => {
     }
   })
 
-  it("answers administration with 503 when the control plane does not", async () => {
+  it("returns 503 when an admin request times out", async () => {
     await using nodes = await start({ adminMs: 20 })
     nodes.first.control.silent.add("Admin")
     assert.strictEqual((await Nodes.call(nodes.first, "/system/status")).status, 503)
   })
 
-  it("is alive at once, ready with a view and a catalog, and not ready while it drains", async () => {
+  it("is live immediately, ready once synced, and not ready while draining", async () => {
     await using nodes = await start()
     assert.strictEqual((await Nodes.call(nodes.first, "/healthz")).status, 200)
     assert.strictEqual((await Nodes.call(nodes.first, "/readyz")).status, 200)
@@ -290,7 +290,7 @@ describe("Router", () => {
     assert.strictEqual(served.headers["connection"], "close")
   })
 
-  it("is ready when functions can start, and then as long as it can run or forward calls", async () => {
+  it("becomes ready when functions can start, and stays ready while it can run or forward calls", async () => {
     await using nodes = await Nodes.start({ functions: [], handler: () => {}, count: 2 })
     const { first, second } = nodes
     const ready = async () => {
@@ -313,7 +313,7 @@ describe("Router", () => {
     assert.strictEqual(await ready(), "503 processes for functions do not start, and no other node takes calls")
   })
 
-  it("shows its counters and those of the control plane as one text", async () => {
+  it("combines gateway and control plane metrics", async () => {
     await using nodes = await start()
     await Nodes.call(nodes.first, "/function/hello")
     await Nodes.call(nodes.first, "/function/hello")
@@ -324,7 +324,7 @@ describe("Router", () => {
     assert.include(text, "\"path\":\"/metrics\"")
   })
 
-  it("counts what is not HTTP, closes that connection and serves the next", async () => {
+  it("counts and closes non-HTTP connections and keeps serving", async () => {
     await using nodes = await start()
     const socket = Net.connect(nodes.first.port, "127.0.0.1")
     socket.write("\u0000\u0001 junk\r\n\r\n")

@@ -1,8 +1,8 @@
-/** A client that speaks HTTP byte for byte, as no library would. */
+/** A raw TCP client for sending requests that HTTP libraries would not allow. */
 import * as Net from "node:net"
 
 export class Wire implements AsyncDisposable {
-  /** All that has come, each byte as one character. */
+  /** Everything received so far, as Latin-1. */
   text = ""
   /** How the connection ended: `end`, or the code of its error. */
   readonly ended: Promise<string>
@@ -22,7 +22,7 @@ export class Wire implements AsyncDisposable {
     this.#socket.on("error", (error: NodeJS.ErrnoException) => resolve(error.code ?? ""))
   }
 
-  /** Sends lines with CRLF between them and an empty one after them, then what follows as it is. */
+  /** Sends the lines as a request head, followed by the raw body. */
   request(lines: ReadonlyArray<string>, body: string | Uint8Array = ""): this {
     return this.send(`${lines.join("\r\n")}\r\n\r\n`).send(body)
   }
@@ -39,12 +39,12 @@ export class Wire implements AsyncDisposable {
     return this
   }
 
-  /** Ends as a process that was ended: its system closes the connection. */
+  /** Disconnects as if the client process had been killed. */
   leave(): void {
     this.#socket.destroy()
   }
 
-  /** Resolves with all the text once it matches so many times. */
+  /** Resolves with the received text once the pattern has matched `times` times. */
   async until(pattern: RegExp, times = 1): Promise<string> {
     while ([...this.text.matchAll(new RegExp(pattern, "g"))].length < times) {
       const { promise, resolve } = Promise.withResolvers<void>()
@@ -61,6 +61,6 @@ export class Wire implements AsyncDisposable {
   }
 }
 
-/** The JSON of the last answer. */
+/** Parses the JSON body of the last response. */
 export const errorOf = (text: string): Readonly<Record<string, unknown>> =>
   JSON.parse(text.slice(text.lastIndexOf("{")))

@@ -10,7 +10,7 @@ const near = (actual: number | null | undefined, expected: number): void => {
 }
 
 describe("CallHistogram", () => {
-  it("tells how many calls there were, and within which time half and nearly all of them ended", () => {
+  it("reports the call count, p50 and p99", () => {
     const tallies = new CallHistogram.Tallies()
     for (let call = 1; call <= 1000; call++) tallies.count("a", call <= 980 ? 4 : 900, call % 100 === 0)
     const sum = sumOf(tallies, "a")
@@ -20,7 +20,7 @@ describe("CallHistogram", () => {
     assert.isUndefined(sumOf(tallies, "b"))
   })
 
-  it("adds up to the same, wherever a call was counted", () => {
+  it("merges to the same result wherever calls were counted", () => {
     const [whole, ...parts] = [new CallHistogram.Tallies(), new CallHistogram.Tallies(), new CallHistogram.Tallies()]
     let seed = 7
     for (let call = 0; call < 2000; call++) {
@@ -34,7 +34,7 @@ describe("CallHistogram", () => {
     for (const name of ["f0", "f1", "f2"]) assert.deepStrictEqual(sumOf(all, name), sumOf(whole, name))
   })
 
-  it("forgets the function that was called the longest ago when there are too many", () => {
+  it("evicts the least recently called function when full", () => {
     const tallies = new CallHistogram.Tallies()
     const one = (name: string): CallHistogram.CallHistogram => ({ name, errors: 0, first: 0, counts: [1] })
     for (let at = 0; at < CallHistogram.maxFunctions; at++) tallies.add(one(`f${at}`))
@@ -45,7 +45,7 @@ describe("CallHistogram", () => {
     assert.isUndefined(sumOf(tallies, "f1"))
   })
 
-  it("keeps what another node says within its classes", () => {
+  it("clamps out-of-range buckets from other nodes", () => {
     const tallies = new CallHistogram.Tallies()
     tallies.add({ name: "a", errors: 0, first: -5, counts: [1, 1] })
     tallies.add({ name: "a", errors: 0, first: 1e9, counts: Array.from({ length: 5000 }, () => 1) })

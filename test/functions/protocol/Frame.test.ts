@@ -35,7 +35,7 @@ const cut = (bytes: Uint8Array, sizes: ReadonlyArray<number>): Array<Uint8Array>
 const join = (frames: ReadonlyArray<Uint8Array>): Uint8Array => new Uint8Array(frames.flatMap((frame) => [...frame]))
 
 describe("Frame", () => {
-  it.prop("gives back what was encoded, whatever the cuts", { payload: Bytes, cuts: Cuts }, ({ payload, cuts }) => {
+  it.prop("round-trips frames across any chunk boundaries", { payload: Bytes, cuts: Cuts }, ({ payload, cuts }) => {
     const first = Frame.encode(Frame.Head, 1, new Uint8Array(payload))
     const second = Frame.encode(Frame.Data, Frame.MaxStream, new Uint8Array(payload).reverse())
     const third = Frame.encode(Frame.End, 2 ** 32 + 7)
@@ -48,13 +48,13 @@ describe("Frame", () => {
     ])
   })
 
-  it.prop("is total on arbitrary bytes", { junk: Bytes, cuts: Cuts }, ({ junk, cuts }) => {
+  it.prop("never throws on arbitrary bytes", { junk: Bytes, cuts: Cuts }, ({ junk, cuts }) => {
     const { broken, seen } = collect(cut(new Uint8Array(junk), cuts))
     if (junk.length >= Frame.HeaderBytes && junk[0] !== Frame.Version) assert.strictEqual(broken, "frame-version")
     for (const frame of seen) assert.isAtMost(frame.payload.length, Frame.MaxPayload)
   })
 
-  it("refuses an unknown version, an unknown type and a payload above the limit", () => {
+  it("rejects unknown versions, unknown types and oversized payloads", () => {
     const frame = Frame.encode(Frame.Data, 1)
     assert.strictEqual(collect([Uint8Array.of(9, ...frame.subarray(1))]).broken, "frame-version")
     assert.strictEqual(collect([Uint8Array.of(Frame.Version, 0, ...frame.subarray(2))]).broken, "frame-type")

@@ -13,7 +13,7 @@ const manifest: Link.Version = {
 }
 const body = new Uint8Array([1, 2, 3])
 
-/** One of every kind; a kind that is missing here does not compile. */
+/** One sample per message type. The compiler checks that none is missing. */
 const toControl: { readonly [Tag in Link.ToControl["_tag"]]: Link.ToControl & { readonly _tag: Tag } } = {
   Locate: { _tag: "Locate", id: 1, version: "v", lease: true },
   Resolve: { _tag: "Resolve", id: 2, name: "hello", ref: undefined },
@@ -64,13 +64,13 @@ const toGateway: { readonly [Tag in Link.ToGateway["_tag"]]: Link.ToGateway & { 
 }
 
 describe("Link", () => {
-  it("has only messages that can go to another thread unchanged", () => {
+  it("uses only messages that survive structured cloning", () => {
     for (const message of [...Object.values(toControl), ...Object.values(toGateway)]) {
       assert.deepStrictEqual<unknown>(structuredClone(message), message)
     }
   })
 
-  it("delivers in order, also what was posted before anyone listened", () => {
+  it("delivers in order, including messages posted before a receiver was set", () => {
     const { control, gateway } = Link.pair()
     const seen: Array<string> = []
     gateway.post(toControl.Started)
@@ -80,7 +80,7 @@ describe("Link", () => {
     assert.deepStrictEqual(seen, ["Started", "Stopped", "Drained"])
   })
 
-  it("holds a bounded number of messages for a receiver that never came", () => {
+  it("bounds its buffer while there is no receiver", () => {
     const { control, gateway } = Link.pair()
     for (let at = 0; at < Link.maxHeld + 10; at++) gateway.post({ _tag: "Started", version: String(at) })
     const seen: Array<Link.ToControl> = []

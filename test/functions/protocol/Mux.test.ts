@@ -7,7 +7,7 @@ const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
 const text = (value: Uint8Array): string => new TextDecoder().decode(value)
 const nothing = new Uint8Array(0)
 
-/** Two ends and a wire between them that delivers only when asked. */
+/** A client and server with manually triggered delivery. */
 class Pair {
   readonly toServer: Array<Uint8Array> = []
   readonly toClient: Array<Uint8Array> = []
@@ -87,7 +87,7 @@ describe("Mux", () => {
     assert.strictEqual(pair.client.inflight + pair.server.inflight, 0)
   })
 
-  it("carries a short call and its whole answer in a frame each, and longer ones in several", () => {
+  it("sends short messages in one frame and long ones in several", () => {
     for (const size of [0, 7, 10_000]) {
       const seen: Array<string> = []
       const pair = new Pair((stream, head) => {
@@ -114,7 +114,7 @@ describe("Mux", () => {
     }
   })
 
-  it("gives nothing more of a whole answer to a stream that was cancelled at its head", () => {
+  it("stops delivering a single-frame response if the head callback cancels", () => {
     const pair = new Pair((stream) => stream.answer({ head: "a", data: "b", trailer: "c" }))
     const stream = pair.open()
     const { events } = watch(stream)
@@ -141,7 +141,7 @@ describe("Mux", () => {
     ])
   })
 
-  it("stops a writer at one window until the reader consumed", () => {
+  it("pauses a writer after one window until the reader catches up", () => {
     const pair = new Pair()
     const stream = pair.open()
     const seen = watch(stream)
@@ -162,7 +162,7 @@ describe("Mux", () => {
     assert.deepStrictEqual(seen.events, [])
   })
 
-  it("tells a stopped writer once when it may go on", () => {
+  it("notifies a paused writer once when it can resume", () => {
     const pair = new Pair()
     const stream = pair.open()
     const seen = watch(stream)
@@ -189,7 +189,7 @@ describe("Mux", () => {
     assert.deepStrictEqual(pair.broken, [])
   })
 
-  it("finishes when the server answers before the request ended, and ignores what was on the way", () => {
+  it("finishes on an early response and ignores frames in transit", () => {
     const pair = new Pair((stream) => {
       stream.head(bytes("no"))
       stream.end()
@@ -206,7 +206,7 @@ describe("Mux", () => {
     assert.deepStrictEqual(pair.broken, [])
   })
 
-  it("ends a stream on cancel and on error, each side once", () => {
+  it("ends a stream once per side on cancellation or error", () => {
     const pair = new Pair()
     const [cancelled, failed] = [pair.open(), pair.open()]
     const seen = watch(failed)
@@ -222,7 +222,7 @@ describe("Mux", () => {
     assert.strictEqual(pair.client.inflight + pair.server.inflight, 0)
   })
 
-  it("answers pings, and a flood of them with two pongs", () => {
+  it("responds to a flood of pings with only two pongs", () => {
     const pair = new Pair()
     let pongs = 0
     for (let index = 0; index < 64; index++) assert.isTrue(pair.client.ping(() => pongs++))
@@ -233,7 +233,7 @@ describe("Mux", () => {
     assert.strictEqual(pongs, 64)
   })
 
-  it("answers a ping before it hands over what comes behind it in the same chunk", () => {
+  it("responds to a ping before handling later frames in the chunk", () => {
     const written: Array<Uint8Array> = []
     let before = 0
     const mux = new Mux.Mux({
@@ -251,7 +251,7 @@ describe("Mux", () => {
     assert.deepStrictEqual([...(written[0] ?? [])], [...Frame.encode(Frame.Pong, 0, Frame.encodeU32(1))])
   })
 
-  it("refuses to open more streams than allowed and breaks with a peer that does", () => {
+  it("enforces the stream limit on both sides", () => {
     const pair = new Pair(undefined, 2)
     pair.open()
     pair.open()
@@ -261,7 +261,7 @@ describe("Mux", () => {
     assert.deepStrictEqual(pair.broken, ["server too-many-streams"])
   })
 
-  it("gives every open stream the reason when the connection is closed", () => {
+  it("fails all open streams when the connection closes", () => {
     const pair = new Pair()
     const seen = [pair.open(), pair.open()].map(watch)
     pair.client.closeAll("crashed", "exit 1")
@@ -269,7 +269,7 @@ describe("Mux", () => {
     assert.strictEqual(pair.client.open(nothing), undefined)
   })
 
-  it("tells the streams of which nothing has left when the connection is closed", () => {
+  it("marks unflushed streams as unsent when the connection closes", () => {
     const written: Array<Uint8Array> = []
     const write = (chunks: ReadonlyArray<Uint8Array>) => void written.push(...chunks)
     const mux = new Mux.Mux({ role: "client", write, onBroken: () => {}, onPending: () => {} })
@@ -283,7 +283,7 @@ describe("Mux", () => {
     assert.strictEqual(written.length, 1)
   })
 
-  it("collects the bytes of one turn when the owner flushes", () => {
+  it("buffers output until the owner flushes", () => {
     const writes: Array<number> = []
     let pending = 0
     const mux = new Mux.Mux({

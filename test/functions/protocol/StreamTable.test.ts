@@ -11,7 +11,7 @@ class One {
 }
 
 describe("StreamTable", () => {
-  it("finds what is there, whatever has come and gone, and leads nowhere from what has gone", () => {
+  it("finds entries under churn and unlinks removed ones", () => {
     const streams = new StreamTable<One>()
     const known = new Map<number, One>()
     const gone: Array<One> = []
@@ -19,7 +19,7 @@ describe("StreamTable", () => {
       const one = new One(id)
       streams.add(one)
       known.set(id, one)
-      // most go soon, some never, and one in the middle of those that share its place
+      // Remove most entries early, some never, and some from the middle of a bucket.
       const leaving = known.get(id % 7 === 0 ? id - 1024 : id - 3)
       if (leaving === undefined || leaving.id % 50 === 0) continue
       streams.remove(leaving)

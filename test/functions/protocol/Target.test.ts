@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Target from "../../../src/functions/protocol/Target.ts"
 
 describe("Target", () => {
-  it("takes name, reference, path and query apart and changes none of them", () => {
+  it("splits a URL into name, reference, path and query without decoding", () => {
     const table: ReadonlyArray<[string, Target.Target]> = [
       ["/function/hello", { name: "hello", ref: undefined, url: "/", base: "/function/hello" }],
       ["/function/hello/", { name: "hello", ref: undefined, url: "/", base: "/function/hello" }],
@@ -19,7 +19,7 @@ describe("Target", () => {
     for (const [url, expected] of table) assert.deepStrictEqual(Target.parse(url), expected, url)
   })
 
-  it("refuses names that cannot be one", () => {
+  it("rejects invalid names", () => {
     for (
       const name of ["", "/", "?", ":live", "@1", "a b", "../etc", "%2e", "hello:", "hello@", "a:b:c", "x".repeat(200)]
     ) {

@@ -6,7 +6,7 @@ const ask = (headers: Record<string, string>, remote = "127.0.0.1") =>
   AdminGuard.refusal({ remote, headers: { host: "127.0.0.1:8080", ...headers }, bound })
 
 describe("AdminGuard", () => {
-  it("lets programs of this machine pass, by any of its names", () => {
+  it("allows local programs under any loopback name", () => {
     for (const host of ["localhost", "localhost:8080", "LOCALHOST:1", "127.0.0.1", "[::1]:9", "127.0.0.1:65535"]) {
       assert.isUndefined(ask({ host }), host)
     }
@@ -18,7 +18,7 @@ describe("AdminGuard", () => {
     for (const remote of ["10.0.0.1", "::ffff:10.0.0.1", "", "2001:db8::1"]) assert.isDefined(ask({}, remote))
   })
 
-  it("refuses a foreign or malformed Host, as a rebound name would send", () => {
+  it("rejects a foreign or malformed Host to prevent DNS rebinding", () => {
     for (
       const host of [
         "evil.example",
@@ -45,7 +45,7 @@ describe("AdminGuard", () => {
     assert.isDefined(ask({ "x-forwarded-anything": "" }))
   })
 
-  it("refuses pages of functions, whose browser names no origin when they only read", () => {
+  it("rejects same-origin reads from pages served by functions", () => {
     for (const site of ["same-origin", "same-site", "cross-site"]) {
       assert.isDefined(ask({ "sec-fetch-site": site }), site)
     }

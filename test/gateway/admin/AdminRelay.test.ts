@@ -12,7 +12,7 @@ const start = async () => {
   const asked = () => control.seen.filter((message) => message._tag === "Admin")
   const told = <Tag extends Link.ToControl["_tag"]>(tag: Tag) =>
     control.seen.filter((message): message is Link.ToControl & { readonly _tag: Tag } => message._tag === tag)
-  /** Begins the answer to the newest question. */
+  /** Starts a streaming response to the latest request. */
   const begin = (): number => {
     const id = asked().at(-1)?.id ?? 0
     control.port.post({
@@ -37,8 +37,8 @@ const start = async () => {
   return { nodes, follow, asked, begin, part, end, told, [Symbol.asyncDispose]: () => nodes[Symbol.asyncDispose]() }
 }
 
-describe("an answer of the control plane that continues", () => {
-  it("reaches the client as it comes, and what was taken is confirmed", async () => {
+describe("a streaming admin response", () => {
+  it("is relayed and acknowledged chunk by chunk", async () => {
     await using world = await start()
     const [response, id] = await world.follow()
     assert.strictEqual(response.headers["content-type"], "application/x-ndjson")
@@ -54,7 +54,7 @@ describe("an answer of the control plane that continues", () => {
     assert.deepStrictEqual([text, cut], ["two\n", false])
   })
 
-  it("is cut off for the client when it breaks off", async () => {
+  it("is aborted when its source fails", async () => {
     await using world = await start()
     const [response, id] = await world.follow()
     const whole = Nodes.read(response)
@@ -63,7 +63,7 @@ describe("an answer of the control plane that continues", () => {
     assert.isTrue((await whole).cut)
   })
 
-  it("ends at its source when the client goes, also before it begins", async () => {
+  it("is canceled when the client disconnects, even before it starts", async () => {
     await using world = await start()
     const [response, id] = await world.follow()
     response.destroy()
@@ -76,7 +76,7 @@ describe("an answer of the control plane that continues", () => {
     await Nodes.until(() => world.told("Gone").length === 2)
   })
 
-  it("is refused beyond a number, which leaves place for other requests", async () => {
+  it("is rejected over the stream limit without blocking other requests", async () => {
     await using world = await start()
     const open: Array<Http.IncomingMessage> = []
     while (open.length < maxStreams) open.push((await world.follow())[0])

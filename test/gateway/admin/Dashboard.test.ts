@@ -21,8 +21,8 @@ const start = () =>
 const tokenOf = async (node: Nodes.Node): Promise<string> =>
   String(Nodes.errorOf(await Nodes.call(node, "/system/token", { method: "POST" }))["token"])
 
-describe("the page at /ui", () => {
-  it("is one file that may load nothing else, in a sandbox that no other page reaches", async () => {
+describe("the dashboard", () => {
+  it("is a single sandboxed file that loads nothing else", async () => {
     await using nodes = await start()
     const { headers, status, text } = await Nodes.call(nodes.first, "/ui")
     assert.strictEqual(status, 200)
@@ -45,12 +45,12 @@ describe("the page at /ui", () => {
     assert.strictEqual((await Nodes.call(nodes.first, "/ui", { method: "POST" })).status, 405)
   })
 
-  it("leaves a function of that name where it is", async () => {
+  it("does not shadow a function named ui", async () => {
     await using nodes = await start()
     assert.strictEqual((await Nodes.call(nodes.first, "/function/ui")).headers["x-shoal-node"], "n1")
   })
 
-  it("opens the administration with the token of this node, and with nothing else", async () => {
+  it("can use the admin API only with this node's token", async () => {
     await using nodes = await Nodes.start({ count: 2, functions: [], handler: () => {} })
     const token = await tokenOf(nodes.first)
     assert.match(token, /^[\w-]{32}$/)
@@ -66,7 +66,7 @@ describe("the page at /ui", () => {
     }
   })
 
-  it("opens a node that takes the place of another one with the token of that one", async () => {
+  it("keeps its token when the node is replaced", async () => {
     const pageToken = "the-token-of-the-former-one"
     await using nodes = await Nodes.start({ functions: [], handler: () => {}, clients: { pageToken } })
     assert.strictEqual(await tokenOf(nodes.first), pageToken)
@@ -74,7 +74,7 @@ describe("the page at /ui", () => {
     assert.strictEqual((await Nodes.call(nodes.first, "/system/token", { method: "POST", headers })).status, 200)
   })
 
-  it("may read answers and refusals, which no page with another origin may", async () => {
+  it("can read responses and errors that other origins cannot", async () => {
     await using nodes = await start()
     const permission = { method: "OPTIONS", headers: { origin: "null", "access-control-request-method": "GET" } }
     const asked = await Nodes.call(nodes.first, "/system/status", permission)
@@ -89,7 +89,7 @@ describe("the page at /ui", () => {
     }
   })
 
-  it("gets the answer of a function as data, and the function does not get its token", async () => {
+  it("receives function responses as data without exposing its token", async () => {
     await using nodes = await start()
     const headers = { authorization: `Bearer ${await tokenOf(nodes.first)}`, origin: "null" }
     const call = (body: unknown) =>

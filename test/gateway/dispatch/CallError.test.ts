@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as CallError from "../../../src/gateway/dispatch/CallError.ts"
 
 describe("CallError", () => {
-  it("tells component, reason, call id and whether to try again, and nothing undefined", () => {
+  it("includes the component, reason, call ID and retryability", () => {
     assert.deepStrictEqual(JSON.parse(CallError.body("not-found", "c1")), {
       component: "router",
       reason: "not-found",
@@ -11,7 +11,7 @@ describe("CallError", () => {
     })
   })
 
-  it("says what a reason means, unless there is something more exact to say", () => {
+  it("uses a default message unless one is given", () => {
     assert.include(JSON.parse(CallError.body("handler-error", "c1")).message, "under this call id")
     assert.strictEqual(JSON.parse(CallError.body("timeout", "c1", { message: "exact" })).message, "exact")
   })
@@ -36,7 +36,7 @@ describe("CallError", () => {
     for (const [reason, status] of table) assert.strictEqual(CallError.status(reason), status, reason)
   })
 
-  it("calls a crash or a timeout retryable only for an idempotent method", () => {
+  it("marks crashes and timeouts as retryable only for idempotent methods", () => {
     const retryable = (reason: CallError.Reason, idempotent: boolean): boolean =>
       JSON.parse(CallError.body(reason, "c", { idempotent })).retryable
     for (const reason of ["crashed", "peer-lost", "timeout"] as const) {
@@ -47,19 +47,19 @@ describe("CallError", () => {
     assert.isFalse(retryable("loop", true))
   })
 
-  it("calls a passing condition retryable only when the function was not run, or its method may be repeated", () => {
+  it("marks temporary errors as retryable only if the call is idempotent or never ran", () => {
     const retryable = (detail: CallError.Detail) => JSON.parse(CallError.body("draining", "c", detail)).retryable
     assert.deepStrictEqual([{}, { begun: true }, { begun: true, idempotent: true }].map(retryable), [true, false, true])
     assert.isUndefined(CallError.retryAfter("draining", { begun: true }))
   })
 
-  it("says when to come back for 429 and 503", () => {
+  it("sets Retry-After for 429 and 503", () => {
     assert.strictEqual(CallError.retryAfter("concurrency"), 1)
     assert.strictEqual(CallError.retryAfter("draining"), 1)
     assert.isUndefined(CallError.retryAfter("timeout"))
   })
 
-  it("knows its own reasons from other text", () => {
+  it("recognizes valid reasons", () => {
     assert.isTrue(CallError.isReason("host-crash"))
     assert.isFalse(CallError.isReason("toString"))
     assert.isFalse(CallError.isReason("host crash"))

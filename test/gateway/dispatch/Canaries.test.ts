@@ -23,7 +23,7 @@ const divided = (change: Partial<Link.Canaries> = {}, self = "old") =>
   Canaries.make({ ...told, ...change }, { self, members })
 
 describe("Canaries", () => {
-  it("get their share of the keys, and of calls without one to a call", () => {
+  it("receive their share of keys and an exact share of unkeyed calls", () => {
     for (const share of [0, 1, 1000, 3333, 9999]) {
       const canaries = divided({ share })
       const count = (key: (at: number) => string | undefined) =>
@@ -44,7 +44,7 @@ describe("Canaries", () => {
     }
   })
 
-  it("get what would begin on a node that leaves, once their release was found good", () => {
+  it("receive all cold starts after promotion", () => {
     const takes = (isPromoted: boolean, local: "none" | "grow" | "starting" | "ready") =>
       Canaries.takes(divided({ isPromoted, share: 0 }), "key", () => local)
     assert.deepStrictEqual([takes(true, "none"), takes(true, "grow")], [true, true])
@@ -52,11 +52,11 @@ describe("Canaries", () => {
     assert.deepStrictEqual([takes(false, "none"), takes(false, "grow")], [false, false])
   })
 
-  it("do not divide what comes to themselves", () => {
+  it("do not split their own traffic", () => {
     assert.isFalse(Canaries.takes(divided({ share: 9999, isPromoted: true }, "new-2"), undefined, () => "none"))
   })
 
-  it("are all nodes of their release once that is promoted; other calls avoid it before, and a release that is given up", () => {
+  it("include all upgraded nodes after promotion, and are avoided before it or on rollback", () => {
     const seen = (change: Partial<Link.Canaries>, self: string) => {
       const { avoids, nodes } = divided({ nodes: ["new-1"], ...change }, self)
       return [[...nodes].join(), ["old", "old-2", "new-1", "new-4"].filter(avoids).join()]
@@ -69,7 +69,7 @@ describe("Canaries", () => {
     assert.deepStrictEqual(seen(back, "new-1"), ["old,old-2", ""])
   })
 
-  it("share the calls of one version between two of them, by what they have to do", () => {
+  it("balance each version across two nodes by load", () => {
     const canaries = divided({ nodes: Array.from({ length: 9 }, (_, at) => `new-${at}`) })
     const loads = new Map<string, number>()
     const pick = (version: string, tried: ReadonlyArray<string> = []) => {

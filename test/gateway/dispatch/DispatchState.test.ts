@@ -22,16 +22,16 @@ const begin = DispatchState.begin(false)
 const tag = (action: DispatchState.Action) => action._tag
 
 describe("DispatchState", () => {
-  it("runs a call on a warm instance here without asking anyone", () => {
+  it("runs a call on a warm local instance without a lookup", () => {
     assert.deepStrictEqual(DispatchState.step(entry(), begin, around("ready", ["b"])), { _tag: "Run" })
   })
 
-  it("queues a call behind a start that is on its way here", () => {
+  it("queues a call while a local instance is starting", () => {
     assert.strictEqual(tag(DispatchState.step(entry(), begin, around("starting", ["b"]))), "Join")
     assert.strictEqual(tag(DispatchState.step(entry(), begin, around("grow", ["b"]))), "Join")
   })
 
-  it("forwards to a known warm node when it is not warm here, or full", () => {
+  it("forwards to a warm peer when the local node is cold or full", () => {
     const forward = { _tag: "Forward", node: node("b"), starts: false } as const
     assert.deepStrictEqual(DispatchState.step(entry(), begin, around("none", ["b"])), forward)
     assert.deepStrictEqual(DispatchState.step(entry(), begin, around("full", ["b"])), forward)
@@ -42,7 +42,7 @@ describe("DispatchState", () => {
     assert.deepStrictEqual(DispatchState.step(entry(), begin, around("full")), { _tag: "Locate", lease: false })
   })
 
-  it("starts when the lease is granted, waits while another node has it, and starts when nobody is left", () => {
+  it("waits for another node's lease, and starts locally with a lease or as a last resort", () => {
     const located = (lease: "granted" | "wait" | "none", local: DispatchState.Local = "none") => {
       const call = entry()
       DispatchState.step(call, begin, around("none"))
@@ -56,7 +56,7 @@ describe("DispatchState", () => {
     assert.strictEqual(located("none", "full"), "Fail")
   })
 
-  it("sends a waiting call to the node that starts it, and waits when it came there too early", () => {
+  it("forwards to the lease holder and waits if it is not ready", () => {
     const call = entry()
     DispatchState.step(call, begin, around("none"))
     assert.strictEqual(
@@ -72,7 +72,7 @@ describe("DispatchState", () => {
     )
   })
 
-  it("never starts a version while another node holds its lease, however often that node was asked too early", () => {
+  it("never starts a version while another node holds the lease", () => {
     const call = entry()
     let action = DispatchState.step(call, begin, around("none"))
     for (let i = 0; i < 100; i++) {
@@ -96,7 +96,7 @@ describe("DispatchState", () => {
     )
   })
 
-  it("gives up on a route that is wrong each time and starts the version", () => {
+  it("starts locally after repeated stale routes", () => {
     const call = entry()
     let action = DispatchState.step(call, begin, around("none"))
     let steps = 0
@@ -109,7 +109,7 @@ describe("DispatchState", () => {
     assert.strictEqual(action._tag, "Start")
   })
 
-  it("never forwards a call that another node handed over", () => {
+  it("never forwards a peer's call", () => {
     const table: ReadonlyArray<[DispatchState.Local, string]> = [
       ["ready", "Run"],
       ["starting", "Join"],
@@ -124,7 +124,7 @@ describe("DispatchState", () => {
     }
   })
 
-  it("gives calls back while it drains, and still serves its own", () => {
+  it("refuses peer calls while draining but still serves clients", () => {
     const draining = DispatchState.begin(true)
     assert.deepStrictEqual(DispatchState.step(handedOver(), draining, around("ready")), {
       _tag: "Refuse",
@@ -145,7 +145,7 @@ describe("DispatchState", () => {
     assert.strictEqual(tag(DispatchState.step(call, busy("c"), around("none", ["b", "c"]))), "Start")
   })
 
-  it("lets another node start what has no room here, warm or not, and gives up when none has any", () => {
+  it("asks peers to start a version when at capacity, and fails if none can", () => {
     const call = entry()
     DispatchState.step(call, begin, around("none"))
     DispatchState.step(call, { _tag: "Located", lease: "granted" }, around("none"))
@@ -160,7 +160,7 @@ describe("DispatchState", () => {
     assert.deepStrictEqual(sent, { _tag: "Fail", reason: "no-capacity" })
   })
 
-  it("lets others start what does not start here, after it looked for a warm one", () => {
+  it("looks for a warm peer, then any peer, when the executor is broken", () => {
     const call = entry()
     const unable = around("unable", [], ["b"])
     assert.deepStrictEqual(DispatchState.step(call, begin, unable), { _tag: "Locate", lease: false })
@@ -168,7 +168,7 @@ describe("DispatchState", () => {
     assert.deepStrictEqual(located, { _tag: "Forward", node: node("b"), starts: true })
   })
 
-  it("starts a call of another node only if that has no room for it", () => {
+  it("cold starts for a peer only on request", () => {
     assert.strictEqual(tag(DispatchState.step(handedOver(), begin, around("none"))), "Refuse")
     const lent = DispatchState.make({ entry: false, method: "POST", starts: true })
     assert.strictEqual(tag(DispatchState.step(lent, begin, around("none"))), "Join")
@@ -176,7 +176,7 @@ describe("DispatchState", () => {
     assert.deepStrictEqual(full, { _tag: "Refuse", refusal: "busy" })
   })
 
-  it("answers 429 when it is full here and busy everywhere", () => {
+  it("returns 429 when all nodes are full", () => {
     const call = entry()
     DispatchState.step(call, begin, around("full", ["b"]))
     const busy = { _tag: "Refused", node: "b", refusal: "busy", replayable: true } as const
@@ -186,7 +186,7 @@ describe("DispatchState", () => {
     })
   })
 
-  it("waits for an instance that computes when no other node has a place, instead of a refusal", () => {
+  it("queues for a blocked instance when no peer has capacity", () => {
     const call = entry()
     const busy = (id: string) => ({ _tag: "Refused", node: id, refusal: "busy", replayable: true }) as const
     assert.strictEqual(tag(DispatchState.step(call, begin, around("stuck", ["b"]))), "Forward")
@@ -196,7 +196,7 @@ describe("DispatchState", () => {
     assert.strictEqual(tag(DispatchState.step(alone, { _tag: "Located", lease: "none" }, around("stuck"))), "Join")
   })
 
-  it("repeats a call that may have started only when its method is idempotent", () => {
+  it("retries a call that may have started only if it is idempotent", () => {
     const lost = (method: string, sent: boolean, replayable = true) => {
       const call = entry(method)
       DispatchState.step(call, begin, around("none", ["b", "c"]))
@@ -208,7 +208,7 @@ describe("DispatchState", () => {
     assert.deepStrictEqual(lost("GET", true, false), { _tag: "Fail", reason: "peer-lost" })
   })
 
-  it("places a call anew when its instance went before it was looked at, but not for ever", () => {
+  it("retries a limited number of times after losing an instance", () => {
     const call = entry()
     DispatchState.step(call, begin, around("starting"))
     const gone = { _tag: "InstanceLost", replayable: true } as const
@@ -217,7 +217,7 @@ describe("DispatchState", () => {
     assert.deepStrictEqual(DispatchState.step(call, gone, around("starting")), { _tag: "Fail", reason: "crashed" })
   })
 
-  it("finds a loop by hops, depth and path", () => {
+  it("detects loops by hops, depth and path", () => {
     const fine = { self: "a", hops: 1, depth: 0, path: ["b"] }
     assert.isUndefined(DispatchState.breach(fine))
     assert.isUndefined(DispatchState.breach({ ...fine, hops: 2, depth: 16 }))
@@ -234,7 +234,7 @@ describe("DispatchState", () => {
     lost: Schema.Boolean
   }))
 
-  it("sends a call that is for another release there, to be started, and where all others go when no node of it takes it", () => {
+  it("sends canary calls to canary nodes and falls back to normal routing", () => {
     const call = DispatchState.make({ entry: true, method: "POST", isAhead: true })
     const surroundings = around("ready", ["b"], [], ["x", "y", "z"])
     const ahead = (id: string): DispatchState.Action => ({ _tag: "Forward", node: node(id), starts: true })
@@ -245,7 +245,7 @@ describe("DispatchState", () => {
     assert.deepStrictEqual(DispatchState.step(call, lost, surroundings), { _tag: "Run" })
   })
 
-  it("does not run a call twice for the sake of another release", () => {
+  it("does not run a call twice when a canary fails", () => {
     const call = DispatchState.make({ entry: true, method: "POST", isAhead: true })
     const surroundings = around("ready", [], [], ["x", "y"])
     DispatchState.step(call, begin, surroundings)
@@ -253,7 +253,7 @@ describe("DispatchState", () => {
     assert.deepStrictEqual(DispatchState.step(call, lost, surroundings), { _tag: "Fail", reason: "peer-lost" })
   })
 
-  it.prop("places every call after a bounded number of forwards and look-ups, unless another node is starting it", [
+  it.prop("bounds forwards and lookups unless another node is starting the version", [
     Answers,
     Schema.Boolean
   ], ([answers, isAhead]) => {

@@ -9,7 +9,7 @@ import * as Nodes from "../Nodes.ts"
 const hello = Fakes.manifestOf("hello")
 const path = "/function/hello"
 
-/** Keeps the streams it gets and answers none. */
+/** A handler that collects streams without responding. */
 const holding = () => {
   const held: Array<Mux.MuxStream> = []
   const handler: Fakes.Handler = (_head, stream) => {
@@ -62,7 +62,7 @@ const startBlocked = async (limits: Parameters<typeof Fakes.manifestOf>[1]) => {
 }
 
 describe("Dispatcher", () => {
-  it("starts a new version once for many calls at once, and only one of them is told so", async () => {
+  it("starts one instance for concurrent calls and reports one cold start", async () => {
     const { handler, held } = holding()
     await using nodes = await Nodes.start({ handler, functions: [hello] })
     const answers = Array.from({ length: 100 }, () => Nodes.call(nodes.first, path))
@@ -76,7 +76,7 @@ describe("Dispatcher", () => {
     assert.strictEqual(starts.filter((start) => start === "warm").length, 99)
   })
 
-  it("runs the function here when the control plane does not answer in time", async () => {
+  it("runs the function locally when the lookup times out", async () => {
     await using nodes = await Nodes.start({
       handler: (_head, stream) => Fakes.reply(stream, "x"),
       functions: [hello],
@@ -87,7 +87,7 @@ describe("Dispatcher", () => {
     assert.strictEqual(nodes.first.control.count("Started"), 1)
   })
 
-  it("asks once more when the permission to start came late", async () => {
+  it("repeats the lookup when a lease is granted late", async () => {
     await using nodes = await Nodes.start({
       handler: (_head, stream) => Fakes.reply(stream, "x"),
       functions: [hello],
@@ -98,7 +98,7 @@ describe("Dispatcher", () => {
     assert.strictEqual(nodes.first.control.count("Started"), 1)
   })
 
-  it("adds instances only when all are full, and answers 429 with Retry-After beyond", async () => {
+  it("adds instances only when all are full, and returns 429 at the limit", async () => {
     const small = Fakes.manifestOf("hello", { concurrency: 2, instances: 2 })
     const { handler, held } = holding()
     await using nodes = await Nodes.start({ handler, functions: [small] })
@@ -120,7 +120,7 @@ describe("Dispatcher", () => {
     assert.strictEqual((await after).status, 200)
   })
 
-  it("answers 504 in time, cancels the call and keeps an instance whose loop turns", async () => {
+  it("returns 504 and cancels the call but keeps a responsive instance", async () => {
     const short = Fakes.manifestOf("hello", { timeoutMs: 60 })
     let cancelled = 0
     await using nodes = await Nodes.start({
@@ -200,7 +200,7 @@ describe("Dispatcher", () => {
     assert.lengthOf(node.executor.started, 1)
   })
 
-  it("answers 500 with the call id when the handler throws, and puts its message in the log only", async () => {
+  it("returns 500 when the handler throws and shows the exception only in the log", async () => {
     await using nodes = await Nodes.start({
       functions: [hello],
       handler: (_head, stream) => stream.error("handler-error", "secret detail")
@@ -213,7 +213,7 @@ describe("Dispatcher", () => {
     assert.deepInclude(line?.fields, { callId: "c9", cause: "secret detail" })
   })
 
-  it("answers 502 with the kind of its end when the instance dies, and takes its entry back", async () => {
+  it("returns 502 with the exit reason and removes the route when an instance dies", async () => {
     await using nodes = await Nodes.start({
       functions: [hello],
       handler: (_head, _stream, instance) => instance.end({ kind: "out-of-memory", message: "over 128 MiB" })
@@ -224,7 +224,7 @@ describe("Dispatcher", () => {
     await Nodes.until(() => nodes.first.control.count("Stopped") === 1)
   })
 
-  it("answers 502 when the function does not start, ends the lease, and does not try again at once", async () => {
+  it("returns 502, releases the lease and backs off after a failed start", async () => {
     using clock = fakeClock()
     await using nodes = await Nodes.start({ functions: [hello], handler: (_head, stream) => Fakes.reply(stream, "x") })
     const { control, executor } = nodes.first
@@ -242,7 +242,7 @@ describe("Dispatcher", () => {
     assert.strictEqual((await Nodes.call(nodes.first, path)).status, 200)
   })
 
-  it("starts a function once more when the start failed for a damaged file that could be repaired", async () => {
+  it("retries a start after repairing a corrupt bundle", async () => {
     await using nodes = await Nodes.start({ functions: [hello], handler: (_head, stream) => Fakes.reply(stream, "x") })
     const { control, executor } = nodes.first
     executor.failure = new Executor.StartError({ reason: "import-failed", message: "cut off" })
@@ -254,7 +254,7 @@ describe("Dispatcher", () => {
     assert.strictEqual(control.count("Repair"), 1)
   })
 
-  it("refuses a body over the limit with 413, announced or not", async () => {
+  it("returns 413 for an oversized body with or without Content-Length", async () => {
     const small = Fakes.manifestOf("hello", { bodyBytes: 1000 })
     let calls = 0
     await using nodes = await Nodes.start({
@@ -278,7 +278,7 @@ describe("Dispatcher", () => {
     assert.strictEqual((await Nodes.call(nodes.first, path, { method: "POST", body: "x".repeat(1000) })).status, 200)
   })
 
-  it("streams a large answer no faster than the client reads it", async () => {
+  it("applies backpressure to a large response", async () => {
     const total = 20 * 1024 * 1024
     const chunk = new Uint8Array(64 * 1024).fill(120)
     let written = 0
@@ -300,7 +300,7 @@ describe("Dispatcher", () => {
     })
     const response = await Nodes.open(nodes.first, path)
     response.pause()
-    // Nobody reads: the writer stops when window and socket buffers are full, far from the whole.
+    // With no reader, the writer stalls once the window and socket buffers are full.
     let before = -1
     let turns = 0
     while (turns < 200) {
@@ -314,7 +314,7 @@ describe("Dispatcher", () => {
     assert.strictEqual(read, total)
   })
 
-  it("streams a large body no faster than the function reads it, and all of it", async () => {
+  it("applies backpressure to a large request body and delivers all of it", async () => {
     const total = 5 * 1024 * 1024
     let received = 0
     let go: () => void = () => {}
@@ -342,7 +342,7 @@ describe("Dispatcher", () => {
     assert.strictEqual((await answer).text, String(total))
   })
 
-  it("cancels the call when its client goes away", async () => {
+  it("cancels the call when its client disconnects", async () => {
     let cancelled = 0
     await using nodes = await Nodes.start({
       functions: [hello],
@@ -357,7 +357,7 @@ describe("Dispatcher", () => {
     assert.include((await Nodes.call(nodes.first, "/metrics")).text, "shoal_gateway_calls_total{outcome=\"aborted\"")
   })
 
-  it("cuts an answer off that fails after it began", async () => {
+  it("aborts a response that fails midway", async () => {
     await using nodes = await Nodes.start({
       functions: [hello],
       handler: (_head, stream) => {
@@ -371,7 +371,7 @@ describe("Dispatcher", () => {
     assert.isTrue(answer.cut)
   })
 
-  it("answers 502 for heads that HTTP cannot carry, and never lets a length be exceeded", async () => {
+  it("returns 502 for invalid heads and enforces Content-Length", async () => {
     const heads = new Map([
       ["/status", "{\"status\":42,\"headers\":[]}"],
       ["/name", "{\"status\":200,\"headers\":[[\"a b\",\"c\"]]}"],
@@ -405,7 +405,7 @@ describe("Dispatcher", () => {
     assert.isAtMost(long.text.length, 3)
   })
 
-  it("ends instances after their idle time and those of removed functions, and takes the entries back", async () => {
+  it("stops a removed function's idle instance and removes its route", async () => {
     const idle = Fakes.manifestOf("hello", { idleMs: 1000 })
     await using nodes = await Nodes.start({
       functions: [idle],

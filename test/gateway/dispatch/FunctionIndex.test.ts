@@ -30,7 +30,7 @@ describe("FunctionIndex", () => {
     assert.strictEqual(FunctionIndex.resolve(directory, "hello", `@${two.version.slice(0, 12)}`), two)
   })
 
-  it("finds nothing for unknown names, aliases and versions, and for a prefix that is short or of two versions", () => {
+  it("finds nothing for unknown references or short or ambiguous prefixes", () => {
     for (const ref of ["beta", "gone", "toString", "@222222", "@111111", "@1"]) {
       assert.isUndefined(FunctionIndex.resolve(directory, "hello", ref), ref)
     }
@@ -38,7 +38,7 @@ describe("FunctionIndex", () => {
     assert.isUndefined(FunctionIndex.resolve(FunctionIndex.make(), "hello", undefined))
   })
 
-  it("takes in what changes, and forgets the versions that a function no longer has", () => {
+  it("applies updates and drops removed versions", () => {
     const changing = FunctionIndex.make()
     FunctionIndex.update(changing, { functions: [hello, { ...hello, name: "other", manifests: [] }], removed: [] })
     assert.deepStrictEqual([...changing.versions.values()], [one, two])
@@ -53,7 +53,7 @@ describe("FunctionIndex", () => {
   })
 })
 
-describe("a release in steps", () => {
+describe("a canary rollout", () => {
   const digest = (letter: string): string => letter.repeat(64)
   const version = (letter: string): Link.Version => ({
     name: Manifest.FunctionName.make("hello"),
@@ -74,7 +74,7 @@ describe("a release in steps", () => {
   }
   const isNext = (key?: string): boolean => FunctionIndex.choose(directory, "hello", key)?.manifest === next
 
-  it("gives the next version its share of calls without a key, to a call", () => {
+  it("gives the canary an exact share of unkeyed calls", () => {
     for (const share of [1, 333, 1000, 5000, 9999]) {
       divide(share)
       for (const calls of [1, 7, 100, 12_345]) {
@@ -85,7 +85,7 @@ describe("a release in steps", () => {
     }
   })
 
-  it("keeps each key that has reached the next version there while the share grows", () => {
+  it("keeps keys on the canary as its share grows", () => {
     const keys = Array.from({ length: 1000 }, (_, i) => `user-${i}`)
     let moved: ReadonlyArray<string> = []
     for (const share of [100, 1000, 2500, 5000, 9000]) {
@@ -97,7 +97,7 @@ describe("a release in steps", () => {
     }
   })
 
-  it("counts the calls of both versions apart, and says nothing once another version is live", () => {
+  it("counts both versions separately until another version goes live", () => {
     divide(5000)
     assert.sameMembers([isNext(), isNext()], [true, false])
     const counted = new Set([1, 2, 3, 4].map(() => FunctionIndex.choose(directory, "hello", undefined)?.counted))
@@ -107,7 +107,7 @@ describe("a release in steps", () => {
     assert.isUndefined(FunctionIndex.choose(directory, "other", "k"))
   })
 
-  it("leaves calls for a certain version alone", () => {
+  it("does not affect calls that specify a version", () => {
     divide(9999)
     assert.strictEqual(FunctionIndex.resolve(directory, "hello", "live"), former)
     assert.strictEqual(FunctionIndex.resolve(directory, "hello", "rollout"), next)

@@ -6,7 +6,7 @@ const make = (capacity = 10) => RouteCache.make({ capacity, freshMs: 1000 })
 const all = { load: () => 0, tried: [] }
 
 describe("RouteCache", () => {
-  it("chooses among the usable nodes the one with less to do", () => {
+  it("picks the less loaded available node", () => {
     const cache = make()
     RouteCache.set(cache, "v", [node("a"), node("b")], 0)
     const load = ({ id }: { readonly id: string }) => id === "a" ? 5 : 1
@@ -20,7 +20,7 @@ describe("RouteCache", () => {
     for (const id of ["a", "b", "c"]) assert.strictEqual(picked.filter((each) => each === id).length, 10)
   })
 
-  it("leaves out nodes that were tried or cannot be used", () => {
+  it("skips nodes that were tried or are unavailable", () => {
     const cache = make()
     RouteCache.set(cache, "v", [node("a"), node("b"), node("c")], 0)
     const load = ({ id }: { readonly id: string }) => id === "b" ? -1 : 0
@@ -29,7 +29,7 @@ describe("RouteCache", () => {
     assert.isUndefined(RouteCache.pick(cache, "w", all))
   })
 
-  it("forgets the node that was not warm, and the version with its last node", () => {
+  it("removes a cold node and deletes empty entries", () => {
     const cache = make()
     RouteCache.set(cache, "v", [node("a"), node("b")], 0)
     RouteCache.forget(cache, "v", "a")
@@ -38,7 +38,7 @@ describe("RouteCache", () => {
     assert.strictEqual(RouteCache.size(cache), 0)
   })
 
-  it("drops the version unused for longest when it is full", () => {
+  it("evicts the least recently used version when full", () => {
     const cache = make(2)
     RouteCache.set(cache, "old", [node("a")], 0)
     RouteCache.set(cache, "new", [node("a")], 0)
@@ -48,7 +48,7 @@ describe("RouteCache", () => {
     assert.strictEqual(RouteCache.pick(cache, "old", all)?.id, "a")
   })
 
-  it("asks for a fresh answer once per interval, while the old one is used", () => {
+  it("refreshes once per interval while serving the stale entry", () => {
     const cache = make()
     RouteCache.set(cache, "v", [node("a")], 0)
     assert.isFalse(RouteCache.isStale(cache, "v", 999))
@@ -57,7 +57,7 @@ describe("RouteCache", () => {
     assert.strictEqual(RouteCache.pick(cache, "v", all)?.id, "a")
   })
 
-  it("keeps at most its number of nodes of one version", () => {
+  it("limits the nodes per version", () => {
     const cache = make()
     RouteCache.set(cache, "v", Array.from({ length: 1000 }, (_, at) => node(`n${at}`)), 0)
     assert.strictEqual(cache.routes.get("v")?.nodes.length, RouteCache.maxNodes)

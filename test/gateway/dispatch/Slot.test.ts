@@ -7,7 +7,7 @@ const spec = { ...manifest, bundlePath: "", env: {} }
 const make = () => new Slot.Slot(new Fakes.FakeInstance(spec, "i", () => {}), 1000)
 
 describe("Slot", () => {
-  it("needs a question ahead of a call only when others run and nothing was heard lately", () => {
+  it("needs a ping only when it is busy and has been silent", () => {
     const slot = make()
     assert.isFalse(slot.isQuiet(5000), "it has nothing to do")
     slot.inflight = 1
@@ -17,7 +17,7 @@ describe("Slot", () => {
     assert.isFalse(slot.isQuiet(5000), "a question is open")
   })
 
-  it("takes no more calls after a little silence, is stuck after more, and dead only when a call ran out of time", () => {
+  it("stops taking calls, then becomes stuck, and is dead only after a call times out", () => {
     const slot = make()
     assert.isTrue(slot.takes(9000))
     slot.askedAt = 2000
@@ -30,14 +30,14 @@ describe("Slot", () => {
     assert.isFalse(slot.seemsDead(2000 + Slot.deadMs), "an answer of any kind counts")
   })
 
-  it("has certainly ignored only what was sent behind an open question", () => {
+  it("treats only calls sent after a pending ping as unread", () => {
     const slot = make()
     assert.isFalse(slot.ignored(3000))
     slot.askedAt = 2000
     assert.deepStrictEqual([slot.ignored(1999), slot.ignored(2000)], [false, true])
   })
 
-  it("is not judged by a silence during which nobody listened", () => {
+  it("is not blamed for a gateway stall", () => {
     const slot = make()
     slot.askedAt = 2000
     slot.doomed = true

@@ -19,12 +19,12 @@ const tried = async (node: Nodes.Node, trial: number, manifest: Link.Version): P
 }
 
 describe("StartupProbe", () => {
-  it("starts a version that no catalog has, and its instance takes the first call once it is live", async () => {
+  it("starts an unpublished version and reuses the instance once it is live", async () => {
     await using nodes = await Nodes.start({ handler, functions: [] })
     const { control, executor } = nodes.first
     assert.deepStrictEqual(await tried(nodes.first, 1, hello), { _tag: "Started", tookMs: 2 })
     assert.strictEqual(control.count("Started"), 1)
-    // The catalog is told of other changes meanwhile.
+    // An unrelated catalog update arrives in the meantime.
     nodes.push()
     control.port.post({ _tag: "TryEnd", trial: 1, live: true })
     nodes.cluster.functions = [Fakes.functionOf(hello)]
@@ -34,7 +34,7 @@ describe("StartupProbe", () => {
     assert.strictEqual(executor.started.length, 1)
   })
 
-  it("ends the instance of a version that does not become live, and takes its route back", async () => {
+  it("stops the instance and removes its route if the deploy fails", async () => {
     await using nodes = await Nodes.start({ handler, functions: [other] })
     await tried(nodes.first, 1, hello)
     nodes.first.control.port.post({ _tag: "TryEnd", trial: 1, live: false })
@@ -42,7 +42,7 @@ describe("StartupProbe", () => {
     assert.strictEqual(nodes.first.executor.started[0]?.stopped, "idle")
   })
 
-  it("tells why a version does not start, and serves what is live as before", async () => {
+  it("reports a failed start and keeps serving the live version", async () => {
     await using nodes = await Nodes.start({ handler, functions: [other] })
     nodes.first.executor.failure = new Executor.StartError({ reason: "import-failed", message: "no settings" })
     const outcome = await tried(nodes.first, 1, hello)
@@ -52,7 +52,7 @@ describe("StartupProbe", () => {
     assert.strictEqual((await Nodes.call(nodes.first, "/function/other")).status, 200)
   })
 
-  it("does not call started what ends as soon as its loop turns", async () => {
+  it("fails a version that exits right after loading", async () => {
     await using nodes = await Nodes.start({ handler, functions: [] })
     const starting = tried(nodes.first, 1, hello)
     await Nodes.until(() => nodes.first.executor.started.length === 1)
@@ -75,7 +75,7 @@ describe("StartupProbe", () => {
     assert.strictEqual(executor.started.length, 1)
   })
 
-  it("starts two at a time, so that functions which hang while they load leave room for calls", async () => {
+  it("runs at most two checks at once", async () => {
     await using nodes = await Nodes.start({ handler, functions: [] })
     const { control, executor } = nodes.first
     const gate = Promise.withResolvers<void>()
@@ -83,7 +83,7 @@ describe("StartupProbe", () => {
     const manifests = ["a", "b", "c", "d"].map((name) => Fakes.manifestOf(name))
     for (const [trial, manifest] of manifests.entries()) control.port.post({ _tag: "Try", trial, manifest })
     await Nodes.until(() => control.count("Bundle") === 2)
-    // The third deploy is given up before its turn: it is never started.
+    // The third deploy is canceled while queued, so it never starts.
     control.port.post({ _tag: "TryEnd", trial: 2, live: false })
     gate.resolve()
     await Nodes.until(() => outcomes(nodes.first).length === 3)
@@ -93,7 +93,7 @@ describe("StartupProbe", () => {
     )
   })
 
-  it("ends the instance that has been idle the longest when there is no place for another", async () => {
+  it("evicts the longest-idle instance when at capacity", async () => {
     await using nodes = await Nodes.start({ handler, functions: [hello, other] })
     const { executor } = nodes.first
     await Nodes.call(nodes.first, "/function/hello")
@@ -103,7 +103,7 @@ describe("StartupProbe", () => {
     assert.deepStrictEqual(executor.started.map(({ stopped }) => stopped === undefined), [false, true, true])
   })
 
-  it("ends a start that nothing waits for, so that the next deploy has its turn", async () => {
+  it("aborts a canceled start so that the next deploy can proceed", async () => {
     await using nodes = await Nodes.start({ handler, functions: [] })
     const { control, executor } = nodes.first
     executor.gate = new Promise(() => {})
@@ -111,14 +111,14 @@ describe("StartupProbe", () => {
       control.port.post({ _tag: "Try", trial, manifest: Fakes.manifestOf(`hangs-${trial}`) })
     }
     await Nodes.until(() => control.count("Bundle") === 2)
-    await new Promise((done) => setImmediate(done)) // both have their bundle and wait for the executor
+    await new Promise((done) => setImmediate(done)) // Both have their bundles and are waiting for the executor.
     executor.gate = Promise.resolve()
     control.port.post({ _tag: "TryEnd", trial: 1, live: false })
     await Nodes.until(() => executor.started.length === 1)
     assert.strictEqual(executor.started[0]?.version, Fakes.manifestOf("hangs-3").version)
   })
 
-  it("says that there is no place when every instance is busy", async () => {
+  it("reports a capacity error when every instance is busy", async () => {
     await using nodes = await Nodes.start({ handler: () => {}, functions: [hello] })
     const answer = Nodes.call(nodes.first, "/function/hello")
     await Nodes.until(() => nodes.first.executor.started[0]?.inflight === 1)

@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import { patience, restFactor, Sweeper } from "../../../src/gateway/dispatch/Sweeper.ts"
 
-/** Runs what it was given when the test says so. */
+/** A sweeper with a manual timer. */
 const machine = () => {
   const state = { busy: false, looks: 0, waits: Array<number>(), due: (): void => {} }
   const sweeper = new Sweeper({
@@ -18,7 +18,7 @@ const machine = () => {
       }
     }
   })
-  /** Nothing is under way for so long that it rests. */
+  /** Runs idle sweeps until the sweeper slows down. */
   const rest = () => {
     state.busy = false
     for (let look = 0; look < patience; look++) state.due()
@@ -28,7 +28,7 @@ const machine = () => {
 }
 
 describe("Sweeper", () => {
-  it("looks often until nothing was under way for a while, and rarely at rest", () => {
+  it("sweeps frequently under load and slows down when idle", () => {
     const { rest, state, sweeper } = machine()
     sweeper.start()
     for (let look = 1; look < patience; look++) state.due()
@@ -40,7 +40,7 @@ describe("Sweeper", () => {
     assert.deepStrictEqual(state.waits, [20 * restFactor])
   })
 
-  it("looks at once when something begins after a rest, and soon after", () => {
+  it("sweeps immediately and speeds up when woken", () => {
     const { rest, state, sweeper } = machine()
     sweeper.start()
     sweeper.wake()
@@ -53,7 +53,7 @@ describe("Sweeper", () => {
     assert.deepStrictEqual(state.waits, [20])
   })
 
-  it("looks at nothing once it was stopped", () => {
+  it("does not sweep after it is stopped", () => {
     const { rest, state, sweeper } = machine()
     sweeper.start()
     rest()

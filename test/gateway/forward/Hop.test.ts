@@ -17,20 +17,20 @@ const request: Hop.Request = {
   base: "/function/hello",
   client: "203.0.113.9"
 }
-/** What nodes of release 0.1.0 send. */
+/** A request from a 0.1.0 node. */
 const { base: _, client: __, origin: ___, ...older } = request
 const told: Hop.Told = { start: "warm", node: "n2", queue: 0, init: 0, exec: 1.5 }
 const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value))
 
 describe("Hop", () => {
-  it("reads back what it wrote", () => {
+  it("round-trips heads", () => {
     assert.deepStrictEqual(Hop.decodeRequest(Hop.encodeRequest(request)), request)
     assert.deepInclude(Hop.decodeRequest(bytes(older)), older)
     const head = { status: 201, headers: [["x", "y"]] }
     assert.deepStrictEqual(Hop.decodeReply(Hop.encodeReply(told, bytes(head))), { told, head })
   })
 
-  it("gives large heads bytes of their own, as they are sent without a copy", () => {
+  it("allocates a separate buffer for large heads", () => {
     const large = Hop.encodeRequest({ ...request, url: `/${"ü".repeat(20_000)}` })
     const before = large.slice()
     Hop.encodeRequest({ ...request, url: `/${"x".repeat(50_000)}` })
@@ -39,7 +39,7 @@ describe("Hop", () => {
     assert.deepStrictEqual<unknown>(Hop.decodeReply(Hop.encodeReply(told, bytes(reply)))?.head, reply)
   })
 
-  it("answers undefined for every head with a field that is missing, too long or of another type", () => {
+  it("rejects missing, oversized and mistyped fields", () => {
     for (const field of Object.keys(request)) {
       if (field in older) assert.isUndefined(Hop.decodeRequest(bytes({ ...request, [field]: undefined })), field)
       assert.isUndefined(Hop.decodeRequest(bytes({ ...request, [field]: {} })), field)
@@ -60,7 +60,7 @@ describe("Hop", () => {
     Hop.decodeTrailer(junk)
   })
 
-  it("takes a prefixed head out of data cut anywhere", () => {
+  it("reads a prefixed head across any chunk boundaries", () => {
     const head = bytes({ a: "b" })
     const data = Buffer.concat([Hop.prefixed(head), Buffer.from("rest")])
     for (let cut = 1; cut < data.length; cut++) {
@@ -74,14 +74,14 @@ describe("Hop", () => {
     assert.strictEqual(new Hop.PrefixReader().push(Uint8Array.of(255, 255, 255, 255)), "broken")
   })
 
-  it("tells a refusal from a failure and from a lost connection", () => {
+  it("distinguishes refusals, failures and lost connections", () => {
     assert.deepStrictEqual(Hop.readCode(Hop.refusedCode("busy")), { _tag: "Refused", refusal: "busy" })
     assert.deepStrictEqual(Hop.readCode(Hop.refusedCode("new kind")), { _tag: "Refused", refusal: "not-warm" })
     assert.deepStrictEqual(Hop.readCode(Hop.failedCode("timeout")), { _tag: "Failed", reason: "timeout" })
     assert.deepStrictEqual(Hop.readCode("lost"), { _tag: "Lost" })
   })
 
-  it("reads the time a trailer tells, if it tells one", () => {
+  it("reads the execution time from a trailer", () => {
     assert.strictEqual(Hop.decodeTrailer(bytes({ execMs: 2.5 })), 2.5)
     assert.isUndefined(Hop.decodeTrailer(bytes({ execMs: "2" })))
     assert.isUndefined(Hop.decodeTrailer(new Uint8Array(0)))

@@ -44,7 +44,7 @@ const closedAfter = async (node: Nodes.Node, ...bytes: ReadonlyArray<Uint8Array>
   await once(socket, "close")
 }
 
-/** A hand-made peer behind a good hello. */
+/** Connects a raw peer with a valid handshake. */
 const connect = async (node: Nodes.Node): Promise<Mux.Mux> => {
   const socket = Net.connect(node.dataPort, "127.0.0.1")
   socket.write(Hello.toBytes(greeting))
@@ -74,14 +74,14 @@ const rejected = async (node: Nodes.Node, reason: string): Promise<boolean> =>
   (await Nodes.call(node, "/metrics")).text.includes(`shoal_gateway_rejected_total{reason="${reason}"} 1\n`)
 
 describe("PeerListener", () => {
-  it("counts junk instead of a hello, closes that connection and serves on", async () => {
+  it("counts an invalid handshake, disconnects and keeps serving", async () => {
     await using nodes = await start()
     await closedAfter(nodes.first, Buffer.from("GET / HTTP/1.1\r\n\r\n"))
     assert.isTrue(await rejected(nodes.first, "hello"))
     assert.strictEqual((await Nodes.call(nodes.first, "/function/hello")).status, 200)
   })
 
-  it("refuses another cluster, protocol or kind of connection, and counts and says which it was", async () => {
+  it("rejects and reports a mismatched cluster, protocol or connection type", async () => {
     const cases = [
       [{ label: "other" }, "hello-label", "other cluster label"],
       [{ min: 7, max: 9 }, "hello-protocol", "no common protocol version: 1-1 here, 7-9 there"],
@@ -98,7 +98,7 @@ describe("PeerListener", () => {
     }
   })
 
-  it("says of a node that refuses our connection for what reason it does", async () => {
+  it("logs why a peer rejected our connection", async () => {
     await using nodes = await start()
     const server = Net.createServer((socket) => {
       socket.on("error", () => {})
@@ -120,7 +120,7 @@ describe("PeerListener", () => {
     server.close()
   })
 
-  it("closes a connection that never says hello", async () => {
+  it("closes a connection that sends no handshake", async () => {
     await using nodes = await Nodes.start({
       functions: [hello],
       handler: (_head, stream) => Fakes.reply(stream, "x"),
@@ -130,7 +130,7 @@ describe("PeerListener", () => {
     assert.isTrue(await rejected(nodes.first, "hello-timeout"))
   })
 
-  it("counts a broken frame, closes that connection and serves on", async () => {
+  it("counts an invalid frame, disconnects and keeps serving", async () => {
     await using nodes = await start()
     await closedAfter(nodes.first, Hello.toBytes(greeting), Buffer.alloc(64, 0xff))
     assert.isTrue(await rejected(nodes.first, "frame-version"))
@@ -141,7 +141,7 @@ describe("PeerListener", () => {
     assert.strictEqual((await Nodes.call(nodes.first, "/function/hello")).status, 200)
   })
 
-  it("answers a head it cannot read with an error on that stream only", async () => {
+  it("fails only the affected stream on a malformed head", async () => {
     await using nodes = await start()
     await Nodes.call(nodes.first, "/function/hello")
     const peer = await connect(nodes.first)
@@ -154,7 +154,7 @@ describe("PeerListener", () => {
     peer.closeAll("lost")
   })
 
-  it("refuses a call that passed here before, or made too many hops, or is nested too deep, with its path", async () => {
+  it("rejects calls that loop or exceed the hop or depth limit, and reports their path", async () => {
     await using nodes = await start()
     await Nodes.call(nodes.first, "/function/hello")
     const peer = await connect(nodes.first)
@@ -164,7 +164,7 @@ describe("PeerListener", () => {
     assert.deepStrictEqual(await loop({ depth: 17 }), ["failed:loop", "x n1"])
   })
 
-  it("gives back a call for a version that is not warm here", async () => {
+  it("refuses a call for a cold version", async () => {
     await using nodes = await start()
     const peer = await connect(nodes.first)
     assert.deepStrictEqual(await errorCode(peer, Hop.encodeRequest(request)), ["refused:not-warm", ""])

@@ -2,21 +2,21 @@ import { assert, describe, it } from "@effect/vitest"
 import * as PeerLiveness from "../../../src/gateway/forward/PeerLiveness.ts"
 import * as Prng from "../../../src/swim/Prng.ts"
 
-/** How often its owner looks. */
+/** The check interval. */
 const step = 20
 
 interface Peer {
-  /** how long its answer takes when asked at `now`; Infinity while it is stopped, from then on for good */
+  /** The response time of a ping sent at `now`, or Infinity once the peer has stopped. */
   readonly answers: (now: number) => number
-  /** calls sent at `now`, and whether one is on its way */
+  /** Whether a call is sent at `now`. */
   readonly calls: (now: number) => boolean
   readonly busy: (now: number) => boolean
 }
 
-/** Plays a connection from its greeting until `until`; answers what was decided and when. */
+/** Simulates a connection from its handshake onward and returns the timeline of actions. */
 const play = ({ answers, busy, calls }: Peer, until: number) => {
   const pulse = PeerLiveness.make(0)
-  const greeted = 2 * answers(0) // a connection takes two round trips at least
+  const greeted = 2 * answers(0) // Connecting takes at least two round trips.
   PeerLiveness.answered(pulse, greeted)
   const asked: Array<number> = []
   const left: Array<number> = []
@@ -41,18 +41,18 @@ const always = () => true
 const never = () => false
 
 describe("PeerLiveness", () => {
-  it("asks nothing while nothing is asked of the node", () => {
+  it("does not ping an idle connection", () => {
     assert.deepStrictEqual(play({ answers: () => 1, calls: never, busy: never }, 600_000).asked, [])
   })
 
-  it("asks once a second at most about a call that takes long", () => {
+  it("backs off to one ping per second during a long call", () => {
     const { asked, left } = play({ answers: () => 1, calls: (now) => now === step, busy: always }, 600_000)
     assert.isAtMost(asked.length, 610)
     assert.isAtLeast(asked.length, 500)
     assert.deepStrictEqual(left, [])
   })
 
-  it("asks nothing of a node that sends data", () => {
+  it("does not ping a peer that is sending data", () => {
     const pulse = PeerLiveness.make(0)
     PeerLiveness.answered(pulse, 0)
     for (let now = step; now < 10_000; now += step) {
@@ -62,7 +62,7 @@ describe("PeerLiveness", () => {
     }
   })
 
-  it("holds a node for silent some 100 ms after the first call that it leaves unanswered, however many follow", () => {
+  it("marks a peer silent about 100 ms after the first unanswered call", () => {
     for (const every of [step, 60, 1000]) {
       const frozenAt = 5000
       const { left } = play({
@@ -76,7 +76,7 @@ describe("PeerLiveness", () => {
     }
   })
 
-  it("is in doubt before that, and neither once something was heard", () => {
+  it("marks a peer doubtful first and clears both states when data arrives", () => {
     const pulse = PeerLiveness.make(0)
     PeerLiveness.answered(pulse, 0)
     PeerLiveness.called(pulse, 1000)
@@ -91,14 +91,14 @@ describe("PeerLiveness", () => {
     assert.isFalse(pulse.silent || PeerLiveness.isDoubtful(pulse, asked + 500))
   })
 
-  it("gives a connection up that stays silent, after the time of a long pause", () => {
+  it("closes a connection after a long silence", () => {
     const pulse = PeerLiveness.make(0)
     assert.strictEqual(PeerLiveness.check(pulse, PeerLiveness.firstMs + PeerLiveness.silentMs, false), "leave")
     assert.isUndefined(PeerLiveness.check(pulse, PeerLiveness.lostMs, false))
     assert.strictEqual(PeerLiveness.check(pulse, PeerLiveness.lostMs + PeerLiveness.firstMs, false), "close")
   })
 
-  it("gives a distant or busy node the time that its answers take, whatever that is below a second", () => {
+  it("adapts to round-trip times of up to a second", () => {
     for (let seed = 1; seed <= 100; seed++) {
       const random = Prng.make(seed)
       const usual = 5 + Prng.below(random, 400)
@@ -112,7 +112,7 @@ describe("PeerLiveness", () => {
     }
   })
 
-  it("learns little from one long silence: the next one is noticed nearly as soon", () => {
+  it("still detects outages quickly after a long one", () => {
     const pulse = PeerLiveness.make(0)
     PeerLiveness.answered(pulse, 0)
     let now = 1000
@@ -137,8 +137,8 @@ describe("PeerLiveness", () => {
     assert.isAtMost(silence(), 160)
   })
 
-  describe("Attention", () => {
-    it("counts a pause of any length as one step, so that nobody looks silent for it", () => {
+  describe("ActiveClock", () => {
+    it("counts a stall of any length as one step", () => {
       const attention = new PeerLiveness.Attention(30)
       attention.pass(5000)
       assert.strictEqual(attention.pass(5020), 20)

@@ -15,7 +15,7 @@ const counter = async (node: Nodes.Node, name: string): Promise<number> => {
   return Number(line?.slice(name.length + 1))
 }
 
-/** The function is warm on the first node only, and all know it. */
+/** Starts a cluster in which the function is warm only on the first node. */
 const warmOnFirst = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) => {
   const nodes = await Nodes.start({ handler: fine, functions: [hello], count: 2, ...options })
   assert.isBelow((await Nodes.call(nodes.first, `${path}/warm-up`)).status, 300)
@@ -53,7 +53,7 @@ describe("PeerPool", () => {
     assert.strictEqual(nodes.second.executor.started.length, 0)
   })
 
-  it("starts a new function at most twice for a hundred calls at once over five nodes", async () => {
+  it("starts a function at most twice for 100 concurrent calls across five nodes", async () => {
     await using nodes = await Nodes.start({ handler: fine, functions: [hello], count: 5 })
     let ready = () => {}
     const gate = new Promise<void>((done) => {
@@ -75,7 +75,7 @@ describe("PeerPool", () => {
     assert.strictEqual(nodes.nodes.reduce((sum, node) => sum + node.executor.started.length, 0), 1)
   })
 
-  it("runs the call itself when the warm node is busy, and registers", async () => {
+  it("starts locally and registers a route when the warm node is busy", async () => {
     const one = Fakes.manifestOf("hello", { concurrency: 1, instances: 1 })
     const held: Array<Mux.MuxStream> = []
     await using nodes = await Nodes.start({
@@ -96,7 +96,7 @@ describe("PeerPool", () => {
     assert.strictEqual((await holding).text, "held")
   })
 
-  it("gets calls refused by a draining node served elsewhere, with their bodies", async () => {
+  it("retries calls with their bodies when a draining node refuses them", async () => {
     await using nodes = await warmOnFirst({
       handler: (_head, stream) => {
         const chunks: Array<Uint8Array> = []
@@ -112,7 +112,7 @@ describe("PeerPool", () => {
     assert.strictEqual(answer.headers["x-shoal-node"], "n2")
   })
 
-  it("sends a large body only to a node that has taken the call, so that a refusal loses none of it", async () => {
+  it("withholds a large body until a peer accepts the call", async () => {
     let received = 0
     await using nodes = await warmOnFirst({
       handler: (_head, stream, instance) => {
@@ -137,7 +137,7 @@ describe("PeerPool", () => {
     assert.strictEqual(received, 3 * size)
   })
 
-  it("answers calls that may not be repeated, made when the node that has the function warm has just ended", async () => {
+  it("serves non-idempotent calls right after the warm node exits", async () => {
     await using nodes = await warmOnFirst()
     const agent = new Http.Agent({ keepAlive: true })
     const calls = () =>
@@ -148,7 +148,7 @@ describe("PeerPool", () => {
     agent.destroy()
   })
 
-  it("forgets a route that is no longer true, and starts the function itself", async () => {
+  it("evicts a stale route and starts the function locally", async () => {
     await using nodes = await warmOnFirst()
     assert.strictEqual((await Nodes.call(nodes.second, path)).headers["x-shoal-node"], "n1")
     nodes.first.executor.started[0]?.end({ kind: "crashed", message: "gone" })
@@ -158,7 +158,7 @@ describe("PeerPool", () => {
     assert.strictEqual(answer.headers["x-shoal-node"], "n2")
   })
 
-  it("asks for a fresh route in the background, and keeps the old one when nobody knows better", async () => {
+  it("refreshes routes in the background and keeps them if the result is empty", async () => {
     await using nodes = await warmOnFirst({ tuning: { freshMs: 0 } })
     assert.strictEqual((await Nodes.call(nodes.second, path)).headers["x-shoal-node"], "n1")
     nodes.cluster.routes.clear()
@@ -169,7 +169,7 @@ describe("PeerPool", () => {
     await Nodes.until(() => nodes.second.control.count("LeaseEnd") > 0)
   })
 
-  it("skips a node whose connection is refused, at once and for the next calls", async () => {
+  it("skips a node that refuses connections", async () => {
     await using nodes = await warmOnFirst()
     await nodes.first.gateway.close()
     for (let at = 0; at < 3; at++) {
@@ -180,7 +180,7 @@ describe("PeerPool", () => {
     assert.isAtMost(await counter(nodes.second, "shoal_gateway_forwarded_total"), 1)
   })
 
-  it("repeats an idempotent call whose node died, and answers 502 for another that may have run", async () => {
+  it("retries idempotent calls when a peer dies and returns 502 for others", async () => {
     let running = 0
     await using nodes = await warmOnFirst({
       handler: (head, stream, instance) => {
@@ -200,7 +200,7 @@ describe("PeerPool", () => {
     assert.deepInclude(Nodes.errorOf(lost), { component: "router", retryable: false })
   })
 
-  it("repeats an idempotent call whose node closes in the middle of it", async () => {
+  it("retries an idempotent call when the peer shuts down midway", async () => {
     let running = 0
     await using nodes = await warmOnFirst({
       handler: (head, stream, instance) => {
@@ -214,7 +214,7 @@ describe("PeerPool", () => {
     assert.strictEqual((await get).headers["x-shoal-node"], "n2")
   })
 
-  it("cuts an answer off whose node dies in the middle of it", async () => {
+  it("aborts the response when the peer dies midway", async () => {
     await using nodes = await warmOnFirst({
       handler: (head, stream) => {
         if (head.url === "/warm-up") return Fakes.reply(stream, "")
@@ -262,7 +262,7 @@ describe("PeerPool", () => {
     assert.strictEqual(read, total)
   })
 
-  it("passes a timeout, a thrown error and a full body limit on from the node that ran the call", async () => {
+  it("relays timeouts, handler errors and body limit errors from a peer", async () => {
     const short = Fakes.manifestOf("hello", { timeoutMs: 150 })
     let cancelled = 0
     await using nodes = await warmOnFirst({
@@ -282,7 +282,7 @@ describe("PeerPool", () => {
     await Nodes.until(() => cancelled === 1)
   })
 
-  it("cancels the call on the other node when its client goes away", async () => {
+  it("cancels a forwarded call when its client disconnects", async () => {
     let cancelled = 0
     await using nodes = await warmOnFirst({
       handler: (head, stream) => {
@@ -296,7 +296,7 @@ describe("PeerPool", () => {
     await Nodes.until(() => cancelled === 1)
   })
 
-  it("gives up what runs on a node that the view holds dead, and lets one that left finish", async () => {
+  it("abandons calls on a dead node but lets a leaving node finish", async () => {
     const held: Array<Mux.MuxStream> = []
     await using nodes = await warmOnFirst({
       handler: (head, stream, instance) => {
@@ -326,8 +326,8 @@ describe("PeerPool", () => {
     assert.sameMembers(answers, ["finished", "n2-0"])
   })
 
-  describe("when the warm node gives no sign of life", () => {
-    /** Answers at once on the second node; on the first it keeps what is not for warming up. */
+  describe("when the warm node is unresponsive", () => {
+    /** Responds immediately on the second node. The first node holds all calls except the warm-up. */
     const keeping = () => {
       const held: Array<Mux.MuxStream> = []
       const handler: Fakes.Handler = (head, stream, instance) => {
@@ -337,7 +337,7 @@ describe("PeerPool", () => {
       return { handler, held }
     }
 
-    it("sends new calls elsewhere, repeats only what may be repeated, and loses nothing", async () => {
+    it("reroutes new calls, retries only idempotent ones and loses none", async () => {
       const { handler, held } = keeping()
       await using nodes = await warmOnFirst({ handler })
       const get = Nodes.call(nodes.second, path)
@@ -355,7 +355,7 @@ describe("PeerPool", () => {
       assert.strictEqual((await post).text, "late")
     })
 
-    it("runs each call once that may not be repeated, whenever it came", async () => {
+    it("runs each non-idempotent call exactly once", async () => {
       const runs: Array<string> = []
       const held: Array<() => void> = []
       await using nodes = await warmOnFirst({
@@ -389,7 +389,7 @@ describe("PeerPool", () => {
       assert.isBelow(held.length, before - 1, "some were held back until it was decided where they go")
     })
 
-    it("waits for a slow function whose node is well", async () => {
+    it("waits for a slow function on a healthy node", async () => {
       const { handler, held } = keeping()
       await using nodes = await warmOnFirst({ handler })
       const slow = Nodes.call(nodes.second, path)
@@ -401,13 +401,13 @@ describe("PeerPool", () => {
       assert.strictEqual(nodes.second.executor.started.length, 0)
     })
 
-    it("does not wait for a connection that is taken and never greeted", async () => {
+    it("does not wait for a peer that accepts but never completes the handshake", async () => {
       await using nodes = await warmOnFirst({ tuning: { connectMs: 60_000 } })
       nodes.first.freeze(true)
       assert.strictEqual((await Nodes.call(nodes.second, path, { method: "POST" })).headers["x-shoal-node"], "n2")
     })
 
-    it("takes calls again once it is heard", async () => {
+    it("resumes forwarding once the node responds", async () => {
       const { handler, held } = keeping()
       await using nodes = await warmOnFirst({ handler })
       const post = Nodes.call(nodes.second, path, { method: "POST" })

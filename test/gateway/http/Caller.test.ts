@@ -7,11 +7,11 @@ const of = (headers: Caller.Asked["headers"], peer = "127.0.0.1", host = true) =
   Caller.of({ headers, host: "inner:8080", peer }, { proxy: (address) => proxies.has(address), host })
 
 describe("Caller", () => {
-  it("is the other end of the connection, under the host it asked for", () => {
+  it("defaults to the remote address and the Host header", () => {
     assert.deepStrictEqual(of({}, "203.0.113.9"), { origin: "http://inner:8080", client: "203.0.113.9" })
   })
 
-  it("is whom a trusted proxy names, and nobody that others name", () => {
+  it("uses forwarding headers only from trusted proxies", () => {
     const headers = {
       "x-forwarded-for": "203.0.113.9",
       "x-forwarded-proto": "https",
@@ -23,7 +23,7 @@ describe("Caller", () => {
     assert.deepStrictEqual(of(headers, "198.51.100.1"), untrusted)
   })
 
-  it("goes back through all proxies that are trusted, and no further", () => {
+  it("stops at the first untrusted address in a proxy chain", () => {
     const table: ReadonlyArray<readonly [string, string, string]> = [
       ["203.0.113.9, 10.0.0.2, 10.0.0.1", "https, http, http", "https://inner:8080 203.0.113.9"],
       ["1.2.3.4, 203.0.113.9, 10.0.0.1", "gopher, https, http", "https://inner:8080 203.0.113.9"],
@@ -39,7 +39,7 @@ describe("Caller", () => {
     }
   })
 
-  it("reads Forwarded where a proxy sends nothing else, and ignores one that only the caller can have written", () => {
+  it("reads Forwarded only when X-Forwarded-* is absent", () => {
     const forwarded = `for="[2001:db8::9]:80";proto=https;host="shop.example:444", for=10.0.0.1`
     assert.deepStrictEqual(of({ forwarded }), { origin: "https://shop.example:444", client: "2001:db8::9" })
     assert.deepStrictEqual(of({ forwarded, "x-forwarded-for": "203.0.113.9" }), {
@@ -48,7 +48,7 @@ describe("Caller", () => {
     })
   })
 
-  it("has no origin where the host is none, and the one of the header where a proxy names none", () => {
+  it("rejects an invalid Host and falls back to Host if no valid host is forwarded", () => {
     for (const host of ["", "a b", "a/b", "user@a", "a:b", "a?", "a:99999", "[::1"]) {
       assert.isUndefined(Caller.originOf("http", host), host)
       assert.strictEqual(of({ "x-forwarded-host": host })?.origin, "http://inner:8080", host)
@@ -57,20 +57,20 @@ describe("Caller", () => {
     assert.strictEqual(Caller.originOf("https", "[::1]:443"), "https://[::1]")
   })
 
-  it("writes an address as a Host has it", () => {
+  it("formats an address as a Host value", () => {
     assert.strictEqual(Caller.hostOf("::ffff:127.0.0.1", 80), "127.0.0.1:80")
     assert.strictEqual(Caller.hostOf("::1", 80), "[::1]:80")
   })
 
   const value = Schema.String.check(Schema.isPattern(/^[^"\\\x00-\x1f]*$/))
-  it.prop("reads back every element of Forwarded, however it is quoted", [Schema.Array(value)], ([hosts]) => {
+  it.prop("parses Forwarded elements with any quoting", [Schema.Array(value)], ([hosts]) => {
     const text = hosts.map((host) => `proto=https; host="${host}" ;for=a`).join(",")
     const { for: addresses, host, proto } = Caller.parseForwarded(text)
     assert.deepStrictEqual(host, hosts)
     assert.deepStrictEqual([addresses.length, proto.length], [hosts.length, hosts.length])
   })
 
-  it.prop("takes any text for one of a caller", [Schema.String, Schema.String, Schema.String], ([a, b, c]) => {
+  it.prop("handles arbitrary header values", [Schema.String, Schema.String, Schema.String], ([a, b, c]) => {
     for (const headers of [{ forwarded: a }, { "x-forwarded-for": a, "x-forwarded-proto": b, "x-forwarded-host": c }]) {
       const caller = of(headers)
       if (caller === undefined) throw new Error("there is a host")

@@ -12,7 +12,7 @@ const head = (method: string, path: string, ...more: ReadonlyArray<string>) => [
   ...more
 ]
 
-/** Answers at once and reads nothing; on `/held` only when the test says so. */
+/** The function responds without reading the body. On `/held`, the test decides when. */
 const startWith = (fastHttp: boolean) => async () => {
   const held: Array<Mux.MuxStream> = []
   const cancelled: Array<string> = []
@@ -38,14 +38,14 @@ const startWith = (fastHttp: boolean) => async () => {
   }
 }
 
-/** Statuses of all answers, also of those that stand where none may. */
+/** Extracts every status line, including misplaced ones. */
 const statuses = (text: string): ReadonlyArray<string> =>
   [...text.matchAll(/HTTP\/1\.1 (\d+)/g)].map(([, code = ""]) => code)
 
 describe.each([true, false])("A connection, with fast HTTP: %s", (fastHttp) => {
   const start = startWith(fastHttp)
 
-  it("takes the next request after a body that nobody has read", async () => {
+  it("serves the next request after an unread body", async () => {
     await using test = await start()
     const { wire } = test
     wire.request(head("POST", "/1", `Content-Length: ${restBytes}`), new Uint8Array(restBytes))
@@ -53,7 +53,7 @@ describe.each([true, false])("A connection, with fast HTTP: %s", (fastHttp) => {
     assert.notInclude(await wire.until(/answer to \/2/), "Connection: close")
   })
 
-  it("lets the client read an answer that came before the end of its body, and ends", async () => {
+  it("delivers an early response before closing", async () => {
     for (const framing of [`Content-Length: ${5 * restBytes}`, "Transfer-Encoding: chunked"]) {
       await using test = await start()
       const { wire } = test
@@ -61,13 +61,13 @@ describe.each([true, false])("A connection, with fast HTTP: %s", (fastHttp) => {
       if (framing.startsWith("T")) wire.send("500000\r\n")
       const text = await wire.until(/answer to \//)
       assert.include(text, "Connection: close")
-      // Some clients look for an answer only when they have sent everything.
+      // Some clients read the response only after sending the whole body.
       wire.send(new Uint8Array(5 * restBytes))
       assert.strictEqual(await wire.ended, "end", framing)
     }
   })
 
-  it("does the same after an error of the platform", async () => {
+  it("delivers an early platform error before closing", async () => {
     await using test = await start()
     const { wire } = test
     const length = hello.limits.bodyBytes + 1
@@ -76,7 +76,7 @@ describe.each([true, false])("A connection, with fast HTTP: %s", (fastHttp) => {
     assert.strictEqual(await wire.ended, "end")
   })
 
-  it("sends nothing into an answer when something broken follows its request, and ends after it", async () => {
+  it("finishes a response intact and closes when malformed input follows", async () => {
     await using test = await start()
     const { held, wire } = test
     wire.request(head("GET", "/held"))
@@ -93,7 +93,7 @@ describe.each([true, false])("A connection, with fast HTTP: %s", (fastHttp) => {
     assert.match(wire.text, /one,\r\n[\s\S]*two\r\n0\r\n\r\n$/)
   })
 
-  it("answers the requests that stand before a broken one", async () => {
+  it("serves the requests that precede a malformed one", async () => {
     await using test = await start()
     const { held, wire } = test
     wire.request(head("GET", "/held")).request(head("GET", "/2")).send("junk\r\n\r\n")
@@ -103,7 +103,7 @@ describe.each([true, false])("A connection, with fast HTTP: %s", (fastHttp) => {
     assert.deepStrictEqual(statuses(wire.text), ["200", "401"])
   })
 
-  it("answers 400 and gives the call up when its body breaks", async () => {
+  it("returns 400 and cancels the call on a malformed body", async () => {
     for (const body of ["zz\r\n", "1\r\nxx\r\n", "5\r\nab"]) {
       await using test = await start()
       const { cancelled, held, wire } = test
@@ -118,18 +118,18 @@ describe.each([true, false])("A connection, with fast HTTP: %s", (fastHttp) => {
     }
   })
 
-  it("answers a client that has closed its sending side, at once, later and in parts", async () => {
+  it("sends immediate, delayed and streamed responses to a half-closed client", async () => {
     await using test = await start()
     const { held, nodes } = test
     const quick = new Wires.Wire(nodes.first).request(head("GET", "/quick")).half()
     assert.strictEqual(await quick.ended, "end")
     assert.match(quick.text, /answer to \/quick$/)
     const late = new Wires.Wire(nodes.first).request(head("GET", "/held")).half()
-    // A sign that a client has to ignore (RFC 9110 15.2) shows whether it is still there.
+    // The probe is an interim response, which clients may ignore (RFC 9110 15.2).
     await late.until(/HTTP\/1\.1 100 Continue\r\n\r\n/, 2)
     held[0]?.head(Fakes.bytesOf(`{"status":200,"headers":[]}`))
     held[0]?.write(Fakes.bytesOf("part"))
-    // In a body it is a zero in front of the next length.
+    // Within a body, the probe is a leading zero on the next chunk size.
     await late.until(/part\r\n0+$/)
     held[0]?.end()
     assert.strictEqual(await late.ended, "end")
@@ -139,7 +139,7 @@ describe.each([true, false])("A connection, with fast HTTP: %s", (fastHttp) => {
     assert.match(old.text, /answer to \/old$/)
   })
 
-  it("gives up the calls of a client that has gone, also those that wait behind others", async () => {
+  it("cancels a disconnected client's calls, including pipelined ones", async () => {
     await using test = await start()
     const { cancelled, held, wire } = test
     wire.request(head("GET", "/held/1")).request(head("GET", "/held/2"))
@@ -154,7 +154,7 @@ describe.each([true, false])("A connection, with fast HTTP: %s", (fastHttp) => {
     await Nodes.until(() => cancelled.length === 3)
   })
 
-  it("gives back the places of administration requests whose connection ended", async () => {
+  it("releases admin request capacity when connections close", async () => {
     await using test = await start()
     const { first } = test.nodes
     first.control.silent.add("Admin")

@@ -7,8 +7,8 @@ import type { Log } from "../../../src/gateway/Log.ts"
 import { GatewayMetrics } from "../../../src/gateway/metrics/GatewayMetrics.ts"
 import * as Nodes from "../Nodes.ts"
 
-describe("places", () => {
-  it("leaves descriptors for the node whatever the limit, and takes a few clients however low it is", () => {
+describe("the client limit", () => {
+  it("reserves descriptors for the node but always allows a few clients", () => {
     for (const limit of [64, 100, 256, 1024, 4096, 65_536, 1_048_576, Infinity]) {
       for (const others of [40, 60, 300]) {
         const places = ConnectionLimit.places({ limit, others })
@@ -18,13 +18,13 @@ describe("places", () => {
       }
     }
     assert.strictEqual(ConnectionLimit.places({ limit: 1024, others: 48 }), 848)
-    // An idle node keeps what its functions will need.
+    // An idle node reserves descriptors for its functions.
     assert.strictEqual(ConnectionLimit.places({ limit: 64, others: 30 }), ConnectionLimit.least)
     assert.strictEqual(ConnectionLimit.places({ limit: Infinity, others: 48 }), ConnectionLimit.most)
   })
 })
 
-/** A server with room for ten clients and three that are told so, and a clock that the test moves. */
+/** Starts a server with a manual clock, room for ten clients, and three overflow connections. */
 const start = async () => {
   const metrics = new GatewayMetrics()
   const log: Array<Parameters<Log>[0]> = []
@@ -59,7 +59,7 @@ const start = async () => {
   const address = server.address()
   const port = typeof address === "object" && address !== null ? address.port : 0
   const sockets: Array<Net.Socket> = []
-  /** A client that asks for a path, if any, and stays; what it was answered. */
+  /** Opens a persistent connection and optionally sends a request. */
   const connect = async (path?: string) => {
     const before = admission.clients + metrics.clientsRefused + metrics.clientsClosed
     const socket = Net.connect(port, "127.0.0.1").on("error", () => {})
@@ -95,7 +95,7 @@ const start = async () => {
 const messages = (log: ReadonlyArray<Parameters<Log>[0]>) => log.map(({ message }) => message)
 
 describe("ConnectionLimit", () => {
-  it("closes what was idle for as long as connections are kept, and no other", async () => {
+  it("closes only connections that exceed the idle timeout", async () => {
     await using node = await start()
     const [early, busy] = [await node.connect("/"), await node.connect("/hold")]
     await node.pass(1000)
@@ -107,7 +107,7 @@ describe("ConnectionLimit", () => {
     assert.strictEqual(node.admission.clients, 2)
   })
 
-  it("closes the connection that was idle for the longest for a new one, whether it ever asked or not", async () => {
+  it("evicts the longest-idle connection, even one that was never used", async () => {
     await using node = await start()
     const silent = await node.crowd(5)
     await node.pass(2000)
@@ -125,7 +125,7 @@ describe("ConnectionLimit", () => {
     assert.include(String(node.log[0]?.fields["cause"]), "the limit on open files is 70")
   })
 
-  it("closes none that is in use: the next ones are answered with 503, those after them closed", async () => {
+  it("keeps active connections, returns 503 to a few extra and drops the rest", async () => {
     await using node = await start()
     const busy = await node.crowd(10, "/hold")
     await node.pass(5000)
@@ -149,7 +149,7 @@ describe("ConnectionLimit", () => {
     assert.strictEqual(messages(node.log).at(-1), "accepting all clients again")
   })
 
-  it("gives back what the node itself comes to need", async () => {
+  it("lowers the limit when the node needs more descriptors", async () => {
     await using node = await start()
     await node.crowd(10, "/")
     await node.pass(2000)

@@ -23,7 +23,7 @@ describe("Cors", () => {
     assert.deepStrictEqual(allowed(Cors.make()), ["*", false])
   })
 
-  it("repeats a permission with credentials for the page and function it was given to, while it is given", () => {
+  it("allows credentials only while the function allows them for that origin", () => {
     const grants = Cors.make()
     Cors.learn(grants, asked, allowing(asked.origin))
     assert.deepStrictEqual(allowed(grants), [asked.origin, true])
@@ -36,7 +36,7 @@ describe("Cors", () => {
     }
   })
 
-  it("forgets the oldest permission when there are too many", () => {
+  it("evicts the oldest grant when full", () => {
     const grants = Cors.make()
     for (let at = 0; at <= Cors.maxGrants; at++) {
       const origin = `https://${at}.example`

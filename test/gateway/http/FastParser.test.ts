@@ -6,7 +6,7 @@ const get = "GET /function/a/b?c HTTP/1.1\r\n"
 const host = "Host: a\r\n"
 
 describe("FastParser", () => {
-  it("reads a whole request with the names of its headers in lower case and the values without blanks around them", () => {
+  it("parses a complete request, lowercasing header names and trimming values", () => {
     const head = `${get}${host}X-Text: \t a b \u00fc\t \r\nContent-Length: 3\r\n\r\n`
     assert.deepStrictEqual(read(`${head}abc`), {
       method: "GET",
@@ -17,7 +17,7 @@ describe("FastParser", () => {
     })
   })
 
-  it("leaves every other form to node:http, and whatever is not one request from its first byte to its last", () => {
+  it("leaves anything but exactly one simple request to node:http", () => {
     const other = [
       "",
       get,

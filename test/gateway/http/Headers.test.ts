@@ -2,12 +2,12 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Headers from "../../../src/gateway/http/Headers.ts"
 
 const peer = { address: "192.0.2.1", trusted: false }
-/** Without what the gateway adds. */
+/** Omits the headers that the gateway adds. */
 const request = (received: Headers.Received) =>
   Headers.request(received, peer).filter(([name]) => name !== "x-forwarded-for")
 
 describe("Headers", () => {
-  it("keeps a connection's own headers from the function, also those that Connection lists", () => {
+  it("strips hop-by-hop request headers, including those listed in Connection", () => {
     const received = {
       host: "h",
       connection: "close, X-Hop",
@@ -21,19 +21,19 @@ describe("Headers", () => {
     assert.deepStrictEqual(request(received), [["host", "h"], ["a", "1, 2"], ["set-cookie", "b"], ["set-cookie", "c"]])
   })
 
-  it("lets nobody outside say what only the platform says", () => {
+  it("strips reserved platform headers", () => {
     const received = { "x-shoal-hops": "7", "x-shoal-depth": "0", "x-call-id": "c", "x-other": "1" }
     assert.deepStrictEqual(request(received), [["x-other", "1"]])
   })
 
-  it("adds the caller to X-Forwarded-For, unless a trusted proxy has told it", () => {
+  it("appends the peer to X-Forwarded-For unless it is a trusted proxy", () => {
     const told = { "x-forwarded-for": "203.0.113.9" }
     assert.deepStrictEqual(Headers.request({}, peer), [["x-forwarded-for", "192.0.2.1"]])
     assert.deepStrictEqual(Headers.request(told, peer), [["x-forwarded-for", "203.0.113.9, 192.0.2.1"]])
     assert.deepStrictEqual(Headers.request(told, { ...peer, trusted: true }), [["x-forwarded-for", "203.0.113.9"]])
   })
 
-  it("keeps the headers from a reply that its Connection lists, as a fetched answer has them", () => {
+  it("strips response headers listed in Connection", () => {
     const into: Array<string> = []
     Headers.reply([["a", "1"], ["connection", "x-hop, close"], ["x-hop", "1"], ["upgrade", "h2c"]], into)
     assert.deepStrictEqual(into, ["a", "1"])
@@ -45,7 +45,7 @@ describe("Headers", () => {
     assert.deepStrictEqual(into, ["server-timing", "db;dur=24.8"])
   })
 
-  it("keeps service workers of functions among the pages of functions", () => {
+  it("confines service worker scopes to /function/", () => {
     const allowed = (scope: string) => {
       const into: Array<string> = []
       Headers.reply([["Service-Worker-Allowed", scope]], into)
@@ -57,7 +57,7 @@ describe("Headers", () => {
     }
   })
 
-  it("takes a reply's length out and keeps repeated headers", () => {
+  it("extracts Content-Length and keeps repeated headers", () => {
     const into: Array<string> = []
     const pairs = [
       ["Content-Length", "12"],
@@ -71,12 +71,12 @@ describe("Headers", () => {
     assert.deepStrictEqual(Headers.reply([["content-length", "-1"]], []), { length: undefined })
   })
 
-  it("keeps a sane call id and no other", () => {
+  it("accepts only valid call IDs", () => {
     assert.strictEqual(Headers.callId("abc-1.2_3:4"), "abc-1.2_3:4")
     for (const sent of [undefined, "", "a b", "a\nb", "<x>", "x".repeat(129)]) assert.isUndefined(Headers.callId(sent))
   })
 
-  it("reads a depth that is a number, and 0 for anything else", () => {
+  it("parses a numeric depth and defaults to 0", () => {
     assert.strictEqual(Headers.depth("3"), 3)
     assert.strictEqual(Headers.depth("0, 16,x"), 16)
     for (const sent of [undefined, "", "-1", "1e3", "x", "99999"]) assert.strictEqual(Headers.depth(sent), 0)

@@ -6,7 +6,7 @@ import * as Nodes from "../Nodes.ts"
 import * as Wires from "../Wire.ts"
 
 const hello = Fakes.manifestOf("hello")
-/** Answers with the head it got. */
+/** The function echoes its request head. */
 const start = (clients = {}) =>
   Nodes.start({
     clients,
@@ -17,7 +17,7 @@ const start = (clients = {}) =>
     }
   })
 
-/** Sends these lines and answers with all that came until the connection ended, which the client asks for. */
+/** Sends a request with `Connection: close` and returns everything received. */
 const exchange = async (node: Nodes.Node, lines: ReadonlyArray<string>, body = ""): Promise<string> => {
   const wire = new Wires.Wire(node).request(lines, body).half()
   await wire.ended
@@ -25,7 +25,7 @@ const exchange = async (node: Nodes.Node, lines: ReadonlyArray<string>, body = "
 }
 
 describe("HttpServer", () => {
-  it("answers what is wrong with the form of a request as JSON, with status, cause and call id", async () => {
+  it("reports malformed requests as JSON with a status, cause and call ID", async () => {
     await using nodes = await start()
     const get = "GET /function/hello HTTP/1.1"
     const post = "POST /function/hello HTTP/1.1"
@@ -57,7 +57,7 @@ describe("HttpServer", () => {
     }
   })
 
-  it("names the methods there are when it refuses one", async () => {
+  it("lists the allowed methods when it rejects one", async () => {
     await using nodes = await start()
     for (const line of ["TRACE /function/hello HTTP/1.1", "CONNECT a:1 HTTP/1.1"]) {
       const text = await exchange(nodes.first, [line, "Host: a"])
@@ -69,7 +69,7 @@ describe("HttpServer", () => {
     )
   })
 
-  it("serves a target in absolute form, whose host counts in place of the header", async () => {
+  it("lets an absolute-form target override the Host header", async () => {
     await using nodes = await start()
     const ask = async (target: string) => {
       const text = await exchange(nodes.first, [`GET ${target} HTTP/1.1`, "Host: other"])
@@ -80,12 +80,12 @@ describe("HttpServer", () => {
     assert.deepInclude(head.headers, ["host", "Shop.example:81"])
     assert.deepStrictEqual(await ask("http://a/healthz"), { status: "ok" })
     assert.strictEqual((await ask("http://localhost/system/members")).path, "/system/members")
-    // A rebound name must not hide behind a harmless header.
+    // A harmless Host header must not mask DNS rebinding.
     const rebound = await exchange(nodes.first, ["GET http://evil.example/system/members HTTP/1.1", "Host: localhost"])
     assert.match(rebound, /^HTTP\/1.1 403 /)
   })
 
-  it("asks for a body only when it is wanted", async () => {
+  it("sends 100 Continue only when the body is needed", async () => {
     await using nodes = await start()
     const expecting = (length: number) => [
       "POST /function/hello HTTP/1.1",
@@ -102,7 +102,7 @@ describe("HttpServer", () => {
     assert.match(refused.text, /^HTTP\/1.1 413 /)
   })
 
-  it("takes a body of exactly the limit, and none that is a byte longer, whatever its framing", async () => {
+  it("enforces the body limit to the byte with any framing", async () => {
     await using nodes = await start()
     const { bodyBytes } = hello.limits
     for (const headers of [{}, { "Transfer-Encoding": "chunked" }]) {
@@ -114,7 +114,7 @@ describe("HttpServer", () => {
     }
   })
 
-  it("answers pipelined requests in their order", async () => {
+  it("responds to pipelined requests in order", async () => {
     await using nodes = await Nodes.start({
       functions: [hello],
       handler: ({ url }, stream) => void setTimeout(() => Fakes.reply(stream, `<${url}>`), url === "/1" ? 20 : 0)
@@ -126,7 +126,7 @@ describe("HttpServer", () => {
     assert.deepStrictEqual(wire.text.match(/<.*?>/g), ["</1>", "</2>", "</3>"])
   })
 
-  it("limits the time for the head of a request, and leaves that for its body to the function", () => {
+  it("sets a timeout for the request head but not for the body", () => {
     const server = HttpServer.createServer({
       bootId: 1,
       metrics: new GatewayMetrics(),
@@ -137,7 +137,7 @@ describe("HttpServer", () => {
     assert.deepStrictEqual([server.headersTimeout, server.requestTimeout], [60_000, 0])
   })
 
-  it("answers 504 when a body has not come within the time of its function", async () => {
+  it("returns 504 when the body does not arrive within the function's timeout", async () => {
     const brief = Fakes.manifestOf("brief", { timeoutMs: 50 })
     await using nodes = await Nodes.start({ functions: [brief], handler: () => {} })
     await using wire = new Wires.Wire(nodes.first)
@@ -145,7 +145,7 @@ describe("HttpServer", () => {
     assert.match(await wire.until(/"timeout"/), /^HTTP\/1.1 504 /)
   })
 
-  it("keeps an idle connection for as long as it was told, and has clients leave it earlier", async () => {
+  it("honors the configured idle timeout and advertises a shorter one", async () => {
     const get = ["GET /healthz HTTP/1.1", "Host: a"]
     await using nodes = await start()
     await using lasting = new Wires.Wire(nodes.first).request(get)

@@ -6,7 +6,7 @@ const headOf = (value: string) =>
   bytesOf({ status: 201, headers: [["x-own", value], ["x-shoal-node", "n9"], ["content-length", "5"]] })
 
 describe("ResponseHeadCache", () => {
-  it("reads each head as it is, also when it is like one before", () => {
+  it("distinguishes similar heads", () => {
     const heads = new ResponseHeadCache.ResponseHeadCache()
     for (let turn = 0; turn < 3; turn++) {
       for (const value of ["a", "b", "aa", "c", "d", "x".repeat(2000)]) {
@@ -17,7 +17,7 @@ describe("ResponseHeadCache", () => {
     }
   })
 
-  it("keeps nothing of bytes that are used again", () => {
+  it("is unaffected when the input buffer is reused", () => {
     const heads = new ResponseHeadCache.ResponseHeadCache()
     const bytes = headOf("a")
     heads.read(bytes)
@@ -26,7 +26,7 @@ describe("ResponseHeadCache", () => {
     assert.deepStrictEqual(heads.read(headOf("a"))?.fields, ["x-own", "a"])
   })
 
-  it("refuses what is no head, each time", () => {
+  it("rejects an invalid head every time", () => {
     const heads = new ResponseHeadCache.ResponseHeadCache()
     for (const junk of [{}, { status: 99, headers: [] }, { status: 200, headers: [["a"]] }, "x"]) {
       assert.isUndefined(heads.read(bytesOf(junk)))

@@ -6,7 +6,7 @@ import type { Sampling } from "../../../src/telemetry/otel/OtelSettings.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
 
-/** A gateway whose function answers with the headers of its request. */
+/** Starts a gateway whose function echoes its request headers. */
 const traced = async (sampling: Sampling, chance = 0.5) => {
   const spans: Array<Tracer.NativeSpan> = []
   const tracer = Tracer.make({
@@ -33,7 +33,7 @@ const traceId = "0af7651916cd43dd8448eb211c80319c"
 const always: Sampling = { ratio: 1, followsCaller: true }
 
 describe("CallTracing", () => {
-  it("begins a trace when the caller has none that can be read, and drops what others added to that", async () => {
+  it("starts a new trace and drops tracestate when traceparent is invalid", async () => {
     const { nodes, received, spans } = await traced(always)
     await using _ = nodes
     const { traceparent = "", tracestate } = await received({ traceparent: "00-1-2-01", tracestate: "vendor=1" })
@@ -48,7 +48,7 @@ describe("CallTracing", () => {
     assert.strictEqual(spans[2]?.traceId, traceId)
   })
 
-  it("shows the share of the traces that is asked for, or those of callers that have one", async () => {
+  it("samples by ratio or by the caller's decision", async () => {
     const flags = async (sampling: Sampling, flag?: string) => {
       const { nodes, received } = await traced(sampling)
       await using _ = nodes
@@ -62,7 +62,7 @@ describe("CallTracing", () => {
     assert.strictEqual(await flags({ ratio: 0, followsCaller: false }, "01"), "00")
   })
 
-  it("marks what failed, and ends every span", async () => {
+  it("marks failures and ends every span", async () => {
     const { nodes, spans } = await traced(always)
     await using _ = nodes
     assert.strictEqual((await Nodes.call(nodes.first, "/function/hello/fails")).status, 500)
