@@ -18,7 +18,9 @@ export const maxIndexBytes = 2 * 1024 * 1024
 const maxPathLength = 1000
 
 const Bytes = Schema.Finite.check(
-  Schema.makeFilter((value: number) => Number.isSafeInteger(value) && value >= 0 ? undefined : "expected bytes")
+  Schema.makeFilter((value: number) =>
+    Number.isSafeInteger(value) && value >= 0 ? undefined : "expected a non-negative integer"
+  )
 )
 
 /** Accepts only relative, slash-separated paths that stay inside the function's directory. */
@@ -27,7 +29,7 @@ const isPath = (path: string): boolean =>
   path.split("/").every((name) => name !== "" && name !== "." && name !== ".." && name.length <= 255)
 
 const Path = Schema.String.check(
-  Schema.makeFilter((path: string) => isPath(path) ? undefined : "expected a relative path without . and ..")
+  Schema.makeFilter((path: string) => isPath(path) ? undefined : "expected a relative path with no . or .. segments")
 )
 
 /** A byte range, as `[part index, offset, length]`. */
@@ -64,21 +66,21 @@ export const encode = (index: Index): Uint8Array =>
 const problemOf = ({ entry, files, parts }: Index): string | undefined => {
   const paths = new Set(files.map(({ path }) => path))
   if (paths.size < files.length) return "two files have the same path"
-  if (!paths.has(entry)) return "the entry is not among the files"
+  if (!paths.has(entry)) return "the entry point is missing from the file list"
   const total = parts.reduce((sum, { size }) => sum + size, 0)
-  if (total > maxBytes) return `the files have ${total} bytes, ${maxBytes} is the most`
-  if (parts.some(({ size }) => size > maxPartBytes)) return `a part has more than ${maxPartBytes} bytes`
+  if (total > maxBytes) return `the files total ${total} bytes; the limit is ${maxBytes}`
+  if (parts.some(({ size }) => size > maxPartBytes)) return `a part is larger than ${maxPartBytes} bytes`
   let bytes = 0
   for (const { path, slices } of files) {
     for (let at = path.indexOf("/"); at !== -1; at = path.indexOf("/", at + 1)) {
-      if (paths.has(path.slice(0, at))) return `${path.slice(0, at)} is a file and a folder`
+      if (paths.has(path.slice(0, at))) return `${path.slice(0, at)} is both a file and a directory`
     }
     for (const [part, start, length] of slices) {
-      if (start + length > (parts[part]?.size ?? -1)) return `${path} has bytes that are in no part`
+      if (start + length > (parts[part]?.size ?? -1)) return `${path} refers to bytes outside the stored parts`
       bytes += length
     }
   }
-  return bytes > maxBytes ? `the files have ${bytes} bytes, ${maxBytes} is the most` : undefined
+  return bytes > maxBytes ? `the files total ${bytes} bytes; the limit is ${maxBytes}` : undefined
 }
 
 const prefix = new TextEncoder().encode(head)
@@ -87,7 +89,7 @@ const prefix = new TextEncoder().encode(head)
 export const decode = (bundle: Uint8Array): Result.Result<Index | undefined, string> => {
   if (bundle.length < prefix.length || prefix.some((byte, i) => bundle[i] !== byte)) return Result.succeed(undefined)
   if (bundle.length > maxIndexBytes) {
-    return Result.fail(`the list of files has ${bundle.length} bytes, ${maxIndexBytes} is the most`)
+    return Result.fail(`the file list is ${bundle.length} bytes; the limit is ${maxIndexBytes}`)
   }
   const index = decodeJson(new TextDecoder().decode(bundle.subarray(prefix.length)))
   if (Result.isFailure(index)) return Result.fail(index.failure.message.slice(0, 400))

@@ -16,16 +16,22 @@ const between = (least: number, most: number, unit: string) =>
 
 /** A function name. It must be a DNS label, which makes it safe in URLs and file names. */
 export const FunctionName = Schema.String.check(
-  matching(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, "a name of 1 to 63 lower-case letters, digits and inner hyphens")
+  matching(
+    /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/,
+    "a name of 1 to 63 lowercase letters, digits and hyphens, with no leading or trailing hyphen"
+  )
 ).pipe(Schema.brand("FunctionName"))
 export type FunctionName = typeof FunctionName.Type
 
 /** A SHA-256 digest in lowercase hex. */
-export const Digest = Schema.String.check(matching(/^[0-9a-f]{64}$/, "a SHA-256 in lower-case hex"))
+export const Digest = Schema.String.check(matching(/^[0-9a-f]{64}$/, "a SHA-256 digest in lowercase hex"))
 
 /** A named pointer to a function version: 1 to 31 lowercase letters, digits and hyphens, starting with a letter. */
 export const Alias = Schema.String.check(
-  matching(/^[a-z][a-z0-9-]{0,30}$/, "an alias of 1 to 31 lower-case letters, digits and hyphens, a letter first")
+  matching(
+    /^[a-z][a-z0-9-]{0,30}$/,
+    "an alias of 1 to 31 lowercase letters, digits and hyphens, starting with a letter"
+  )
 )
 
 /** The alias that is served when a call specifies no version. */
@@ -85,10 +91,10 @@ export const Environment = Schema.Record(Schema.String, Schema.String).check(
     const entries = Object.entries(env)
     if (entries.length > maxEnvironment) return `expected at most ${maxEnvironment} variables`
     if (entries.some(([key, value]) => !variable.test(key) || value.includes("\0"))) {
-      return "expected names of letters, digits and _, and values without NUL"
+      return "expected variable names that use only letters, digits and _, and values without NUL characters"
     }
     const length = entries.reduce((sum, [key, value]) => sum + key.length + value.length, 0)
-    return length > maxEnvironmentLength ? `expected at most ${maxEnvironmentLength} characters in all` : undefined
+    return length > maxEnvironmentLength ? `expected at most ${maxEnvironmentLength} characters in total` : undefined
   })
 )
 

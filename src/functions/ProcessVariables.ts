@@ -38,9 +38,9 @@ export const files = ({ NODE_EXTRA_CA_CERTS, OPENSSL_CONF, SSL_CERT_FILE }: Envi
 /** Unsupported Node.js options, each with a hint for the user. */
 const unsupported: ReadonlyArray<readonly [option: RegExp, remedy: string]> = [
   [/^(?:-r|--require|--import|--(?:experimental-)?loader)$/, "import that module in the function's code"],
-  [/^--max-(?:old|semi|heap)\w*(?:-\w+)*$/, "the memory of a function is set by --memory"],
-  [/^--(?:inspect|debug)\b/, "a function has no port for a debugger"],
-  [/^--(?:experimental-)?permission$/, "the process of a function needs all permissions"]
+  [/^--max-(?:old|semi|heap)\w*(?:-\w+)*$/, "use --memory to set a function's memory limit"],
+  [/^--(?:inspect|debug)\b/, "functions cannot open a debugger port"],
+  [/^--(?:experimental-)?permission$/, "functions cannot run under the Node.js permission model"]
 ]
 
 /** Splits NODE_OPTIONS into options, each with its value. Double quotes protect spaces, as they do in Node. */
@@ -69,15 +69,15 @@ const ofZone = (zone: string): string | undefined => {
   try {
     const { timeZone } = new Intl.DateTimeFormat("en", { timeZone: zone }).resolvedOptions()
     const isMisspelled = timeZone !== zone && timeZone.toLowerCase() === zone.toLowerCase()
-    return isMisspelled ? `TZ: the time zone ${zone} is written ${timeZone}` : undefined
+    return isMisspelled ? `TZ: the time zone ${zone} must be spelled ${timeZone}` : undefined
   } catch {
-    return `TZ: there is no time zone ${zone}; its name is one such as Europe/Berlin`
+    return `TZ: unknown time zone ${zone}; use a name such as Europe/Berlin`
   }
 }
 
 const ofCertificates = (value: string): string | undefined =>
   value.includes("-----BEGIN")
-    ? "NODE_EXTRA_CA_CERTS: names a file on each node, and is not the certificate itself"
+    ? "NODE_EXTRA_CA_CERTS: expected the path of a file on each node, not the certificate itself"
     : undefined
 
 /** Explains each value that cannot take effect. */

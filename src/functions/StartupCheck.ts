@@ -36,7 +36,7 @@ const patience = "18 seconds"
 const late: Link.Tried = {
   _tag: "NotStarted",
   reason: "capacity",
-  message: "no instance could be had in 18 s",
+  message: "timed out after 18 s waiting for an instance",
   lines: [],
   tookMs: 18_000
 }
@@ -102,7 +102,7 @@ export class Trials {
 const abandoned: Link.Tried = {
   _tag: "NotStarted",
   reason: "closed",
-  message: "the client has gone",
+  message: "the client disconnected",
   lines: [],
   tookMs: 0
 }

@@ -67,7 +67,7 @@ const tell = ({ log, now, placement }: Parts): void => {
     last = Math.max(last, deadline)
   })
   const fields = { calls: placement.calls.size, withinSeconds: Math.max(0, Math.ceil((last - now()) / 1000)) }
-  log({ level: "info", message: "accepting no more calls; finishing those in progress", fields })
+  log({ level: "info", message: "draining; waiting for in-flight calls to finish", fields })
 }
 
 /** Resolves once all responses to clients and peers have been sent. */

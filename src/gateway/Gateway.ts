@@ -171,7 +171,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
     versionOf: (version) => front.directory.versions.get(version),
     metrics,
     onLeaving: (from, confirm) => peers.leave(from, confirm),
-    complain: (reason, from) => warn("refused a data connection", { reason, from })
+    complain: (reason, from) => warn("rejected a data connection", { reason, from })
   })
   const read = () => gauges({ placement, executor, routes, peers, admission })
   const front = new Router.Router({
@@ -228,9 +228,9 @@ const others = (
     metrics,
     now,
     ...tuned,
-    complain: (reason, node) => warn("a data connection to a node failed", { reason, node }),
+    complain: (reason, node) => warn("data connection to a peer failed", { reason, node }),
     onSilent: (node) => {
-      if (silences.due(node, now())) warn("node stopped answering; sending its calls elsewhere", { node })
+      if (silences.due(node, now())) warn("peer stopped responding; rerouting its calls", { node })
       onSilent(node)
     }
   })
@@ -306,12 +306,12 @@ const missing = (
   peers: PeerPool
 ): string | undefined => {
   if (!known.view) return "the node has not joined yet"
-  if (!known.catalog) return known.delayedBy ?? "the node has not compared its functions with the cluster yet"
+  if (!known.catalog) return known.delayedBy ?? "the node has not synced its functions with the cluster yet"
   known.executor ||= executor.isAble
   if (executor.isAble || (known.executor && peers.isOpen)) return undefined
   return known.executor
-    ? "processes for functions do not start, and no other node takes calls"
-    : "no process for functions has started yet"
+    ? "function processes are failing to start, and no other node is available"
+    : "no function process has started yet"
 }
 
 type Parts = ReturnType<typeof assemble>

@@ -40,7 +40,7 @@ export class GatewayThread {
 
   constructor(worker: Worker = GatewayWorker.start()) {
     this.#worker = worker
-    let cause = "without a word"
+    let cause = "no error was reported"
     this.#worker.on("error", (error) => {
       cause = error instanceof Error ? error.stack ?? error.message : String(error)
     })
@@ -77,7 +77,7 @@ export class GatewayThread {
             takeAddress: (descriptor) => {
               const taken = Promise.withResolvers<Listener>()
               taking.push(taken)
-              void this.#exited.promise.then(() => taken.reject(new Error("the gateway has ended")))
+              void this.#exited.promise.then(() => taken.reject(new Error("the gateway thread has exited")))
               this.#post({ _tag: "TakeAddress", descriptor })
               return taken.promise
             },

@@ -43,7 +43,7 @@ export class KeyringMirror implements Tcp.Keys {
 
   primary(): Held {
     const [first] = this.#keys
-    if (first === undefined) throw new Error("a ring is never empty")
+    if (first === undefined) throw new Error("the keyring is unexpectedly empty")
     return first
   }
 

@@ -124,7 +124,7 @@ export class Router {
         return exchange.answer(200, "text/plain", "", ["Allow", HttpServer.methods])
       default:
         return exchange.error("not-found", {
-          message: "functions are at /function/NAME, the page of the node is at /ui"
+          message: "no such route; functions are at /function/NAME and the dashboard is at /ui"
         })
     }
   }
@@ -193,18 +193,18 @@ export class Router {
     if (DispatchState.breach({ self, hops: 0, depth, path: [] }) !== undefined) {
       return this.#reject(exchange, arrivedAt, "loop", {
         path: [self],
-        message: `more than ${DispatchState.maxDepth} calls inside each other`
+        message: `function calls are nested more than ${DispatchState.maxDepth} levels deep`
       })
     }
     const length = exchange.bodyLength
     if (length !== undefined && length > manifest.limits.bodyBytes) {
       return this.#reject(exchange, arrivedAt, "body-too-large", {
-        message: `the body may have ${manifest.limits.bodyBytes} bytes`
+        message: `the request body exceeds the limit of ${manifest.limits.bodyBytes} bytes`
       })
     }
     const { headers, caller } = this.#from(exchange)
     if (caller === undefined) {
-      return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is not a host" })
+      return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is invalid" })
     }
     if (headers.length > Hop.maxHeaders) {
       return this.#reject(exchange, arrivedAt, "headers-too-large", {

@@ -200,7 +200,7 @@ describe("the administration", () => {
     assert.include(refused(undefined), "the body is empty")
     assert.include(refused("{"), "expected JSON such as")
     assert.include(refused({ service: "hello" }), "bundle")
-    assert.include(refused({ service: "No Name", bundle }), "lower-case letters")
+    assert.include(refused({ service: "No Name", bundle }), "lowercase letters")
     assert.include(refused({ service: "hello", bundle, limits: { timeoutMs: 0 } }), "from 10 to 3600000")
     assert.include(refused({ service: "hello", bundle, limits: { timeout: 1 } }), "timeout")
     assert.include(refused({ service: "hello", bundle, env: { A: 1 } }), "env")
@@ -209,7 +209,7 @@ describe("the administration", () => {
     assert.include(refused({ name: "hello" }, "DELETE"), "functionName")
     const warned = ask("a", "POST", "/system/functions", { service: "hello", bundle, env: { TZ: "Asia/Tokio" } })
     assert.strictEqual(warned.status, 200)
-    assert.include(JSON.stringify(warned.body), "no time zone Asia/Tokio")
+    assert.include(JSON.stringify(warned.body), "unknown time zone Asia/Tokio")
   })
 
   it("answers 404 and 405 with JSON", () => {

@@ -117,7 +117,7 @@ describe("Assets", () => {
       deploy(parcelOf("x", { platforms: ["darwin-arm64"] }).bundle),
       /add-ons for darwin-arm64, and a is test-machine/
     )
-    assert.match(deploy(parcelOf("x", { entry: "none.mjs" }).bundle), /the entry is not among the files/)
+    assert.match(deploy(parcelOf("x", { entry: "none.mjs" }).bundle), /the entry point is missing from the file list/)
     assert.match(
       cluster.error(cluster.catalog("a").receivePart("0".repeat(64), Buffer.from("x"))).message,
       /expected at most \d+ bytes with the SHA-256/

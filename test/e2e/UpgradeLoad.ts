@@ -58,7 +58,7 @@ interface Answer {
 
 /** Of a call whose answer has not begun. */
 const lostOn = (body: string): string | undefined =>
-  /the connection to (\S+), which had the call, was lost/.exec(body)?.[1]
+  /the connection to ([^\s,]+)(?:, which had the call,)? was lost/.exec(body)?.[1]
 
 const send = (url: string, agent: Http.Agent | false, kind: Kind): Promise<Answer> =>
   new Promise((done, failed) => {

@@ -32,16 +32,20 @@ describe("AssetIndex", () => {
     ["paths that leave the folder", { files: [{ path: "../x", slices: [] }] }, /relative path/],
     ["absolute paths", { files: [{ path: "/x", slices: [] }] }, /relative path/],
     ["paths with a backslash", { files: [{ path: "a\\..\\x", slices: [] }] }, /relative path/],
-    ["an entry that is not there", { entry: "x" }, /entry is not among/],
+    ["an entry that is not there", { entry: "x" }, /entry point is missing/],
     ["a path twice", { files: [...index.files, ...index.files] }, /same path/],
-    ["a file that is a folder too", { files: [...index.files, { path: "a", slices: [] }] }, /a is a file and a folder/],
-    ["bytes beyond a part", { files: [{ path: "a/code.mjs", slices: [[0, 8, 3]] }] }, /in no part/],
-    ["bytes of no part", { files: [{ path: "a/code.mjs", slices: [[1, 0, 1]] }] }, /in no part/],
-    ["parts that are too large", { parts: [{ digest, size: AssetIndex.maxPartBytes + 1 }] }, /a part has more than/],
+    [
+      "a file that is a folder too",
+      { files: [...index.files, { path: "a", slices: [] }] },
+      /a is both a file and a directory/
+    ],
+    ["bytes beyond a part", { files: [{ path: "a/code.mjs", slices: [[0, 8, 3]] }] }, /outside the stored parts/],
+    ["bytes of no part", { files: [{ path: "a/code.mjs", slices: [[1, 0, 1]] }] }, /outside the stored parts/],
+    ["parts that are too large", { parts: [{ digest, size: AssetIndex.maxPartBytes + 1 }] }, /a part is larger than/],
     [
       "too many bytes",
       { parts: Array.from({ length: 65 }, () => ({ digest, size: AssetIndex.maxPartBytes })) },
-      /is the most/
+      /the limit is/
     ],
     [
       "files that are larger together than their parts",
@@ -52,12 +56,12 @@ describe("AssetIndex", () => {
           slices: Array.from({ length: 65 }, () => [0, 0, AssetIndex.maxPartBytes] as const)
         }]
       },
-      /is the most/
+      /the limit is/
     ],
     [
       "an index that is too long to be read at once",
       { platforms: ["x".repeat(AssetIndex.maxIndexBytes)] },
-      /is the most/
+      /the limit is/
     ]
   ]
   for (const [what, change, message] of bad) {

@@ -21,13 +21,13 @@ describe("ProcessVariables", () => {
 
   it("warns about unusable values and suggests a fix", () => {
     const problems: ReadonlyArray<readonly [env: Readonly<Record<string, string>>, problem: RegExp]> = [
-      [{ TZ: "Asia/Tokio" }, /no time zone Asia\/Tokio/],
-      [{ TZ: "asia/tokyo" }, /asia\/tokyo is written Asia\/Tokyo/],
+      [{ TZ: "Asia/Tokio" }, /unknown time zone Asia\/Tokio/],
+      [{ TZ: "asia/tokyo" }, /asia\/tokyo must be spelled Asia\/Tokyo/],
       [{ NODE_OPTIONS: "--max-old-space-size=4096" }, /--max-old-space-size has no effect.*--memory/],
       [{ NODE_OPTIONS: "--no-warnings --require dd-trace/init" }, /--require has no effect.*import/],
       [{ NODE_OPTIONS: "--max_old_space_size=1" }, /--max-old-space-size/],
       [{ NODE_OPTIONS: "--inspect-brk=9229" }, /--inspect-brk/],
-      [{ NODE_EXTRA_CA_CERTS: "-----BEGIN CERTIFICATE-----\nMII" }, /names a file/]
+      [{ NODE_EXTRA_CA_CERTS: "-----BEGIN CERTIFICATE-----\nMII" }, /path of a file/]
     ]
     for (const [env, problem] of problems) assert.match(ProcessVariables.warnings(env).join(), problem)
   })

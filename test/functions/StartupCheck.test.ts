@@ -172,7 +172,7 @@ describe("deploying through the admin API", () => {
     const { deploy, live } = started()
     const answer = deploy("1", fails("capacity", "64 instances run already"))
     assert.deepInclude(answer, { status: 503, reason: "no-capacity", retryable: true })
-    assert.deepInclude(deploy("1", fails("closed", "the node leaves")), { status: 503, reason: "draining" })
+    assert.deepInclude(deploy("1", fails("closed", "the node is shutting down")), { status: 503, reason: "draining" })
     assert.deepStrictEqual(live(), [])
   })
 })

@@ -23,7 +23,7 @@ describe("A draining gateway", () => {
     await Nodes.until(() => held.length === 1)
     const draining = first.gateway.drain()
     // The listener closes once all have confirmed.
-    await Nodes.until(() => first.log.some(({ message }) => message.startsWith("accepting no more calls")))
+    await Nodes.until(() => first.log.some(({ message }) => message.startsWith("draining;")))
     const next = await Nodes.call(second, path, { method: "POST", body: "x" })
     assert.strictEqual(next.headers["x-shoal-node"], "n2")
     assert.match((await Nodes.call(second, "/metrics")).text, /^shoal_gateway_retried_total 0$/m)

@@ -22,7 +22,7 @@ describe("Gateway", () => {
     const refused = await gateway.takeAddress(file.fd).then(() => undefined, (error: unknown) => error)
     await file.close()
     assert.instanceOf(refused, ListenError)
-    assert.match(refused.message, /^the http listener: the socket that was handed over is not for TCP/)
+    assert.match(refused.message, /^the http listener: the inherited socket is not a TCP socket/)
     assert.strictEqual(gateway.served().port, nodes.first.port)
     assert.strictEqual((await Nodes.call(nodes.first, path)).text, "served")
   })

@@ -298,7 +298,7 @@ describe("Router", () => {
       return answer.status === 200 ? "ready" : `${answer.status} ${Nodes.errorOf(answer)["message"]}`
     }
     first.executor.isAble = false
-    assert.strictEqual(await ready(), "503 no process for functions has started yet")
+    assert.strictEqual(await ready(), "503 no function process has started yet")
     first.executor.isAble = true
     assert.strictEqual(await ready(), "ready")
     first.executor.isAble = false
@@ -310,7 +310,7 @@ describe("Router", () => {
       ...members.map((member): typeof member => member.id === second.id ? { ...member, status: "left" } : member)
     )
     nodes.push()
-    assert.strictEqual(await ready(), "503 processes for functions do not start, and no other node takes calls")
+    assert.strictEqual(await ready(), "503 function processes are failing to start, and no other node is available")
   })
 
   it("combines gateway and control plane metrics", async () => {

@@ -380,7 +380,9 @@ class Stream implements MuxStream {
 
   head(bytes: Uint8Array): void {
     if (this.#finished || this.#headSent) return
-    if (bytes.length > Frame.MaxPayload) return this.error("head-too-large", "the head exceeds the largest frame")
+    if (bytes.length > Frame.MaxPayload) {
+      return this.error("head-too-large", "the response head exceeds the maximum frame size")
+    }
     this.#headSent = true
     this.#mux.send(Frame.Head, this.id, bytes)
   }
@@ -576,5 +578,5 @@ const readError = (payload: Uint8Array): { readonly code: string; readonly messa
   } catch {
     // Fall through to the generic error.
   }
-  return { code: "unknown", message: "the peer sent an error that cannot be read" }
+  return { code: "unknown", message: "the peer sent a malformed error" }
 }

@@ -84,7 +84,11 @@ export class AdminRelay {
     const id = link.ask(question, adminMs, (answer) => {
       if (answer?._tag !== "AdminReply") {
         const idempotent = DispatchState.isIdempotent(question.method)
-        return exchange.error("unavailable", { message: "no answer in time", begun: true, idempotent })
+        return exchange.error("unavailable", {
+          message: "timed out waiting for the control plane",
+          begun: true,
+          idempotent
+        })
       }
       if (answer.continues !== true) {
         return exchange.answer(answer.status, answer.contentType, answer.body, headers(answer, exchange))
@@ -98,7 +102,7 @@ export class AdminRelay {
   #admitStream(exchange: Exchange.Exchange): boolean {
     if (this.#streams >= maxStreams) {
       this.#options.metrics.reject("streams")
-      exchange.error("no-capacity", { message: `the node sends ${maxStreams} streams already; ask another one` })
+      exchange.error("no-capacity", { message: `the node is already serving ${maxStreams} streams; try another node` })
       return false
     }
     this.#streams++

@@ -58,6 +58,6 @@ export const answer = (exchange: Exchange.Exchange): void => {
   if (method !== "GET" && method !== "HEAD") return exchange.error("method-not-allowed", {}, ["Allow", "GET, HEAD"])
   load().then(
     (html) => exchange.answer(200, "text/html; charset=utf-8", html, headers(html)),
-    (error: unknown) => exchange.error("unavailable", { message: `the page cannot be built: ${String(error)}` })
+    (error: unknown) => exchange.error("unavailable", { message: `failed to build the dashboard: ${String(error)}` })
   )
 }

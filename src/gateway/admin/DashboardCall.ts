@@ -33,7 +33,7 @@ const parse = (body: Uint8Array | undefined): Asked | string => {
   }
   if (typeof value !== "object" || value === null) return "expected JSON such as { \"path\": \"/function/hello\" }"
   const { body: sent = "", headers = {}, method = "GET", path } = value as Readonly<Record<string, unknown>>
-  if (!isText(path) || !isOfFunction(path)) return "path: expected one that starts with /function/"
+  if (!isText(path) || !isOfFunction(path)) return "path: must start with /function/"
   if (!isText(method) || !methods.has(method)) return `method: expected one of ${[...methods].join(", ")}`
   if (!isText(sent)) return "body: expected base64"
   if (typeof headers !== "object" || headers === null) return "headers: expected an object"
@@ -43,11 +43,11 @@ const parse = (body: Uint8Array | undefined): Asked | string => {
       NodeHttp.validateHeaderName(name)
       NodeHttp.validateHeaderValue(name, value as string)
     } catch {
-      return `headers: ${name.slice(0, 100)} cannot be sent`
+      return `headers: ${name.slice(0, 100)} is not a valid header`
     }
-    if (!isText(value)) return `headers: ${name.slice(0, 100)} has to be a text`
+    if (!isText(value)) return `headers: ${name.slice(0, 100)} must be a string`
     if (/^(host|content-length|transfer-encoding|connection|expect|upgrade)$/i.test(name)) {
-      return `headers: ${name} is not yours to set`
+      return `headers: ${name} is reserved and cannot be set`
     }
   }
   return {
@@ -81,7 +81,7 @@ export const run = (exchange: Exchange.Exchange, body: Uint8Array | undefined, s
   })
   call.on("error", (error) => {
     if (response.headersSent) response.destroy()
-    else exchange.error("unavailable", { message: `the call could not be made: ${error.message}` })
+    else exchange.error("unavailable", { message: `failed to call the function: ${error.message}` })
   })
   response.on("close", () => call.destroy())
   call.end(asked.body)

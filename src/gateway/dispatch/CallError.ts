@@ -68,23 +68,23 @@ export const kinds: Readonly<Record<Reason, Kind>> = {
 
 /** Default messages, used when the caller supplies none. */
 const sentences: Readonly<Partial<Record<Reason, string>>> = {
-  "request-timeout": "the request did not arrive completely in time",
+  "request-timeout": "timed out waiting for the complete request",
   "body-too-large": "the request body exceeds the limit",
   "expectation-failed": "the only supported expectation is 100-continue",
   concurrency: "every instance of the function is at its concurrency limit",
   "headers-too-large": "the request headers exceed the limit",
-  "handler-error": "the function failed; the log of the node that ran it has the cause under this call id",
-  "bad-reply": "the function's response cannot be sent",
+  "handler-error": "the function failed; search the logs for this call ID to find the cause",
+  "bad-reply": "the function returned an invalid response",
   crashed: "the function's instance exited during the call",
   "out-of-memory": "the function exceeded its memory limit",
   "over-cpu": "the function exceeded its CPU limit",
   "host-crash": "the process that ran the function exited during the call",
-  "start-failed": "the function does not start",
+  "start-failed": "the function failed to start",
   "peer-lost": "the connection to the node that ran the call was lost",
   "no-capacity": "the node is at capacity",
   draining: "the node is shutting down",
-  timeout: "the function did not answer within its time limit",
-  loop: "the call was forwarded too often"
+  timeout: "the function timed out",
+  loop: "the call was forwarded too many times"
 }
 
 export const isReason = (text: string): text is Reason => Object.hasOwn(kinds, text)

@@ -157,7 +157,7 @@ export class Dispatcher implements CallLifecycle {
       case "Fail":
         return this.fail(call, action.reason, {
           message: event._tag === "PeerLost"
-            ? `the connection to ${event.node}, which had the call, was lost`
+            ? `the connection to ${event.node} was lost during the call`
             : undefined
         })
     }
@@ -185,7 +185,9 @@ export class Dispatcher implements CallLifecycle {
 
   complete(call: Call, trailer: Uint8Array): void {
     if (call.done) return
-    if (!call.replied) return this.fail(call, "bad-reply", { message: "the answer has no head" })
+    if (!call.replied) {
+      return this.fail(call, "bad-reply", { message: "the response ended before its headers were sent" })
+    }
     call.finish(trailer)
     this.settle(call, "ok")
   }

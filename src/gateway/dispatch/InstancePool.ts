@@ -177,7 +177,7 @@ export class InstancePool<Call extends QueuedCall> {
       if (!slot.stuck && slot.seemsStuck(now)) {
         slot.stuck = true
         if (!slot.noted) {
-          this.#owner.log("warn", "instance blocks its event loop; sending new calls elsewhere", this.#fields(slot))
+          this.#owner.log("warn", "instance is blocking its event loop; rerouting new calls", this.#fields(slot))
         }
         slot.noted = true
         this.#owner.stuck(slot)
@@ -245,7 +245,7 @@ export class InstancePool<Call extends QueuedCall> {
   async #kill(slot: Slot): Promise<void> {
     slot.killed = true
     this.#remove(slot)
-    this.#owner.log("warn", "ended an instance that did not answer", this.#fields(slot))
+    this.#owner.log("warn", "killed an unresponsive instance", this.#fields(slot))
     await slot.instance.stop("spinning")
   }
 
@@ -340,7 +340,7 @@ export class InstancePool<Call extends QueuedCall> {
     slot.ended = reason
     this.#remove(slot)
     if (reason.kind !== "stopped") {
-      this.#owner.log("warn", "instance ended unexpectedly", { ...this.#fields(slot), ...reason })
+      this.#owner.log("warn", "instance exited unexpectedly", { ...this.#fields(slot), ...reason })
     }
     this.#refill()
   }

@@ -113,7 +113,9 @@ export class LocalDispatch implements Owner<Call> {
       exec: now - call.startedAt
     }
     if (call.localHead(raw, told)) call.replied = true
-    else this.#lifecycle.fail(call, "bad-reply", { message: "the function's status or headers cannot be sent" })
+    else {this.#lifecycle.fail(call, "bad-reply", {
+        message: "the function returned an invalid status or invalid headers"
+      })}
   }
 
   #localError(call: Call, slot: Slot, error: { readonly code: string; readonly message: string }): void {
@@ -148,7 +150,7 @@ export class LocalDispatch implements Owner<Call> {
       this.#lifecycle.release(call)
       return this.#lifecycle.step(call, { _tag: "NoRoom", replayable })
     }
-    const message = `the function does not start (${error.reason}); the log of ${this.#options.self} says why`
+    const message = `the function failed to start (${error.reason}); see the log of ${this.#options.self} for details`
     this.#lifecycle.fail(call, "start-failed", { message })
   }
 
@@ -160,13 +162,13 @@ export class LocalDispatch implements Owner<Call> {
         if (slot !== undefined && (found === undefined || slot.idleSince < found.slot.idleSince)) found = { pool, slot }
       }
       if (found === undefined) return false
-      if (await found.pool.dismiss(found.slot, "another function needs its place")) return true
+      if (await found.pool.dismiss(found.slot, "evicted to make room for another function")) return true
     }
   }
 
   full({ message }: Executor.StartError): void {
     if (!this.#complaints.due("capacity", this.now())) return
-    const remedy = "add a node, or let each instance take more calls (--concurrency)"
+    const remedy = "add a node, or raise --concurrency so that each instance handles more calls"
     this.log("warn", "node is at capacity; refusing new instances", { cause: message, remedy })
   }
 
@@ -176,7 +178,7 @@ export class LocalDispatch implements Owner<Call> {
       link.ask({ _tag: "Bundle", digest: manifest.bundle }, bundleMs, done)
     )
     if (answer?._tag === "Bundled" && answer.path !== undefined) return answer.path
-    throw new TypeError(answer?._tag === "Bundled" ? answer.message : "the bundle could not be had in time")
+    throw new TypeError(answer?._tag === "Bundled" ? answer.message : "timed out fetching the bundle")
   }
 
   async repair(manifest: Link.Version): Promise<boolean> {

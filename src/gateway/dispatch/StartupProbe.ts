@@ -83,7 +83,7 @@ export class Trials {
 
   async #try(manifest: Link.Version): Promise<Link.Tried> {
     const { placement } = this.#options
-    if (placement.draining) return refused("closed", "the node leaves")
+    if (placement.draining) return refused("closed", "the node is shutting down")
     const pool = placement.pool(manifest)
     pool.heldUntil = Infinity
     const lines: Array<string> = []

@@ -249,7 +249,7 @@ export class PeerPool {
         this.#refuse(peer)
         return this.#options.onSilent?.(peer.member.id)
       case "close":
-        return connection.close("silent", "no sign of life")
+        return connection.close("silent", "the peer stopped responding")
       case undefined:
         return
     }

@@ -178,8 +178,8 @@ export class ConnectionLimit {
       message,
       fields: {
         clients: this.#places,
-        cause: byFiles ? `the limit on open files is ${this.#limit}` : `a node serves ${most} clients`,
-        remedy: byFiles ? "raise it (ulimit -n, or LimitNOFILE= of the systemd unit)" : "add a node"
+        cause: byFiles ? `the limit on open files is ${this.#limit}` : `a node serves at most ${most} clients`,
+        remedy: byFiles ? "raise it (ulimit -n, or LimitNOFILE= in the systemd unit)" : "add a node"
       }
     })
   }

@@ -45,7 +45,7 @@ export const beside = (server: Server): Net.Server =>
 /** Rejects a parsed request if it is invalid or over the connection limit, and returns whether it did. */
 const refuse = (exchange: Exchange.Exchange, request: Http.IncomingMessage): boolean => {
   if (exchange.connection?.surplus === true) {
-    exchange.error("no-capacity", { message: "the node has as many clients as it can serve" })
+    exchange.error("no-capacity", { message: "the node has reached its connection limit" })
     return true
   }
   const hosts = Headers.count(request.rawHeaders, "host")

@@ -57,7 +57,7 @@ export const listen = (
     const onError = (error: NodeJS.ErrnoException) => {
       const reason = reasons[error.code ?? ""] ?? "failed"
       const what = fd !== undefined
-        ? `the socket that was handed over is not for TCP (descriptor ${fd}, ${error.code})`
+        ? `the inherited socket is not a TCP socket (descriptor ${fd}, ${error.code})`
         : SystemError.ofListener(error.code, { host, port }) ??
           `${error.message} (${host})`
       failed(new ListenError({ reason, listener, port, message: `the ${listener} listener: ${what}` }))

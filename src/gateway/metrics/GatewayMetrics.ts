@@ -77,11 +77,11 @@ export class GatewayMetrics {
     let sum = 0
     const counts = bounds.map((_, at) => (sum += this.#buckets[at] ?? 0))
     return [
-      counter("shoal_gateway_calls_total", "Calls that ended here, by outcome and start of their instance", calls),
+      counter("shoal_gateway_calls_total", "Completed calls, by outcome and start type", calls),
       {
         type: "histogram",
         name: "shoal_gateway_call_duration_seconds",
-        help: "From the arrival of a call to the end of its answer",
+        help: "Time from a call's arrival to the end of its response",
         bounds,
         counts,
         sum: this.#seconds,
@@ -89,29 +89,29 @@ export class GatewayMetrics {
         min: this.#count === 0 ? 0 : this.#shortest,
         max: this.#longest
       },
-      counter("shoal_gateway_rejected_total", "Frames, hellos and requests refused as broken, by reason", rejected),
-      counter("shoal_gateway_forwarded_total", "Calls sent to another node", this.forwarded),
-      counter("shoal_gateway_received_total", "Calls taken from another node", this.received),
-      counter("shoal_gateway_refused_total", "Calls of other nodes given back", this.refused),
-      counter("shoal_gateway_retried_total", "Calls placed again after a refusal or a loss", this.retried),
-      counter("shoal_gateway_silent_total", "Times a node with calls gave no sign of life", this.silent),
-      counter("shoal_gateway_lookups_total", "Questions where a version is warm", this.lookups),
-      counter("shoal_gateway_lookups_timed_out_total", "Those without an answer in time", this.lookupsTimedOut),
+      counter("shoal_gateway_rejected_total", "Rejected frames, handshakes and requests, by reason", rejected),
+      counter("shoal_gateway_forwarded_total", "Calls forwarded to other nodes", this.forwarded),
+      counter("shoal_gateway_received_total", "Calls received from other nodes", this.received),
+      counter("shoal_gateway_refused_total", "Forwarded calls that this node refused", this.refused),
+      counter("shoal_gateway_retried_total", "Calls retried after a refusal or a lost instance or peer", this.retried),
+      counter("shoal_gateway_silent_total", "Times a peer stopped responding with calls in flight", this.silent),
+      counter("shoal_gateway_lookups_total", "Route lookups", this.lookups),
+      counter("shoal_gateway_lookups_timed_out_total", "Route lookups that timed out", this.lookupsTimedOut),
       counter(
         "shoal_gateway_clients_closed_total",
-        "Idle connections of clients closed for want of places",
+        "Idle client connections closed at the connection limit",
         this.clientsClosed
       ),
       counter(
         "shoal_gateway_clients_refused_total",
-        "Connections of clients refused for want of places",
+        "Client connections rejected at the connection limit",
         this.clientsRefused
       ),
-      gauge("shoal_gateway_clients", "Connections of clients", gauges.clients),
-      gauge("shoal_gateway_inflight", "Calls accepted and not answered", gauges.inflight),
-      gauge("shoal_gateway_queued", "Calls that wait for an instance", gauges.queued),
+      gauge("shoal_gateway_clients", "Open client connections", gauges.clients),
+      gauge("shoal_gateway_inflight", "Calls in flight", gauges.inflight),
+      gauge("shoal_gateway_queued", "Calls waiting for an instance", gauges.queued),
       gauge("shoal_gateway_instances", "Function instances on this node", gauges.instances),
-      gauge("shoal_gateway_spares", "Pre-warmed workers waiting to become one", gauges.spares),
+      gauge("shoal_gateway_spares", "Pre-warmed workers available for new instances", gauges.spares),
       gauge("shoal_gateway_routes", "Versions in the route cache", gauges.routes),
       gauge("shoal_gateway_peers", "Data connections to other nodes", gauges.peers)
     ]

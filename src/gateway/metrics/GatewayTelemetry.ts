@@ -28,7 +28,7 @@ export const open = async (settings: Settings, log: Exporters.Log): Promise<Tele
     Effect.flatMap(Layer.buildWithScope(exporters, scope), (context) => Effect.provideContext(Effect.tracer, context))
   )
   if (Exit.isFailure(built)) {
-    log("telemetry cannot begin", { cause: String(built.cause) })
+    log("failed to start the telemetry exporters", { cause: String(built.cause) })
     return undefined
   }
   let timer: NodeJS.Timeout | undefined

@@ -12,7 +12,7 @@ describe("CallError", () => {
   })
 
   it("uses a default message unless one is given", () => {
-    assert.include(JSON.parse(CallError.body("handler-error", "c1")).message, "under this call id")
+    assert.include(JSON.parse(CallError.body("handler-error", "c1")).message, "for this call ID")
     assert.strictEqual(JSON.parse(CallError.body("timeout", "c1", { message: "exact" })).message, "exact")
   })
 

@@ -148,7 +148,7 @@ describe("Dispatcher", () => {
     await clock.advance(200)
     assert.strictEqual((await blocked.response).status, 504)
     assert.strictEqual(instance.stopped, "spinning")
-    for (const response of await unread) assert.include(response, { status: 200, text: node.executor.started[1]?.id })
+    for (const response of await unread) assert.include(response, { status: 200, text: `${node.id}-1` })
     assert.sameMembers(blocked.urls, ["/spin", "/a", "/b"])
     assert.lengthOf(node.executor.started, 2)
   })
@@ -162,7 +162,7 @@ describe("Dispatcher", () => {
     await untilGauge(node, "inflight", 31)
     await clock.advance(Slot.stuckMs + 20)
     const responses = [...await Promise.all(moved), await Nodes.call(node, path, { method: "POST" })]
-    for (const response of responses) assert.include(response, { status: 200, text: node.executor.started[1]?.id })
+    for (const response of responses) assert.include(response, { status: 200, text: `${node.id}-1` })
     assert.lengthOf(node.executor.started, 2)
     assert.isUndefined(instance.stopped, "the blocking call has not timed out")
     await blocked.unblock()

@@ -93,7 +93,7 @@ describe("PeerListener", () => {
       await closedAfter(nodes.first, Hello.toBytes({ ...greeting, ...difference }))
       assert.isTrue(await rejected(nodes.first, label), label)
       assert.deepStrictEqual(nodes.first.log.map(({ fields, message }) => [message, fields["reason"]]), [
-        ["refused a data connection", reason]
+        ["rejected a data connection", reason]
       ])
     }
   })
@@ -113,7 +113,7 @@ describe("PeerListener", () => {
     assert.strictEqual((await Nodes.call(nodes.first, "/function/hello")).status, 200)
     assert.deepInclude(nodes.first.log, {
       level: "warn",
-      message: "a data connection to a node failed",
+      message: "data connection to a peer failed",
       fields: { reason: "other cluster label", node: "x" }
     })
     assert.isTrue(await rejected(nodes.first, "hello-label"))
