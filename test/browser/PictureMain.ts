@@ -1,4 +1,4 @@
-/** Takes the picture of docs/page.md: `node test/browser/PictureMain.ts`. With a folder as argument it puts pictures of all looks there
+/** Takes the picture of docs/operations/dashboard.md: `node test/browser/PictureMain.ts`. With a folder as argument it puts pictures of all looks there
  * instead, for somebody who changes the page: locked, empty, at work, dark, on a phone, in trouble. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -62,7 +62,7 @@ try {
   await page.click("Call", "form button")
   await page.shows("Hello, Ada")
   await sleep(3000)
-  if (folder === undefined) Fs.writeFileSync(Path.join(root, "docs/page.png"), Png.shrink(await page.picture(false)))
+  if (folder === undefined) Fs.writeFileSync(Path.join(root, "docs/dashboard.png"), Png.shrink(await page.picture(false)))
   await save(page, "work", desktop)
   await save(page, "dark", { ...desktop, dark: true })
   await save(page, "phone", { width: 390, height: 844, phone: true })

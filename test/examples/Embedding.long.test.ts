@@ -1,4 +1,4 @@
-/** Follows docs/embedding.md with the sources of this checkout. */
+/** Follows docs/library/tutorial.md with the sources of this checkout. */
 import { describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -17,7 +17,7 @@ describe("The page on embedding", () => {
       const link = (name: string, target: string) => Fs.symlinkSync(target, Path.join(folder, "node_modules", name))
       for (const name of ["effect", "@effect", "vitest"]) link(name, Path.join(modules, name))
       link("shoal", root)
-      await EmbeddingPage.follow(EmbeddingPage.read(Path.join(root, "docs/embedding.md")), {
+      await EmbeddingPage.follow(EmbeddingPage.read(Path.join(root, "docs/library/tutorial.md")), {
         folder,
         path: [Path.join(modules, ".bin")],
         install: () => Promise.resolve() // it is linked

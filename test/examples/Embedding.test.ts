@@ -1,4 +1,4 @@
-/** The programs of docs/embedding.md are those in `examples`. Their commands are run by `Embedding.long.test.ts`, and in a project with the
+/** The programs of docs/library/tutorial.md are those in `examples`. Their commands are run by `Embedding.long.test.ts`, and in a project with the
  * installed package by `test/install`. */
 import { assert, describe, it } from "@effect/vitest"
 import { readdirSync, readFileSync } from "node:fs"
@@ -6,7 +6,7 @@ import * as Path from "node:path"
 import * as EmbeddingPage from "../install/EmbeddingPage.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
-const { commands, programs } = EmbeddingPage.read(Path.join(root, "docs/embedding.md"))
+const { commands, programs } = EmbeddingPage.read(Path.join(root, "docs/library/tutorial.md"))
 
 describe("The page on embedding", () => {
   it("shows five programs of at most 25 lines as they are in the examples", () => {

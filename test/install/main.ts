@@ -80,7 +80,7 @@ const installGlobally = async (packed: string): Promise<void> => {
 const followPage = async (packed: string): Promise<void> => {
   const project = new Project(Path.join(folder, "embedding"))
   await project.install(packed, Path.join(import.meta.dirname, "embedding"))
-  await EmbeddingPage.follow(EmbeddingPage.read(Path.join(root, "docs/embedding.md")), {
+  await EmbeddingPage.follow(EmbeddingPage.read(Path.join(root, "docs/library/tutorial.md")), {
     folder: project.folder,
     path: [Path.join(project.folder, "node_modules/.bin"), Path.dirname(process.execPath)],
     install: async (command) => {
@@ -92,7 +92,7 @@ const followPage = async (packed: string): Promise<void> => {
 const prepareOldest = async () => {
   const packed = await test("the package is built, and small", pack)
   if (packed === undefined) return undefined
-  await test("the programs of docs/embedding.md print what it shows, in an empty project", () => followPage(packed))
+  await test("the programs of docs/library/tutorial.md print what it shows, in an empty project", () => followPage(packed))
   const project = await test("it installs beside the oldest Effect, on the oldest Node", () =>
     install("oldest", packed))
   await test("it installs globally", () => installGlobally(packed))

@@ -1,4 +1,4 @@
-/** The commands of `docs/release-sources.md` that sign a release, as they stand there. */
+/** The commands of `docs/operations/release-sources.md` that sign a release, as they stand there. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { execFile } from "node:child_process"
@@ -10,7 +10,7 @@ import * as Server from "../upgrade/sources/Server.ts"
 import * as Sources from "../upgrade/sources/Sources.ts"
 import * as Built from "./Built.ts"
 
-const page = Fs.readFileSync(Path.join(Built.root, "docs/release-sources.md"), "utf8")
+const page = Fs.readFileSync(Path.join(Built.root, "docs/operations/release-sources.md"), "utf8")
 const commands = [...page.slice(page.indexOf("## Sign releases")).matchAll(/^```sh\n(.*?)^```/gms)].map(([, text]) =>
   text
 )

@@ -36,7 +36,7 @@ const facts: Facts = {
 
 describe("shoal doctor", () => {
   it("reads as the docs show it", () => {
-    const page = Fs.readFileSync(new URL("../../../docs/page.md", import.meta.url), "utf8")
+    const page = Fs.readFileSync(new URL("../../../docs/operations/troubleshooting.md", import.meta.url), "utf8")
     const shown = /```\n\$ shoal doctor\n([^]*?)\n```/.exec(page)?.[1]
     assert.strictEqual(Doctor.render({ node: "n1", findings: Findings.of(facts) }, { color: false }), shown)
   })

@@ -1,4 +1,4 @@
-/** What `docs/leadership.md` says of each way to elect: seconds of virtual time, three members, profile `lan`. */
+/** What `docs/library/leader-election.md` says of each way to elect: seconds of virtual time, three members, profile `lan`. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

@@ -1,4 +1,4 @@
-/** The script of `docs/release-nodes.md`, as it stands there but for its folder. */
+/** The script of `docs/operations/upgrade-drivers.md`, as it stands there but for its folder. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
@@ -21,7 +21,7 @@ const file = (name: string, text: string): string => {
   return path
 }
 
-const page = Fs.readFileSync(Path.resolve(import.meta.dirname, "../../../docs/release-nodes.md"), "utf8")
+const page = Fs.readFileSync(Path.resolve(import.meta.dirname, "../../../docs/operations/upgrade-drivers.md"), "utf8")
 const [, text = ""] = /^```sh\n(#!.*?nodes\.sh.*?)^```/ms.exec(page) ?? []
 const script = file(
   "nodes.sh",

@@ -1,4 +1,4 @@
-/** A release of three nodes in containers, by the commands of `docs/release-nodes.md`. Podman stands in for Docker, whose API it has. */
+/** A release of three nodes in containers, by the commands of `docs/operations/upgrade-drivers.md`. Podman stands in for Docker, whose API it has. */
 import { describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -32,7 +32,7 @@ exec podman ${options.join(" ")} "$@"
       machine.run("sh", "-euc", `PATH='${folder}':$PATH; export SHOAL_KEY='${key}'; ${commands}`)
     // as Docker does
     await waitUntil("the engine", () => sh("chmod 660 /run/docker.sock && docker version"))
-    const nodes = Trial.documented("release-nodes.md", "docker run")
+    const nodes = Trial.documented("operations/upgrade-drivers.md", "docker run")
     await sh(nodes.replace("--env SHOAL_KEY", `--env SHOAL_KEY ${Trial.quick.replace(/\S+/g, "--env $&")}`))
     // in a container of the network, it would ask the engine too
     const names = (await sh("docker exec shoal-1 cat /etc/resolv.conf")).match(/^nameserver .*$/m)?.[0] ?? ""

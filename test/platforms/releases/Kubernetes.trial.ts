@@ -1,4 +1,4 @@
-/** `examples/kubernetes` on a real Kubernetes, and a release there, by the commands of `docs/release-nodes.md`. */
+/** `examples/kubernetes` on a real Kubernetes, and a release there, by the commands of `docs/operations/upgrade-drivers.md`. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -47,7 +47,7 @@ describe("a cluster on Kubernetes that finds a higher release", () => {
     await sh(
       `kubectl create secret generic shoal --from-literal=key='${key}'; kubectl apply -f examples/kubernetes/shoal.yaml`
     )
-    await sh(Trial.documented("release-nodes.md", "kubectl apply -f examples/kubernetes/releases.yaml"))
+    await sh(Trial.documented("operations/upgrade-drivers.md", "kubectl apply -f examples/kubernetes/releases.yaml"))
     await sh(`kubectl set env deployment/shoal ${Trial.quick}`)
     await sh("kubectl rollout status deployment/shoal")
 

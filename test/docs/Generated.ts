@@ -1,0 +1,81 @@
+/** Renders the sections of the manual that are marked `generated`. */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import { Readable } from "node:stream"
+import * as Root from "../../src/cli/Root.ts"
+import { Session } from "../../src/cli/Session.ts"
+import * as NodeSettings from "../../src/config/NodeSettings.ts"
+import { lan, local, wan } from "../../src/swim/Params.ts"
+import * as Errors from "./Errors.ts"
+import * as Metrics from "./Metrics.ts"
+import { documentedFields, read } from "./Repository.ts"
+
+const code = (text: string): string => `\`${text}\``
+
+const block = (language: string, text: string): string => `\`\`\`${language}\n${text.trimEnd()}\n\`\`\``
+
+const table = (head: ReadonlyArray<string>, rows: ReadonlyArray<ReadonlyArray<string>>): string =>
+  [head, head.map(() => "---"), ...rows]
+    .map((cells) => `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`).join("\n")
+
+const session = Layer.mock(Session)({
+  version: "", pid: 0, entry: "", env: {}, hostname: "", home: undefined,
+  terminal: { interactive: false, color: false, columns: () => 0, rows: () => 0 },
+  input: () => Readable.from([])
+})
+
+/** The help of a command, followed by that of its subcommands. */
+const renderHelp = async (path: ReadonlyArray<string>): Promise<string> => {
+  const printed: Array<string> = []
+  const print = (text: string) => Effect.sync(() => void printed.push(text))
+  const command = Root.run({ version: "", args: [...path, "--help"], color: false, width: 110, print })
+  await Effect.runPromise(Effect.provide(command, session))
+  const help = printed.join("")
+  const names = help.split("\n\n").find((part) => part.startsWith("COMMANDS"))?.match(/(?<=^ {2})[a-z-]+/gm) ?? []
+  const subcommands = await Promise.all(names.map((name) => renderHelp([...path, name])))
+  return [["## shoal", ...path].join(" "), block("text", help), ...subcommands].join("\n\n")
+}
+
+const errorColumns = ["Reason", "Status", "Component", "Retryable", "Description"]
+
+const presets: ReadonlyArray<Readonly<Record<string, unknown>>> = [{ ...lan }, { ...wan }, { ...local }]
+
+const sections: Readonly<Record<string, () => string | Promise<string>>> = {
+  commands: () => renderHelp([]),
+  "call errors": () => table(errorColumns, Errors.callRows()),
+  "admin errors": () => table(errorColumns, Errors.adminRows()),
+  metrics: () => table(["Metric", "Type", "Description"], Metrics.rows.map((row) => [code(row.name), row.kind, row.meaning])),
+  settings: () =>
+    table(
+      ["Flag", "Variable", "Default", "Description"],
+      Object.values<NodeSettings.Setting>(NodeSettings.settings).map((setting) => [
+        code(`--${setting.flag} ${setting.metavar}`), code(setting.env), setting.default ?? "", setting.description
+      ])
+    ),
+  options: () =>
+    table(["Option", "Description"], documentedFields("src/membership/Config.ts", "Options").map(([name, text]) => [code(name), text])),
+  params: () =>
+    table(
+      ["Parameter", "Description", "lan", "wan", "local"],
+      documentedFields("src/swim/Params.ts", "Params")
+        .map(([name, text]) => [code(name), text, ...presets.map((preset) => String(preset[name]))])
+    ),
+  routes: () =>
+    table(
+      ["Route", "Description"],
+      Object.entries<Record<string, { readonly summary?: string }>>(JSON.parse(read("docs/openapi.json")).paths)
+        .flatMap(([path, methods]) =>
+          Object.entries(methods).map(([method, { summary = "" }]) => [code(`${method.toUpperCase()} ${path}`), summary])
+        )
+    )
+}
+
+/** Brings a page's generated sections up to date. A section named after a file shows that file. */
+export const render = async (page: string): Promise<string> => {
+  let result = page
+  for (const [section, name = ""] of page.matchAll(/<!-- generated: (.+?) -->\n.*?<!-- end -->/gs)) {
+    const content = await sections[name]?.() ?? block("ts", read(name))
+    result = result.replace(section, () => `<!-- generated: ${name} -->\n\n${content}\n\n<!-- end -->`)
+  }
+  return result
+}

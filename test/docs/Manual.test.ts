@@ -1,0 +1,73 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import { parse } from "../tools/Source.ts"
+import { render } from "./Generated.ts"
+import * as LogMessages from "./LogMessages.ts"
+import * as Metrics from "./Metrics.ts"
+import { children, constants, pages, parseDirectory, read, root } from "./Repository.ts"
+
+const directories = Fs.readdirSync(Path.join(root, "src")).filter((name) => !name.includes("."))
+const source = directories.filter((name) => !["cli", "dashboard", "testing"].includes(name))
+  .flatMap((name) => parseDirectory(`src/${name}`))
+
+const exists = (path: string): boolean => Fs.existsSync(Path.join(root, path))
+
+const capture = (text: string, pattern: RegExp): ReadonlyArray<string> =>
+  Array.from(text.matchAll(pattern), ([, match = ""]) => match)
+
+const anchors = (page: string): ReadonlyArray<string> =>
+  capture(read(page), /^#+ (.*)/gm).map((heading) => heading.toLowerCase().replace(/[^\w -]/g, "").replaceAll(" ", "-"))
+
+const brokenReferences = (page: string, text: string): ReadonlyArray<string> => [
+  ...capture(text, /\]\((?!https?:)([^)\s]+)\)/g).filter((link) => {
+    const [path = "", anchor] = link.split("#")
+    const target = path === "" ? page : Path.join(Path.dirname(page), path)
+    return !exists(target) || (anchor !== undefined && !anchors(target).includes(anchor))
+  }),
+  ...capture(text, /`((?:src|test|examples)\/[\w./-]+)`/g).filter((path) => !exists(path))
+]
+
+describe("the manual", () => {
+  it("has up-to-date generated sections", async () => {
+    for (const page of pages) assert.strictEqual(read(page), await render(read(page)), `${page}: run \`npm run docs\``)
+  })
+
+  it("regenerates a stale section", async () => {
+    const page = await render("<!-- generated: commands -->\nOUTDATED\n<!-- end -->")
+    assert.include(page, "## shoal key generate")
+    assert.notInclude(page, "OUTDATED")
+  })
+
+  it("refers only to files and headings that exist", () => {
+    assert.deepStrictEqual(pages.flatMap((page) => brokenReferences(page, read(page)).map((link) => `${page}: ${link}`)), [])
+    assert.deepStrictEqual(brokenReferences("README.md", "[a](no.md) [b](#no) [c](#shoal) `src/no`"), ["no.md", "#no", "src/no"])
+  })
+
+  it("describes every source directory", () => {
+    assert.sameMembers([...capture(read("docs/internals/architecture.md"), /^\| `src\/(\w+)`/gm)], directories)
+  })
+
+  it("lists every metric", () => {
+    const names = source.flatMap((node) => constants(children(node, "arguments")[0])).filter((name) => name.startsWith("shoal_"))
+    assert.isNotEmpty(names)
+    assert.deepStrictEqual(names.filter((name) => !Metrics.known.has(name)), [])
+  })
+})
+
+describe("the troubleshooting page", () => {
+  const section = read("docs/operations/troubleshooting.md").split("## Log messages")[1] ?? ""
+  const quoted = capture(section, /^\| (`.*?) \|/gm).flatMap((cell) => capture(cell, /`([^`]+)`/g))
+  const isUnexplained = (message: string): boolean => !quoted.some((prefix) => message.startsWith(prefix))
+
+  it("explains every warning and error with a constant message", () => {
+    assert.deepStrictEqual(LogMessages.find(source).filter(isUnexplained), [])
+    const { nodes } = parse(`Effect.logWarning("low tide"); this.log("error", "no moon"); log("info", "calm")`)
+    assert.deepStrictEqual(LogMessages.find(nodes).filter(isUnexplained), ["low tide", "no moon"])
+  })
+
+  it("quotes only messages that exist", () => {
+    const texts = source.flatMap((node) => node.type === "TemplateElement" ? [JSON.stringify(node["value"])] : constants(node))
+    assert.deepStrictEqual(quoted.filter((prefix) => !texts.some((text) => text.includes(prefix))), [])
+  })
+})
