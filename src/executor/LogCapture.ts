@@ -11,12 +11,16 @@ import { AsyncLocalStorage } from "node:async_hooks"
 import { Console } from "node:console"
 import process from "node:process"
 import type * as Executor from "../functions/protocol/Executor.ts"
-import type { Call } from "./Call.ts"
 import * as Control from "./Control.ts"
 import * as StdioCapture from "./StdioCapture.ts"
 
 /** The call that code runs for. */
-export const currentCall = new AsyncLocalStorage<Call>()
+export const currentCall = new AsyncLocalStorage<{
+  readonly head: Executor.CallHead
+  readonly onLost: ((error: unknown) => void) | undefined
+  printing: Printing | undefined
+  fail(error: unknown): void
+}>()
 
 export type Sink = (line: Control.Line) => void
 type Level = Control.Line["level"]

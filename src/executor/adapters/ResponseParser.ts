@@ -27,13 +27,8 @@ type State = "head" | "length" | "chunk-size" | "chunk" | "chunk-end" | "trailer
 const latin1 = ({ buffer, byteLength, byteOffset }: Uint8Array): string =>
   Buffer.from(buffer, byteOffset, byteLength).toString("latin1")
 
-const join = (first: Uint8Array, second: Uint8Array): Uint8Array => {
-  if (first.length === 0) return second
-  const joined = new Uint8Array(first.length + second.length)
-  joined.set(first)
-  joined.set(second, first.length)
-  return joined
-}
+const join = (first: Uint8Array, second: Uint8Array): Uint8Array =>
+  first.length === 0 ? second : Buffer.concat([first, second])
 
 /** Where the empty line behind the head ends; -1 while it has not come. */
 const endOfHead = (bytes: Uint8Array): number => {
