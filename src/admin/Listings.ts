@@ -1,7 +1,6 @@
 /** What a node tells of the cluster and its functions.
  *
  * Boundary: only looks. The shapes are those of `Shapes`; scripts depend on them. */
-import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -12,55 +11,13 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as ClusterView from "../cluster/state/ClusterView.ts"
 import * as Manifest from "../functions/Manifest.ts"
-import { formatAddress } from "../membership/Transport.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import type { Figures } from "../telemetry/stats/CallStats.ts"
-import { type AdminError, badRequest, encodeJson, json, notFound } from "./AdminError.ts"
-import type { Reply } from "./AdminHandler.ts"
-import * as Pagination from "./Pagination.ts"
+import { encodeJson, json, notFound } from "./AdminError.ts"
+import { paginate } from "./AdminRouter.ts"
+import { iso } from "./RolloutView.ts"
 import type * as Schemas from "./Schemas.ts"
-
-const iso = (millis: number): string =>
-  Option.match(DateTime.make(millis), { onNone: () => "", onSome: DateTime.formatIso })
-
-const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
-  id: member.id,
-  address: formatAddress(member.address),
-  status: member.status,
-  role: member.role ?? null,
-  incarnation: member.incarnation,
-  startedAt: member.startedAt,
-  release: member.meta?.release ?? null,
-  metadata: member.meta === undefined ? null : {
-    http: member.meta.http,
-    rpc: member.meta.rpc,
-    data: member.meta.data,
-    eligible: member.meta.eligible,
-    tags: member.meta.tags
-  }
-})
-
-const byId = (a: ClusterView.MemberView, b: ClusterView.MemberView): number => a.id < b.id ? -1 : 1
-
-/** The reply for one page; without `limit` that is the whole list. */
-const paged = Effect.fnUntraced(function*<A>(
-  query: string,
-  items: ReadonlyArray<A>,
-  nameOf: (item: A) => string,
-  encode: (items: ReadonlyArray<A>) => Effect.Effect<Reply>
-): Effect.fn.Return<Reply, AdminError> {
-  const page = Pagination.of(query, items, nameOf)
-  if (Result.isFailure(page)) return yield* badRequest(page.failure)
-  const { items: some, next } = page.success
-  const reply = yield* encode(some)
-  return next === undefined ? reply : { ...reply, headers: { [Pagination.header]: encodeURIComponent(next) } }
-})
-
-export const members = Effect.fnUntraced(function*(query: string) {
-  const { members } = yield* (yield* ClusterManager).view
-  return yield* paged(query, [...members].sort(byId), ({ id }) => id, (some) => json(200, some.map(toMember)))
-})
 
 export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.Reign>, hasReleases: boolean) {
   const cluster = yield* ClusterManager
@@ -159,7 +116,7 @@ export const functions = Effect.fnUntraced(function*(query: string, figures: Fig
     const body = yield* Batching.jsonArray(page, (some) => encodeJson(some.map(listed)))
     return { status: 200, contentType: "application/json", body }
   })
-  return yield* paged(query, records, ({ name }) => name, reply)
+  return yield* paginate(query, records, ({ name }) => name, reply)
 })
 
 export const describe = Effect.fnUntraced(function*(name: string) {

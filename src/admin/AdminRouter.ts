@@ -1,0 +1,132 @@
+/** Routes admin requests to handlers, using the methods and paths that `AdminApi` declares.
+ *
+ * `HttpApiBuilder` is not used because handlers validate their own input: clients rely on the JSON errors and on 405 responses. */
+import * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as HttpApi from "effect/http-api/HttpApi"
+import * as Result from "effect/Result"
+import type { OldNodes } from "../catalog/Assets.ts"
+import type { Invalid, NotDurable, NotFound } from "../catalog/CatalogRpc.ts"
+import type { FeatureUnavailable } from "../catalog/FeatureGate.ts"
+import type { HandoverRefused, NoMaster } from "../cluster/ClusterError.ts"
+import type { KeysUnready } from "../cluster/keys/Keys.ts"
+import type { Starter } from "../functions/StartupCheck.ts"
+import type { KeyringError } from "../membership/Keyring.ts"
+import type { RolloutRefused } from "../rollout/RolloutController.ts"
+import type { UpgradeRefused } from "../upgrade/Upgrades.ts"
+import { Api } from "./AdminApi.ts"
+import * as AdminError from "./AdminError.ts"
+import { badRequest, maxDetail } from "./AdminError.ts"
+import type { AdminHandler, Reply, Request } from "./AdminHandler.ts"
+import * as Pagination from "./Pagination.ts"
+
+type Groups = typeof Api.groups
+type Endpoint = { [G in keyof Groups]: `${G}.${keyof Groups[G]["endpoints"] & string}` }[keyof Groups]
+
+type Failure =
+  | AdminError.AdminError
+  | Invalid
+  | NotFound
+  | NotDurable
+  | RolloutRefused
+  | UpgradeRefused
+  | OldNodes
+  | FeatureUnavailable
+  | NoMaster
+  | HandoverRefused
+  | KeyringError
+  | KeysUnready
+
+export interface RouteRequest extends Request {
+  /** Path parameters. Those that the path does not have are empty. */
+  readonly params: Readonly<Record<"name" | "version" | "digest", string>>
+  readonly starter: Starter | undefined
+}
+
+type Handler<R> = (request: RouteRequest) => Effect.Effect<Reply, Failure, R>
+
+/** Handlers keyed by `group.endpoint`. An endpoint without a handler is not served. */
+export type Handlers<R = never> = Partial<Record<Endpoint | "openApi" | "metrics", Handler<R> | undefined>>
+
+const compilePath = (path: string): RegExp => {
+  const capture = (_: string, name: string) => `(?<${name}>${name === "digest" ? "[0-9a-f]{64}" : "[^/]{1,100}"})`
+  return new RegExp(`^${path.replaceAll(".", "\\.").replace(/:(\w+)/g, capture)}$`)
+}
+
+const buildRoutes = <R>(handlers: Readonly<Record<string, Handler<R> | undefined>>) => {
+  // These two are not part of the OpenAPI document.
+  const endpoints = [
+    { id: "openApi", method: "GET", path: "/system/openapi.json" },
+    { id: "metrics", method: "GET", path: "/metrics" }
+  ]
+  HttpApi.reflect(Api, {
+    onGroup: () => {},
+    onEndpoint: ({ endpoint: { identifier, method, path }, group }) =>
+      endpoints.push({ id: `${group.identifier}.${identifier}`, method, path })
+  })
+  return endpoints.flatMap(({ id, method, path }) => {
+    const handler = handlers[id]
+    return handler === undefined ? [] : [{ method, pattern: compilePath(path), handler }]
+  })
+}
+
+/** Serves `handlers` and turns every failure into a JSON error response. */
+export const make = Effect.fnUntraced(
+  function*<R>(handlers: Handlers<R>): Effect.fn.Return<AdminHandler["Service"], never, R> {
+    const context = yield* Effect.context<R>()
+    const routes = buildRoutes<R>(handlers)
+    const dispatch = (request: Request, starter: Starter | undefined): Effect.Effect<Reply, Failure, R> => {
+      const matches = routes.filter(({ pattern }) => pattern.test(request.path))
+      if (matches.length === 0) return Effect.fail(AdminError.noRoute(request.path))
+      const route = matches.find(({ method }) => method === request.method)
+      if (route === undefined) {
+        return Effect.fail(AdminError.noMethod(request.path, matches.map(({ method }) => method)))
+      }
+      const params = { name: "", version: "", digest: "", ...route.pattern.exec(request.path)?.groups }
+      return route.handler({ ...request, params, starter })
+    }
+    const handle = (request: Request, starter?: Starter): Effect.Effect<Reply> =>
+      dispatch(request, starter).pipe(
+        Effect.catchTags({
+          Invalid: (error) => badRequest(error.detail.slice(0, maxDetail)),
+          NotFound: AdminError.missing,
+          NotDurable: (error) => AdminError.unavailable("not-durable", error.message.slice(0, maxDetail)),
+          RolloutRefused: AdminError.ofRollout,
+          UpgradeRefused: AdminError.ofUpgrade,
+          KeyringError: AdminError.ofKeyring,
+          KeysUnready: AdminError.unready,
+          OldNodes: AdminError.unready,
+          FeatureUnavailable: AdminError.unready,
+          HandoverRefused: AdminError.ofHandover,
+          NoMaster: ({ reign }) =>
+            AdminError.unavailable(
+              "no-master",
+              `no master could be reached${
+                reign === undefined ? "" : ` (last known: ${reign.id}); run \`shoal doctor\``
+              }`
+            )
+        }),
+        Effect.catchTag("Refusal", (refusal) => AdminError.reply(request, refusal)),
+        Effect.catchCause((cause) => Effect.andThen(
+          Effect.logError("an administration request failed", Cause.pretty(cause)),
+          AdminError.reply(request, AdminError.internal)
+        )),
+        Effect.provideContext(context)
+      )
+    return { handle }
+  }
+)
+
+/** Responds with the page that `query` selects, or with the whole list if it has no `limit`. */
+export const paginate = Effect.fnUntraced(function*<A>(
+  query: string,
+  items: ReadonlyArray<A>,
+  nameOf: (item: A) => string,
+  encode: (items: ReadonlyArray<A>) => Effect.Effect<Reply>
+): Effect.fn.Return<Reply, AdminError.AdminError> {
+  const page = Pagination.of(query, items, nameOf)
+  if (Result.isFailure(page)) return yield* badRequest(page.failure)
+  const { items: some, next } = page.success
+  const reply = yield* encode(some)
+  return next === undefined ? reply : { ...reply, headers: { [Pagination.header]: encodeURIComponent(next) } }
+})

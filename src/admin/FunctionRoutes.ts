@@ -1,0 +1,166 @@
+/** The admin routes for deploying, listing and removing functions. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import * as ProcessVariables from "../functions/ProcessVariables.ts"
+import type { NotStarted } from "../functions/StartupCheck.ts"
+import type * as RolloutController from "../rollout/RolloutController.ts"
+import * as RolloutRecord from "../rollout/RolloutRecord.ts"
+import type { Figures } from "../telemetry/stats/CallStats.ts"
+import * as AdminError from "./AdminError.ts"
+import { badRequest, decodeBody, json, maxDetail } from "./AdminError.ts"
+import type { Handlers, RouteRequest } from "./AdminRouter.ts"
+import * as Listings from "./Listings.ts"
+import * as RolloutRoutes from "./RolloutRoutes.ts"
+import * as Schemas from "./Schemas.ts"
+import * as StartupError from "./StartupError.ts"
+
+export interface Options {
+  /** Strips TypeScript types from a module, or fails with the syntax error. */
+  readonly strip?: (source: Uint8Array) => Effect.Effect<Uint8Array, string>
+  readonly rollouts?: RolloutController.RolloutController["Service"]
+  readonly figures?: Figures["Service"]
+}
+
+const DeployBody = Schema.fromJsonString(Schemas.Deploy)
+const RemoveBody = Schema.fromJsonString(Schemas.Remove)
+
+/** Validates the requested rollout. Returns undefined if there is none, or no baseline to compare the canary with. */
+const prepareRollout = Effect.fnUntraced(function*(
+  { alias, rollout, service }: typeof Schemas.Deploy.Type,
+  { rollouts }: Options
+) {
+  if (rollout === undefined) return undefined
+  if (rollouts === undefined || alias !== undefined) return yield* badRequest("rollout: only without an alias")
+  const plan = yield* RolloutRoutes.planOf(rollout)
+  const from = yield* rollouts.check(service)
+  return from === undefined ? undefined : {
+    from,
+    begin: ({ name, version }: Manifest.Manifest) =>
+      version === from
+        ? Effect.succeed({ rollout: null })
+        : Effect.map(
+          rollouts.begin({ name, to: version, plan }),
+          (seen) => ({ rollout: RolloutRoutes.toRollout(name, seen) })
+        )
+  }
+})
+
+const deploy = Effect.fnUntraced(function*({ body, starter }: RouteRequest, options: Options) {
+  const catalog = yield* Catalog
+  const example = `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
+  const payload = yield* decodeBody(DeployBody, body, example)
+  const { bundle: sent, env, limits, service, typescript = false } = payload
+  const warnings = ProcessVariables.warnings(env ?? {})
+  const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent
+  const rollout = yield* prepareRollout(payload, options)
+  const alias = rollout === undefined ? payload.alias : RolloutRecord.alias
+  const deployment = { name: service, bundle, env, limits, alias }
+  const { self } = yield* (yield* ClusterManager).view
+  const respond = Effect.fnUntraced(
+    function*(manifest: Manifest.Manifest, more: Pick<Schemas.Deployed, "started">) {
+      const { members } = yield* (yield* ClusterManager).view
+      const nodes = members.filter((member) => member.status === "alive").map((member): string => member.id).sort()
+      const begun = rollout === undefined ? {} : yield* rollout.begin(manifest)
+      const deployed: Schemas.Deployed = { name: manifest.name, version: manifest.version, nodes, ...more, ...begun }
+      return yield* json(200, warnings.length === 0 ? deployed : { ...deployed, warnings })
+    }
+  )
+  if (starter === undefined) return yield* respond(yield* catalog.deploy(deployment), {})
+  const staged = yield* catalog.stage(deployment)
+  return yield* starter(
+    staged.manifest,
+    (tookMs) => Effect.flatMap(staged.publish, (manifest) => respond(manifest, { started: { node: self, tookMs } }))
+  ).pipe(
+    Effect.catchTag("NotStarted", (error) => rejectFailedStart(error, alias ?? Manifest.live))
+  )
+})
+
+const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<Uint8Array, AdminError.AdminError> =>
+  strip === undefined
+    ? Effect.fail(badRequest("typescript: this node takes JavaScript only"))
+    : Effect.mapError(
+      strip(source),
+      (problem) => badRequest(`the TypeScript cannot be read: ${problem.slice(0, maxDetail)}`)
+    )
+
+/** Fails with a retryable 503 if the node could not run the startup check, and with 422 if the function failed it. */
+const rejectFailedStart = Effect.fnUntraced(function*(error: NotStarted, alias: string) {
+  const { detail, lines, manifest: { name, version }, reason: cause, tookMs } = error
+  const { self } = yield* (yield* ClusterManager).view
+  const record = Option.getOrUndefined(yield* (yield* Catalog).describe(name))
+  const serving = record === undefined ? undefined : CatalogState.current(record, alias)?.version
+  const more = { name, version, node: self, cause, tookMs, serving: serving ?? null }
+  if (cause === "capacity" || cause === "closed") {
+    return yield* new AdminError.AdminError({
+      status: 503,
+      component: "executor",
+      reason: cause === "capacity" ? "no-capacity" : "draining",
+      retryable: true,
+      detail: `${self} cannot find out whether ${name} starts: ${detail}`,
+      more
+    })
+  }
+  const { error: what, remedy, source } = StartupError.of(error)
+  const where = source === undefined ? "" : ` (${source.file}:${source.line}:${source.column})`
+  return yield* new AdminError.AdminError({
+    status: 422,
+    component: "executor",
+    reason: "start-failed",
+    retryable: false,
+    detail: `${name} does not start: ${what.slice(0, maxDetail)}${where}`,
+    more: {
+      ...more,
+      error: what,
+      source: source === undefined ? null : { ...source },
+      remedy: remedy ?? null,
+      stack: detail,
+      lines
+    }
+  })
+})
+
+const PartsBody = Schema.fromJsonString(Schemas.Parts)
+
+/** Lists the asset parts that a client must upload before it deploys. */
+const missingParts = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
+  const { digests } = yield* decodeBody(PartsBody, body, `{ "digests": ["SHA256"] }`)
+  const missing: Schemas.Missing = { missing: yield* (yield* Catalog).missingParts(digests) }
+  return yield* json(200, missing)
+})
+
+const receivePart = Effect.fnUntraced(function*(digest: string, body: Uint8Array | undefined) {
+  yield* (yield* Catalog).receivePart(digest, body ?? new Uint8Array(0))
+  return yield* json(200, { digest } satisfies Schemas.Received)
+})
+
+const remove = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
+  const { functionName } = yield* decodeBody(RemoveBody, body, `{ "functionName": "hello" }`)
+  yield* (yield* Catalog).remove(functionName)
+  return yield* json(200, { name: functionName, removed: true } satisfies Schemas.Removed)
+})
+
+export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
+  const { figures, rollouts } = options
+  return {
+    "functions.list": ({ query }) => Listings.functions(query, figures),
+    "functions.describe": ({ params }) => Listings.describe(params.name),
+    "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name),
+    "functions.deploy": (request) => deploy(request, options),
+    "functions.update": (request) => deploy(request, options),
+    "functions.remove": ({ body }) => remove(body),
+    "functions.missingFiles": ({ body }) => missingParts(body),
+    "functions.sendFile": ({ body, params }) => receivePart(params.digest, body),
+    "functions.erase": ({ params: { name, version } }) => RolloutRoutes.erase({ name, version }),
+    "functions.rollout": rollouts && (({ params }) => RolloutRoutes.read(rollouts, params.name)),
+    "functions.changeRollout": rollouts && (({ body, params }) => RolloutRoutes.tell(rollouts, params.name, body)),
+    "functions.rollback": ({ body, params: { name }, starter }) =>
+      RolloutRoutes.rollback({ name, body, starter, rollouts }).pipe(
+        Effect.catchTag("NotStarted", (error) => rejectFailedStart(error, Manifest.live))
+      )
+  }
+}

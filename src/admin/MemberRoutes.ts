@@ -1,0 +1,60 @@
+/** The admin routes for membership. They need neither a master nor a catalog. */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import type * as ClusterView from "../cluster/state/ClusterView.ts"
+import type { Membership } from "../membership/Membership.ts"
+import { formatAddress } from "../membership/Transport.ts"
+import * as Member from "../swim/Member.ts"
+import * as AdminError from "./AdminError.ts"
+import { decodeBody, json } from "./AdminError.ts"
+import { type Handlers, paginate } from "./AdminRouter.ts"
+import * as Schemas from "./Schemas.ts"
+
+export interface Options {
+  readonly view: Effect.Effect<Pick<ClusterView.ClusterView, "self" | "members">>
+  /** Makes the node leave the cluster and stop. */
+  readonly leave: Effect.Effect<void>
+  readonly membership?: Pick<Membership["Service"], "forget">
+}
+
+const ForgetBody = Schema.fromJsonString(Schemas.Forget)
+
+const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
+  id: member.id,
+  address: formatAddress(member.address),
+  status: member.status,
+  role: member.role ?? null,
+  incarnation: member.incarnation,
+  startedAt: member.startedAt,
+  release: member.meta?.release ?? null,
+  metadata: member.meta === undefined ? null : {
+    http: member.meta.http,
+    rpc: member.meta.rpc,
+    data: member.meta.data,
+    eligible: member.meta.eligible,
+    tags: member.meta.tags
+  }
+})
+
+const byId = (a: ClusterView.MemberView, b: ClusterView.MemberView): number => a.id < b.id ? -1 : 1
+
+export const make = ({ leave, membership, view }: Options): Handlers => ({
+  "cluster.members": ({ query }) =>
+    Effect.flatMap(
+      view,
+      ({ members }) => paginate(query, [...members].sort(byId), ({ id }) => id, (page) => json(200, page.map(toMember)))
+    ),
+  "cluster.forget": membership && Effect.fnUntraced(function*({ body }) {
+    const { name } = yield* decodeBody(ForgetBody, body, `{ "name": "n2" }`)
+    yield* Effect.mapError(membership.forget(Member.id(name)), AdminError.ofNotFailed)
+    return yield* json(200, { name, forgotten: true } satisfies Schemas.Forgotten)
+  }),
+  "cluster.leave": Effect.fnUntraced(function*() {
+    const { self } = yield* view
+    yield* Effect.forkDetach(leave.pipe(
+      Effect.tapCause((cause) => Effect.logError("leaving failed", cause)),
+      Effect.ignoreCause
+    ))
+    return yield* json(202, { self, leaving: true } satisfies Schemas.Leaving)
+  })
+})

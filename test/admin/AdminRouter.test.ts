@@ -1,0 +1,26 @@
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import { json } from "../../src/admin/AdminError.ts"
+import * as AdminRouter from "../../src/admin/AdminRouter.ts"
+import * as MemberRoutes from "../../src/admin/MemberRoutes.ts"
+import * as Member from "../../src/swim/Member.ts"
+
+it.effect("serves only the given routes, without a cluster manager or a catalog", () =>
+  Effect.gen(function*() {
+    const { handle } = yield* AdminRouter.make<never>({
+      ...MemberRoutes.make({ view: Effect.succeed({ self: Member.id("a"), members: [] }), leave: Effect.void }),
+      "functions.sendFile": () => json(200, {})
+    })
+    const cases = [
+      ["GET", "/system/members", 200],
+      ["POST", "/system/leave", 202],
+      ["GET", "/system/leave", 405],
+      ["GET", "/system/members/a", 404],
+      ["GET", "/system/functions", 404],
+      ["PUT", `/system/files/${"a".repeat(64)}`, 200],
+      ["PUT", "/system/files/not-a-digest", 404]
+    ] as const
+    for (const [method, path, status] of cases) {
+      assert.strictEqual((yield* handle({ method, path, query: "", body: undefined })).status, status, path)
+    }
+  }))
