@@ -45,14 +45,14 @@ export const make = Effect.fnUntraced(function*(options: {
   readonly port: Link.GatewayPort
   readonly security: Pick<NodeSecurity.Security, "keyring" | "onRefused">
   readonly thread: GatewayThread
-  readonly book: LogStore["Service"]
+  readonly logStore: LogStore["Service"]
   /** A socket for HTTP that listens already. */
-  readonly socket: number | undefined
-  readonly pageToken: string | undefined
+  readonly socket?: number | undefined
+  readonly pageToken?: string | undefined
   /** Holds the admin token. Default: the data directory. */
   readonly homeDir?: string | undefined
 }): Effect.fn.Return<Functions, GatewayNotOpened | NodeSecurity.KeyNeeded | NodeSecurity.TokenFileError, Scope.Scope> {
-  const { book, bootId, config, pageToken, port, security, thread } = options
+  const { logStore, bootId, config, pageToken, port, security, thread } = options
   const context = yield* Effect.context<never>()
   const say = Effect.runForkWith(context)
   const localToken = yield* NodeSecurity.localToken(config, {
@@ -80,7 +80,7 @@ export const make = Effect.fnUntraced(function*(options: {
           telemetry,
           onSaid: ({ fields, level, message }) => void say(Effect.annotateLogs(levels[level](message), fields)),
           onWritten: (line) => {
-            book.write(NodeLogger.written(line))
+            logStore.write(NodeLogger.written(line))
             say(written(line))
           },
           onRefused: security.onRefused

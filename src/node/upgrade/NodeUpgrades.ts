@@ -64,7 +64,7 @@ export interface Opened {
   readonly gateway: Pick<Gateway.Gateway, "served" | "takeAddress" | "yieldAddress">
   readonly member: Membership["Service"]
   readonly security: Pick<Security, "keyring">
-  readonly book: Pick<LogStore["Service"], "since">
+  readonly logStore: Pick<LogStore["Service"], "since">
   /** Saves the member list now. Upgrades change addresses, so a reboot cannot rely on the seeds or on an older list. */
   readonly saveMembers: Effect.Effect<void>
   readonly askToLeave: Effect.Effect<void>
@@ -96,10 +96,10 @@ export const leave = (
   })
 
 /** Explains why a replacement node has met no other member, using the last error logged for a seed. */
-const joinFailure = ({ book, member }: Opened): Effect.Effect<string | undefined> =>
+const joinFailure = ({ logStore, member }: Opened): Effect.Effect<string | undefined> =>
   Effect.map(member.members, (members) => {
     if (members.filter(({ status }) => status === "alive").length > 1) return undefined
-    const { lines } = book.since(0, { most: 500, size: 64 * 1024 })
+    const { lines } = logStore.since(0, { most: 500, size: 64 * 1024 })
     const error = lines.findLast(({ fields }) => fields?.["seed"] !== undefined)?.fields?.["error"]
     return `could not join the cluster: ${error ?? "no seed answered"}; check the key, the label and the firewall`
   })

@@ -1,0 +1,251 @@
+/** Configures each part of a node as a layer. `Node` decides the order in which they start. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import type * as Latch from "effect/Latch"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import { AdminHandler } from "../admin/AdminHandler.ts"
+import * as ReignRecorder from "../admin/ReignRecorder.ts"
+import * as Catalog from "../catalog/Catalog.ts"
+import * as CatalogNode from "../catalog/CatalogNode.ts"
+import * as ClusterManager from "../cluster/ClusterManager.ts"
+import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
+import * as NodeMeta from "../cluster/state/NodeMeta.ts"
+import type { Store } from "../cluster/Store.ts"
+import type { NodeConfig } from "../config/NodeConfig.ts"
+import { Tallies } from "../functions/protocol/CallHistogram.ts"
+import * as Link from "../functions/protocol/Link.ts"
+import type { GatewayThread } from "../gateway/GatewayThread.ts"
+import type * as Handler from "../hooks/Handler.ts"
+import * as Handlers from "../hooks/Handlers.ts"
+import * as MembersFile from "../hooks/MembersFile.ts"
+import * as Starter from "../hooks/Starter.ts"
+import { Keyring } from "../membership/Keyring.ts"
+import * as Membership from "../membership/Membership.ts"
+import { formatAddress, Transport } from "../membership/Transport.ts"
+import * as DirectoryLock from "../os/DirectoryLock.ts"
+import * as Peers from "../peers/Peers.ts"
+import * as PeerServer from "../peers/PeerServer.ts"
+import * as RolloutController from "../rollout/RolloutController.ts"
+import * as RolloutRecord from "../rollout/RolloutRecord.ts"
+import type * as Member from "../swim/Member.ts"
+import * as LogReplicator from "../telemetry/logs/LogReplicator.ts"
+import * as Logs from "../telemetry/logs/Logs.ts"
+import * as LogStore from "../telemetry/logs/LogStore.ts"
+import * as CallStats from "../telemetry/stats/CallStats.ts"
+import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
+import * as UpgradeRecord from "../upgrade/UpgradeRecord.ts"
+import { Upgrades } from "../upgrade/Upgrades.ts"
+import * as DataPlane from "./DataPlane.ts"
+import * as Installation from "./Installation.ts"
+import * as LinkServer from "./LinkServer.ts"
+import type * as NodeAdmin from "./NodeAdmin.ts"
+import * as NodeAssetCache from "./NodeAssetCache.ts"
+import * as NodeSecurity from "./NodeSecurity.ts"
+import * as NodeStore from "./NodeStore.ts"
+import * as NodeTransport from "./NodeTransport.ts"
+import * as SavedMembers from "./SavedMembers.ts"
+import * as ClientAddress from "./upgrade/ClientAddress.ts"
+import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
+
+/** Extra options for a node that owns its process. */
+export interface ProcessOptions {
+  /** A gateway thread that is already loading. The node closes it. */
+  readonly thread?: GatewayThread
+  readonly handlers?: Handler.Settings | undefined
+  /** The file descriptor of an inherited HTTP listener. */
+  readonly socket?: number | undefined
+  /** The dashboard token. Default: a random token. */
+  readonly pageToken?: string | undefined
+  /** The configured data directory, which keeps the admin token when an upgrade moves the node to another. */
+  readonly homeDir?: string | undefined
+  readonly onLeaving?: (() => void) | undefined
+  readonly releases?: NodeUpgrades.Make | undefined
+}
+
+/** The settings and state that the layers of one node share. */
+export interface Boot extends ProcessOptions {
+  readonly config: NodeConfig
+  readonly bootId: Member.BootId
+  readonly thread: GatewayThread
+  readonly logStore: LogStore.LogStore["Service"]
+  /** Updated by the cluster manager and read by peer connections, which open before it exists. */
+  readonly reign: { epoch: number }
+  readonly leaveRequested: Latch.Latch
+}
+
+export class Security extends Context.Service<Security, NodeSecurity.Security>()("shoal/node/Security") {}
+
+export class Gateway extends Context.Service<
+  Gateway,
+  DataPlane.Functions & {
+    readonly link: Link.ControlPort
+  }
+>()("shoal/node/Gateway") {}
+
+/** The node's metadata does not fit in a gossip message, so it has not joined. Retry with shorter tags. */
+export class TagsTooLong extends Schema.TaggedError<TagsTooLong>()("TagsTooLong", {}) {
+  override get message(): string {
+    return "the tags are too long: a node's tags, release and addresses must fit in 512 bytes"
+  }
+}
+
+const toPeer = ({ bootId, config, reign }: Boot): Peers.Self => ({
+  id: config.name,
+  bootId,
+  label: config.label,
+  epoch: Effect.sync(() => reign.epoch)
+})
+
+const advertisedHost = ({ advertise, bind }: NodeConfig): string => advertise?.host ?? bind.host
+
+/** The store locks the data directory before the asset cache clears its part of it. */
+export const storage = ({ config: { dataDir: dir } }: Boot) =>
+  NodeAssetCache.layer({ dir }).pipe(
+    Layer.provideMerge(NodeStore.layer({ dir })),
+    Layer.provideMerge(Layer.unwrap(Effect.map(Installation.nodeCrypto, (_) => _.layer)))
+  )
+
+export const transport = ({ config }: Boot) =>
+  Layer.unwrap(Effect.gen(function*() {
+    yield* NodeKeyring.check(config.keys ?? [])
+    const security = yield* NodeSecurity.make(config)
+    return Layer.mergeAll(
+      Layer.succeed(Security, security),
+      Layer.succeed(Transport, NodeTransport.make(security.tcp)),
+      security.keyring === undefined ? Layer.empty : Layer.succeed(Keyring, security.keyring)
+    )
+  }))
+
+export const peerServer = (boot: Boot) => PeerServer.layer({ self: toPeer(boot), bind: boot.config.rpc })
+
+export const gateway = (boot: Boot) =>
+  Layer.effect(Gateway)(Effect.gen(function*() {
+    const { control: link, gateway: port } = Link.pair()
+    const gateway = yield* DataPlane.make({ ...boot, port, security: yield* Security })
+    yield* DirectoryLock.tellAddress(boot.config.dataDir, formatAddress(gateway.addresses.http))
+    return { ...gateway, link }
+  }))
+
+const encodeMetadata = Effect.fnUntraced(function*(config: NodeConfig) {
+  const { data, http } = (yield* Gateway).addresses
+  const { address: rpc } = yield* PeerServer.PeerServer
+  const { eligible = true, release, tags } = config
+  const advertise = (address: Member.Address): string => ClientAddress.told(address, advertisedHost(config))
+  const meta = { http: advertise(http), rpc: advertise(rpc), data: advertise(data), release, eligible, tags }
+  // If long tags leave no room for the `files` flag, the cluster rejects functions that have assets.
+  return NodeMeta.encode({ ...meta, files: true }) ?? NodeMeta.encode(meta) ?? (yield* new TagsTooLong())
+})
+
+export const membership = (boot: Boot) =>
+  Layer.unwrap(Effect.gen(function*() {
+    const { bootId, config } = boot
+    const metadata = yield* encodeMetadata(config)
+    const saved = yield* SavedMembers.load
+    return Layer.mergeAll(
+      Membership.layer({
+        name: config.name,
+        label: config.label,
+        bind: formatAddress(config.bind),
+        advertise: config.advertise === undefined ? undefined : formatAddress(config.advertise),
+        join: config.join,
+        profile: config.profile,
+        datagramBudget: config.datagramBytes,
+        bootId,
+        metadata,
+        restore: saved?.bytes
+      }),
+      Peers.layer(toPeer(boot)),
+      Layer.succeed(CatalogNode.Joining, config.join.length > 0 || saved?.living === true)
+    )
+  }))
+
+export const election = ({ reign }: Boot) =>
+  Layer.unwrap(Effect.map(CatalogNode.Joining, (joining) =>
+    ClusterManager.layer({
+      joining,
+      onEpoch: (epoch) => {
+        reign.epoch = epoch
+      }
+    })))
+
+export const catalog = Layer.provideMerge(
+  Catalog.layer,
+  Layer.provide(CatalogNode.layer, [
+    Layer.succeed(CatalogNode.Kinds, [RolloutRecord.kind, UpgradeRecord.kind]),
+    Layer.effect(CatalogNode.Spare, NodeStore.temporary)
+  ])
+)
+
+export const telemetry = ({ logStore }: Boot) =>
+  Layer.provideMerge(Layer.merge(Logs.layer, CallStats.layer), [
+    Layer.succeed(LogStore.LogStore, logStore),
+    Layer.sync(FigureBook, () => new Tallies())
+  ])
+
+export const upgrades = ({ config, leaveRequested, logStore, releases }: Boot) =>
+  Layer.unwrap(Effect.gen(function*() {
+    if (releases === undefined) return Layer.empty
+    const member = yield* Membership.Membership
+    return releases({
+      member,
+      logStore,
+      gossip: (yield* member.self).address,
+      reachable: advertisedHost(config),
+      gateway: yield* Gateway,
+      security: yield* Security,
+      askToLeave: Effect.asVoid(leaveRequested.open),
+      saveMembers: Effect.provideContext(SavedMembers.save(member), yield* Effect.context<Store>())
+    })
+  }))
+
+/** Loads the admin API on its first request, to keep it out of the startup path. */
+export const admin = ({ config, leaveRequested }: Boot) =>
+  Layer.effect(AdminHandler)(Effect.gen(function*() {
+    const options = {
+      dataDir: config.dataDir,
+      requiresToken: config.adminAuth === "required",
+      leave: Effect.asVoid(leaveRequested.open),
+      reigns: yield* ReignRecorder.make,
+      rollouts: yield* RolloutController.RolloutController,
+      upgrades: Option.getOrUndefined(yield* Effect.serviceOption(Upgrades))
+    }
+    const admin = yield* Effect.promise(() => import("./NodeAdmin.ts")).pipe(
+      Effect.flatMap(({ make }) => make(options)),
+      Effect.uninterruptible, // an interrupted first request must not be cached
+      Effect.provideContext(yield* Effect.context<NodeAdmin.Services>()),
+      Effect.cached
+    )
+    return AdminHandler.of({
+      handle: (request, starter) => Effect.flatMap(admin, ({ handle }) => handle(request, starter))
+    })
+  }))
+
+/** Keeps the saved member list and the members file up to date, and runs the event handlers. */
+export const hooks = ({ config: { membersFile }, handlers }: Boot) =>
+  Layer.effectDiscard(Effect.gen(function*() {
+    const member = yield* Membership.Membership
+    yield* Effect.forkScoped(SavedMembers.keep(member))
+    if (membersFile !== undefined) {
+      yield* MembersFile.write(member, membersFile)
+      yield* Effect.forkScoped(MembersFile.keep(member, membersFile))
+    }
+    const env = { SHOAL_SERVER: `http://${formatAddress((yield* Gateway).addresses.http)}` }
+    if (handlers !== undefined) yield* Handlers.start(member, handlers, Starter.make(env))
+  }))
+
+/** Serves the gateway's requests and replicates the log. */
+export class Background extends Context.Service<Background, {
+  /** Dies if the link to the gateway breaks. */
+  readonly failed: Effect.Effect<never>
+  readonly flushLogs: Effect.Effect<void>
+}>()("shoal/node/Background") {}
+
+export const background = Layer.effect(Background)(Effect.gen(function*() {
+  const serving = yield* Effect.forkScoped((yield* LinkServer.LinkServer).serve((yield* Gateway).link))
+  const replicator = yield* LogReplicator.make
+  yield* Effect.forkScoped(replicator.run)
+  return { failed: Fiber.join(serving), flushLogs: replicator.flush }
+}))
