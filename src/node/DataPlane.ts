@@ -28,6 +28,7 @@ export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnd
 }
 
 export interface Functions extends Gateway.Gateway {
+  readonly link: Link.ControlPort
   /** Fails when there is no gateway any more. */
   readonly failed: Effect.Effect<never, GatewayEnded>
 }
@@ -42,7 +43,6 @@ export const thread = (started: GatewayThread | undefined): Effect.Effect<Gatewa
 export const make = Effect.fnUntraced(function*(options: {
   readonly config: NodeConfig
   readonly bootId: number
-  readonly port: Link.GatewayPort
   readonly security: Pick<NodeSecurity.Security, "keyring" | "onRefused">
   readonly thread: GatewayThread
   readonly logStore: LogStore["Service"]
@@ -52,7 +52,7 @@ export const make = Effect.fnUntraced(function*(options: {
   /** Holds the admin token. Default: the data directory. */
   readonly homeDir?: string | undefined
 }): Effect.fn.Return<Functions, GatewayNotOpened | NodeSecurity.KeyNeeded | NodeSecurity.TokenFileError, Scope.Scope> {
-  const { logStore, bootId, config, pageToken, port, security, thread } = options
+  const { logStore, bootId, config, pageToken, security, thread } = options
   const context = yield* Effect.context<never>()
   const say = Effect.runForkWith(context)
   const localToken = yield* NodeSecurity.localToken(config, {
@@ -76,7 +76,6 @@ export const make = Effect.fnUntraced(function*(options: {
             localToken
           },
           ring: security.keyring?.ring,
-          link: port,
           telemetry,
           onSaid: ({ fields, level, message }) => void say(Effect.annotateLogs(levels[level](message), fields)),
           onWritten: (line) => {
@@ -93,7 +92,7 @@ export const make = Effect.fnUntraced(function*(options: {
   const failed = Effect.promise(() => thread.ended).pipe(
     Effect.flatMap((cause) => Effect.fail(new GatewayEnded({ cause })))
   )
-  return { ...gateway, failed }
+  return { ...gateway, failed, link: thread.link }
 })
 
 const levels = {

@@ -16,7 +16,6 @@ import * as NodeMeta from "../cluster/state/NodeMeta.ts"
 import type { Store } from "../cluster/Store.ts"
 import type { NodeConfig } from "../config/NodeConfig.ts"
 import { Tallies } from "../functions/protocol/CallHistogram.ts"
-import * as Link from "../functions/protocol/Link.ts"
 import type { GatewayThread } from "../gateway/GatewayThread.ts"
 import type * as Handler from "../hooks/Handler.ts"
 import * as Handlers from "../hooks/Handlers.ts"
@@ -78,12 +77,7 @@ export interface Boot extends ProcessOptions {
 
 export class Security extends Context.Service<Security, NodeSecurity.Security>()("shoal/node/Security") {}
 
-export class Gateway extends Context.Service<
-  Gateway,
-  DataPlane.Functions & {
-    readonly link: Link.ControlPort
-  }
->()("shoal/node/Gateway") {}
+export class Gateway extends Context.Service<Gateway, DataPlane.Functions>()("shoal/node/Gateway") {}
 
 /** The node's metadata does not fit in a gossip message, so it has not joined. Retry with shorter tags. */
 export class TagsTooLong extends Schema.TaggedError<TagsTooLong>()("TagsTooLong", {}) {
@@ -123,10 +117,9 @@ export const peerServer = (boot: Boot) => PeerServer.layer({ self: toPeer(boot),
 
 export const gateway = (boot: Boot) =>
   Layer.effect(Gateway)(Effect.gen(function*() {
-    const { control: link, gateway: port } = Link.pair()
-    const gateway = yield* DataPlane.make({ ...boot, port, security: yield* Security })
+    const gateway = yield* DataPlane.make({ ...boot, security: yield* Security })
     yield* DirectoryLock.tellAddress(boot.config.dataDir, formatAddress(gateway.addresses.http))
-    return { ...gateway, link }
+    return gateway
   }))
 
 const encodeMetadata = Effect.fnUntraced(function*(config: NodeConfig) {

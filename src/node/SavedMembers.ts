@@ -2,6 +2,7 @@
  *
  * Boundary: `wire/Saved` is the format, `Store` the disk; what a saved member means is the membership's. A file that
  * cannot be read is as good as none: seeds lead back to the cluster too. */
+import * as Member from "../swim/Member.ts"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -30,7 +31,7 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
     yield* Effect.annotateLogs(Effect.logWarning("cannot use the saved members, relying on seeds"), { problem })
     return undefined
   }
-  return { bytes, living: saved.success.states.some(({ status }) => status === "alive" || status === "suspect") }
+  return { bytes, living: saved.success.states.some(({ status }) => Member.isActive(status)) }
 }).pipe(
   Effect.catch((error) =>
     Effect.as(

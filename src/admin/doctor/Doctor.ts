@@ -3,6 +3,7 @@
  * Job: asks every living node for its clock, sends it datagrams as the membership does, tries its listeners, and reads what the
  * operating system tells. Everything happens side by side and within seconds, whoever does not answer.
  * Boundary: `Findings` judges. What only an operating system can tell comes from `Probes`. */
+import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -18,7 +19,7 @@ import * as Discovery from "../../membership/Discovery.ts"
 import type { Membership } from "../../membership/Membership.ts"
 import { formatAddress } from "../../membership/Transport.ts"
 import * as Peers from "../../peers/Peers.ts"
-import type { Address } from "../../swim/Member.ts"
+import { type Address, isActive } from "../../swim/Member.ts"
 import type * as Schemas from "../Schemas.ts"
 import { ClockRpc } from "./ClockRpc.ts"
 import * as ConflictCheck from "./ConflictCheck.ts"
@@ -71,10 +72,10 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
   const arrives = (member: ClusterView.MemberView, size: number): Effect.Effect<boolean> =>
     Effect.map(Effect.timeoutOption(delivered(member, size), answersWithin), Option.getOrElse(() => false))
 
-  const readClock = Effect.fnUntraced(function*({ bootId, id, meta }: ClusterView.MemberView) {
-    const rpc = Discovery.parseAddress(meta?.rpc ?? "")
-    if (Result.isFailure(rpc)) return yield* Effect.fail("no known address")
-    const client = yield* clients({ id, bootId, rpc: rpc.success })
+  const readClock = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
+const peer = PeerAddress.peerOf(member)
+if (peer === undefined) return yield* Effect.fail("no known address")
+    const client = yield* clients(peer)
     yield* client.ClockRead() // opens the connection, which takes longer
     const before = yield* Clock.currentTimeMillis
     const theirs = yield* client.ClockRead()
@@ -130,7 +131,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
     const view = yield* cluster.view
     const long = yield* longest
     const others = view.members.filter(({ id, meta, status }) =>
-      id !== view.self && meta !== undefined && (status === "alive" || status === "suspect")
+      id !== view.self && meta !== undefined && isActive(status)
     )
     const [peers, replication, machine, held, joined] = yield* Effect.all([
       Effect.forEach(others, (member) => examine(member, long), { concurrency: atOnce }),

@@ -1,4 +1,5 @@
 /** What was measured of a node and its surroundings, as data. PURE. */
+import type { Status } from "../../swim/Member.ts"
 import type { Replication } from "../Schemas.ts"
 
 /** Another living node, as this one reaches it. */
@@ -39,7 +40,7 @@ export interface Facts {
   /** Whether it has reached another member since its start, or was to look for none. */
   readonly hasJoined: boolean
   readonly members: ReadonlyArray<
-    { readonly id: string; readonly status: string; readonly release: string | undefined }
+    { readonly id: string; readonly status: Status; readonly release: string | undefined }
   >
   readonly peers: ReadonlyArray<Peer>
   /** Bytes of the long datagrams. */

@@ -1,6 +1,7 @@
 /** What the facts mean: for each check one sentence, and what to do where something is wrong. PURE.
  *
  * Boundary: nothing is measured here. A check that could not be made says so and counts as well. */
+import * as Member from "../../swim/Member.ts"
 import type * as Schemas from "../Schemas.ts"
 import type { Facts, Peer } from "./Facts.ts"
 
@@ -227,7 +228,7 @@ const adminApi: Check = ({ keys, requiresToken }) => {
 }
 
 const versions: Check = ({ members }) => {
-  const here = members.filter(({ status }) => status === "alive" || status === "suspect")
+  const here = members.filter(({ status }) => Member.isActive(status))
   const releases = Map.groupBy(here, ({ release }) => release ?? "unknown")
   if (releases.size < 2) return good("versions", `all nodes run ${[...releases.keys()][0] ?? "unknown"}`)
   const groups = [...releases].map(([release, nodes]) => `${release} on ${listed(nodes.map(({ id }) => id))}`)

@@ -1,10 +1,9 @@
 /** Checks that full-size packets reach another node, and how much disk space it has left. */
+import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import * as Result from "effect/Result"
 import type { MemberView } from "../../cluster/state/ClusterView.ts"
-import * as Discovery from "../../membership/Discovery.ts"
 import * as Peers from "../../peers/Peers.ts"
 import type * as Facts from "./Facts.ts"
 import { echoBytes, ProbeRpc } from "./ProbeRpc.ts"
@@ -16,10 +15,9 @@ type Measured = Pick<Facts.Peer, "dropsFullPackets" | "freeDisk">
 export const make: Effect.Effect<(member: MemberView) => Effect.Effect<Measured>, never, Peers.Peers> = Effect.map(
   Peers.clientsOf(ProbeRpc),
   (clients) =>
-    Effect.fnUntraced(function*({ bootId, id, meta }) {
-      const rpc = Discovery.parseAddress(meta?.rpc ?? "")
-      if (Result.isFailure(rpc)) return {}
-      const peer = { id, bootId, rpc: rpc.success }
+    Effect.fnUntraced(function*(member) {
+const peer = PeerAddress.peerOf(member)
+if (peer === undefined) return {}
       const attempt = <A, E, R>(request: Effect.Effect<A, E, R>) =>
         request.pipe(Effect.scoped, Effect.timeout(timeout), Effect.exit)
       const padding = "x".repeat(echoBytes)
