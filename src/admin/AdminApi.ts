@@ -1,7 +1,5 @@
-/** The contract of `/system/*`: one `HttpApi`, from which the client, the checks of every field and the OpenAPI document come.
- *
- * Boundary: the node answers by `Admin`, whose start and memory this would cost a tenth more; a test holds both together, route by
- * route. Nothing here needs a platform. */
+/** The admin API under `/system`, as an `HttpApi`. The node's routes, the typed client and the OpenAPI document are
+ * derived from it. */
 import * as Effect from "effect/Effect"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiClient from "effect/http-api/HttpApiClient"
@@ -27,21 +25,21 @@ const refusal = {
   message: Schema.optionalKey(Schema.String)
 }
 
-/** A node refused a request, or could not do it. `reason` is one of `docs/errors.md`. State: unchanged, except where `retryable` is
- * false above status 500. Retry: if `retryable`. */
+/** The node rejected a request or could not complete it. Retry if `retryable` is true. After a 4xx status nothing
+ * has changed; after a 5xx status a write may still take effect. */
 export class Refused extends Schema.Error<Refused>("Refused")(refusal) {}
 
-/** A deployed version does not start. Fault: the function's. State: unchanged. Retry: after it was mended. */
+/** The version failed its startup check, so nothing changed. Fix the function and deploy again. */
 export class StartFailed extends Schema.Error<StartFailed>("StartFailed")({
   ...refusal,
   version: Schema.String,
   node: Schema.String,
-  /** the version that serves on; null without one */
+  /** The version that is still serving, if any. */
   serving: Schema.NullOr(Schema.String),
   error: Schema.String,
   source: Schema.NullOr(Schema.Struct({ file: Schema.String, line: Schema.Finite, column: Schema.Finite })),
   remedy: Schema.NullOr(Schema.String),
-  /** the last lines that it wrote */
+  /** The function's last log lines. */
   lines: Schema.Array(Schema.String)
 }) {}
 
@@ -56,7 +54,7 @@ const error = [
   refused(503)
 ] as const
 
-/** With `limit` a list comes in pages: `after` is the `x-shoal-next` of the page before. */
+/** `limit` enables pagination. `after` takes the previous page's `x-shoal-next` header. */
 const query = { limit: Schema.optionalKey(Schema.Finite), after: Schema.optionalKey(Schema.String) }
 const paged = <S extends Schema.Top>(item: S) =>
   HttpApiSchema.WithHeaders(Schema.Array(item), { "x-shoal-next": Schema.optionalKey(Schema.String) })
@@ -73,13 +71,13 @@ const summary = (summary: string) =>
     })
   })
 
-/** Answers get more fields with later releases. */
+/** Allows unknown properties, because later releases may add fields to responses. */
 const extensible = (schemas: unknown): unknown =>
   JSON.parse(
     JSON.stringify(schemas, (key, value) => key === "additionalProperties" && value === false ? undefined : value)
   )
 
-/** What a node answers about its cluster. */
+/** Endpoints for membership, status, diagnostics and logs. */
 export class ClusterGroup extends HttpApiGroup.make("cluster").add(
   HttpApiEndpoint.get("members", "/system/members", { query, success: paged(Schemas.Member), error })
     .annotateMerge(summary("List the members")),
@@ -112,7 +110,7 @@ const deploy = {
 } as const
 const describe = { params: name, success: Schemas.Described, error }
 
-/** Deployed functions. */
+/** Endpoints for deploying and managing functions. */
 export class FunctionsGroup extends HttpApiGroup.make("functions").add(
   HttpApiEndpoint.get("list", "/system/functions", { query, success: paged(Schemas.Listed), error })
     .annotateMerge(summary("List the functions")),
@@ -171,7 +169,7 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     .annotateMerge(summary("Restore one function from a backup"))
 ) {}
 
-/** Releases of Shoal itself. */
+/** Endpoints for cluster upgrades. */
 export class ReleaseGroup extends HttpApiGroup.make("release").add(
   HttpApiEndpoint.get("status", "/system/release", { success: Schemas.ReleaseStatus, error })
     .annotateMerge(summary("Describe how the cluster releases Shoal itself")),
@@ -182,7 +180,7 @@ export class ReleaseGroup extends HttpApiGroup.make("release").add(
   }).annotateMerge(summary("Begin a release of Shoal, or change how it goes on"))
 ) {}
 
-/** The keys of the cluster. */
+/** Endpoints for rotating cluster keys. */
 export class KeysGroup extends HttpApiGroup.make("keys").add(
   HttpApiEndpoint.get("list", "/system/keys", { success: Schema.Array(Schemas.NodeKeys), error })
     .annotateMerge(summary("List the keys of every member by their fingerprints")),
@@ -203,7 +201,7 @@ export class KeysGroup extends HttpApiGroup.make("keys").add(
   }).annotateMerge(summary("Encrypt with an installed key"))
 ) {}
 
-/** What the page at `/ui` needs beside the rest. */
+/** Endpoints that support the dashboard at `/ui`. */
 export class PageGroup extends HttpApiGroup.make("page").add(
   HttpApiEndpoint.post("token", "/system/token", { success: Schemas.PageToken, error })
     .annotateMerge(summary("Get the token that opens the page of this node")),
@@ -216,7 +214,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
   )
 ) {}
 
-/** Everything below `/system`. */
+/** The complete admin API. */
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
     .annotateMerge(
@@ -238,7 +236,7 @@ export class Api
     )
 {}
 
-/** The contract as an OpenAPI 3.1 document; a node has it at `/system/openapi.json`. */
+/** Returns the OpenAPI 3.1 document that nodes serve at `/system/openapi.json`. */
 export const document = (): OpenApi.OpenAPISpec => {
   // Named schemas give generated clients one model per shape instead of one per use.
   const names = new Map(
@@ -249,18 +247,20 @@ export const document = (): OpenApi.OpenAPISpec => {
   return OpenApi.fromApi(Api, { referencePolicy: ({ ast, identifier }) => identifier ?? names.get(ast) })
 }
 
-/** Which node a client asks, and as whom. */
+/** The address and credentials for `client`. */
 export interface ClientOptions {
-  /** Address of a node, such as `http://127.0.0.1:8080`, the default. */
+  /** The node's URL. Default: `http://127.0.0.1:8080`. */
   readonly server?: string | undefined
   /** The bearer token that `shoal key token` prints, if the node needs one. */
   readonly token?: string | undefined
 }
 
-/** What `client` gives: `cluster.members`, `functions.deploy` and so on. */
+/** A typed client with one method per endpoint, such as `cluster.members` and `functions.deploy`. */
 export type Client = HttpApiClient.ForApi<typeof Api>
 
-/** A typed client of one node. It uses the `HttpClient` of the context, or `fetch` without one. */
+/** Creates a typed client for one node. Uses the `HttpClient` service if one is provided, and `fetch` otherwise.
+ *
+ * @example const status = Effect.flatMap(AdminApi.client(), (client) => client.cluster.status({})) */
 export const client = Effect.fnUntraced(function*(options: ClientOptions = {}): Effect.fn.Return<Client> {
   const { server = "http://127.0.0.1:8080", token } = options
   const given = yield* Effect.serviceOption(HttpClient.HttpClient)

@@ -1,6 +1,4 @@
-/** Why a request of the administration is not done, and the reply that says so.
- *
- * Boundary: `docs/errors.md` lists what is spelled out below `src/admin`; a test holds the two together. */
+/** Admin API errors and their JSON responses. */
 import * as Effect from "effect/Effect"
 import type * as OpenApi from "effect/http-api/OpenApi"
 import * as Schema from "effect/Schema"
@@ -16,7 +14,7 @@ import type { RolloutRefused } from "../rollout/RolloutController.ts"
 import type { UpgradeRefused } from "../upgrade/Upgrades.ts"
 import type { Reply, Request } from "./AdminHandler.ts"
 
-/** The request is not done. Fault: the caller's below status 500. State: unchanged. Retry: if `retryable`. */
+/** A failed admin request. Nothing has changed if `status` is below 500. Retry if `retryable` is true. */
 export class AdminError extends Schema.TaggedError<AdminError>()("Refusal", {
   status: Schema.Finite,
   component: Schema.Literals(["cluster", "admin", "catalog", "executor"]),
@@ -24,17 +22,16 @@ export class AdminError extends Schema.TaggedError<AdminError>()("Refusal", {
   retryable: Schema.Boolean,
   detail: Schema.String,
   allow: Schema.optionalKey(Schema.Array(Schema.String)),
-  /** Further fields of the answer. */
+  /** Extra fields for the response body. */
   more: Schema.optionalKey(Schema.Record(Schema.String, Schema.Json))
 }) {}
 
-/** Characters of an explanation: a message may quote the input. */
+/** Messages are truncated to this many characters because they may quote the input. */
 export const maxDetail = 400
 
 export const badRequest = (detail: string): AdminError =>
   new AdminError({ status: 400, component: "admin", reason: "bad-request", retryable: false, detail })
 
-/** The body of a request, or what is wrong with it. */
 export const decodeBody = <A, I>(schema: Schema.Codec<A, I>, body: Uint8Array | undefined, example: string) => {
   const expected = `expected JSON such as ${example}`
   if (body === undefined || body.length === 0) return Effect.fail(badRequest(`the body is empty: ${expected}`))
@@ -81,7 +78,6 @@ export const missing = ({ name, unavailable: isOpen }: NotFound): AdminError =>
     ? unavailable("unavailable", `could not confirm whether the function ${name.slice(0, 100)} exists`)
     : notFound(`no function ${name.slice(0, 100)}`)
 
-/** Only a moment that was bad may be better later. */
 export const ofHandover = ({ detail, reason }: HandoverRefused): AdminError => {
   const retryable = reason === "busy" || reason === "aborted"
   const status = reason === "not-a-member" ? 404 : reason === "aborted" ? 503 : 409
@@ -133,7 +129,6 @@ export const ofRollout = ({ detail, reason }: RolloutRefused): AdminError =>
       detail: detail.slice(0, maxDetail)
     })
 
-/** Nothing is known of releases of Shoal itself. */
 export const noReleases: AdminError = new AdminError({
   status: 404,
   component: "admin",
@@ -177,7 +172,6 @@ export const unready = (error: KeysUnready | OldNodes | FeatureUnavailable): Adm
     detail: error.message.slice(0, maxDetail)
   })
 
-/** The JSON that every error of the platform is. */
 export const reply = (request: Request, refusal: AdminError): Effect.Effect<Reply> =>
   Effect.map(
     json(refusal.status, {

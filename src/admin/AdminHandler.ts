@@ -1,6 +1,5 @@
-/** What answers requests below `/system`, as the link to the gateway sees it: a request in, a reply out, without sockets.
- *
- * Boundary: `src/admin` provides the service; the gateway has decided before who may ask, and has bounded the body. */
+/** The service that handles admin requests. The gateway has already authorized each request and limited its body
+ * size. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"
@@ -8,26 +7,25 @@ import type { Starter } from "../functions/StartupCheck.ts"
 
 export interface Request {
   readonly method: string
-  /** without the query */
+  /** Excludes the query string. */
   readonly path: string
   readonly query: string
   readonly body: Uint8Array | undefined
-  /** repeated in errors */
+  /** Echoed in error responses. */
   readonly callId?: string | undefined
 }
 
 export interface Reply {
   readonly status: number
   readonly contentType: string
-  /** A stream is sent as fast as its reader takes it, and interrupted when that one goes away. A defect breaks the answer off. */
+  /** A stream is sent with backpressure and interrupted if the client disconnects. A defect aborts the response. */
   readonly body: Uint8Array | Stream.Stream<Uint8Array>
-  /** Further headers of the answer. */
   readonly headers?: Readonly<Record<string, string>> | undefined
-  /** The methods there are, when it was asked with another one. */
+  /** The allowed methods, for a 405 response. */
   readonly allow?: ReadonlyArray<string> | undefined
 }
 
 export class AdminHandler extends Context.Service<AdminHandler, {
-  /** Answers every request; never fails. With a `starter` a deploy takes effect only if its version starts. */
+  /** If `starter` is given, a deploy takes effect only after its version passes the startup check. */
   readonly handle: (request: Request, starter?: Starter) => Effect.Effect<Reply>
 }>()("shoal/admin/AdminHandler") {}

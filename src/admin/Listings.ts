@@ -1,6 +1,4 @@
-/** What a node tells of the cluster and its functions.
- *
- * Boundary: only looks. The shapes are those of `Shapes`; scripts depend on them. */
+/** Builds the read-only responses for cluster status and function listings. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -30,7 +28,7 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.
   const replication = yield* catalog.redundancy
   const seen: Schemas.Status = {
     self,
-    // a reign outlives its holder until the next claim: until then no node is master
+    // A reign outlasts a failed master until the next election, and there is no master in between.
     reign: reign === undefined ? null : { epoch: reign.epoch, master: ClusterView.master(view)?.id ?? null },
     role,
     replicas,
@@ -47,14 +45,12 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.
   return yield* json(200, seen)
 })
 
-/** In one status. */
 const maxReleases = 100
 
-/** What is told of functions beside their records. */
 interface Beside {
-  /** by version */
+  /** Keyed by version. */
   readonly warm: ReadonlyMap<string, Warm>
-  /** by function, while it is released in steps */
+  /** Rollouts in progress, keyed by function name. */
   readonly releases: ReadonlyMap<string, RolloutState.RolloutState>
 }
 
@@ -64,7 +60,7 @@ const toShare = (release: RolloutState.RolloutState): NonNullable<Schemas.Listed
   isPaused: release.paused !== undefined
 })
 
-/** A function as OpenFaaS lists it, with ours beside. */
+/** Extends the OpenFaaS listing format with Shoal's own fields. */
 const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: Beside): Schemas.Listed => {
   const release = releases.get(record.name)
   const move = CatalogState.current(record, Manifest.live) ?? Object.values(record.aliases)[0]?.[0]

@@ -1,6 +1,4 @@
-/** `GET /system/logs`: the log of the cluster as lines of JSON.
- *
- * Boundary: `Logs` reads it; here are the query, the names that nobody has, and the bytes. */
+/** Streams the cluster's logs as newline-delimited JSON. */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -22,14 +20,13 @@ import type { Reply } from "./AdminHandler.ts"
 interface Query {
   readonly filter: Line.Filter
   readonly follow: boolean
-  /** how many of the last lines */
+  /** The number of most recent lines to return. */
   readonly tail: number
 }
 
 const isName = Schema.is(Manifest.FunctionName)
 const isLevel = Schema.is(Line.Level)
 
-/** What a query asks for, or what is wrong with it. */
 export const parse = (query: string, now: number): Result.Result<Query, string> => {
   const asked = new URLSearchParams(query)
   const get = (name: string) => asked.get(name) ?? undefined
@@ -53,12 +50,12 @@ export const parse = (query: string, now: number): Result.Result<Query, string> 
   })
 }
 
-/** Events encoded at a time, between which the event loop continues. */
+/** The number of events to encode before yielding to the event loop. */
 const turn = 256
-/** A reader that has gone is noticed when something is sent. */
+/** A disconnected client is only detected on a write, so followed streams send blank lines. */
 const alive = "15 seconds"
 
-/** Readers of the same log get the same events: they are encoded once. */
+/** Clients that follow the same log share event batches, so each batch is encoded once. */
 const encoded = new WeakMap<ReadonlyArray<Event.Event>, Uint8Array>()
 
 const bytesOf = Effect.fnUntraced(function*(events: ReadonlyArray<Event.Event>) {
@@ -90,7 +87,7 @@ const reply = Effect.fnUntraced(function*(logs: Logs["Service"], query: string) 
   const last = events.filter(({ event }) => event === "line").length - tail
   let lines = 0
   const shown = last <= 0 ? events : events.filter(({ event }) => event !== "line" || ++lines > last)
-  // Emptied as it goes: a reader may stay for days.
+  // Release the history as it is sent, because a client may stay connected for days.
   const history = Stream.fromPull(Effect.succeed(Effect.suspend(() => {
     const piece = shown.splice(0, turn)
     return piece.length === 0 ? Cause.done() : Effect.succeed([piece] as const)

@@ -1,22 +1,22 @@
-/** Pages of a long list, which is in the order of its names: `?limit=N` gives the first, `&after=CURSOR` the one behind it. PURE.
+/** Paginates a list that is sorted by name, using `?limit=N&after=CURSOR`. PURE.
  *
- * Boundary: without `limit` a list is whole, as programs of release 0.1.0 expect it. The cursor is the last name of a page, so one
- * stays good while the list changes. */
+ * The cursor is the last name on a page, so it stays valid as the list changes. Without `limit` the whole list is
+ * returned, as 0.1.0 clients expect. */
 import * as Result from "effect/Result"
 import * as Schemas from "./Schemas.ts"
 
 export interface Page<A> {
   readonly items: ReadonlyArray<A>
-  /** of the next page; undefined with the last one */
+  /** The cursor for the next page, if there is one. */
   readonly next: string | undefined
 }
 
-/** The header that has the cursor of the next page, ready for a query. */
+/** Carries the URL-encoded cursor for the next page. */
 export const header = "X-Shoal-Next"
 
 const maxCursor = 1000
 
-/** The page that a query asks for, of items that are sorted by `nameOf`; fails with what is wrong in the query. */
+/** Selects the requested page. `items` must be sorted by `nameOf`. */
 export const of = <A>(
   query: string,
   items: ReadonlyArray<A>,
@@ -39,7 +39,7 @@ export const of = <A>(
   return Result.succeed({ items: page, next: isLast ? undefined : nameOf(last) })
 }
 
-/** Where the items begin for which it holds; it holds for all behind the first. */
+/** Finds the index of the first matching item by binary search. */
 const behind = <A>(items: ReadonlyArray<A>, holds: (item: A) => boolean): number => {
   let from = 0
   let to = items.length

@@ -1,6 +1,5 @@
-/** The last masters as a node saw them, and why one followed the other. PURE.
- *
- * Boundary: `cluster` decides who reigns; this only reads views, in their order. Invariants: M5 (`maxReigns`). */
+/** Derives the recent masters, and the cause of each change, from a node's cluster views. Invariants: M5
+ * (`maxReigns`). PURE. */
 import type * as ClusterView from "../cluster/state/ClusterView.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import type * as Schemas from "./Schemas.ts"
@@ -8,7 +7,7 @@ import type * as Schemas from "./Schemas.ts"
 export const maxReigns = 20
 
 export interface ReignHistory {
-  /** The newest first. */
+  /** Newest first. */
   readonly list: ReadonlyArray<Schemas.Reign>
   readonly reign: Reign.Reign | undefined
 }
@@ -27,7 +26,7 @@ const causeOf = (
   return member.bootId === former.bootId ? "met" : "restarted"
 }
 
-/** With what a view tells; `at` is when it came. */
+/** Adds an entry if `view`, observed at time `at`, has a new reign. */
 export const follow = (self: ReignHistory, view: ClusterView.ClusterView, at: number): ReignHistory => {
   const { reign } = view
   if (reign === undefined || Reign.equals(self.reign, reign)) return self

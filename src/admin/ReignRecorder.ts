@@ -1,4 +1,4 @@
-/** Writes down the masters that a node sees, from when this begins until its scope ends. `Reigns` knows what they mean. */
+/** Keeps a `ReignHistory` up to date until its scope closes. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"

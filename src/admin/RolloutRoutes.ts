@@ -1,6 +1,4 @@
-/** Routes for the versions of a function: rollout, rollback and erase.
- *
- * Boundary: `src/deploy` does it; here are the words of programs for it, in which shares are percent. */
+/** The admin routes for rolling out, rolling back and erasing function versions. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -21,13 +19,12 @@ const CommandBody = Schema.fromJsonString(Schemas.RolloutCommand)
 
 const defaults = { holdMs: 60_000, calls: 100 }
 const deadlineMs = 3_600_000
-/** People need more time than a machine. */
 const byHandDeadlineMs = 86_400_000
 
-/** Without what multiplication leaves behind: 0.07 * 100 is 7.000000000000001. */
+/** Rounds away floating-point error: 0.07 * 100 is 7.000000000000001. */
 const parts = (percent: number): number => Math.round(percent * perPercent * 1e6) / 1e6
 
-/** What a deploy asks for, with the defaults of the rest. */
+/** Applies defaults to the requested steps and validates the resulting plan. */
 export const planOf = (steps: Schemas.Steps): Effect.Effect<RolloutState.Plan, AdminError.AdminError> => {
   const { byHand = false, shares, ...given } = steps
   if (given.calls === 0) return Effect.fail(AdminError.badRequest("rollout: calls: expected 1 or more to judge it by"))
@@ -45,7 +42,7 @@ export const toRollout = (name: string, { numbers, release }: Seen): Schemas.Rol
   byHand: release.plan.byHand
 })
 
-/** Fails for one that does not: that is the better reason then. */
+/** An unknown function should be reported as not found, rather than as having no rollout. */
 const exists = (name: string) => Effect.flatMap(Catalog, (catalog) => catalog.resolve(name, undefined))
 
 export const read = Effect.fnUntraced(function*(rollouts: Service, name: string) {

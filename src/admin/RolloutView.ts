@@ -1,4 +1,4 @@
-/** A release in the words of programs: shares are percent, times ISO 8601. PURE. */
+/** Converts rollout state to its API form, with percentages and ISO 8601 times. PURE. */
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 import type * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"

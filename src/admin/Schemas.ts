@@ -1,7 +1,4 @@
-/** What requests below `/system` carry and what they are answered, as schemas. PURE.
- *
- * Boundary: the node's handlers are typed by them, `AdminApi` makes the contract of them. Programs depend on every field: later
- * releases only add some. */
+/** Request and response schemas of the admin API. Clients depend on every field, so fields may only be added. PURE. */
 import * as Schema from "effect/Schema"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -9,125 +6,125 @@ import * as RolloutState from "../rollout/RolloutState.ts"
 import * as Event from "../telemetry/logs/Event.ts"
 import * as Line from "../telemetry/logs/Line.ts"
 
-// Taken from the module as a whole, they would keep all of it in a bundle.
+// Destructuring the module would prevent tree shaking.
 const [Array, Boolean, Finite, NullOr] = [Schema.Array, Schema.Boolean, Schema.Finite, Schema.NullOr]
 const [Record, String, Struct, optionalKey] = [Schema.Record, Schema.String, Schema.Struct, Schema.optionalKey]
 
-/** One member of the cluster, as the answering node sees it. */
+/** A cluster member, as seen by the responding node. */
 export const Member = Struct({
   id: String,
-  /** gossip address, `host:port` */
+  /** The gossip address, as `host:port`. */
   address: String,
   status: Schema.Literals(["alive", "suspect", "dead", "left"]),
   role: NullOr(Schema.Literals(["master", "replica", "worker"])),
   incarnation: Finite,
-  /** milliseconds since the epoch */
+  /** Unix time in milliseconds. */
   startedAt: Finite,
   release: NullOr(String),
-  /** null for a member that takes part in membership only */
+  /** Null for a membership-only member, such as an agent. */
   metadata: NullOr(Struct({
     http: String,
     rpc: String,
     data: String,
-    /** whether it may become master */
+    /** Whether the member may become master. */
     eligible: Boolean,
     tags: Record(String, String)
   }))
 })
 export type Member = typeof Member.Type
 
-/** Who became master, and why. */
+/** A change of master and its cause. */
 export const Reign = Struct({
   epoch: Finite,
   master: String,
-  /** when the answering node learned of it, milliseconds since the epoch */
+  /** When the responding node observed the change, as Unix time in milliseconds. */
   at: Finite,
-  /** the master before; null when there was none, or the node did not know it */
+  /** The previous master, or null if the node knew of none. */
   former: NullOr(String),
-  /** `first`: the answering node founded the cluster. `joined`: the node found it there. `handover`: the former one handed over, as one does
-   * that leaves. `failed`, `left`, `restarted`: the former one did. `met`: two parts of the cluster met, each with a master. */
+  /** `first`: this node founded the cluster. `joined`: the master predates this node. `handover`, `failed`, `left`,
+   * `restarted`: what happened to the previous master. `met`: two partitions merged, each with its own master. */
   cause: Schema.Literals(["first", "joined", "handover", "failed", "left", "restarted", "met"])
 })
 export type Reign = typeof Reign.Type
 
 /** How well the retained versions are replicated. */
 export const Replication = Struct({
-  /** the copies that each version should have */
+  /** The number of copies that each version should have. */
   target: Finite,
-  /** versions with at least one copy, but fewer than `target` */
+  /** The number of versions with at least one copy, but fewer than `target`. */
   underReplicated: Finite,
-  /** versions whose code no reachable node has */
+  /** The number of versions whose code is on no reachable node. */
   unavailable: Finite,
-  /** up to three affected versions, as `NAME@VERSION` */
+  /** Up to three affected versions, as `NAME@VERSION`. */
   examples: Array(String),
-  /** nodes older than 0.3.0, which do not report their copies */
+  /** Nodes older than 0.3.0, which do not report their copies. */
   unverified: Array(String),
-  /** obstacles to repair, as `NODE: cause` */
+  /** Problems that block repair, as `NODE: cause`. */
   problems: Array(String)
 })
 export type Replication = typeof Replication.Type
 
-/** A version that has a share of the calls of its function, in percent. */
+/** A canary version and its percentage of the function's traffic. */
 const Share = Struct({ version: String, share: Finite, isPaused: Boolean })
 
-/** The cluster as the answering node sees it. */
+/** The responding node's view of the cluster. */
 export const Status = Struct({
   self: String,
-  /** null before the first one; `master` is null while its holder is gone */
+  /** Null before the first election. `master` is null while the master is down. */
   reign: NullOr(Struct({ epoch: Finite, master: NullOr(String) })),
   role: Schema.Literals(["master", "replica", "worker"]),
   replicas: Array(String),
   members: Struct({ alive: Finite, suspect: Finite, dead: Finite, left: Finite }),
-  /** deployed functions */
+  /** The number of deployed functions. */
   functions: Finite,
-  /** function versions that are warm, counted once for each node */
+  /** The number of warm versions, summed over all nodes. */
   routes: Finite,
-  /** absent until the node has counted the copies for the first time */
+  /** Absent until the node has first counted the copies. */
   replication: optionalKey(Replication),
-  /** functions that are released in steps, the first hundred; null while there are none */
+  /** Up to 100 rollouts in progress, keyed by function name, or null if there are none. */
   rollout: NullOr(Schema.Record(String, Share)),
-  /** the node takes part in releases of Shoal itself, see `/system/release` */
+  /** Whether upgrades are enabled on the node. See `/system/release`. */
   releases: optionalKey(Boolean),
-  /** the last reigns that the node knows of, the current one first */
+  /** Recent changes of master, newest first. */
   reigns: optionalKey(Array(Reign))
 })
 export type Status = typeof Status.Type
 
-/** Calls that came to living nodes since these started. */
+/** Call statistics, accumulated by the running nodes since they started. */
 export const Calls = Struct({
   total: Finite,
-  /** those that an error of the platform ended, or that the function answered with a status from 500 on */
+  /** Calls that ended in a platform error or a 5xx response. */
   errors: Finite,
-  /** within how many milliseconds half of the calls, and 99 of 100, were answered; null before the first */
+  /** The median latency in milliseconds, or null before the first call. */
   p50Ms: NullOr(Finite),
   p99Ms: NullOr(Finite)
 })
 export type Calls = typeof Calls.Type
 
-/** A function as a listing shows it. Some fields have the names of OpenFaaS. */
+/** A function summary. Some field names follow OpenFaaS. */
 export const Listed = Struct({
   name: String,
   image: String,
   namespace: String,
-  /** what is served without an alias */
+  /** The version that serves calls that name no alias. */
   version: NullOr(String),
   aliases: Record(String, NullOr(String)),
   replicas: Finite,
   availableReplicas: Finite,
-  /** nodes with a running instance */
+  /** The nodes that have a running instance. */
   warm: Array(String),
-  /** bytes of the bundle */
+  /** The bundle size in bytes. */
   size: Finite,
   limits: Manifest.Limits,
-  /** ISO 8601 */
+  /** An ISO 8601 timestamp. */
   createdAt: String,
   calls: optionalKey(Calls),
-  /** while the function is released in steps */
+  /** Present while a rollout is in progress. */
   rollout: optionalKey(Share)
 })
 export type Listed = typeof Listed.Type
 
-/** A function with all its versions, and where its aliases have pointed. */
+/** A function with its versions and alias history. */
 export const Described = Struct({
   ...Listed.fields,
   versions: Array(Struct({
@@ -136,12 +133,12 @@ export const Described = Struct({
     size: Finite,
     createdAt: String,
     limits: Manifest.Limits,
-    /** names of the variables */
+    /** The names of the environment variables, without their values. */
     env: Array(String),
     warm: Array(String)
   })),
   history: Record(String, Array(Struct({ version: NullOr(String), at: String, epoch: Finite, master: String }))),
-  /** the version that a rollback returns to; null without one */
+  /** The version that a rollback would restore, if any. */
   previous: optionalKey(NullOr(String))
 })
 export type Described = typeof Described.Type
@@ -149,25 +146,25 @@ export type Described = typeof Described.Type
 const Counts = Struct({ calls: Finite, errors: Finite })
 const Numbers = Struct({ former: Counts, next: Counts })
 
-/** What happens in steps, to a function or to Shoal itself. Shares are percent of the calls, times ISO 8601. */
+/** The progress of a rollout or an upgrade. Shares are percentages of traffic, and times are in ISO 8601. */
 const Stepwise = Struct({
-  /** versions */
+  /** The baseline version. `to` is the canary. */
   from: String,
   to: String,
   phase: RolloutState.RolloutState.fields.phase,
   paused: NullOr(Schema.Literals(RolloutState.pauses)),
-  /** what the new version has now */
+  /** The canary's current share. */
   share: Finite,
   shares: Array(Finite),
   holdMs: Finite,
   calls: Finite,
   startedAt: String,
-  /** since when it has this share */
+  /** When the current step began. */
   since: String,
   deadline: String,
-  /** of this share */
+  /** Call counts for the current step. */
   numbers: Numbers,
-  /** how it was decided */
+  /** Null until the outcome is decided. */
   verdict: NullOr(Struct({
     outcome: RolloutState.Verdict.fields.outcome,
     reason: RolloutState.Verdict.fields.reason,
@@ -177,86 +174,86 @@ const Stepwise = Struct({
 })
 export type Stepwise = typeof Stepwise.Type
 
-/** A function that is released in steps, or was last. */
+/** A function's current or most recent rollout. */
 export const Rollout = Struct({ name: String, ...Stepwise.fields, byHand: Boolean })
 export type Rollout = typeof Rollout.Type
 
-/** What a person says of a rollout. `promote` gives the next share, or the one that is named. */
+/** An operator command for a rollout. `promote` advances to `share`, or by default to the next step. */
 export const RolloutCommand = Struct({
   action: Schema.Literals(["promote", "pause", "resume", "abort"]),
   share: optionalKey(Finite)
 })
 
-/** Has the new version begin with a share of the calls. */
+/** The plan for a canary rollout. */
 export const Steps = Struct({
-  /** percent, one after another; then it has all calls */
+  /** The canary's traffic percentage at each step before it is fully promoted. */
   shares: Array(Finite),
-  /** the least time on each share; a minute by default */
+  /** The minimum duration of each step. Default: one minute. */
   holdMs: optionalKey(Finite),
-  /** the least number of calls that it answers on each share; 100 by default */
+  /** The minimum number of canary calls in each step. Default: 100. */
   calls: optionalKey(Finite),
-  /** each share waits for `promote` */
+  /** Whether each step waits for a `promote` command. */
   byHand: optionalKey(Boolean),
-  /** for all of it; an hour by default, a day by hand */
+  /** The time limit for the whole rollout. Default: at least one hour, or one day with `byHand`. */
   deadlineMs: optionalKey(Finite)
 })
 export type Steps = typeof Steps.Type
 
-/** A release of Shoal itself, which the cluster replaces its nodes by. */
+/** An upgrade of the cluster to another release of Shoal. */
 export const Upgrade = Struct({
   ...Stepwise.fields,
-  /** those that take the place of others */
+  /** The replacement nodes. */
   nodes: Array(Struct({
     name: String,
     replaces: String,
     version: String,
-    /** `asked`: is being started; `ready`: runs calls; `serving`: has the address of the other one */
+    /** `asked`: starting. `ready`: running calls. `serving`: has taken over the old node's address. */
     state: Schema.Literals(["asked", "ready", "serving", "failed"]),
-    /** since when */
+    /** When the node entered this state. */
     at: String,
-    /** why it failed */
+    /** The cause of a failure. */
     detail: NullOr(String)
   })),
-  /** old nodes that leave now */
+  /** The old nodes that are currently leaving. */
   leaving: Array(String),
-  /** what has happened and why, the oldest first */
+  /** The upgrade's event log, oldest first. */
   steps: Array(Struct({ at: String, text: String })),
-  /** when the last node was replaced */
+  /** When the last node was replaced. */
   settledAt: NullOr(String),
-  /** there is no way back any more */
+  /** Whether the upgrade can no longer be rolled back. */
   final: Boolean
 })
 export type Upgrade = typeof Upgrade.Type
 
-/** What the cluster knows of releases of Shoal itself. */
+/** The cluster's upgrade status. */
 export const ReleaseStatus = Struct({
-  /** the version of the answering node */
+  /** The responding node's version. */
   running: String,
   source: NullOr(String),
   policy: String,
-  /** the higher version that the source has and that is not being released */
+  /** A newer version that is available but not yet being installed. */
   found: NullOr(String),
-  /** why the source cannot be read */
+  /** The error from reading the release source, if any. */
   problem: NullOr(String),
-  /** what is not released again until somebody asks for it */
+  /** Failed releases, which are only retried on request. */
   failed: Array(Struct({ version: String, digest: String, reason: String, at: String })),
-  /** the last one, also when it is over */
+  /** The current or most recent upgrade. */
   release: NullOr(Upgrade)
 })
 export type ReleaseStatus = typeof ReleaseStatus.Type
 
-/** What a person says of it. `apply` begins with the version that was found. */
+/** An operator command for an upgrade. `apply` starts upgrading to the available version. */
 export const ReleaseCommand = Struct({
   action: Schema.Literals(["apply", "retry", "finalize", "promote", "pause", "resume", "abort"]),
   version: optionalKey(String.check(Schema.isMaxLength(64)))
 })
 
-/** What a client sends to deploy. */
+/** A request to deploy a function. */
 export const Deploy = Struct({
   service: Manifest.FunctionName,
-  /** the module, as base64 */
+  /** The module, encoded as base64. */
   bundle: Schema.Uint8ArrayFromBase64,
-  /** the module is TypeScript; the node removes its types */
+  /** Whether the node should strip TypeScript types from the module. */
   typescript: optionalKey(Boolean),
   env: optionalKey(Manifest.Environment),
   limits: optionalKey(Manifest.PartialLimits),
@@ -264,50 +261,50 @@ export const Deploy = Struct({
   rollout: optionalKey(Steps)
 })
 
-/** A version that is live. */
+/** The result of a successful deploy. */
 export const Deployed = Struct({
   name: String,
   version: String,
-  /** every living node */
+  /** The names of all live nodes. */
   nodes: Array(String),
-  /** the node that has started it, and how long that took, milliseconds */
+  /** The node that ran the startup check, and how long startup took. */
   started: optionalKey(Struct({ node: String, tookMs: Finite })),
-  /** of a deploy in steps; null when the version serves already */
+  /** The rollout that the deploy started, or null if the version was already serving. */
   rollout: optionalKey(NullOr(Rollout)),
   /** Settings that were accepted but have no effect. */
   warnings: optionalKey(Array(String))
 })
 export type Deployed = typeof Deployed.Type
 
-/** What opens the page of the node, until the node ends. */
+/** A dashboard token, valid until the node stops. */
 export const PageToken = Struct({ token: String })
 
-/** A call that the node makes for somebody who cannot read answers of functions, as its page. */
+/** A function call that the node makes on behalf of the dashboard, which cannot read function responses directly. */
 export const Call = Struct({
-  /** with the query: `/function/hello?name=Ada` */
+  /** Includes the query string, as in `/function/hello?name=Ada`. */
   path: String,
   method: optionalKey(Schema.Literals(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])),
   headers: optionalKey(Record(String, String)),
-  /** as base64 */
+  /** Encoded as base64. */
   body: optionalKey(String)
 })
 
-/** The version to return to, or the first digits of it; the one before by default. */
+/** A request to roll back. `version` may be a prefix and defaults to the previous version. */
 export const Rollback = Struct({ version: optionalKey(String.check(Schema.isMaxLength(100))) })
-/** The version that serves, with its own files, limits and environment. */
+/** The result of a rollback, which also restores the version's assets, limits and environment. */
 export const RolledBack = Struct({
   name: String,
   version: String,
-  /** what served before */
+  /** The version that was serving before the rollback. */
   former: NullOr(String),
-  /** nodes that have not confirmed in time that they serve it */
+  /** The nodes that did not confirm the rollback in time. */
   unconfirmed: Array(String)
 })
 export type RolledBack = typeof RolledBack.Type
 
-/** Which function to remove. */
+/** A request to remove a function. */
 export const Remove = Struct({ functionName: String })
-/** It is gone, with all its versions. */
+/** Confirms that a function and all its versions were removed. */
 export const Removed = Struct({ name: String, removed: Boolean })
 export type Removed = typeof Removed.Type
 
@@ -315,88 +312,88 @@ export type Removed = typeof Removed.Type
 export const Erased = Struct({ ...Removed.fields, version: String, unconfirmed: Schema.Array(String) })
 export type Erased = typeof Erased.Type
 
-/** Digests of parts of files that belong to a function. */
+/** The digests of a function's asset parts. */
 export const Parts = Struct({ digests: Array(Manifest.Digest).check(Schema.isMaxLength(AssetIndex.maxParts)) })
-/** Those that the cluster does not have. */
+/** The digests of the parts that need uploading. */
 export const Missing = Struct({ missing: Array(String) })
 export type Missing = typeof Missing.Type
-/** A part that has arrived. */
+/** Confirms an upload. */
 export const Received = Struct({ digest: String })
 export type Received = typeof Received.Type
 
-/** The member that is to be master. */
+/** A request to make another member the master. */
 export const Handover = Struct({ to: String.check(Schema.isMaxLength(255)) })
-/** How the master role has moved; times in milliseconds. */
+/** The result of a master handover. */
 export const HandedOver = Struct({
   from: NullOr(String),
   to: String,
   epoch: Finite,
   tookMs: Finite,
-  /** while no write was made */
+  /** How long writes were paused, in milliseconds. */
   closedMs: Finite
 })
 export type HandedOver = typeof HandedOver.Type
 
-/** The failed member that will not return. */
+/** A request to forget a failed member that will not return. */
 export const Forget = Struct({ name: String.check(Schema.isMaxLength(255)) })
-/** It counts as left on every member. */
+/** Confirms that the member is now marked as having left. */
 export const Forgotten = Struct({ name: String, forgotten: Boolean })
 export type Forgotten = typeof Forgotten.Type
 
-/** What one look at a node has shown. */
+/** The result of one diagnostic check. */
 export const Finding = Struct({
-  /** such as `clock` */
+  /** The name of the check, such as `clock`. */
   check: String,
   isWell: Boolean,
   text: String,
-  /** what to do; null when nothing is wrong */
+  /** How to fix the problem, or null if there is none. */
   remedy: NullOr(String)
 })
 export type Finding = typeof Finding.Type
-/** All of them. */
+/** The results of all diagnostic checks on a node. */
 export const Checkup = Struct({ node: String, findings: Array(Finding) })
 export type Checkup = typeof Checkup.Type
 
-/** The node has begun to leave. */
+/** Confirms that the node has started leaving. */
 export const Leaving = Struct({ self: String, leaving: Boolean })
 export type Leaving = typeof Leaving.Type
 
-/** A new key, or one that is sealed with an installed one. */
+/** A request to install a key, optionally encrypted with a key that is already installed. */
 export const InstallKey = Struct({
   key: String.check(Schema.isMaxLength(256)),
   wrappedWith: optionalKey(String)
 })
-/** A key by its fingerprint. */
+/** A request to use or remove the key with fingerprint `id`. */
 export const KeyStep = Struct({ id: String, force: optionalKey(Boolean) })
-/** The keys of one node, by their fingerprints, or why it did not answer. */
+/** A node's key fingerprints, or the reason they could not be read. */
 export const NodeKeys = Struct({
   node: String,
   keys: Array(Struct({ id: String, bits: Finite, primary: Boolean })),
   problem: NullOr(String)
 })
 export type NodeKeys = typeof NodeKeys.Type
-/** What a step has led to on one node. */
+/** The result of a key operation on one node. */
 export const Outcome = Struct({ node: String, problem: NullOr(String) })
 export type Outcome = typeof Outcome.Type
 
-/** Items on one page of a list, at most. */
+/** The maximum number of items per page. */
 export const maxPage = 1000
 
-/** Which part of the log; without any the whole. */
+/** Log filters. By default, all lines are returned. */
 export const LogQuery = {
-  /** name of a function; without it all functions, and the nodes themselves */
+  /** A function name. By default, logs from all functions and nodes are included. */
   function: optionalKey(String),
-  /** this level and the more severe ones */
+  /** The minimum severity. */
   level: optionalKey(Line.Level),
-  /** call id */
+  /** A call ID. */
   call: optionalKey(String),
-  /** ISO 8601, or how long ago, such as `10m` */
+  /** An ISO 8601 time, or a duration such as `10m`. */
   since: optionalKey(String),
-  /** only the last so many lines */
+  /** The number of most recent lines to return. */
   tail: optionalKey(Finite),
-  /** continue with new lines */
+  /** Whether to keep streaming new lines. */
   follow: optionalKey(Boolean)
 }
-/** A line of the log, lines that were lost, or a node whose lines are missing. */
+/** A log line, or a notice about dropped lines or an unreachable node. */
 export const LogEvent = Event.Event
 export type LogEvent = typeof LogEvent.Type

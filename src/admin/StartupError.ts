@@ -1,7 +1,4 @@
-/** Why a version did not start, as a person and a program read it. PURE.
- *
- * Boundary: takes the text of an error apart into what happened and where; which node tried it, and what serves instead,
- * are added by the caller. The place is one in the function's source, if the stack was mapped back to it. */
+/** Extracts a message, a source location and a suggested fix from a function's startup failure. PURE. */
 import type * as Manifest from "../functions/Manifest.ts"
 
 export interface Place {
@@ -11,24 +8,22 @@ export interface Place {
 }
 
 export interface Verdict {
-  /** What happened, in one sentence or the error's own words. */
   readonly error: string
   readonly source: Place | undefined
-  /** What may help, where that is known. */
   readonly remedy: string | undefined
 }
 
-/** `at name (file:line:column)` or `at file:line:column`; the fields of the error may begin behind the last one. */
+/** Stack frames. Node prints the opening brace of the error's properties after the last one. */
 const named = /^ +at .*? \((.+):(\d+):(\d+)\)(?: \{)?$/
 const bare = /^ +at (?:async )?(.+):(\d+):(\d+)(?: \{)?$/
-/** Node's loader, which calls the function's code: frames below it are not the function's. */
+/** Frames below Node's module loader do not belong to the function. */
 const loader = /node:internal\/modules/
-/** Why it happened, as Node prints it: `fetch failed` alone helps nobody. */
+/** Causes are included because a message such as `fetch failed` is useless by itself. */
 const cause = /^ +\[cause\]: (?:Error: )?(.*?):?(?: \{)?$/
-/** The bundle lies under its digest: a place in it means nothing to the author. */
+/** Bundles are named by digest. A location inside one is of no use to the author. */
 const bundle = /(?:^|\/)[0-9a-f]{64}$/
 
-/** Where it happened: in the function's own code, if the stack passes it, rather than in a package. */
+/** Finds the error's location, preferring the function's own code to its dependencies. */
 export const placeOf = (stack: string): Place | undefined => {
   const lines = stack.split("\n")
   const end = lines.findIndex((line) => loader.test(line))
@@ -41,7 +36,6 @@ export const placeOf = (stack: string): Place | undefined => {
   return places.find(({ file }) => !file.includes("node_modules/")) ?? places[0]
 }
 
-/** Of a file's URL or path. */
 const pathOf = (address: string): string => {
   if (!address.startsWith("file://")) return address
   try {
@@ -51,7 +45,7 @@ const pathOf = (address: string): string => {
   }
 }
 
-/** What happened and why, without the stack. */
+/** Returns the error message and its causes, without stack frames. */
 export const errorOf = (stack: string): string => {
   const lines = stack.split("\n")
   const first = lines.findIndex((line) => /^ +at /.test(line))
@@ -60,7 +54,7 @@ export const errorOf = (stack: string): string => {
   return [error.trim(), ...causes].join(": ")
 }
 
-/** `reason` and `detail` are those of the executor's `StartError`; the start took `tookMs` until it failed. */
+/** `reason` and `detail` come from the executor's `StartError`. */
 export const of = (failure: {
   readonly manifest: { readonly limits: Manifest.Limits }
   readonly reason: string

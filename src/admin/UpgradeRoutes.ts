@@ -1,6 +1,4 @@
-/** Releases of Shoal itself as requests and replies.
- *
- * Boundary: `Upgrades` does it; here are the words of programs for it, in which shares are percent and times ISO 8601. */
+/** The admin routes for inspecting and controlling cluster upgrades. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"

@@ -1,4 +1,4 @@
-/** What people read of a release of Shoal itself, in the terminal and on the page. PURE. */
+/** Describes an upgrade for the CLI and the dashboard. PURE. */
 import type * as Schemas from "./Schemas.ts"
 
 type Upgrade = Pick<
@@ -19,7 +19,6 @@ type Upgrade = Pick<
 >
 type Action = typeof Schemas.ReleaseCommand.Type["action"]
 
-/** What a person can do, and what that does. */
 export interface Choice {
   readonly action: Action
   readonly does: string
@@ -54,7 +53,7 @@ const reasonOf = (upgrade: Upgrade, { numbers, outcome, reason }: NonNullable<Up
   return reasons[reason] ?? reason
 }
 
-/** How it stands, in one sentence. */
+/** Summarizes the current state in one sentence. */
 export const standing = (upgrade: Upgrade): string => {
   const { from, nodes, paused, phase, share, to, verdict } = upgrade
   const why = verdict === null ? "" : `, because ${reasonOf(upgrade, verdict)}`
@@ -78,7 +77,7 @@ export const standing = (upgrade: Upgrade): string => {
   }
 }
 
-/** What happens by itself; `time` writes a time for people. */
+/** Describes what will happen next if no operator intervenes. `time` formats a timestamp. */
 export const next = (upgrade: Upgrade, time: (iso: string) => string): string => {
   const { calls, deadline, from, leaving, paused, phase, share, shares, to, verdict } = upgrade
   const further = shares.find((one) => one > share)
@@ -107,7 +106,7 @@ export const next = (upgrade: Upgrade, time: (iso: string) => string): string =>
   }
 }
 
-/** What a person can do about it, the likeliest first. */
+/** Lists the available operator actions, most likely first. */
 export const choices = (upgrade: Upgrade): ReadonlyArray<Choice> => {
   const { final, from, paused, phase, share, shares, to, verdict } = upgrade
   const further = shares.find((one) => one > share)

@@ -1,9 +1,5 @@
-/** Collects what a function needs beside its code.
- *
- * Job: takes note of the files that modules read and of the packages that cannot be bundled, while the code is bundled; then
- * makes the list of files that travel, each with its place relative to the code.
- * Boundary: `Places` finds the reads, `Packages` the dependencies, `Parcel` makes parts of the bytes. A link that leads out
- * of the project, or in a circle, is a failure that names it. */
+/** Collects a function's assets during bundling: the files that its modules read and the packages that cannot be
+ * bundled. */
 import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
@@ -16,9 +12,8 @@ import * as ExternalPackages from "./ExternalPackages.ts"
 import * as ModulePaths from "./ModulePaths.ts"
 import * as Syntax from "./Syntax.ts"
 
-/** A file beside the code. */
 export interface File {
-  /** relative to the code, with `/`; may begin with `../` */
+  /** A POSIX path relative to the bundle. It may start with `../`. */
   readonly path: string
   readonly bytes: Uint8Array
   readonly executable: boolean
@@ -27,7 +22,7 @@ export interface File {
 const isInPackage = (path: string): boolean => /[\\/]node_modules[\\/]/.test(path)
 const isInside = (folder: string, path: string): boolean => path === folder || path.startsWith(folder + Path.sep)
 
-/** The folder that a function's files may lie in: the package or repository around it. */
+/** Finds the enclosing package or repository. */
 const projectOf = (folder: string): string => {
   for (let at = folder; Path.dirname(at) !== at; at = Path.dirname(at)) {
     if (["package.json", ".git"].some((name) => Fs.existsSync(Path.join(at, name)))) return at
@@ -35,29 +30,29 @@ const projectOf = (folder: string): string => {
   return folder
 }
 
-/** Reads the files that the user named. */
+/** The placeholder module that explicitly included files are attributed to. */
 const named = ""
 
 export class AssetCollector {
-  /** The function does not work without what travels with it; otherwise only a package may ask for it. */
+  /** Whether the function requires its assets. False if they are only optional or guessed. */
   isNeeded = false
   private readonly files = new Map<string, File>()
-  /** What is in the code, and who asks for files without being there. */
+  /** The modules whose reads count: those in the bundle, plus two placeholders. */
   private readonly modules: Set<string>
   private readonly packages = new Map<string, string>()
-  /** What modules read, with those modules. */
+  /** Maps each path to the modules that read it. */
   private readonly read = new Map<string, Set<string>>()
   private readonly asked = new Set<string>()
   private readonly guessed = new Set<string>()
-  /** packages that are loaded by their names, with the folders of the modules that name them */
+  /** Maps packages that are loaded by name at runtime to the directory to resolve them from. */
   private readonly called = new Map<string, string>()
-  /** packages that some module does not do without */
+  /** Packages that are imported outside a `try` block. */
   private readonly needed = new Set<string>()
-  /** for each of them with native code, the machines that it is for */
+  /** The supported platforms of each required native package. */
   private readonly platformSets: Array<ReadonlyArray<string>> = []
-  /** the machines that single add-ons are for; one of them may be chosen when the function runs */
+  /** The platforms of standalone add-ons. The function may pick any one of them at runtime. */
   private readonly loose = new Set<string>()
-  /** modules of packages that load others by names which they find out when they run */
+  /** Package modules that call `require` with a computed name. */
   private readonly choosing = new Set<string>()
   private readonly entryFolder: string
   readonly project: string
@@ -71,12 +66,12 @@ export class AssetCollector {
     this.external = options.external
   }
 
-  /** These modules are in the code; others were imported and left out, as nothing uses them. */
+  /** Records the modules that survived tree shaking. */
   contains(modules: ReadonlyArray<string>): void {
     for (const module of modules) this.modules.add(module.replace(/\?.*$/s, ""))
   }
 
-  /** A module reads this path; `isAsked` if it wants all of a folder, even its own. */
+  /** Records that a module reads `path`. A module's own directory is only included if `isAsked` is set. */
   readonly reads = (path: string, by: string, isAsked = false): void => {
     if (isAsked) this.asked.add(path)
     this.guessed.delete(path)
@@ -89,24 +84,24 @@ export class AssetCollector {
     else known.add(by)
   }
 
-  /** A file, a folder or a pattern that was named by hand. */
+  /** Includes a file, directory or glob that the user listed. */
   include(pattern: string): void {
     const found = Fs.existsSync(pattern) ? [pattern] : Fs.globSync(pattern).map((path) => Path.resolve(path)).sort()
     if (found.length === 0) throw failed(pattern, "is among the files of the function, and there is no such file")
     for (const path of found) this.read.set(path, new Set([named]))
   }
 
-  /** A module may read this path, which its text only resembles: it travels where nothing stands against that. */
+  /** Records a string that looks like a path. It is included only if it is inside the project and within the limits. */
   readonly mayRead = (path: string, by: string): void => {
     if (!isInside(this.project, path)) return
     if (!this.read.has(path)) this.guessed.add(path)
     this.note(path, by)
   }
 
-  /** A package that is loaded by its name travels where it is installed. */
+  /** Includes a package that is loaded by name at runtime, if it is installed. */
   readonly needs = (name: string, by: string): void => void this.called.set(name, Path.dirname(by))
 
-  /** Leaves packages out that were named or have native code; where they are installed, they travel. */
+  /** Keeps external and native packages out of the bundle, and ships them as assets instead. */
   readonly plugin = (at: string): Plugin => ({
     name: "shoal-packages",
     resolveId: {
@@ -171,7 +166,7 @@ export class AssetCollector {
     }
     this.packages.set(name, folder)
     if (this.needed.has(name)) return
-    // an accelerator that a package can do without is no reason to refuse a machine
+    // An optional native accelerator must not restrict the function's platforms.
     const file = importer.replace(/\?.*$/s, "")
     if (!importer.startsWith("\0") && Syntax.isGuarded(readFile(file).toString(), file, specifier)) return
     this.needed.add(name)
@@ -179,13 +174,13 @@ export class AssetCollector {
     if (this.isNative(folder)) this.platformSets.push(this.natives.get(folder) ?? [])
   }
 
-  /** The machines that all native code is for; undefined when there is none. */
+  /** The platforms that all native code supports, or undefined if there is no native code. */
   get platforms(): ReadonlyArray<string> | undefined {
     const [first, ...rest] = [...this.platformSets, ...(this.loose.size === 0 ? [] : [[...this.loose]])]
     return first?.filter((platform) => rest.every((set) => set.includes(platform))).sort()
   }
 
-  /** Adds a file of the user's disk, or what was made of it. */
+  /** `source` is either a file to read or generated content. */
   private add(path: string, source: string | Uint8Array): void {
     if (this.files.has(path)) return
     const stat = typeof source === "string" ? Fs.statSync(source) : undefined
@@ -206,7 +201,7 @@ export class AssetCollector {
     })
   }
 
-  /** Files below a folder that a module reads, or the file itself. */
+  /** Lists files recursively. Throws if a symlink is broken, is circular or points outside the project. */
   private listed(path: string, around: ReadonlyArray<string> = []): ReadonlyArray<string> {
     const real = resolved(path)
     if (real === undefined) return []
@@ -215,13 +210,13 @@ export class AssetCollector {
     }
     const stat = Fs.statSync(real)
     if (stat.isFile()) return [path]
-    if (!stat.isDirectory()) return [] // a socket, a pipe or a device is of this machine
+    if (!stat.isDirectory()) return [] // a socket, pipe or device
     if (around.includes(real)) throw failed(path, `is a link to a folder around it, ${real}: remove it`)
     return Fs.readdirSync(path).filter((name) => name !== "node_modules" && name !== ".git").sort()
       .flatMap((name) => this.listed(Path.join(path, name), [...around, real]))
   }
 
-  /** Nothing of a folder that is too large, or has links that lead nowhere. */
+  /** Lists files, but returns none if they exceed the limits or include an invalid symlink. */
   private fitting(path: string): ReadonlyArray<string> {
     try {
       const files = this.listed(path)
@@ -232,7 +227,7 @@ export class AssetCollector {
     }
   }
 
-  /** The driver of a database is installed beside the package that loads it by the name of a setting. */
+  /** Adds packages that are loaded at runtime, such as a database driver installed as an optional peer dependency. */
   private choose(): void {
     for (const [name, from] of this.called) {
       const folder = this.find(name, from)
@@ -250,26 +245,26 @@ export class AssetCollector {
     }
   }
 
-  /** All files, when the code is bundled. `bundle` makes one file of a module and what it imports; `used` is told of each
-   * file that a module reads. */
+  /** Returns all assets. `bundle` bundles an asset that has imports of its own, and `used` is called for each file
+   * read. */
   async finish(
     bundle: (file: string, place: string) => Promise<Uint8Array>,
     used: (file: string) => void
   ): Promise<ReadonlyArray<File>> {
     const done = new Set<string>()
-    // bundling a file may bring more of them
+    // Bundling an asset may add entries during this loop.
     for (const [path, readers] of this.read) {
       const present = [...readers].filter((module) => this.modules.has(module))
       const by = present.find((module) => !isInPackage(module)) ?? present[0]
       if (by === undefined) continue
-      if (isInside(path, by) && path !== by && !this.asked.has(path)) continue // the folder of the module itself
+      if (isInside(path, by) && path !== by && !this.asked.has(path)) continue // the module's own directory
       const isGuess = this.guessed.has(path)
       for (const file of isGuess ? this.fitting(path) : this.listed(path)) {
         if (done.has(file) || file === by) continue
         done.add(file)
         used(file)
         const place = ModulePaths.placeOf(this.entryFolder, file)
-        // folders of packages hold data; and what cannot be bundled may be text for others
+        // Directories that packages read are treated as data, as is any file that fails to bundle.
         const alone = (file !== path && isInPackage(by)) || isAlone(file, file === path)
         this.add(place, alone ? file : await bundle(file, place).catch(() => file))
         if (!isInPackage(by) && !isGuess) this.isNeeded = true
@@ -285,7 +280,7 @@ export class AssetCollector {
   }
 }
 
-/** Whether a file is of use without the files that it imports. Those of one folder travel together. */
+/** Checks whether a file works unbundled. Relative imports do if its whole directory is included. */
 const isAlone = (file: string, isOne: boolean): boolean =>
   !sources.includes(Path.extname(file)) ||
   Syntax.dependencies(readFile(file).toString(), file).every((name) =>

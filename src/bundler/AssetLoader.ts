@@ -1,9 +1,7 @@
-/** Imports of files that are not code: `import page from "./page.html"`.
+/** Inlines imports of non-code files, such as `import page from "./page.html"`.
  *
- * Job: a `.wasm` file is a `WebAssembly.Module`; `.html`, `.txt`, `.sql` and `.md` are strings; anything else is a
- * `Uint8Array`. `with { type: "text" | "bytes" | "json" }` decides for any file.
- * Boundary: the content goes into the bundle; files that are read by their path are found by `Places`. JSON without an
- * attribute is left to the bundler. */
+ * A `.wasm` file becomes a `WebAssembly.Module`, a text file a string, and anything else a `Uint8Array`. The
+ * attribute `with { type: "text" | "bytes" | "json" }` overrides this. */
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import type { Plugin } from "rolldown"
@@ -11,14 +9,13 @@ import * as TextFile from "../os/TextFile.ts"
 import { failed } from "./Diagnostic.ts"
 import * as Syntax from "./Syntax.ts"
 
-/** Part of every Node, and of no types that are loaded here. */
+/** Node.js has this global, but its type definitions omit it. */
 declare const WebAssembly: { readonly validate: (bytes: Uint8Array) => boolean }
 
 type Kind = "text" | "bytes" | "json" | "wasm"
 
 const kinds: Readonly<Record<string, Kind>> = { text: "text", bytes: "bytes", json: "json" }
 const texts = new Set([".html", ".htm", ".txt", ".sql", ".md"])
-/** Left to the bundler. */
 const code = /\.(?:[mc]?[jt]s|[jt]sx|node)$/i
 const marked = /\?shoal-type=(text|bytes|json)$/
 
@@ -61,13 +58,13 @@ const moduleOf = async (file: string, kind: Kind): Promise<string> => {
 export default new WebAssembly.Module(Buffer.from(${inline(bytes)}, "base64"))`
 }
 
-/** JSON as the bundler takes it, whatever its editor wrote in front; nothing where it can be read as it is. */
+/** Decodes JSON that starts with a byte order mark. Other JSON is left to rolldown. */
 const unmarked = async (file: string) => {
   const bytes = await Fs.readFile(file)
   return [0xef, 0xfe, 0xff].includes(bytes[0] ?? 0) ? { code: decode(file, bytes), moduleType: "json" } : null
 }
 
-/** Marks what an import says of its file's type in the path, where the other hooks see it. */
+/** Copies each import's `type` attribute into its specifier, where the other hooks can see it. */
 const mark = (source: string, id: string): string | undefined => {
   const edits: Array<Syntax.Edit> = []
   for (const { attributes, source: path } of Syntax.imports(source, id)) {

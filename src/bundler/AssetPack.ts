@@ -1,8 +1,6 @@
-/** Makes parts of the files that travel with a function, and the index that stands for it (`Files`).
+/** Packs a function's assets deterministically into content-addressed parts and an `AssetIndex`.
  *
- * Job: the function's own files and those of packages go into parts of their own, in the order of their paths: after a change
- * of the code, the parts of the packages are the same as before.
- * Boundary: the same files give the same bytes. */
+ * Packages get separate parts, so editing the function's code does not require uploading them again. */
 import { createHash } from "node:crypto"
 import * as Path from "node:path"
 import * as AssetIndex from "../functions/AssetIndex.ts"
@@ -10,7 +8,7 @@ import type { File } from "./AssetCollector.ts"
 import { failed } from "./Diagnostic.ts"
 
 export interface AssetPack {
-  /** takes the place of the bundle */
+  /** Deployed in place of the bundle. */
   readonly index: Uint8Array
   readonly parts: ReadonlyMap<string, Uint8Array>
   readonly files: number
@@ -19,7 +17,6 @@ export interface AssetPack {
 
 const digestOf = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex")
 
-/** Fills parts one after another. */
 class Parts {
   readonly all = new Map<string, Uint8Array>()
   readonly list: Array<{ readonly digest: string; readonly size: number }> = []
@@ -50,7 +47,7 @@ class Parts {
   }
 }
 
-/** The folders of the entry that some file is outside of: `../shared/page.html` needs one. */
+/** Returns enough of the entry's parent directories to keep paths such as `../shared/page.html` inside the pack. */
 const above = (entryFolder: string, files: ReadonlyArray<File>): string => {
   const depth = Math.max(...files.map(({ path }) => path.split("/").filter((name) => name === "..").length))
   return depth === 0 ? "" : entryFolder.split(Path.sep).filter((name) => name !== "").slice(-depth).join("/")

@@ -1,10 +1,6 @@
-/** From a function's source to the one file that is deployed.
+/** Bundles a function and its imports into one ES module with an inline source map.
  *
- * Job: a `.ts` or `.js` file, or a folder with one of them as its entry, becomes one ESM file for Node with everything
- * it imports inside, except Node's own modules, and a source map. Nothing is installed and no script of a package runs.
- * The same sources give the same bytes, wherever they lie.
- * Boundary: the code is not run; what its default export does is found out at its start. Which file is the entry is
- * decided in `Entry`, what files that are not code become in `Contents`. */
+ * Nothing is installed and no user code runs. The output does not depend on where the sources are located. */
 import * as Effect from "effect/Effect"
 import * as Fs from "node:fs/promises"
 import { isBuiltin } from "node:module"
@@ -34,36 +30,33 @@ export { BundleError, Problem } from "./Diagnostic.ts"
 export const nameOf = Entry.nameOf
 
 export interface Options {
-  /** Packages that are not bundled: `pg-native`, `@scope/name`. Where they are installed, they travel as folders. */
+  /** Packages to ship as directories instead of bundling them, such as `pg-native`. */
   readonly external?: ReadonlyArray<string>
-  /** Files, folders and patterns that travel with the function though nothing names them. */
+  /** Extra files, directories and globs to include as assets. */
   readonly files?: ReadonlyArray<string>
 }
 
 export interface Bundled {
-  /** the file the bundle starts from */
   readonly entry: string
   readonly code: Uint8Array
-  /** every file that was read for it, packages included: a change of one may change the code */
+  /** Every file that affects the output, including those in packages. */
   readonly inputs: ReadonlyArray<string>
-  /** packages that are not there and may not be needed */
+  /** Unresolved imports that may be optional. */
   readonly warnings: ReadonlyArray<Problem>
-  /** the code with the files that belong to it, when there are any */
+  /** The code packed with its assets, if it has any. */
   readonly parcel?: AssetPack.AssetPack
-  /** the function does not work without them; otherwise only a package may ask for them */
+  /** Whether the function requires `parcel`, or may work with `code` alone. */
   readonly isNeeded?: boolean
 }
 
-/** The file of the code, among files that travel with it. */
 const codeName = "shoal-function.mjs"
 
 const isBare = (specifier: string): boolean => !/^(?:\.{0,2}\/|\.\.?$|[A-Za-z]:)/.test(specifier)
 
-/** What an import that found nothing asked for. */
 const wantedBy = ({ message }: Diagnostic): string => /resolve '([^']+)'/.exec(message)?.[1] ?? ""
 
-/** A package that is only required where something asks for it may never be needed. So may the module of a package that
- * requires it: whether one of those is loaded shows at the start. */
+/** An unresolved import may be optional if it is deferred, guarded, or a `require` inside a package. The startup
+ * check decides. */
 const isOptional = async (log: Diagnostic): Promise<boolean> => {
   const { id, loc } = log
   const isInPackage = id?.includes("/node_modules/") === true
@@ -77,14 +70,12 @@ const isOptional = async (log: Diagnostic): Promise<boolean> => {
 interface Wanted {
   readonly entry: string
   readonly entryFolder: string
-  /** where the result is to be, relative to the function's code */
+  /** The output path, relative to the main bundle. */
   readonly place: string
   readonly carrying: AssetCollector
-  /** files that were read */
   readonly inputs: Set<string>
 }
 
-/** Makes one file of a module with all that it imports. */
 const generate = async ({ carrying, entry, entryFolder, inputs, place }: Wanted) => {
   const { rolldown } = await import("rolldown")
   const unresolved: Array<Diagnostic> = []
@@ -126,7 +117,7 @@ const generate = async ({ carrying, entry, entryFolder, inputs, place }: Wanted)
 
 const toBytes = (chunk: Rolldown.OutputChunk): Uint8Array => new TextEncoder().encode(SourceMap.attach(chunk))
 
-/** The code, where nothing that is needed at once is missing. */
+/** Bundles the entry module. Throws if a required import or the handler is missing. */
 const codeOf = async (wanted: Wanted, warnings: Array<Problem>): Promise<Uint8Array> => {
   const { chunk, unresolved } = await generate(wanted)
   const problems: Array<Problem> = []
@@ -135,7 +126,7 @@ const codeOf = async (wanted: Wanted, warnings: Array<Problem>): Promise<Uint8Ar
     found.push(fromDiagnostic(wanted.entry, log))
   }
   if (problems.length > 0) throw new BundleError({ problems: problems.slice(0, maxProblems) })
-  // An app may listen by itself and export nothing. Whether what is exported answers calls is found out at its start.
+  // An app may call `listen` and export nothing. The startup check validates the handler itself.
   const mayAnswer = chunk.exports.some((name) => name === "default" || name === "handler") ||
     /\blisten\b/.test(chunk.code)
   if (!mayAnswer) throw failed(wanted.entry, "has no default export: a function, { fetch } or an app")
@@ -169,7 +160,7 @@ const make = async (path: string, { external = [], files: named = [] }: Options)
   return { ...made, parcel, isNeeded: isNeeded || code.length > maxBundleBytes }
 }
 
-/** Bundles the file or folder at `path`. */
+/** Bundles the file or directory at `path`. */
 export const bundle = Effect.fn("Bundler.bundle")((
   path: string,
   options: Options = {}

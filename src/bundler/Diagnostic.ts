@@ -1,12 +1,10 @@
-/** What is wrong with a function's source, and where.
- *
- * Boundary: words and places only; what counts as wrong is decided by whoever finds it. */
+/** Bundling errors and their source locations. */
 import * as Schema from "effect/Schema"
 import * as Path from "node:path"
 import process from "node:process"
 import { stripVTControlCharacters } from "node:util"
 
-/** One thing that is wrong, and where; line and column count from 1, 0 when the place is not known. */
+/** Line and column are 1-based, or 0 if unknown. */
 export const Problem = Schema.Struct({
   file: Schema.String,
   line: Schema.Finite,
@@ -15,11 +13,10 @@ export const Problem = Schema.Struct({
 })
 export type Problem = typeof Problem.Type
 
-/** `file:line:column message`, as compilers write it. */
 export const format = ({ column, file, line, message }: Problem): string =>
   line === 0 ? `${file} ${message}` : `${file}:${line}:${column} ${message}`
 
-/** The source does not make a function. Fault: the source. State: unchanged. Retry: after it is changed. */
+/** The source could not be bundled. Nothing has changed. Retry after fixing the source. */
 export class BundleError extends Schema.TaggedError<BundleError>()("BundleError", {
   problems: Schema.Array(Problem)
 }) {
@@ -30,22 +27,22 @@ export class BundleError extends Schema.TaggedError<BundleError>()("BundleError"
 
 export const maxProblems = 20
 
-/** A finding of the bundler. */
+/** An error or warning from rolldown. */
 export interface Diagnostic {
   readonly message: string
   readonly id?: string | undefined
   readonly loc?: { readonly line: number; readonly column: number; readonly file?: string | undefined } | undefined
 }
 
-/** The failure of a file as a whole. */
+/** Creates an error about a whole file. */
 export const failed = (file: string, message: string): BundleError =>
   new BundleError({ problems: [{ file: shortest(file), line: 0, column: 0, message }] })
 
-/** The first line of a diagnostic, without its colours and its code. */
+/** Returns the first line of a diagnostic, without colors or the error code. */
 export const plain = (message: string): string =>
   (stripVTControlCharacters(message).split("\n")[0] ?? "").replace(/^\[[A-Z_]+\]\s*/, "").replace(/ in \S+$/, "")
 
-/** Relative to where the user is, if the file is below. */
+/** Makes a path relative if it is inside the working directory. */
 export const shortest = (file: string): string => {
   const relative = Path.relative(process.cwd(), file)
   return relative.startsWith("..") || relative === "" ? file : relative
@@ -73,11 +70,10 @@ const located = (entry: string, diagnostic: Diagnostic): Problem => ({
 const isDiagnostics = (cause: unknown): cause is { readonly errors: ReadonlyArray<Diagnostic> } =>
   typeof cause === "object" && cause !== null && "errors" in cause && Array.isArray(cause.errors)
 
-/** What our own hooks found comes back wrapped. */
+/** Rolldown wraps the errors that our plugins throw. */
 const ownProblems = (error: Diagnostic): ReadonlyArray<Problem> | undefined =>
   Schema.is(BundleError)(error) ? error.problems : undefined
 
-/** Whatever was thrown while a function was bundled, as its failure. */
 export const toBundleError = (entry: string, cause: unknown): BundleError => {
   if (Schema.is(BundleError)(cause)) return cause
   if (isDiagnostics(cause)) {

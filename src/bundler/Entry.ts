@@ -1,13 +1,10 @@
-/** Which file a function starts from, and what it is called.
+/** Resolves a path to a function's entry file and default name.
  *
- * Job: a path as a user types it becomes one source file: the file itself, also without its extension, or what Node would
- * load from a folder (`exports`, then `main` of its package.json, then its index file), TypeScript beside JavaScript.
- * Boundary: reads names and `package.json`, no source. */
+ * For a directory, it tries `exports`, `main` and the start script in package.json, then conventional file names. */
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import { failed } from "./Diagnostic.ts"
 
-/** Extensions of files that are code. */
 export const sources = [".ts", ".mts", ".js", ".mjs", ".tsx", ".jsx", ".cts", ".cjs"]
 
 const entries = ["index.ts", "index.mts", "index.js", "index.mjs", "handler.ts", "handler.js"].concat(
@@ -15,11 +12,11 @@ const entries = ["index.ts", "index.mts", "index.js", "index.mjs", "handler.ts",
 )
 const listed = "index.ts, index.js, handler.ts, handler.js, main.ts, main.js, server.js, app.js"
 
-/** What an `import` of the package takes, then what only a `require` would. */
+/** Export conditions, with `import` preferred to `require`. */
 const conditions = [new Set(["node", "import", "module-sync", "default"]), new Set(["node", "require", "default"])]
 
-/** The name a function gets from its path unless another is given: `examples/hello_world.ts` is `hello-world`. Empty when
- * the path has none of the letters and digits that a name may have. */
+/** Derives a function name: `examples/hello_world.ts` becomes `hello-world`. It is empty if no valid characters
+ * remain. */
 export const nameOf = (path: string): string => {
   const base = Path.basename(Path.resolve(path)).replace(/\.[^.]*$/, "")
   const named = /^(index|handler|main)$/.test(base) ? Path.basename(Path.dirname(Path.resolve(path))) : base
@@ -28,7 +25,7 @@ export const nameOf = (path: string): string => {
 
 const isFile = (path: string): Promise<boolean> => Fs.stat(path).then((found) => found.isFile(), () => false)
 
-/** `server` is `server.ts` or `server/index.js`; `server.js` is `server.ts` where nothing was built. */
+/** `server` may mean `server.ts` or `server/index.js`, and `server.js` may mean `server.ts` in an unbuilt project. */
 const spellings = (path: string): ReadonlyArray<string> => [
   path,
   ...sources.map((extension) => path + extension),
@@ -41,7 +38,7 @@ const find = async (paths: ReadonlyArray<string>): Promise<string | undefined> =
   return undefined
 }
 
-/** The files that a value of `exports` can mean, the first that fits first. */
+/** Lists the files that an `exports` value can resolve to, in order of preference. */
 const targets = (value: unknown, wanted: ReadonlySet<string>): ReadonlyArray<string> => {
   if (typeof value === "string") return [value]
   if (Array.isArray(value)) return value.flatMap((one) => targets(one, wanted))
@@ -54,11 +51,10 @@ const targets = (value: unknown, wanted: ReadonlySet<string>): ReadonlyArray<str
 
 interface Named {
   readonly main: ReadonlyArray<string>
-  /** words of the command that starts it, one of which is its file */
+  /** The words of the start script, one of which may be the entry file. */
   readonly start: ReadonlyArray<string>
 }
 
-/** What a folder's package.json says of the file to begin with. */
 const namedIn = async (folder: string): Promise<Named> => {
   const file = Path.join(folder, "package.json")
   const text = await Fs.readFile(file, "utf8").catch(() => "{}")
@@ -79,7 +75,6 @@ const namedIn = async (folder: string): Promise<Named> => {
   }
 }
 
-/** The entry file of a path. */
 export const entryOf = async (path: string): Promise<string> => {
   const stat = await Fs.stat(path).catch(() => undefined)
   if (stat === undefined) {

@@ -1,8 +1,4 @@
-/** Packages that travel as folders, because they have native code or were asked for: which, and with what they need.
- *
- * Job: finds packages as Node does, tells whether one has native code, and lays a package and its dependencies out below
- * one `node_modules` so that each finds the version it found before.
- * Boundary: reads `package.json` and names of files; the files themselves are read by `Carrying`. */
+/** Locates packages that ship unbundled, detects their native code, and lays them out in one `node_modules` tree. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as NativeTarget from "../os/NativeTarget.ts"
@@ -24,14 +20,14 @@ const manifestOf = (folder: string): Manifest => {
   }
 }
 
-/** `@scope/name` of `@scope/name/file`. */
+/** Extracts `@scope/name` from `@scope/name/file`. */
 export const nameOf = (specifier: string): string => specifier.split("/", specifier.startsWith("@") ? 2 : 1).join("/")
 
-/** The folder of the package that a module belongs to. */
+/** Returns the root directory of the package that contains `module`. */
 export const around = (module: string): string | undefined =>
   /^.*[\\/]node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/s.exec(module)?.[0]
 
-/** The folder of a package, as a module in `from` finds it. */
+/** Resolves a package's directory the way Node.js would from `from`. */
 export const find = (name: string, from: string): string | undefined => {
   for (let folder = from;; folder = Path.dirname(folder)) {
     const found = Path.join(folder, "node_modules", name)
@@ -42,7 +38,7 @@ export const find = (name: string, from: string): string | undefined => {
   }
 }
 
-/** Files below a folder, relative to it, without the packages in it. */
+/** Lists files as relative paths, skipping nested packages. */
 export const filesIn = (folder: string): ReadonlyArray<string> => {
   const found: Array<string> = []
   const walk = (inside: string): void => {
@@ -57,7 +53,7 @@ export const filesIn = (folder: string): ReadonlyArray<string> => {
   return found.sort()
 }
 
-/** What installs itself only on some machines belongs to the package that asks for it. */
+/** Finds platform-specific optional dependencies, which count as part of the package. */
 const machineParts = (folder: string): ReadonlyArray<string> =>
   Object.keys(manifestOf(folder).optionalDependencies ?? {}).flatMap((name) => {
     const part = find(name, folder)
@@ -68,7 +64,7 @@ const machineParts = (folder: string): ReadonlyArray<string> =>
 const marks = ["binding.gyp", "prebuilds", "build/Release", "build/Debug"]
 const native = /(?:^|[\\/])[^.\\/]+$|\.(?:node|exe)$/
 
-/** The machines that the native code of a package is for; nothing for a package without. */
+/** Returns the platforms that a package's native code supports, or none for a pure JavaScript package. */
 export const platformsOf = (folder: string): ReadonlyArray<string> => {
   const parts = machineParts(folder)
   const own = marks.some((mark) => Fs.existsSync(Path.join(folder, mark))) ? [folder] : []
@@ -80,7 +76,6 @@ export const platformsOf = (folder: string): ReadonlyArray<string> => {
   return [...new Set(found)].sort()
 }
 
-/** Packages that one in this folder uses where somebody has installed them. */
 export const chosenOf = (folder: string): ReadonlyArray<string> => {
   const peers = manifestOf(folder).peerDependenciesMeta ?? {}
   return Object.keys(peers).filter((name) => peers[name]?.optional === true).sort()
@@ -94,7 +89,7 @@ const needsOf = (folder: string): ReadonlyArray<string> => {
   return [...new Set([...Object.keys(dependencies), ...Object.keys(optionalDependencies), ...peers])].sort()
 }
 
-/** `node_modules/a/node_modules/b`, then `node_modules/b`. */
+/** Resolves `name` in the new layout, trying `node_modules/a/node_modules/b` before `node_modules/b`. */
 const visible = (placed: ReadonlyMap<string, string>, at: string, name: string): string | undefined => {
   for (let folder = at;; folder = folder.slice(0, Math.max(folder.lastIndexOf("/node_modules/"), 0))) {
     const found = placed.get(folder === "" ? `node_modules/${name}` : `${folder}/node_modules/${name}`)
@@ -102,7 +97,7 @@ const visible = (placed: ReadonlyMap<string, string>, at: string, name: string):
   }
 }
 
-/** Where each folder goes: these packages at the top, with all they need. */
+/** Maps target paths to source directories so that every package resolves the same dependency versions as before. */
 export const layOut = (roots: ReadonlyMap<string, string>): ReadonlyMap<string, string> => {
   const placed = new Map([...roots.keys()].sort().map((name) => [`node_modules/${name}`, roots.get(name) ?? ""]))
   for (const [at, folder] of placed) {

@@ -1,9 +1,7 @@
-/** Where modules believe to be, once they are in one file.
+/** Keeps `__dirname`, `import.meta.url`, `require.resolve` and `createRequire` working after bundling, and reports
+ * the files they reach.
  *
- * Job: `__dirname`, `import.meta.url` and their like keep naming a place of the module's own, relative to the bundle; the
- * files that a module reads from there are reported; `require.resolve("./x")` and the `require` of `createRequire` find
- * what they found before. Modules of packages are placed by name and version, so that the bundle does not tell where they lay.
- * Boundary: text is changed within its line; which of the reported files travel is decided by `Carrying`. */
+ * Packages are placed by name and version, so the bundle contains no local paths. Edits preserve line numbers. */
 import * as Fs from "node:fs"
 import { createRequire, isBuiltin } from "node:module"
 import * as Path from "node:path"
@@ -15,7 +13,7 @@ const runtime = "shoal:place"
 const required = "shoal:required:"
 const named = "__shoalPlace"
 
-/** In two words, because whoever bundles this file may replace the one that it is. */
+/** Split in two so that it is not rewritten when Shoal itself is bundled. */
 const bundleUrl = ["import", "meta.url"].join(".")
 
 const runtimeCode = `import { fileURLToPath } from "node:url"
@@ -36,7 +34,7 @@ const versionOf = (folder: string): string => {
 
 const inPackage = /^(.*[\\/]node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+))(?:[\\/](.*))?$/s
 
-/** Where a file or folder is to be, relative to the bundle, which takes the place of the entry. */
+/** Maps a source path to its deployed path, relative to the bundle. */
 export const placeOf = (entryFolder: string, path: string): string => {
   const [, folder, name = "", rest = ""] = inPackage.exec(path) ?? []
   const place = folder === undefined
@@ -47,9 +45,9 @@ export const placeOf = (entryFolder: string, path: string): string => {
 
 export interface Options {
   readonly entryFolder: string
-  /** The folder of the file that is made, as a place: empty for the function's own code. */
+  /** The output directory, which is empty for the main bundle. */
   readonly at: string
-  /** A module reads this file or folder; it may ask for its own folder as a whole. */
+  /** Called for each path that a module reads. `isAsked` means that it explicitly uses the whole directory. */
   readonly reads: (path: string, by: string, isAsked?: boolean) => void
 }
 
@@ -75,7 +73,7 @@ const resolvedFile = (specifier: string, from: string): string | undefined => {
   }
 }
 
-/** The calls of functions that `createRequire` made for this module, with text as their argument. */
+/** Finds calls that pass a string literal to a function returned by `createRequire`. */
 const madeRequires = (program: Syntax.Node) => {
   const made = new Set<string>()
   const isMaker = (node: unknown): boolean =>
@@ -92,7 +90,7 @@ const madeRequires = (program: Syntax.Node) => {
   return calls
 }
 
-/** `require.resolve("./x")`, by whatever name. */
+/** Returns the specifier of a `require.resolve` call, even if `require` was renamed. */
 const resolveCall = (node: Syntax.Node): string | undefined => {
   const callee = node["callee"]
   if (node.type !== "CallExpression" || !Syntax.isNode(callee) || callee.type !== "MemberExpression") return undefined
@@ -102,7 +100,7 @@ const resolveCall = (node: Syntax.Node): string | undefined => {
   return Array.isArray(node["arguments"]) ? Syntax.text(node["arguments"][0]) : undefined
 }
 
-/** The changed text of a module, or nothing if it does not ask where it is. */
+/** Returns the rewritten source, or undefined if nothing needs to change. */
 const rewrite = async (
   context: TransformPluginContext,
   { at, entryFolder, reads }: Options,

@@ -1,18 +1,16 @@
-/** Which files a module reads by their path, as far as its text tells.
+/** Statically evaluates path expressions, such as `path.join(__dirname, "views", name)`, to find the files that a
+ * module reads.
  *
- * Job: computes expressions that begin at the module's own place (`import.meta.url`, `__dirname`) and go on with text:
- * `new URL("./page.html", import.meta.url)`, `path.join(__dirname, "views", name)`. What is unknown ends the path; the
- * folder before it counts then.
- * Boundary: text only; whether there is such a file is up to the caller. */
+ * Evaluation stops at the first unknown segment and yields the directory before it. */
 import * as Path from "node:path"
 import { fileURLToPath, pathToFileURL } from "node:url"
 import * as Syntax from "./Syntax.ts"
 
 export interface Found {
   readonly path: string
-  /** false when an unknown part follows */
+  /** False if an unknown segment follows. */
   readonly whole: boolean
-  /** the folder is meant with all that is in it, even when it is the module's own */
+  /** Whether the whole directory is wanted, even if it contains the module itself. */
   readonly isAsked?: boolean
 }
 
@@ -22,25 +20,25 @@ const isPlace = (value: Value): value is Found => typeof value === "object"
 
 interface Scope {
   readonly file: string
-  /** what `process.cwd()` stands for, when that is known */
+  /** The assumed value of `process.cwd()`. */
   readonly cwd: string | undefined
-  /** names that are given one value */
+  /** The initializers of variables that are never reassigned. */
   readonly values: ReadonlyMap<string, Syntax.Node>
-  /** names that are being looked at: a name may be defined by itself */
+  /** The variables being evaluated, to guard against circular definitions. */
   readonly open: Set<string>
 }
 
 const argumentsOf = (node: Syntax.Node): ReadonlyArray<Syntax.Node> =>
   Array.isArray(node["arguments"]) ? node["arguments"].filter(Syntax.isNode) : []
 
-/** `join` of `path.join(...)` and of `join(...)`. */
+/** Returns `join` for both `path.join(...)` and `join(...)`. */
 export const calledName = (node: Syntax.Node): string | undefined => {
   const callee = node["callee"]
   if (!Syntax.isNode(callee)) return undefined
   return callee.type === "MemberExpression" ? Syntax.nameOf(callee["property"]) : Syntax.nameOf(callee)
 }
 
-/** `url` of `import.meta.url`. */
+/** Returns `url` for `import.meta.url`. */
 export const metaProperty = (node: Syntax.Node): string | undefined =>
   node.type === "MemberExpression" && Syntax.isNode(node["object"]) && node["object"].type === "MetaProperty"
     ? Syntax.nameOf(node["property"])
@@ -57,7 +55,7 @@ const joined = (values: ReadonlyArray<Value>): Value => {
   return { path, whole: true }
 }
 
-/** Text after a path: an unknown rest leaves the folder that is complete. */
+/** Evaluates string concatenation. An unknown suffix truncates the path to its last complete directory. */
 const appended = (values: ReadonlyArray<Value>): Value => {
   const [first, ...rest] = values
   if (!isPlace(first) || !first.whole) {
@@ -151,7 +149,7 @@ const valueOf = (node: Syntax.Node, scope: Scope): Value => {
         : undefined
     case "LogicalExpression":
     case "ConditionalExpression":
-      // a setting, or else the default
+      // Typically a setting with a default, so use whichever branch is known.
       return [node["left"], node["right"], node["consequent"], node["alternate"]].filter(Syntax.isNode)
         .map((side) => valueOf(side, scope)).find((value) => value !== undefined)
     case "TemplateLiteral": {
@@ -168,7 +166,7 @@ const valueOf = (node: Syntax.Node, scope: Scope): Value => {
   }
 }
 
-/** What each name stands for, when it is declared once and never assigned. */
+/** Maps variables that are declared once and never reassigned to their initializers. */
 export const valuesOf = (program: Syntax.Node): ReadonlyMap<string, Syntax.Node> => {
   const values = new Map<string, Syntax.Node>()
   const changed = new Set<string>()
@@ -185,10 +183,10 @@ export const valuesOf = (program: Syntax.Node): ReadonlyMap<string, Syntax.Node>
 
 const begins = new Set(["CallExpression", "NewExpression", "BinaryExpression", "TemplateLiteral"])
 
-/** Made by compilers of other languages, whose code puts the name behind a folder that it finds out when it runs. */
+/** Compilers such as Emscripten append these file names to a directory that is computed at runtime. */
 const companion = /^[^\\/]+\.(?:wasm|data|mem)$/
 
-/** `express.static(__dirname)` and `path.resolve(__dirname)`, which has no other use than to give the folder away. */
+/** Detects uses of a whole directory, such as `express.static(__dirname)` and `path.resolve(__dirname)`. */
 const askedOf = (node: Syntax.Node, scope: Scope): Value => {
   const [first, ...rest] = argumentsOf(node)
   const name = node.type === "CallExpression" ? calledName(node) ?? "" : ""
@@ -197,7 +195,6 @@ const askedOf = (node: Syntax.Node, scope: Scope): Value => {
   return isPlace(value) && value.whole ? { ...value, isAsked: true } : undefined
 }
 
-/** The paths in a module, each as far as it goes. */
 export const find = (program: Syntax.Node, file: string, cwd?: string): ReadonlyArray<Found> => {
   const scope: Scope = { file, cwd, values: valuesOf(program), open: new Set() }
   const found: Array<Found> = []
@@ -209,7 +206,7 @@ export const find = (program: Syntax.Node, file: string, cwd?: string): Readonly
     const value = askedOf(node, scope) ?? valueOf(node, scope)
     if (!isPlace(value)) return
     found.push(value)
-    done = node.end // what it is made of is no path of its own
+    done = node.end // skip its subexpressions
   })
   return found
 }

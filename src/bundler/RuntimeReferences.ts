@@ -1,8 +1,7 @@
-/** What a function names by text alone: files, by where it was started on its author's machine, and packages that others load.
+/** Detects files and packages that a function's own code refers to only by a string.
  *
- * Job: `readFileSync("./data.json")` and `express.static("public")` find files that travelled with the function, although a
- * node works in another folder; `app.set("view engine", "ejs")` and the transports of pino find their packages.
- * Boundary: text only, in modules of the function's own; what the text names is carried by `Carrying`. */
+ * Examples are `readFileSync("./data.json")`, `express.static("public")`, `app.set("view engine", "ejs")` and pino
+ * transports. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import type { Plugin } from "rolldown"
@@ -11,8 +10,8 @@ import * as ModulePaths from "./ModulePaths.ts"
 import * as PathAnalysis from "./PathAnalysis.ts"
 import * as Syntax from "./Syntax.ts"
 
-/** Reads of a path that lies below the working folder prefer the function's own file; all other paths and all writes are left
- * alone. The package that reads may be any, so `node:fs` itself is changed, in this instance. */
+/** Patches `node:fs` so that reads under the working directory try the function's assets first, whichever package
+ * makes them. */
 const runtimeCode = (folders: ReadonlyArray<string>): string =>
   `import fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"
@@ -38,10 +37,10 @@ for (const owner of [fs, fs.promises]) {
 syncBuiltinESMExports()
 `
 
-/** Calls and settings whose text is a folder, even when it is a single word. */
+/** Functions and options whose string argument names a directory, even without a slash. */
 const takesFolder = /^(?:static|serveStatic|join|resolve|configure|(?:read|open)dir(?:Sync)?|root|views|directory)$/
 
-/** The call or setting that a text is given to, and at which place. */
+/** Returns the function or option that receives a string, and the argument's position. */
 const takerOf = (node: Syntax.Node, parent: Syntax.Node | undefined): readonly [name: string, index: number] => {
   if (parent?.type === "Property" && parent["value"] === node) return [Syntax.nameOf(parent["key"]) ?? "", 0]
   const given = parent?.["arguments"]
@@ -54,12 +53,10 @@ const isSpecifier = (name: string, parent: Syntax.Node | undefined): boolean =>
   /^(?:require|URL)$/.test(name) || /^(?:Import|Export)/.test(parent?.type ?? "")
 
 interface Found {
-  /** relative paths, as they are written */
   readonly paths: ReadonlySet<string>
   readonly packages: ReadonlySet<string>
 }
 
-/** All that the text of a module may name. */
 export const find = (program: Syntax.Node): Found => {
   const paths = new Set<string>()
   const packages = new Set<string>()
@@ -77,7 +74,7 @@ export const find = (program: Syntax.Node): Found => {
     if (taker === "target" || setting === "view engine") packages.add(text)
     if (taker === "render" && index === 0 && /\.\w+$/.test(text)) packages.add(Path.extname(text).slice(1))
     if (/^(?:join|resolve)$/.test(taker) && index > 0) return
-    // text that looks like a path may be kept in a variable first
+    // A path may be stored in a variable before it is used, so accept one anywhere.
     const isPath = /[\\/]|\.\w+$/.test(text)
     if (isPath || setting === "views" || (takesFolder.test(taker) && index === 0)) paths.add(Path.normalize(text))
   })
@@ -86,7 +83,7 @@ export const find = (program: Syntax.Node): Found => {
 
 export interface Options {
   readonly entryFolder: string
-  /** the package or repository around the function */
+  /** The root of the enclosing package or repository. */
   readonly project: string
   readonly reads: (path: string, by: string) => void
   readonly needs: (name: string, by: string) => void

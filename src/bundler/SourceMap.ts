@@ -1,13 +1,10 @@
-/** The map from a bundle back to its sources, small enough to travel with it.
- *
- * Job: puts the map into the last line of the code, without the sources' text. What comes from packages is mapped line by
- * line, the function's own code to the column. Paths are relative to the entry, so that they do not tell where it lies. */
+/** Appends a compact inline source map to a bundle. It omits the source text and uses relative paths. */
 import { decode, encode } from "@jridgewell/sourcemap-codec"
 import type { OutputChunk } from "rolldown"
 
 const isPackage = (source: string): boolean => source.includes("node_modules/")
 
-/** The mappings without names, and with one segment for each line of a package. */
+/** Drops names, and reduces package code to one segment per line. */
 export const thin = (mappings: string, sources: ReadonlyArray<string>): string => {
   const packages = sources.map(isPackage)
   return encode(
@@ -24,7 +21,6 @@ export const thin = (mappings: string, sources: ReadonlyArray<string>): string =
   )
 }
 
-/** The code of a chunk with its map. */
 export const attach = ({ code, map }: Pick<OutputChunk, "code" | "map">): string => {
   if (map === null) return code
   const { mappings, sources } = map

@@ -1,6 +1,4 @@
-/** Source text as a syntax tree, and changes to it that keep every line where it is.
- *
- * Boundary: parsing is rolldown's; what is looked for is up to the caller. */
+/** Helpers for parsing, searching and editing source code. */
 import { parseSync } from "rolldown/utils"
 
 export interface Node {
@@ -33,13 +31,13 @@ export const isNode = (value: unknown): value is Node =>
 const childrenOf = (node: Node): ReadonlyArray<Node> =>
   Object.values(node).flatMap((value) => Array.isArray(value) ? value.filter(isNode) : isNode(value) ? [value] : [])
 
-/** The program, or nothing where the text does not parse: the bundler then says why. */
+/** Returns undefined on a syntax error, which rolldown reports later. */
 export const parse = (source: string, file: string): Node | undefined => {
   const { errors, program } = parseSync(file.replace(/\?.*$/s, ""), source)
   return errors.length === 0 && isNode(program) ? program : undefined
 }
 
-/** Every node with those around it, outermost first. Parents come before their children. */
+/** Visits each node in preorder, passing its ancestors from the root down. */
 export const walk = (root: Node, visit: (node: Node, around: ReadonlyArray<Node>) => void): void => {
   const around: Array<Node> = []
   const enter = (node: Node): void => {
@@ -75,14 +73,14 @@ const pairs = (list: unknown): ReadonlyArray<readonly [string, string]> =>
     return name === undefined || content === undefined ? [] : [[name, content] as const]
   })
 
-/** `{ with: { type: "text" } }` behind a dynamic import. */
+/** Reads the attributes of a dynamic import, such as `{ with: { type: "text" } }`. */
 const optionsOf = (node: unknown): ReadonlyArray<readonly [string, string]> => {
   if (!isNode(node) || !Array.isArray(node["properties"])) return []
   const found = node["properties"].filter(isNode).find(({ key }) => keyOf(key) === "with")
   return isNode(found?.["value"]) ? pairs(found["value"]["properties"]) : []
 }
 
-/** All imports with attributes, static and dynamic. */
+/** Lists the static and dynamic imports that have attributes. */
 export const imports = (source: string, file: string): ReadonlyArray<Import> => {
   const program = parse(source, file)
   const found: Array<Import> = []
@@ -95,7 +93,7 @@ export const imports = (source: string, file: string): ReadonlyArray<Import> => 
   return found
 }
 
-/** What a module imports or requires by name. */
+/** Lists the specifiers that a module imports or requires, excluding type imports. */
 export const dependencies = (source: string, file: string): ReadonlyArray<string> => {
   const program = parse(source, file)
   const found = new Set<string>()
@@ -108,7 +106,7 @@ export const dependencies = (source: string, file: string): ReadonlyArray<string
   return [...found]
 }
 
-/** Whether a module goes on without a package: it asks for it only in the block of a `try`. */
+/** Checks whether `specifier` is only loaded inside `try` blocks. */
 export const isGuarded = (source: string, file: string, specifier: string): boolean => {
   const program = parse(source, file)
   let isOpen = program === undefined
@@ -125,7 +123,7 @@ export const isGuarded = (source: string, file: string, specifier: string): bool
   return !isOpen
 }
 
-/** The text with these parts replaced; of a part within another, the outer one counts. */
+/** Applies the edits. If they are nested, the outer one wins. */
 export const edit = (source: string, edits: ReadonlyArray<Edit>): string => {
   let changed = ""
   let at = 0
@@ -139,8 +137,7 @@ export const edit = (source: string, edits: ReadonlyArray<Edit>): string => {
 
 const functions = new Set(["FunctionDeclaration", "FunctionExpression", "ArrowFunctionExpression"])
 
-/** Whether the code at a place (line from 1, column from 0) runs only when something else calls or guards it: inside a
- * function or the block of a `try`. */
+/** Checks whether a position (1-based line, 0-based column) is inside a function or a `try` block. */
 export const isDeferred = (source: string, file: string, place: { readonly line: number; readonly column: number }) => {
   const program = parse(source, file)
   if (program === undefined) return false

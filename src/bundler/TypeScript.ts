@@ -1,6 +1,4 @@
-/** Makes JavaScript of TypeScript by removing its types, on a thread of its own: the parser is large, and gossip goes on.
- *
- * Boundary: one file, nothing is checked or bundled; what needs more than removal, such as an `enum`, is refused with its place. */
+/** Strips TypeScript types in a worker thread, so that loading the parser does not block gossip. */
 import * as Effect from "effect/Effect"
 import { Worker } from "node:worker_threads"
 
@@ -15,13 +13,13 @@ const thread = `
 
 type Told = { readonly code: string } | { readonly problem: string }
 
-/** Fails with what is wrong in the source. */
+/** Fails on a syntax error, or on syntax that cannot simply be erased, such as `enum`. */
 export const strip = (source: Uint8Array): Effect.Effect<Uint8Array, string> =>
   Effect.callback((resume) => {
     const worker = new Worker(thread, {
       eval: true,
       workerData: new TextDecoder().decode(source),
-      stderr: true, // it warns of being experimental
+      stderr: true, // hides the ExperimentalWarning
       resourceLimits: { maxOldGenerationSizeMb: 256 }
     })
     worker.on("message", (told: Told) =>

@@ -1,7 +1,4 @@
-/** A membership-only node: joins, reports changes, and leaves.
- *
- * Job: transport, keyring and membership of a node, without control plane and functions; keeps the members file current.
- * Boundary: how changes are printed is the command line's. */
+/** Runs `shoal agent`: a cluster member with no control plane and no functions. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -26,16 +23,14 @@ import * as NodeStore from "./NodeStore.ts"
 import * as NodeTransport from "./NodeTransport.ts"
 import * as SavedMembers from "./SavedMembers.ts"
 
-/** A member could not start or had to stop; `message` names cause and place. Fault: configuration or the machine. State: nothing
- * is left open. Retry: after the cause is gone. */
+/** The agent could not start or had to stop. Its resources have been released, so retry once the cause is fixed. */
 export class AgentError extends Schema.TaggedError<AgentError>()("AgentError", {
   reason: Schema.Literals(["configuration", "stopped"]),
   message: Schema.String
 }) {}
 
-/** The settings of a node, as far as they concern its membership. */
 export type AgentConfig = Omit<NodeConfig, "http" | "rpc" | "data" | "dataDir"> & {
-  /** Keeps keyring and members from one run to the next; without it they have to be given at each start. */
+  /** Persists the keyring and member list across restarts. */
   readonly dataDir?: string | undefined
   readonly handlers?: Handler.Settings
 }
@@ -56,7 +51,7 @@ const member = Effect.fnUntraced(function*(config: AgentConfig) {
   const store = yield* Layer.build(
     config.dataDir === undefined ? Store.layerMemory : NodeStore.layer({ dir: config.dataDir })
   )
-  // The other listeners of a node do not exist here.
+  // An agent only listens for gossip, so the other addresses are placeholders.
   const judged: NodeConfig = { ...config, http: loopback, rpc: loopback, data: loopback, dataDir: "" }
   yield* NodeKeyring.check(config.keys ?? [])
   const { keyring, tcp } = yield* Effect.provideContext(NodeSecurity.make(judged), store)
@@ -80,7 +75,7 @@ const member = Effect.fnUntraced(function*(config: AgentConfig) {
   return { membership, store }
 })
 
-/** Runs a membership-only node until it is interrupted; then it leaves the cluster. */
+/** Runs the agent until it is interrupted, then leaves the cluster. */
 export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, AgentError> =>
   Effect.scoped(Effect.gen(function*(): Effect.fn.Return<void, AgentError, Scope.Scope> {
     const manager = yield* ServiceManager.make(process.env, process.pid)

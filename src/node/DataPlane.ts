@@ -1,5 +1,4 @@
-/** The data plane of a node, opened and closed with its scope: a thread with gateway and executor, and where their log
- * lines go. */
+/** Runs the thread that hosts the gateway and executor, and forwards its logs to the node's logger. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
@@ -13,14 +12,12 @@ import * as NodeLogger from "../telemetry/logs/NodeLogger.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
 import * as NodeTelemetry from "./NodeTelemetry.ts"
 
-/** The gateway could not open its listeners. Fault: the operator's (port, rights, address). State: nothing listens.
- * Retry: after the cause is gone. */
+/** The gateway could not open its listeners, and none is left open. Retry after fixing the address or permissions. */
 export class GatewayNotOpened extends Schema.TaggedError<GatewayNotOpened>()("GatewayNotOpened", {
   message: Schema.String
 }) {}
 
-/** The thread of the gateway ended by itself. Fault: a defect, or the machine (memory). State: calls in flight are lost.
- * Retry: with a new node. */
+/** The gateway thread crashed, and in-flight calls were lost. The node must be restarted. */
 export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnded", { cause: Schema.String }) {
   override get message(): string {
     return `the gateway ended by itself: ${this.cause.split("\n", 1)[0]}`
@@ -29,11 +26,10 @@ export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnd
 
 export interface Functions extends Gateway.Gateway {
   readonly link: Link.ControlPort
-  /** Fails when there is no gateway any more. */
   readonly failed: Effect.Effect<never, GatewayEnded>
 }
 
-/** The thread, which begins to load at once; `started` is one that does already. It ends with the scope at the latest. */
+/** Starts the gateway thread, or adopts `started`, and closes it with the scope. */
 export const thread = (started: GatewayThread | undefined): Effect.Effect<GatewayThread, never, Scope.Scope> =>
   Effect.acquireRelease(
     Effect.sync(() => started ?? new GatewayThread()),
@@ -46,7 +42,7 @@ export const make = Effect.fnUntraced(function*(options: {
   readonly security: Pick<NodeSecurity.Security, "keyring" | "onRefused">
   readonly thread: GatewayThread
   readonly logStore: LogStore["Service"]
-  /** A socket for HTTP that listens already. */
+  /** The file descriptor of an inherited HTTP listener. */
   readonly socket?: number | undefined
   readonly pageToken?: string | undefined
   /** Holds the admin token. Default: the data directory. */
@@ -102,7 +98,6 @@ const levels = {
   error: Effect.logError
 } as const
 
-/** A line that a function wrote. */
 const written = ({ callId, dropped, instance, level, name, text, version }: Executor.Log): Effect.Effect<void> =>
   Effect.annotateLogs(levels[level](Executor.logged.line), {
     function: name,

@@ -1,20 +1,18 @@
-/** Recognises a data folder that a later release has written, before anything in it is touched.
+/** Detects a data directory written by a newer release, whose files would otherwise be quarantined as corrupt.
  *
- * Boundary: what the files mean is up to their owners. The file `version` holds the number of the folder's layout; without it the
- * layout is 1, the only one there is. Files that a later release has sealed in another way count as well: here they would pass for
- * damaged ones, and be set aside. */
+ * The `version` file holds the format number. If it is missing, the format is 1. */
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as Store from "../cluster/Store.ts"
 
 const current = 1
 
-/** Some file of each kind is enough. */
+/** One file is sampled from each of these directories. */
 const folders = ["cluster", "membership", "records"]
 
 const read = (file: string): Promise<Uint8Array | undefined> => Fs.readFile(file).catch(() => undefined)
 
-/** Why this release cannot use the folder. */
+/** Returns the reason this release cannot use the directory, if there is one. */
 export const problem = async (root: string): Promise<string | undefined> => {
   const text = new TextDecoder().decode(await read(Path.join(root, "version"))).trim()
   if (text !== "" && text !== String(current)) {

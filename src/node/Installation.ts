@@ -1,8 +1,7 @@
-/** What a program that embeds a node brings along: Node, Effect and the platform package of Effect.
+/** Checks that an embedding program has compatible versions of Node.js, Effect and `@effect/platform-node`.
  *
- * Job: says in one sentence what does not fit and how it is mended, before something fails with a stranger's error.
- * Boundary: the command brings its own Effect and is not concerned. The parts of `@effect/platform-node` are imported here,
- * when this module is loaded but apart from it, so that a program gets the sentence and not an error of the module loader. */
+ * The platform package is imported dynamically so that a failure produces install instructions instead of a module
+ * loader error. */
 import * as Effect from "effect/Effect"
 import * as Version from "effect/Version"
 import * as Fs from "node:fs"
@@ -12,7 +11,6 @@ import { pathToFileURL } from "node:url"
 
 const remedy = "run `npm install effect@4 @effect/platform-node@4`"
 
-/** The version of a package as a file at `place` finds it. */
 const versionAt = (name: string, place: string): string | undefined => {
   try {
     const file = Module.createRequire(place).resolve(`${name}/package.json`)
@@ -23,14 +21,13 @@ const versionAt = (name: string, place: string): string | undefined => {
   }
 }
 
-/** Why `@effect/platform-node` could not be loaded, and what to do. */
 export const explain = (cause: unknown, installed: string | undefined): string =>
   installed === undefined
     ? `the package @effect/platform-node is missing, which shoal needs beside effect: ${remedy}`
     : `@effect/platform-node ${installed} does not fit effect ${Version.getCurrentVersion()}: ${remedy} ` +
       `(${cause instanceof Error ? cause.message.split("\n", 1)[0] : String(cause)})`
 
-/** A part of the platform package; it begins to load at once, and is there at once when it is used later. */
+/** Wraps an import in progress. Once the module has loaded, the effect completes synchronously. */
 const part = <A>(loading: Promise<A>): Effect.Effect<A> => {
   let loaded: A | undefined
   const settled = loading.then(
@@ -48,8 +45,8 @@ export const nodeSocket = part(import("@effect/platform-node/NodeSocket"))
 
 let warned = false
 
-/** Fails on a Node that is too old, and warns when the program runs on another version of Effect than shoal: Effect lets them
- * work together, the compiler may not. */
+/** Dies if Node.js is too old. Warns if the program and Shoal use different versions of Effect, whose types may be
+ * incompatible. */
 export const check: Effect.Effect<void> = Effect.withFiber((fiber) => {
   if (Promise.withResolvers === undefined) {
     return Effect.die(new Error(`Node ${process.versions.node} is too old for a node of shoal: install 22.19 or newer`))

@@ -1,9 +1,8 @@
-/** The control plane's end of the link to a gateway: answers its questions, takes its reports, pushes what changes.
+/** The control plane's end of the gateway link: serves requests, applies notifications, and pushes view and catalog
+ * changes.
  *
- * Boundary: translates between plain messages and `ClusterManager`, `Catalog` and `Administration`; it decides nothing. Questions
- * are answered side by side, as a slow deploy must not hold up a look-up; reports of warm versions are taken in order.
- * Invariants: M5 (at most `maxQuestions` open and `maxNews` waiting; what is beyond is counted and dropped, and a gateway
- * treats a question without an answer as one that came too late). */
+ * Requests run concurrently so that a slow deploy cannot delay a lookup. Notifications are applied in order.
+ * Invariants: M5 (excess messages are dropped and counted, which the gateway sees as a timeout). */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -26,16 +25,15 @@ import { ResponseStreams } from "./ResponseStreams.ts"
 export const maxQuestions = 2048
 export const maxNews = 16_384
 
-/** Messages of gateways that found no place, by kind. */
 export const dropped = Metric.counter("shoal_link_dropped_total", {
   description: "Messages of a gateway dropped because too many were open",
   incremental: true
 })
 
 export class LinkServer extends Context.Service<LinkServer, {
-  /** Serves one gateway until it is interrupted: first the view and the functions as they are, then what changes. */
+  /** Serves a gateway until interrupted, starting with a snapshot of the view and the catalog. */
   readonly serve: (port: Link.ControlPort) => Effect.Effect<never>
-  /** Tells every gateway served that the node leaves. */
+  /** Notifies every connected gateway that the node is leaving. */
   readonly drain: Effect.Effect<void>
 }>()("shoal/node/LinkServer") {}
 
@@ -140,7 +138,7 @@ const take = ({ bodies, catalog, cluster, figures, trials }: Services, news: New
 }
 
 interface Shared extends Omit<Services, "trials" | "bodies"> {
-  /** Done when the node begins to leave. */
+  /** Completes when the node starts leaving. */
   readonly leaving: Effect.Effect<void>
 }
 

@@ -1,6 +1,4 @@
-/** What the operating system tells of a running node: its disk, its files and its memory, and which ports it reaches.
- *
- * Boundary: numbers only; `admin/doctor` judges them. */
+/** Measures disk space, open files, memory and port reachability for `shoal doctor`. */
 import * as Effect from "effect/Effect"
 import { statfs } from "node:fs/promises"
 import * as Net from "node:net"
@@ -14,7 +12,7 @@ const connectMs = 2000
 const freeAt = (folder: string) =>
   statfs(folder).then(({ bavail, bsize }) => ({ folder, free: bavail * bsize }), () => undefined)
 
-/** A container may have less than its machine. */
+/** A container's limit may be lower than the host's free memory. */
 const memory = (): number => Math.min(Os.freemem(), process.availableMemory())
 
 const accepts = ({ host, port }: { readonly host: string; readonly port: number }): Effect.Effect<boolean> =>
@@ -28,7 +26,6 @@ const accepts = ({ host, port }: { readonly host: string; readonly port: number 
     return Effect.sync(() => socket.destroy())
   })
 
-/** For a node with this data folder. */
 export const probes = (folder: string): Probes => ({
   accepts,
   machine: Effect.promise(async () => ({

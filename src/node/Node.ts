@@ -1,9 +1,6 @@
-/** One node of a cluster, whole: membership, control plane, catalog, gateway and executor put together.
+/** A complete Shoal node: membership, control plane, catalog, gateway and executor.
  *
- * Job: opens what must be open before the node announces itself (folder, listeners), then joins, then serves; and leaves
- * in the order that loses no request: hand over, say goodbye, serve on, finish, close.
- * Boundary: no rule of any part is here, only their order. Embedders use `layer`; the command line uses `run`.
- * Invariants: F3. */
+ * This module defines the order in which those parts start and the order in which a node leaves. Invariants: F3. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -36,10 +33,11 @@ import * as NodeLayers from "./NodeLayers.ts"
 import * as NodeRpc from "./NodeRpc.ts"
 import * as SavedMembers from "./SavedMembers.ts"
 
-/** A node could not start or had to stop; `message` names cause and place. `listener`: an address cannot be used. `folder`: the
- * data folder is locked, damaged or not writable. `name-taken`: an older living node has this name. `configuration`: a setting is
- * impossible. `stopped`: a part of the node failed. Fault: configuration or the machine. State: nothing is left open. Retry:
- * after the cause is gone. */
+/** A node could not start or had to stop. Its resources have been released, so retry once the cause is fixed.
+ *
+ * `listener`: an address cannot be bound. `folder`: the data directory is locked, corrupt or not writable.
+ * `name-taken`: an older live node has the same name. `configuration`: a setting is invalid. `stopped`: a component
+ * failed. */
 export class NodeError extends Schema.TaggedError<NodeError>()("NodeError", {
   reason: Schema.Literals(["listener", "folder", "name-taken", "configuration", "stopped"]),
   message: Schema.String
@@ -48,12 +46,12 @@ export class NodeError extends Schema.TaggedError<NodeError>()("NodeError", {
 /** A running node. */
 export class Node extends Context.Service<Node, {
   readonly name: string
-  /** Where it listens, with the ports that were bound. */
+  /** The listening addresses, with the ports that were actually bound. */
   readonly addresses: Addresses
-  /** Succeeds when the node was asked over HTTP to leave; fails when the node cannot continue. */
+  /** Succeeds when the node is asked to leave through the admin API, and fails if the node cannot continue. */
   readonly ended: Effect.Effect<void, NodeError>
-  /** Leaves the cluster without losing a call: hands over its code and the master role, announces the leave, serves for another moment
-   * (`lingerMs`) and finishes the calls in progress. May be called again; closing the layer does the same. */
+  /** Leaves the cluster without dropping calls: hands over code and the master role, announces the leave, keeps
+   * serving for `lingerMs` and finishes in-flight calls. It is idempotent, and also runs when the layer closes. */
   readonly leave: Effect.Effect<void>
 }>()("shoal/node/Node") {}
 
@@ -152,28 +150,31 @@ const make = Effect.fnUntraced(function*(
   return yield* Effect.mapError(NodeLogger.provide(Layer.build(Layer.fresh(assemble(boot))), logStore), toNodeError)
 })
 
-/** A node as a layer. Building it completes when the node listens and is a member; closing it makes the node leave. Several nodes
- * in one process need `Layer.fresh` or one scope each. */
+/** Runs a node. The layer is ready once the node is listening and is a member, and the node leaves when the layer
+ * closes. Fails with `NodeError`. To run several nodes in one process, use `Layer.fresh` or a separate scope for
+ * each.
+ *
+ * @example Layer.launch(Node.layer({ name: "n1", dataDir: "./data" })) */
 export const layer = (settings: Settings): Layer.Layer<Services, NodeError> =>
   Layer.effectContext(
     Effect.flatMap(Effect.mapError(Effect.fromResult(ProgramSettings.resolve(settings)), toNodeError), (config) =>
       make(config))
   )
 
-/** The same with the settings that `shoal up` reads from the environment, such as SHOAL_NAME, SHOAL_BIND, SHOAL_JOIN and SHOAL_KEY.
- * What a `ConfigProvider` of the program has for them wins. */
+/** Like `layer`, but reads the same environment variables as `shoal up`, such as SHOAL_NAME, SHOAL_BIND, SHOAL_JOIN
+ * and SHOAL_KEY. Values from the program's `ConfigProvider` take precedence. */
 export const layerFromEnv: Layer.Layer<Services, NodeError> = Layer.effectContext(
   Environment.use(({ handlers, ...config }) => make(config, { handlers })).pipe(
     Effect.catchTag("SettingsError", (error) => Effect.fail(toNodeError(error)))
   )
 )
 
-/** Where a running node listens, each as `host:port`. */
+/** A running node's name and listening addresses, as `host:port`. */
 export interface Ready {
   readonly name: string
   /** Gossip (UDP and TCP). */
   readonly gossip: string
-  /** Function calls and administration. */
+  /** Function calls and the admin API. */
   readonly http: string
   /** Control connections between nodes. */
   readonly rpc: string
@@ -181,8 +182,8 @@ export interface Ready {
   readonly data: string
 }
 
-/** Runs a node until it is interrupted or asked over HTTP to leave; either way it leaves without losing a call. `onReady` is called
- * once it listens and is a member. */
+/** Runs a node until it is interrupted or asked to leave, then leaves gracefully. Calls `onReady` once the node is
+ * listening and is a member. */
 export const run = (
   config: NodeConfig,
   onReady: (ready: Ready) => void,

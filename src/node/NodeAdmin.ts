@@ -1,4 +1,4 @@
-/** The administration of a node. Few ask for it, and no call or failover waits for it: it is loaded with the first request. */
+/** Connects the admin API to a node's services. Loaded on the first admin request. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -21,7 +21,6 @@ export interface Options extends Pick<Admin.Options, "leave" | "reigns" | "rollo
   readonly requiresToken?: boolean | undefined
 }
 
-/** Of the node. */
 export type Services = Catalog | ClusterManager | Figures | Keys | Logs | Membership | Peers | Scope.Scope
 
 export const make = Effect.fnUntraced(function*(

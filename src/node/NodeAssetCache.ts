@@ -1,9 +1,7 @@
-/** Files of functions, laid out on a real disk below the data folder.
+/** Unpacks function assets into the data directory.
  *
- * Job: writes each folder under another name and renames it when it is whole. Files are read-only, so that an instance does
- * not change what the next one starts from by accident.
- * Boundary: the data folder is held by `NodeStore`. What a former process laid out is removed at the start: nothing is
- * synced here, and the parts that it was made of are. */
+ * Each directory is renamed into place once complete. Files are read-only so that one instance cannot accidentally
+ * affect the next. Nothing is synced to disk, so the cache is cleared at startup. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Fs from "node:fs/promises"
@@ -27,7 +25,7 @@ const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, Store
 
 const remove = (folder: string): Promise<void> => Fs.rm(folder, { recursive: true, force: true })
 
-/** The bytes of each file, one after another. Files that share a part are beside each other: it is read once for them. */
+/** Files that share a part are adjacent in the index, so each part is read only once. */
 const forEachFile = <E, E2>(
   index: AssetIndex.Index,
   read: ReadPart<E>,
@@ -45,7 +43,6 @@ const forEachFile = <E, E2>(
     }
   })
 
-/** The folders below `root`, which is empty. */
 const make = (root: string): AssetCache["Service"] => {
   const location = (name: string, path: string) => Path.join(root, name, ...path.split("/"))
   return AssetCache.of({
@@ -78,7 +75,7 @@ const make = (root: string): AssetCache["Service"] => {
   })
 }
 
-/** Below `folders` in the data folder, which must be held. */
+/** The caller must hold the lock on the data directory. */
 export const layer = (options: { readonly dir: string }): Layer.Layer<AssetCache, StoreError> =>
   Layer.effect(
     AssetCache,

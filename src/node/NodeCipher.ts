@@ -1,6 +1,4 @@
-/** The membership's cryptography on `node:crypto`: synchronous, with keys imported once.
- *
- * Boundary: no keys are kept here. WebCrypto would make every packet wait for a promise and costs ten times as much. */
+/** Implements `Cipher` with `node:crypto`. WebCrypto would need a promise per packet and costs ten times as much. */
 import * as Layer from "effect/Layer"
 import * as Crypto from "node:crypto"
 import { type Aead, Cipher } from "../membership/Cipher.ts"
@@ -24,7 +22,7 @@ const aead = (bytes: Uint8Array): Aead => {
       const cipher = Crypto.createCipheriv(algorithm, key, nonce, options)
       cipher.setAAD(additional)
       const ciphertext = cipher.update(plaintext)
-      cipher.final() // a stream mode: nothing is left
+      cipher.final() // GCM produces no final block
       return { ciphertext, tag: cipher.getAuthTag() }
     },
     open: ({ additional, ciphertext, nonce, tag }) => {
@@ -37,7 +35,7 @@ const aead = (bytes: Uint8Array): Aead => {
         decipher.final()
         return plaintext
       } catch {
-        return undefined // the only way that it tells of a tag that does not fit
+        return undefined // authentication failed
       }
     }
   }

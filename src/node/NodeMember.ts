@@ -1,8 +1,7 @@
-/** One member of a cluster on the sockets of this machine, as a layer.
+/** Runs a cluster member on Node.js sockets, adding encryption, tags and a graceful leave to `Membership.layer`.
  *
- * Job: what `Membership.layer` leaves to the program: cluster keys for all traffic, tags, and a goodbye when the layer is closed.
- * Boundary: keeps nothing on disk; a change of the cluster's keys reaches it with the next start. `Node` is a member that also runs
- * functions. */
+ * Nothing is stored on disk, and new cluster keys take effect after a restart. Use `Node` for a member that also
+ * runs functions. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -28,15 +27,16 @@ import { maxMeta } from "../swim/Member.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
 import * as NodeTransport from "./NodeTransport.ts"
 
-/** The settings of `layer`: those of the membership, and these. */
+/** The options for `layer`. */
 export interface Options extends Omit<MembershipOptions, "bind" | "metadata"> {
-  /** "host:port" to listen on, UDP and TCP; port 0 selects a free port. Default: "127.0.0.1:7946". */
+  /** The `host:port` to listen on for UDP and TCP. Port 0 selects a free port. Default: "127.0.0.1:7946". */
   readonly bind?: string | undefined
-  /** Keys of the cluster, at most 8: the first one encrypts, all of them decrypt. Default: none, everything is in clear. */
+  /** Up to 8 cluster keys. The first encrypts, and all can decrypt. By default, traffic is not encrypted. */
   readonly keys?: ReadonlyArray<Key> | undefined
-  /** Short texts by name that all members see, also typed ones (`Tags.of`); with the names of services at most about 400 bytes. */
+  /** Key-value pairs visible to all members; see `Tags.of` for typed tags. Tags and service names share about 400
+   * bytes. */
   readonly tags?: TagOptions.Given | undefined
-  /** The release of the program, visible to all members. Default: none. */
+  /** Your program's version, visible to all members. Default: none. */
   readonly release?: string | undefined
 }
 
@@ -99,7 +99,6 @@ const toMetadata = (tags: TagOptions.Given, release: string | undefined): Result
     ({ message }) => new InvalidConfig({ field: "tags", problem: message })
   )
 
-/** What the given keys make of the connections; the ring is kept in memory. */
 const security = Effect.fnUntraced(function*(keys: ReadonlyArray<ClusterKey.Secret>) {
   const store = yield* Layer.build(Store.layerMemory)
   const made = Effect.andThen(NodeKeyring.check(keys), NodeSecurity.make({ ...unexposed, keys }))
@@ -124,14 +123,17 @@ const unexposed: NodeConfig = {
   label: ""
 }
 
-/** One member on UDP and TCP of this machine. Building the layer opens the sockets and joins; closing it says goodbye, so that the
- * others see the member leave, not fail. Several members in one process need `Layer.fresh` or one scope each. Fails with
- * `InvalidConfig` for an impossible setting and with `TransportError` when the address cannot be bound. */
+/** Runs a member. Building the layer opens its sockets and joins the cluster, and closing it leaves gracefully.
+ * Fails with `InvalidConfig` for an invalid option, or `TransportError` if the address cannot be bound. To run
+ * several members in one process, use `Layer.fresh` or a separate scope for each.
+ *
+ * @example NodeMember.layer({ name: "b", bind: "127.0.0.1:0", join: ["127.0.0.1:7946"] }) */
 export const layer = (options: Options): Layer.Layer<Services, InvalidConfig | TransportError> =>
   Layer.effectContext(make(options))
 
-/** The same with the settings that `shoal agent` reads from the environment, such as SHOAL_NAME, SHOAL_BIND, SHOAL_JOIN, SHOAL_KEY and
- * SHOAL_TAG. Only SHOAL_DATA_DIR has no effect. What a `ConfigProvider` of the program has for them wins. */
+/** Like `layer`, but reads the same environment variables as `shoal agent`, such as SHOAL_NAME, SHOAL_BIND,
+ * SHOAL_JOIN, SHOAL_KEY and SHOAL_TAG. SHOAL_DATA_DIR is ignored. Values from the program's `ConfigProvider` take
+ * precedence. */
 export const layerFromEnv: Layer.Layer<Services, InvalidConfig | TransportError> = Layer.effectContext(
   Environment.use(Effect.fnUntraced(function*({ advertise, bind, datagramBytes, handlers, membersFile, ...config }) {
     const { join, keys, label, name, profile, release, tags } = config

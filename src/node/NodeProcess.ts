@@ -1,8 +1,4 @@
-/** A node that has a process to itself.
- *
- * Job: gives the node what belongs to its process: commands of handlers, and the socket of a service manager; and tells that manager
- * whether the node is ready (`/readyz` answers 200), works (the gateway answers) or leaves.
- * Boundary: a node that is embedded in another program has none of these. */
+/** Runs a node that owns its process, adding upgrades, socket activation and status reports to the service manager. */
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import process from "node:process"
@@ -22,10 +18,9 @@ import * as Node from "./Node.ts"
 import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 import * as Resume from "./upgrade/Resume.ts"
 
-/** Every call has a limit, and so has the time to linger; a node that takes longer hangs. */
+/** Every step of a leave has a time limit, so a node that takes longer than this is stuck. */
 const mostLeavingMs = maxHandoverMs + maxLingerMs + Manifest.longestCallMs + 60_000
 
-/** Whether the node is ready. */
 const betweenLooks = "50 millis"
 
 export type Run = (
@@ -47,7 +42,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       : { config, home: told.home }
     const launched = told?.id === resumed.launch ? undefined : told
     const home = { ...resumed.home, ...(told?.installed === undefined ? {} : { installed: told.installed }) }
-    // One that takes the place of another becomes master when it has proved itself.
+    // A replacement node cannot become master until it has proved healthy.
     const own = launched === undefined ? resumed.config : {
       ...config,
       name: launched.name ?? config.name,
@@ -99,7 +94,6 @@ const afterLeaving = ({ failure, next }: InPlace.Successor): Effect.Effect<void,
   return failure === undefined ? Effect.void : Effect.fail(new Node.NodeError({ reason: "stopped", message: failure }))
 }
 
-/** Most nodes take part in no release: what that needs is loaded by those that do. */
 const parts = Effect.promise(() => import("./upgrade/NodeUpgrades.ts"))
 
 const isLaunched = (): boolean => process.env[LaunchInfo.variable] !== undefined
@@ -110,12 +104,12 @@ const launchedFor = (folder: string) =>
     Effect.mapError(({ message }) => new Node.NodeError({ reason: "configuration", message }))
   )
 
-/** On the way back a node takes the folder and the addresses of one that has left, and may still finish its calls. Whoever started this one
- * gives it up when that takes too long. */
+/** During a rollback, the previous owner of the data directory may still be draining. The launcher enforces the
+ * timeout. */
 const isFree = (folder: string): Effect.Effect<void> =>
   Effect.scoped(DirectoryLock.acquire(folder)).pipe(
     Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced(betweenLooks) }),
-    Effect.ignore // the node itself says what is wrong with its folder
+    Effect.ignore // the node reports other errors when it opens the directory
   )
 
 const hidden = ({ release }: NodeConfig) =>
@@ -132,7 +126,7 @@ const isWatched = (): boolean =>
     isTerminal: process.stdout.isTTY
   })
 
-/** Waits until the node is ready, and tells everybody who wants to know. */
+/** Waits for `/readyz` to succeed, then notifies the caller and the service manager. */
 const started = (
   { http, name }: Node.Ready,
   manager: ServiceManager.Manager | undefined,

@@ -1,4 +1,5 @@
-/** The node as the command line loads it: its gateway and the first worker for functions begin before, so that all load side by side. */
+/** Loads the node for the CLI. The gateway thread and the first worker start beforehand, so that all three load in
+ * parallel. */
 import type { Worker } from "node:worker_threads"
 import { GatewayThread } from "../gateway/GatewayThread.ts"
 import * as V8Flags from "../os/V8Flags.ts"
@@ -7,7 +8,7 @@ import type { Run } from "./NodeProcess.ts"
 
 export const load = async (dataDir: string, worker?: Worker): Promise<{ readonly run: Run }> => {
   const thread = new GatewayThread(worker)
-  // Another program may take over this process, and would not know of the processes that it has.
+  // Another release may replace this process, which would orphan any child processes.
   if (!ActiveRelease.exists(dataDir)) thread.prepare()
   const { run } = await V8Flags.load(() => import("./NodeProcess.ts"))
   return { run: run(thread) }

@@ -1,4 +1,4 @@
-/** Serves the calls of other nodes: one port, one merged group, once per serialization. */
+/** Serves all node-to-node RPCs on one port, with one server per serialization format. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as RpcServer from "effect/rpc/RpcServer"
@@ -17,7 +17,6 @@ import * as LogRpc from "../telemetry/logs/LogRpc.ts"
 import * as StatsRpc from "../telemetry/stats/StatsRpc.ts"
 import * as Machine from "./Machine.ts"
 
-/** Everything that one node may ask of another. */
 export const group = ClusterRpc.merge(CatalogRpc).merge(KeyRpc.KeyRpc).merge(LogRpc.LogRpc).merge(StatsRpc.StatsRpc)
   .merge(ClockRpc.ClockRpc).merge(ProbeRpc.ProbeRpc)
 

@@ -1,8 +1,4 @@
-/** What a cluster key changes in a node: its ring and how its connections are made.
- *
- * Job: opens the ring of the folder with the keys given at the start; counts strangers that were turned away, and logs
- * them once per peer and minute.
- * Boundary: without any key a node listens on loopback only, and everything is as plain as there. */
+/** Opens a node's keyring and secures its connections. Without a key, a node may only listen on loopback. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -22,8 +18,8 @@ import * as PeerServer from "../peers/PeerServer.ts"
 import type { Address } from "../swim/Member.ts"
 import * as NodeCipher from "./NodeCipher.ts"
 
-/** A listener that other machines reach, without a key. Fault: configuration. State: nothing was opened. Retry: with a
- * key, or on loopback. */
+/** A non-loopback address was configured without a cluster key. The node did not start. Retry with a key or on
+ * loopback. */
 export class KeyNeeded extends Schema.TaggedError<KeyNeeded>()("KeyNeeded", { address: Schema.String }) {
   override get message(): string {
     return `${this.address} can be reached from other machines, which needs a cluster key: set one, or listen on a loopback address`
@@ -43,13 +39,12 @@ export class TokenFileError extends Schema.TaggedError<TokenFileError>()("TokenF
 export interface Security {
   readonly keyring: Keyring.Keyring["Service"] | undefined
   readonly tcp: Tcp.Tcp
-  /** counts and logs a stranger, also one that another thread turned away */
+  /** Counts a rejected connection and logs it, at most once a minute per peer. */
   readonly onRefused: (refused: Tcp.Refused) => void
 }
 
 const open: Security = { keyring: undefined, tcp: Tcp.plain, onRefused: () => {} }
 
-/** For listeners without a key. */
 export const refuseExposed = (addresses: ReadonlyArray<Address>): Effect.Effect<void, KeyNeeded> => {
   const exposed = addresses.find(({ host }) => !isLoopback(host))
   return exposed === undefined ? Effect.void : Effect.fail(new KeyNeeded({ address: formatAddress(exposed) }))

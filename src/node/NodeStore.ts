@@ -1,8 +1,4 @@
-/** The store in a folder of a real disk.
- *
- * Job: durable writes (file and folder synced), atomic replacement, and the lock that keeps a second process away.
- * Boundary: `Store` says what the operations promise; `FolderLock` who may use the folder. Temporary files of a crash
- * (`*.tmp`) are removed at the start. A write is not interruptible: it is done or failed. */
+/** Implements `Store` on the file system, with synced, uninterruptible writes and atomic replacement. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -21,7 +17,6 @@ import * as SystemError from "../os/SystemError.ts"
 import * as DataVersion from "./DataVersion.ts"
 
 const suffix = ".tmp"
-/** Files a listing returns at most. */
 const maxListed = 1_000_000
 
 const reasons: Readonly<Record<string, StoreError["reason"]>> = {
@@ -84,7 +79,7 @@ const clean = async (folder: string): Promise<void> => {
   }
 }
 
-/** The folder is nearly always there: it is made when a file in it cannot be. */
+/** The directory almost always exists, so it is only created after a write fails. */
 const inFolder = async <A>(folder: string, write: () => Promise<A>): Promise<A> => {
   try {
     return await write()
@@ -132,11 +127,11 @@ const readBounded = async (file: string): Promise<Option.Option<Uint8Array>> => 
   }
 }
 
-/** What is read without leaving the thread, which a larger file would hold up. */
+/** Files below this size are read synchronously. Larger ones would block the event loop. */
 const smallBytes = 64 * 1024
 const small = Buffer.alloc(smallBytes)
 
-/** The bytes of a small file; `undefined` of any other, or when something is in the way. */
+/** Returns undefined if the file is too large or cannot be read. */
 const readSmall = (file: string): Uint8Array | undefined => {
   try {
     const descriptor = SyncFs.openSync(file, "r")
@@ -174,7 +169,6 @@ const removeFile = async (file: string): Promise<void> => {
   }
 }
 
-/** The store below `root`, which must exist. Does not lock it. */
 const make = (root: string): Store["Service"] => {
   let temporaries = 0
   const at = (path: string): string => Path.join(root, path)
@@ -212,14 +206,13 @@ const make = (root: string): Store["Service"] => {
   })
 }
 
-/** A store for files that need not outlive the scope, in a folder of its own among the temporary files of the system; it is made
- * with the first file. */
+/** A store in a temporary directory that is created on the first write and deleted when the scope closes. */
 export const temporary: Effect.Effect<Store["Service"], never, Scope.Scope> = Effect.acquireRelease(
   Effect.sync(() => Path.join(Os.tmpdir(), `shoal-spare-${Crypto.randomUUID()}`)),
   (root) => Effect.promise(() => Fs.rm(root, { recursive: true, force: true }))
 ).pipe(Effect.map(make))
 
-/** Opens the folder, creating it if need be, and holds it until the scope closes. */
+/** Creates the directory if needed, locks it until the scope closes, and deletes temporary files left by a crash. */
 export const layer = (options: {
   readonly dir: string
 }): Layer.Layer<Store, StoreError | DirectoryLock.FolderLocked> =>

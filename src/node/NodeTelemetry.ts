@@ -1,6 +1,4 @@
-/** Whether a node exports traces and metrics, and its own part of that: the metrics of the control plane.
- *
- * Boundary: `GatewayTelemetry` exports those of the gateway, and all traces. */
+/** Exports control plane metrics to OpenTelemetry. `GatewayTelemetry` exports traces and the gateway's metrics. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
@@ -8,7 +6,8 @@ import process from "node:process"
 import type { NodeConfig } from "../config/NodeConfig.ts"
 import * as OtelSettings from "../telemetry/otel/OtelSettings.ts"
 
-/** Begins to export until the scope closes; the settings are for the gateway. Undefined: the environment does not ask for it. */
+/** Exports metrics until the scope closes. Returns the settings for the gateway, or undefined if export is not
+ * configured. */
 export const begin = Effect.fnUntraced(function*(
   { name, release }: Pick<NodeConfig, "name" | "release">
 ): Effect.fn.Return<OtelSettings.Settings | undefined, never, Scope.Scope> {
@@ -21,7 +20,6 @@ export const begin = Effect.fnUntraced(function*(
   const context = yield* Effect.context<never>()
   const log = (message: string, fields: Readonly<Record<string, unknown>>) =>
     void Effect.runForkWith(context)(Effect.annotateLogs(Effect.logWarning(message), fields))
-  // Loaded only where it is used.
   yield* Effect.promise(() => import("../telemetry/otel/Exporters.ts")).pipe(
     Effect.flatMap((_) => Layer.build(_.metrics(settings, metrics, log))),
     Effect.catchCause((cause) => Effect.logWarning("the metrics of the control plane are not exported", cause))

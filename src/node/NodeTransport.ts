@@ -1,6 +1,4 @@
-/** UDP and TCP of this machine as the `Transport` service.
- *
- * Boundary: `Tcp` decides how connections are made and who may talk; datagrams are sealed by the membership itself. */
+/** Implements `Transport` with Node.js UDP and TCP sockets. */
 import type * as NodeSocket from "@effect/platform-node/NodeSocket"
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
@@ -51,7 +49,7 @@ const datagrams = (bind: Address): ReturnType<Transport["Service"]["datagrams"]>
 
 const mapped = "::ffff:"
 
-/** A socket on every address of the machine also reaches IPv4, under addresses that the others do not know. */
+/** Translates between IPv4 addresses and the IPv4-mapped form that a dual-stack socket uses. */
 const forBoth = (socket: Datagrams): Datagrams => ({
   ...socket,
   pull: Effect.map(socket.pull, Arr.map(({ from, payload }) => ({ payload, from: plain(from) }))),
@@ -69,22 +67,20 @@ const plain = (address: Address): Address =>
     ? { host: address.host.slice(mapped.length), port: address.port }
     : address
 
-/** Connections that wait for `run`; more are closed. */
+/** The number of connections that may queue before `run` is called. Any more are closed. */
 const maxWaiting = 256
 
 const ignore = () => {}
 
-/** Whoever reads a connection hears of its end and closes it in its own time: when a process dies, that is work for all others at
- * the moment in which they need a new master. */
+/** Leaves closing to the reader, so that cleaning up after a dead peer does not compete with the election. */
 const closeLater = (connection: Net.Socket): void => {
   connection.allowHalfOpen = true
 }
 
-/** What the end of a connection sets off can wait that long, milliseconds. */
 const unhurriedMs = 100
 
-/** Tells `onEnd` of the end at once, and the reader later if that lets it. A stream learns its end by `push(null)`, and that it is
- * broken by `destroy`. It must not count as destroyed while its handle is open: bytes that arrive then end the process. */
+/** Calls `onEnd` as soon as the connection ends, and delays notifying the reader if it returns true. The whole
+ * `destroy` call is deferred, because data arriving on a destroyed stream with an open handle crashes the process. */
 const endLater = (connection: Net.Socket, onEnd: () => boolean, takes?: DialOptions["takes"]): void => {
   const push = connection.push.bind(connection)
   connection.push = (chunk: Uint8Array | null, encoding) => {
@@ -112,7 +108,7 @@ const listen = (tcp: Tcp.Tcp) =>
     const waiting = new Set<Net.Socket>()
     let accept: ((connection: Net.Socket) => void) | undefined
     const server = tcp.createServer((connection) => {
-      connection.pause() // nothing is read before somebody acquires the reader
+      connection.pause() // until the reader is acquired
       closeLater(connection)
       if (options?.unhurried === true) endLater(connection, always)
       connection.on("error", ignore)
@@ -158,7 +154,7 @@ const open = (server: Net.Server, bind: Address): Effect.Effect<Address, Transpo
     server.once("error", refuse)
     server.listen({ host: bind.host, port: bind.port }, () => {
       server.off("error", refuse)
-      server.on("error", ignore) // such as too many open files: the connection is lost, the listener stays
+      server.on("error", ignore) // an accept error, such as EMFILE, only loses that connection
       const bound = server.address()
       const { address, port } = bound === null || typeof bound === "string"
         ? { address: bind.host, port: bind.port }
@@ -170,7 +166,6 @@ const open = (server: Net.Server, bind: Address): Effect.Effect<Address, Transpo
 const fromDuplex: typeof NodeSocket.fromDuplex = (open, options) =>
   Effect.flatMap(Installation.nodeSocket, (loaded) => loaded.fromDuplex(open, options))
 
-/** One accepted connection; it is gone when its handler has ended. */
 const serve = <R>(
   connection: Net.Socket,
   handler: (socket: Socket.Socket) => Effect.Effect<void, never, R>
@@ -182,7 +177,6 @@ const serve = <R>(
       Effect.ensuring(Effect.sync(() => connection.destroySoon()))
     )
 
-/** Runs `late` after a time, unless the result is called before. */
 const after = (millis: number, late: () => void): () => void => {
   const timer = setTimeout(late, millis)
   return () => clearTimeout(timer)
@@ -190,7 +184,7 @@ const after = (millis: number, late: () => void): () => void => {
 
 const gone = new Socket.SocketError({ reason: new Socket.SocketCloseError({ code: 1000 }) })
 
-/** A connection that is opened with its reader and closed with it. */
+/** The connection opens when its reader is acquired and closes when the reader is released. */
 const dial = (tcp: Tcp.Tcp): Transport["Service"]["dial"] => (to, options) => {
   const opening = Effect.callback<Net.Socket, Socket.SocketError>((resume) => {
     const connection = tcp.connect(to, () => {
@@ -224,19 +218,21 @@ const dial = (tcp: Tcp.Tcp): Transport["Service"]["dial"] => (to, options) => {
   )
 }
 
-/** @internal Why a connection could not be opened: distinguishes a dead process from one outside the cluster. */
+/** Classifies a connection error, to distinguish a dead process from one that has the wrong key.
+ * @internal */
 export const openFailure = (error: NodeJS.ErrnoException): Error => {
   const { code = "" } = error
-  // EPROTO: what was written before the handshake had ended fails with the alert that ended it.
+  // This includes EPROTO, which a write fails with if the handshake is then rejected.
   if (Tcp.refusal.test(code)) {
     return new HandshakeFailed({ reason: "refused", detail: code })
   }
   return code === "ECONNRESET" ? new HandshakeFailed({ reason: "closed", detail: code }) : error
 }
 
-/** @internal The transport on these connections. */
+/** Creates a transport that makes its connections with `tcp`.
+ * @internal */
 export const make = (tcp: Tcp.Tcp): Transport["Service"] =>
   Transport.of({ secured: tcp !== Tcp.plain, identity: tcp.identity, datagrams, listen: listen(tcp), dial: dial(tcp) })
 
-/** UDP and TCP of this machine, without encryption, for `Membership.layer`. */
+/** An unencrypted UDP and TCP transport for `Membership.layer`. */
 export const layer: Layer.Layer<Transport> = Layer.succeed(Transport, make(Tcp.plain))

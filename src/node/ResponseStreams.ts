@@ -1,9 +1,7 @@
-/** Bodies of answers that travel to a gateway piece by piece.
+/** Streams admin response bodies to the gateway with flow control.
  *
- * Job: at most `window` bytes of each are ahead of its reader; one whose reader has gone, takes nothing for `patience`, or
- * stays when the node leaves, ends.
- * Boundary: knows the messages of the link, not what the bodies say.
- * Invariants: M5 (`window` and one piece per body; how many there are is the gateway's bound). */
+ * Invariants: M5 (each stream buffers at most `window` plus one chunk, and the gateway limits the number of
+ * streams). */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -11,35 +9,34 @@ import * as Stream from "effect/Stream"
 import type { Reply } from "../admin/AdminHandler.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 
-/** Bytes that the reader has not taken yet. */
+/** The maximum number of unacknowledged bytes. */
 export const window = 256 * 1024
 export const pieceBytes = 64 * 1024
-/** How long a reader may take nothing while a piece waits for it. */
+/** A stream is aborted if its client stops reading for this long. */
 export const patience = "1 minute"
-/** Bodies that end by themselves do so after the node began to leave; what follows something would hold it up. */
+/** How long streams may continue once the node starts leaving. An endless stream would otherwise block the leave. */
 const farewell = "500 millis"
 
 interface Open {
   ahead: number
-  /** Set while a piece waits for the reader. */
+  /** Set while the window is full. */
   waiting: Deferred.Deferred<void> | undefined
-  /** The reader takes no more. */
+  /** Completes when the client disconnects or stalls. */
   readonly gone: Deferred.Deferred<void>
 }
 
-/** The bodies for one gateway. */
 export class ResponseStreams {
   private readonly port: Link.ControlPort
   private readonly leaving: Effect.Effect<void>
   private readonly open = new Map<number, Open>()
 
-  /** `leaving` is done when the node begins to leave. */
+  /** `leaving` completes when the node starts leaving. */
   constructor(port: Link.ControlPort, leaving: Effect.Effect<void>) {
     this.port = port
     this.leaving = leaving
   }
 
-  /** The reader has taken so many bytes. */
+  /** Acknowledges bytes that the client has read. */
   taken({ bytes, question }: Link.ToControl & { readonly _tag: "Taken" }): void {
     const body = this.open.get(question)
     if (body === undefined) return
@@ -47,13 +44,13 @@ export class ResponseStreams {
     if (body.waiting !== undefined && body.ahead < window) Deferred.doneUnsafe(body.waiting, Exit.void)
   }
 
-  /** The reader has gone. */
+  /** Cancels a stream whose client has disconnected. */
   gone(question: number): void {
     const body = this.open.get(question)
     if (body !== undefined) Deferred.doneUnsafe(body.gone, Exit.void)
   }
 
-  /** Sends head and body of an answer; completes when it has ended, however it did. */
+  /** Sends a response, and completes when the stream ends for any reason. */
   send(id: number, head: Omit<Reply, "body">, body: Stream.Stream<Uint8Array>): Effect.Effect<void> {
     return Effect.suspend(() => {
       const open: Open = { ahead: 0, waiting: undefined, gone: Deferred.makeUnsafe() }
@@ -89,7 +86,6 @@ export class ResponseStreams {
     return piece(0)
   }
 
-  /** Waits for the reader to take something. */
   private reader(open: Open): Effect.Effect<void> {
     return Effect.suspend(() => {
       open.waiting = Deferred.makeUnsafe()

@@ -1,7 +1,4 @@
-/** The members that a node knew, kept in its folder from one run to the next.
- *
- * Boundary: `wire/Saved` is the format, `Store` the disk; what a saved member means is the membership's. A file that
- * cannot be read is as good as none: seeds lead back to the cluster too. */
+/** Persists the member list across restarts. If the file is unreadable, the node rejoins through its seeds. */
 import * as Member from "../swim/Member.ts"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -13,10 +10,9 @@ import * as Saved from "../wire/Saved.ts"
 const path = "membership/members"
 const every = "30 seconds"
 
-/** What the last run has saved. */
 export interface Loaded {
   readonly bytes: Uint8Array
-  /** Some of them may still live. */
+  /** Whether any saved member was alive or suspect. */
   readonly living: boolean
 }
 
@@ -43,7 +39,7 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
   )
 )
 
-/** Saves them now; a full disk is logged and stops nothing. */
+/** A failed write is logged and otherwise ignored. */
 export const save = (membership: Membership["Service"]): Effect.Effect<void, never, Store.Store> =>
   Effect.gen(function*() {
     const store = yield* Store.Store
@@ -54,6 +50,6 @@ export const save = (membership: Membership["Service"]): Effect.Effect<void, nev
     )
   )
 
-/** Saves them again and again. */
+/** Saves the member list periodically. */
 export const keep = (membership: Membership["Service"]): Effect.Effect<never, never, Store.Store> =>
   Effect.forever(Effect.andThen(Effect.sleep(every), save(membership)))

@@ -1,8 +1,5 @@
-/** Datagrams of this machine.
- *
- * Job: one socket of `node:dgram` as `Datagrams`, with a bounded buffer in front of its reader. Almost everything that a member does
- * begins or ends here, so nothing is made per datagram that the system does not need.
- * Boundary: addresses are IP addresses; only the one to listen on may be a name. */
+/** Implements `Datagrams` with `node:dgram` and a bounded receive queue. This is a hot path, so avoid allocating per
+ * datagram. */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
@@ -13,9 +10,9 @@ import { type Datagrams, formatAddress, type Incoming, NotSent, TransportError }
 import * as SystemError from "../os/SystemError.ts"
 import type { Address } from "../swim/Member.ts"
 
-/** Bytes the kernel may hold for a node that is busy for a moment; capped by the system (`net.core.rmem_max`). */
+/** The requested receive buffer size. Linux caps it at `net.core.rmem_max`. */
 const kernelBytes = 4 * 1024 * 1024
-/** Datagrams that wait between two turns of the membership actor; beyond it the oldest are dropped and counted. */
+/** When the receive queue is full, the oldest datagrams are dropped and counted. */
 const capacity = 4096
 
 const notOpened: Readonly<Record<string, TransportError["reason"]>> = {
@@ -38,7 +35,7 @@ const notSent: Readonly<Record<string, NotSent["reason"]>> = {
   ERR_SOCKET_DGRAM_NOT_RUNNING: "closed"
 }
 
-/** Names are not looked up: datagrams go to addresses that members advertise. */
+/** The error for a destination that is not an IP address. Host names are not resolved when sending. */
 const nowhere = { code: "EADDRNOTAVAIL" }
 
 type Pulled = Effect.Effect<Arr.NonEmptyReadonlyArray<Incoming>, TransportError>
@@ -126,20 +123,19 @@ class Udp implements Datagrams {
   }
 }
 
-/** Without the interface that a link-local address was seen at. */
+/** Strips the zone ID from a link-local address. */
 const unscoped = (host: string): string => {
   const end = host.indexOf("%")
   return end < 0 ? host : host.slice(0, end)
 }
 
-/** All addresses are literal: there is nothing to look up. */
+/** Skips DNS, because every destination is already an IP address. */
 const literal = (
   host: string,
   family: unknown,
   callback: (error: NodeJS.ErrnoException | null, address: string, family: number) => void
 ) => callback(null, host, family === 6 ? 6 : 4)
 
-/** IPv4 where the name has both. */
 const lookup = (host: string, next: (error: Error | null, ip: string) => void): void => {
   if (Net.isIP(host) !== 0) return next(null, host)
   Dns.lookup(host, { order: "ipv4first" }, next)
@@ -147,7 +143,7 @@ const lookup = (host: string, next: (error: Error | null, ip: string) => void): 
 
 const ignore = () => {}
 
-/** A bound socket; it is closed with its scope. */
+/** Binds a socket and closes it with the scope. */
 export const open = (bind: Address): Effect.Effect<Datagrams, TransportError, Scope.Scope> => {
   const opening = Effect.callback<Udp, TransportError>((resume) => {
     const refuse = (cause: unknown, reason = notOpened[SystemError.codeOf(cause) ?? ""] ?? "Unknown") =>
@@ -166,7 +162,7 @@ export const open = (bind: Address): Effect.Effect<Datagrams, TransportError, Sc
       socket.once("error", failed)
       socket.bind(bind.port, ip, () => {
         socket.off("error", failed)
-        socket.on("error", ignore) // belongs to no datagram of ours
+        socket.on("error", ignore) // send errors are reported through their callbacks
         resume(Effect.succeed(new Udp(socket)))
       })
     })

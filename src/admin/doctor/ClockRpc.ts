@@ -1,4 +1,4 @@
-/** What a node asks another one to compare their clocks, as Effect RPC on a control connection. Nodes of release 0.1.0 do not know it. */
+/** The RPC that measures clock skew between nodes. 0.1.0 nodes do not support it. */
 import * as Clock from "effect/Clock"
 import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
@@ -6,11 +6,10 @@ import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 
 export class ClockRpc extends RpcGroup.make(
-  /** Milliseconds since the epoch. */
+  /** Returns Unix time in milliseconds. */
   Rpc.make("ClockRead", { success: Schema.Finite })
 ) {}
 
-/** For the RPC server of the node. */
 export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof ClockRpc>>> = ClockRpc.toLayer(
   ClockRpc.of({ ClockRead: () => Clock.currentTimeMillis })
 )

@@ -1,8 +1,5 @@
-/** Looks at a running node and its surroundings.
- *
- * Job: asks every living node for its clock, sends it datagrams as the membership does, tries its listeners, and reads what the
- * operating system tells. Everything happens side by side and within seconds, whoever does not answer.
- * Boundary: `Findings` judges. What only an operating system can tell comes from `Probes`. */
+/** Takes the measurements for `shoal doctor`, which `Findings` then evaluates. Probes run concurrently and time out
+ * within seconds. */
 import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -29,7 +26,7 @@ import * as PeerProbe from "./PeerProbe.ts"
 
 export interface Probes {
   readonly machine: Effect.Effect<Facts.Machine>
-  /** Whether something accepts connections there. */
+  /** Checks whether the address accepts TCP connections. */
   readonly accepts: (address: Address) => Effect.Effect<boolean>
 }
 
@@ -43,10 +40,10 @@ export interface Options {
 const answersWithin = "2 seconds"
 const atOnce = 16
 
-/** Nobody reads it: the membership of the other node acknowledges it. */
+/** Needs no subscriber, because the receiver's membership service acknowledges it. */
 const probe = Broadcast.define({ name: "shoal/probe", schema: Schema.String })
 
-/** What a datagram has beside such a text, at most. */
+/** The maximum overhead of a probe datagram, in bytes. */
 const head = 256
 
 export const make = Effect.fnUntraced(function*({ keys, membership, probes, requiresToken }: Options) {
@@ -56,7 +53,6 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
   const measure = yield* PeerProbe.make
   const { inspect } = yield* Catalog
 
-  /** Longer ones are tried until one fits. */
   const longest = Effect.gen(function*() {
     const { datagramBudget } = yield* membership.params
     return datagramBudget - head
@@ -76,7 +72,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
 const peer = PeerAddress.peerOf(member)
 if (peer === undefined) return yield* Effect.fail("no known address")
     const client = yield* clients(peer)
-    yield* client.ClockRead() // opens the connection, which takes longer
+    yield* client.ClockRead() // keeps connection setup out of the measurement
     const before = yield* Clock.currentTimeMillis
     const theirs = yield* client.ClockRead()
     const after = yield* Clock.currentTimeMillis
@@ -87,7 +83,7 @@ if (peer === undefined) return yield* Effect.fail("no known address")
     readClock(member).pipe(
       Effect.timeoutOrElse({ duration: answersWithin, orElse: () => Effect.fail("no answer in time") }),
       Effect.match({ onSuccess: (clock) => ({ clock, silent: undefined }), onFailure: (error) => silence(error) }),
-      // An older release answers that it does not know the question.
+      // An older node that rejects the request is still reachable.
       Effect.catchCause((cause) =>
         Effect.succeed(
           Cause.pretty(cause).includes("Unknown request tag") ? { clock: undefined, silent: undefined } : silence("")

@@ -1,6 +1,4 @@
-/** What the facts mean: for each check one sentence, and what to do where something is wrong. PURE.
- *
- * Boundary: nothing is measured here. A check that could not be made says so and counts as well. */
+/** Turns the doctor's measurements into one finding per check, with a suggested fix for each problem. PURE. */
 import * as Member from "../../swim/Member.ts"
 import type * as Schemas from "../Schemas.ts"
 import type { Facts, Peer } from "./Facts.ts"
@@ -8,11 +6,11 @@ import type { Facts, Peer } from "./Facts.ts"
 type Finding = Schemas.Finding
 type Check = (facts: Facts) => Finding
 
-/** Clocks further apart order logs and the age of nodes wrongly. */
+/** More skew than this puts log lines and node start times in the wrong order. */
 const clockMs = 1000
 const mib = 1024 * 1024
 export const leastDisk = 256 * mib
-/** Of a function's instance with some room. */
+/** Enough for one function instance, with headroom. */
 export const leastMemory = 256 * mib
 export const leastDescriptors = 1024
 

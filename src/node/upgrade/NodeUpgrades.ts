@@ -1,8 +1,4 @@
-/** What lets a node with a process to itself take part in releases of Shoal: where they come from, what starts their nodes, and the node
- * itself as they see it.
- *
- * Boundary: puts together; what happens when is decided in `upgrade`. An embedded node has none of this: its process is not its
- * own. */
+/** Wires up upgrades for a node that owns its process: the release source, the driver and `LocalNode`. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
@@ -36,30 +32,27 @@ import type { Security } from "../NodeSecurity.ts"
 import * as ClientAddress from "./ClientAddress.ts"
 import * as LocalState from "./LocalState.ts"
 
-/** The program that this process runs. */
 export interface Running {
   readonly version: string
   readonly entry: string
 }
 
-/** The process of a node. */
 export interface Process {
   readonly program: Running
   readonly home: LaunchInfo.Home
   readonly launched: LaunchInfo.LaunchInfo | undefined
   /** The version that this node fell back from. */
   readonly crashed: string | undefined
-  /** It would be noticed that this process ends: a node that takes its place has to run in it. */
+  /** Whether a supervisor or terminal would notice this process exiting. If so, the node must be replaced in place. */
   readonly isWatched: boolean
-  /** What the environment had of a service manager when this process began. */
+  /** The service manager's environment variables, captured at startup. */
   readonly manager: NodeJS.ProcessEnv
   readonly successor: InPlace.Successor
 }
 
-/** A node that is open and a member. */
 export interface Opened {
   readonly gossip: Address
-  /** the host under which others know it */
+  /** The node's advertised host. */
   readonly reachable: string
   readonly gateway: Pick<Gateway.Gateway, "served" | "takeAddress" | "yieldAddress">
   readonly member: Membership["Service"]
@@ -70,7 +63,7 @@ export interface Opened {
   readonly askToLeave: Effect.Effect<void>
 }
 
-/** What programs and the commands of `--on user:shoal-release` are told of a release. */
+/** Announces upgrade progress to subscribers and to `--on user:shoal-release` handlers. */
 const step = Broadcast.define({
   name: "shoal-release",
   schema: Schema.Struct({ at: Schema.Finite, version: Schema.String, text: Schema.String })
@@ -83,8 +76,8 @@ const isReady = (address: Address): Effect.Effect<boolean> =>
     Effect.map((status) => status === 200)
   )
 
-/** Ends a node whose place another one has taken. Only the next process on this machine has its socket too: elsewhere clients come to it
- * until they have heard of the other. */
+/** Stops a node that has been replaced. It gives up its socket early only if a local replacement shares it.
+ * Otherwise clients keep connecting until they discover the new node. */
 export const leave = (
   { askToLeave, gateway }: Pick<Opened, "askToLeave"> & { readonly gateway: Pick<Gateway.Gateway, "yieldAddress"> },
   successor: InPlace.Successor,
@@ -155,13 +148,13 @@ export type Make = (
   node: Opened
 ) => Layer.Layer<Upgrades, SourceError, Catalog | ClusterManager | Figures>
 
-/** Undefined for a node whose settings name no source. */
+/** Returns undefined if no release source is configured. */
 export const of = (config: NodeConfig, process: Process): Make | undefined => {
   const { releases } = config
   return releases === undefined ? undefined : (node) => layer({ ...config, releases }, process, node)
 }
 
-/** Those that start processes on this machine. */
+/** Selects the driver for replacing a node on this machine. */
 const infrastructure = (
   config: NodeConfig & { readonly releases: Releases },
   { home, isWatched, launched, manager, successor }: Process,

@@ -1,8 +1,7 @@
-/** Starts a node as the releases of Shoal have left it: with the name, the folder and the program that served last.
+/** Restarts a node with the name, data directory and release that its last upgrade left it with.
  *
- * Job: the arguments of `shoal up` stay what they were on the day when somebody wrote them into a script; what has become of that node
- * since stands in its data folder. A higher release that served last takes over this process.
- * Boundary: a node that was launched by a release has all that from its launch. */
+ * This keeps the original `shoal up` command line working. If the active release is newer than the installed one,
+ * it replaces this process. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -19,7 +18,7 @@ import * as LaunchInfo from "../../upgrade/drivers/LaunchInfo.ts"
 import * as Reexec from "../../upgrade/drivers/Reexec.ts"
 import * as CrashLoop from "./CrashLoop.ts"
 
-/** Tells the program that takes over which one somebody installed here; it does not look for another one. */
+/** Passes the installed release to the one that takes over, and prevents a re-exec loop. */
 const variable = "SHOAL_RESUMED"
 
 const decode = Schema.decodeUnknownOption(Schema.fromJsonString(LaunchInfo.Home.fields.installed))
@@ -31,14 +30,12 @@ const decodeCounted = Schema.decodeUnknownOption(
 
 export interface Started {
   readonly program: LaunchInfo.Home["installed"]
-  /** those of the command */
   readonly args: ReadonlyArray<string>
   readonly env: typeof process.env
-  /** the socket for HTTP that was handed over to this process */
+  /** The file descriptor of an inherited HTTP listener. */
   readonly socket: number | undefined
 }
 
-/** The node as its settings name it. */
 const homeOf = ({ bind, data, dataDir, name, rpc }: NodeConfig, { args, env, program }: Started): LaunchInfo.Home => ({
   name,
   dataDir: Path.resolve(dataDir),
@@ -48,7 +45,7 @@ const homeOf = ({ bind, data, dataDir, name, rpc }: NodeConfig, { args, env, pro
   pageToken: DashboardAccess.make()
 })
 
-/** Gives the reason where that fails. */
+/** Replaces this process with `entry`. Returns only on failure, with the reason. */
 const becoming = async (
   config: NodeConfig,
   { args, env, program, socket }: Started,
