@@ -107,10 +107,12 @@ export const make = Effect.fnUntraced(
             )
         }),
         Effect.catchTag("Refusal", (refusal) => AdminError.reply(request, refusal)),
-        Effect.catchCause((cause) => Effect.andThen(
-          Effect.logError("an administration request failed", Cause.pretty(cause)),
-          AdminError.reply(request, AdminError.internal)
-        )),
+        Effect.catchCause((cause) =>
+          Effect.andThen(
+            Effect.logError("an administration request failed", Cause.pretty(cause)),
+            AdminError.reply(request, AdminError.internal)
+          )
+        ),
         Effect.provideContext(context)
       )
     return { handle }

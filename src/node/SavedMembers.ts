@@ -1,10 +1,10 @@
 /** Persists the member list across restarts. If the file is unreadable, the node rejoins through its seeds. */
-import * as Member from "../swim/Member.ts"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Store from "../cluster/Store.ts"
 import type { Membership } from "../membership/Membership.ts"
+import * as Member from "../swim/Member.ts"
 import * as Saved from "../wire/Saved.ts"
 
 const path = "membership/members"

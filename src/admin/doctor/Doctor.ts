@@ -1,6 +1,5 @@
 /** Takes the measurements for `shoal doctor`, which `Findings` then evaluates. Probes run concurrently and time out
  * within seconds. */
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -10,6 +9,7 @@ import * as Schema from "effect/Schema"
 import { Catalog } from "../../catalog/Catalog.ts"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import type { Keys } from "../../cluster/keys/Keys.ts"
+import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import * as ClusterView from "../../cluster/state/ClusterView.ts"
 import * as Broadcast from "../../membership/Broadcast.ts"
 import * as Discovery from "../../membership/Discovery.ts"
@@ -69,8 +69,8 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
     Effect.map(Effect.timeoutOption(delivered(member, size), answersWithin), Option.getOrElse(() => false))
 
   const readClock = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
-const peer = PeerAddress.peerOf(member)
-if (peer === undefined) return yield* Effect.fail("no known address")
+    const peer = PeerAddress.peerOf(member)
+    if (peer === undefined) return yield* Effect.fail("no known address")
     const client = yield* clients(peer)
     yield* client.ClockRead() // keeps connection setup out of the measurement
     const before = yield* Clock.currentTimeMillis

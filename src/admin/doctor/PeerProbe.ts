@@ -1,8 +1,8 @@
 /** Checks that full-size packets reach another node, and how much disk space it has left. */
-import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import type { MemberView } from "../../cluster/state/ClusterView.ts"
 import * as Peers from "../../peers/Peers.ts"
 import type * as Facts from "./Facts.ts"
@@ -16,8 +16,8 @@ export const make: Effect.Effect<(member: MemberView) => Effect.Effect<Measured>
   Peers.clientsOf(ProbeRpc),
   (clients) =>
     Effect.fnUntraced(function*(member) {
-const peer = PeerAddress.peerOf(member)
-if (peer === undefined) return {}
+      const peer = PeerAddress.peerOf(member)
+      if (peer === undefined) return {}
       const attempt = <A, E, R>(request: Effect.Effect<A, E, R>) =>
         request.pipe(Effect.scoped, Effect.timeout(timeout), Effect.exit)
       const padding = "x".repeat(echoBytes)
