@@ -1,9 +1,8 @@
-/** Signals of requests that follow their call.
+/** Captures the private `AbortController` of a `Request`, so that aborting a call also aborts requests derived from
+ * it.
  *
- * Every `Request` makes a controller for its signal and keeps it to itself. Who has that controller can abort what was
- * derived from the request as well, `new Request(request)` and `fetch(request)`, at no cost per call; a request that
- * follows a signal of ours costs a third of a whole call. So the class is replaced while a request is made.
- * Boundary: where a request does not make its controller by the global class, there is none to return. */
+ * Passing in our own signal would cost a third of a call's time, so the global class is swapped while the request
+ * is constructed. */
 
 let made: AbortController | undefined
 
@@ -11,7 +10,7 @@ const keep = (controller: AbortController): void => {
   made = controller
 }
 
-/** Has the name of the class it stands for. */
+/** The subclass keeps the original class name. */
 const keeping = (Plain: typeof AbortController): typeof AbortController =>
   class AbortController extends Plain {
     constructor() {
@@ -22,7 +21,7 @@ const keeping = (Plain: typeof AbortController): typeof AbortController =>
 
 const Kept = keeping(AbortController)
 
-/** The request with the controller of its signal. */
+/** `controller` is undefined if this version of Node.js does not use the global class. */
 export const withController = (
   make: () => Request
 ): { readonly request: Request; readonly controller: AbortController | undefined } => {
@@ -37,7 +36,7 @@ export const withController = (
   }
 }
 
-/** Clones follow only a signal that was given to the request they come from: from now on they follow any. */
+/** Makes clones follow the original request's signal. Node.js only does so for a signal that was passed in. */
 export const install = (): void => {
   const clone: (this: Request) => Request = Reflect.get(Request.prototype, "clone")
   Request.prototype.clone = function(this: Request): Request {

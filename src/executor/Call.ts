@@ -1,47 +1,40 @@
-/** One call in its worker: what was asked, the stream that takes the answer, and what its function is told of it.
- *
- * Boundary: knows no shape of functions; `Handler` gives it to the one that was found. A function sees its `context`,
- * which has only what `Context` names.
- * Invariants: F1 (`end` and `fail` both end the stream; the first of them counts). */
+/** The state of one call inside a worker thread. Invariants: F1 (the first of `end` and `fail` ends the stream). */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Mux from "../functions/protocol/Mux.ts"
 import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
 import * as StackTraces from "./StackTraces.ts"
 
-/** Handed to a handler as its third argument. */
+/** The third argument of a fetch handler. */
 export interface Context {
   readonly callId: string
-  /** Milliseconds since the epoch when the gateway gives the call up. */
+  /** When the call times out, as Unix time in milliseconds. */
   readonly deadline: number
-  /** Aborted when the caller is gone or the call was given up. */
+  /** Aborted when the client disconnects or the call times out. */
   readonly signal: AbortSignal
-  /** The caller's path to the function, such as `/function/hello`: relative links need it in front. */
+  /** The function's path prefix, such as `/function/hello`, for building links. */
   readonly base: string
-  /** IP address of the caller, where it is known. */
+  /** The client's IP address, if known. */
   readonly client: string | undefined
-  /** Keeps an eye on work that continues after the answer: its failure becomes a log line, and the instance stays for it, as
-   * long as a call may take. */
+  /** Keeps the instance alive for background work, for up to one call timeout. A rejection is logged. */
   waitUntil(work: Promise<unknown>): void
 }
 
-/** A call that is given up so long before its time is over, milliseconds, was given up for another reason: clocks differ. */
+/** An abort this close to the deadline counts as a timeout, because the gateway's timer starts slightly earlier. */
 const earlyMs = 50
 
-/** Stands for scheme and host of a caller who is not known. */
 const unknownOrigin = "http://function"
 
 export class Call {
   readonly head: Executor.CallHead
   readonly stream: Mux.MuxStream
-  /** Undefined when the request has none. */
   readonly body: RequestBody | undefined
   readonly context: Context
-  /** Made when it prints. */
+  /** Created when the call first prints. */
   printing: LogCapture.Printing | undefined
-  /** What it waits for, for the log when its time is over. */
+  /** Names the pending operation in the timeout message. */
   awaits = "the promise of the handler"
-  /** Called with an error of this call that nothing caught; for shapes whose answer does not come by a promise. */
+  /** Receives the call's unhandled rejections, for adapters that respond through a callback. */
   onLost: ((error: unknown) => void) | undefined
   readonly #started = performance.now()
   readonly #listeners: Array<(error: DOMException) => void> = []
@@ -61,7 +54,7 @@ export class Call {
     return this.head.origin ?? unknownOrigin
   }
 
-  /** Where the caller asked, without the way to the function. */
+  /** The request URL without the function's path prefix. */
   get url(): string {
     return this.origin + this.head.url
   }
@@ -71,26 +64,24 @@ export class Call {
     return this.#controller?.signal ?? AbortSignal.abort()
   }
 
-  /** Has the controller aborted with the call. The first one is that of `signal`. */
+  /** Aborts `controller` when the call is aborted. The first controller also provides `signal`. */
   follow(controller: AbortController): void {
     if (this.#controller !== undefined) return this.onAbort((error) => controller.abort(error))
     this.#controller = controller
     if (this.#gone !== undefined) controller.abort(this.#gone)
   }
 
-  /** Told once when the call is given up. */
   onAbort(listener: (error: DOMException) => void): void {
     if (this.#gone !== undefined) listener(this.#gone)
     else this.#listeners.push(listener)
   }
 
-  /** The answer is complete. */
   end(): void {
     working.delete(this)
     if (!this.stream.finished) this.stream.end(Buffer.from(this.#trailer()))
   }
 
-  /** The whole answer. */
+  /** Sends a complete response in one write. */
   answer(head: string, data: string): void {
     this.stream.answer({ head, data, trailer: this.#trailer() })
   }
@@ -120,11 +111,9 @@ export class Call {
   }
 }
 
-/** What no caller waits for: calls that were given up, with the end of their time, and what was given to `waitUntil`, which
- * has as much time as a further call. */
+/** The deadlines of background work: aborted calls that are still running, and `waitUntil` promises. */
 const working = new Map<object, number>()
 
-/** Something is under way that no caller waits for. */
 export const isWorking = (): boolean => {
   const now = performance.now()
   for (const [key, until] of working) {
@@ -167,7 +156,7 @@ class CallContext implements Context {
   }
 }
 
-/** A GET has one only if it says so. */
+/** GET and HEAD requests have a body only if they declare a length. */
 const hasBody = (head: Executor.CallHead): boolean =>
   (head.method !== "GET" && head.method !== "HEAD")
   || head.hasBody !== false && head.headers.some(([name, value]) => name === "content-length" && value !== "0")

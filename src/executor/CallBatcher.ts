@@ -1,9 +1,7 @@
-/** Gives calls of one worker their turns, so that its loop comes around between them.
+/** Starts calls in batches of a few milliseconds, yielding to the event loop in between.
  *
- * Boundary: calls often arrive many in one chunk. Run one after the other, a hundred calls of some milliseconds each
- * would hold back the first answer until the last was made, and the loop would seem dead to a ping. So a turn takes as
- * many calls as lately fitted into a few milliseconds, what they did after their first `await` included.
- * Invariants: M5 (it holds at most the streams of one connection). */
+ * Running a large burst in one go would delay the first response and make the worker miss pings. The batch size
+ * adapts to recent call durations. Invariants: M5 (the queue is bounded by the connection's stream limit). */
 
 const TurnMs = 3
 const MaxBatch = 256
@@ -17,7 +15,7 @@ export class CallBatcher {
   #batch = MaxBatch
   #average = 0
 
-  /** `between` is called between two turns. */
+  /** `between` runs between batches. */
   constructor(between: () => void) {
     this.#between = between
   }
@@ -35,7 +33,7 @@ export class CallBatcher {
     }
     this.#ran++
     job()
-    // The first one does not wait for this.
+    // Scheduled afterward, so that it does not delay the first call.
     if (begins) setImmediate(this.#turn)
   }
 
@@ -52,7 +50,7 @@ export class CallBatcher {
     this.#between()
     this.#started = now
     this.#ran = 0
-    // This one runs after the loop has read what has come.
+    // Let the event loop poll for I/O before the next batch.
     setImmediate(this.#turn)
     while (this.#queue.length > 0 && this.#room()) {
       this.#ran++

@@ -1,19 +1,16 @@
-/** Tells the gateways how deep a function's own calls of functions are, on which the limit on loops stands, and to which trace they
- * belong.
+/** Adds call depth and trace headers when one function calls another, so that gateways can stop runaway recursion.
  *
- * Boundary: every request of `fetch` and `node:http` whose path looks like that of a function gets the header, wherever
- * it goes, because a gateway may be reached by any name. Code that speaks HTTP by itself tells nothing; what bounds it are
- * time limits and concurrency. */
+ * A gateway can have any host name, so every `fetch` or `node:http` request with a function path gets the headers.
+ * Requests over raw sockets are bounded only by timeouts and concurrency limits. */
 import * as DiagnosticsChannel from "node:diagnostics_channel"
 import * as Target from "../functions/protocol/Target.ts"
 import * as LogCapture from "./LogCapture.ts"
 
 export const header = "x-shoal-depth"
 
-/** Of the W3C; a function that traces itself sets them. */
+/** W3C Trace Context headers. Values that the function sets take precedence. */
 const traceHeaders = ["traceparent", "tracestate"]
 
-/** What the running call adds to what it sends there; undefined when nothing is to be told. */
 const added = (path: unknown): ReadonlyArray<readonly [string, string]> | undefined => {
   if (typeof path !== "string" || !path.startsWith(Target.prefix)) return undefined
   const head = LogCapture.currentCall.getStore()?.head
@@ -34,11 +31,10 @@ const requestOf = (message: unknown): Outgoing =>
     ? message.request ?? {}
     : {}
 
-/** Names and values of `fetch` lie in one list. */
+/** Undici stores header names and values in one flat array. */
 const isTraced = (headers: unknown): boolean =>
   Array.isArray(headers) && headers.some((text) => typeof text === "string" && text.toLowerCase() === "traceparent")
 
-/** From now on, in this thread. */
 export const install = (): void => {
   DiagnosticsChannel.subscribe("undici:request:create", (message) => {
     const request = requestOf(message)

@@ -1,8 +1,8 @@
-/** The head of a call on its way to an instance: lines of text, which take a small part of the time of JSON. PURE.
+/** Encodes a call's head as lines of text, which is much faster than JSON: nine fixed lines, then two per header.
+ * PURE.
  *
- * Nine lines, then a name and a value for each header. A worker reads the headers only for a function that looks at them.
- * Boundary: a gateway and the workers of its own executor speak so, which are always of one version. Nothing here has a line
- * break by the rules of HTTP; what another node may have sent nevertheless becomes a space. */
+ * Both ends always run the same release. HTTP forbids newlines in these fields, so any from another node are
+ * replaced with spaces. */
 import type * as Executor from "../functions/protocol/Executor.ts"
 
 const line = (text: string): string => text.includes("\n") ? text.replaceAll("\n", " ") : text
@@ -16,7 +16,6 @@ export const encode = (head: Executor.CallHead): string => {
   return text
 }
 
-/** Where the headers begin. */
 const fixed = 9
 
 class Head implements Executor.CallHead {

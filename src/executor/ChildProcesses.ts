@@ -1,7 +1,5 @@
-/** Reports the processes that a function starts, so that they end with its instance.
- *
- * Boundary: the host ends them, because a thread that is terminated runs nothing any more. What those processes have started
- * themselves and left behind belongs to process 1. */
+/** Reports a function's child processes to the host, which kills them when the instance stops. A terminated thread
+ * cannot do that itself. */
 import type { ChildProcess } from "node:child_process"
 import * as DiagnosticsChannel from "node:diagnostics_channel"
 
@@ -10,7 +8,6 @@ const childOf = (message: unknown): ChildProcess | undefined =>
     ? message.process as ChildProcess
     : undefined
 
-/** From now on, in this thread. */
 export const install = (report: (child: { readonly pid: number; readonly runs: boolean }) => void): void => {
   DiagnosticsChannel.subscribe("child_process", (message) => {
     const child = childOf(message)

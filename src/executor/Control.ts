@@ -1,19 +1,18 @@
-/** What agent, executor host and worker threads tell each other beside the calls.
+/** Control messages between the node process, executor hosts and worker threads. Calls use each worker's own socket
+ * instead.
  *
- * Boundary: types and limits only. Agent and host speak over the IPC channel of the host process, host and worker over
- * the worker's message port; calls never pass here, they go from the agent straight to the worker's own socket.
- * Everything a worker says is checked by its reader, because user code can reach the same port. */
+ * Messages from a worker must be validated, because user code can post to the same port. */
 import type * as Executor from "../functions/protocol/Executor.ts"
 
-/** Longest text of a log line, in characters; the rest is cut. */
+/** Log lines are truncated to this many characters. */
 export const MaxLine = 8192
-/** Lines a worker may write per second on average, and at once. */
+/** The sustained log rate and the burst size for each worker. */
 export const LinesPerSecond = 200
 export const LineBurst = 1000
-/** Longest message about an error, in characters. */
+/** Error messages are truncated to this many characters. */
 export const MaxMessage = 4096
 
-/** Agent to host. */
+/** Sent by the node process to a host. */
 export type ToHost =
   | {
     readonly _tag: "Spawn"
@@ -22,7 +21,7 @@ export type ToHost =
     readonly memoryMb: number
     readonly nice: number
   }
-  /** The worker becomes an instance: watch its memory. */
+  /** Starts enforcing the memory limit of a worker that has become an instance. */
   | { readonly _tag: "Assign"; readonly id: number; readonly memoryMb: number }
   | { readonly _tag: "Kill"; readonly id: number }
 
@@ -34,13 +33,13 @@ export interface Line {
   readonly dropped: number
 }
 
-/** Host to agent. */
+/** Sent by a host to the node process. */
 export type ToAgent =
   | { readonly _tag: "Ready"; readonly id: number }
-  /** The system gives the process no further thread, or none of the descriptors that one needs. */
+  /** The host has run out of threads or file descriptors. */
   | { readonly _tag: "Full"; readonly id: number; readonly message: string }
   | { readonly _tag: "Line"; readonly id: number; readonly line: Line }
-  /** An exception was caught by nothing: it takes no new calls, and ends once those it has are finished. */
+  /** After an uncaught exception, the worker finishes its calls and takes no new ones. */
   | { readonly _tag: "Retired"; readonly id: number; readonly cause: string }
   | {
     readonly _tag: "Exit"
@@ -49,29 +48,28 @@ export type ToAgent =
     readonly message: string
   }
 
-/** The head of a stream that only asks whether something is under way that no caller waits for, and the trailer when not. */
+/** The stream head that checks for background work, and the trailer sent back if there is none. */
 export const isIdle = "{\"isIdle\":true}"
 export const idle = "idle"
 
-/** Worker to host. */
+/** Sent by a worker to its host. */
 export type FromWorker =
   | { readonly _tag: "Ready" }
   | { readonly _tag: "Line"; readonly line: Line }
   | { readonly _tag: "Retired"; readonly cause: string }
-  /** A process that the function started runs, or has ended. */
+  /** A child process started or exited. */
   | { readonly _tag: "Child"; readonly pid: number; readonly runs: boolean }
 
-/** What a worker is told at its creation. */
 export interface WorkerData {
-  /** Where to listen for the agent. */
+  /** The Unix socket to listen on. */
   readonly path: string
-  /** Niceness to boot with: that of functions, unless somebody waits for the worker. */
+  /** The nice value while booting. It is 0 if a call is waiting for this worker. */
   readonly nice: number
   /** See `WorkerSource`. */
   readonly sources: Readonly<Record<string, string>>
 }
 
-/** The head of the first stream on a worker's socket: become an instance of this function. */
+/** The head of a worker's first stream, which names the function to load. */
 export interface StartHead {
   readonly name: string
   readonly version: string

@@ -1,9 +1,7 @@
-/** The agent's side of one executor host process and of the worker threads in it.
+/** Controls one executor host process and its worker threads from the node process.
  *
- * Boundary: starts the process, asks it for workers and for their end, and hears why they ended. Which function runs
- * where is the pool's business. The process gets none of the agent's environment and leads a process group of its own,
- * so that a Ctrl-C at the agent's terminal does not reach it and its end takes its children along.
- * Invariants: F2. */
+ * The host inherits no environment variables. It leads its own process group, so Ctrl-C does not reach it and
+ * killing it also kills its children. Invariants: F2. */
 import { type ChildProcess, spawn } from "node:child_process"
 import * as Net from "node:net"
 import * as Path from "node:path"
@@ -16,38 +14,35 @@ import type { SocketDirectory } from "./SocketDirectory.ts"
 import { WriteBuffer } from "./WriteBuffer.ts"
 
 export interface Options {
-  /** For sockets; removed by whoever ends last. */
+  /** Removed by whichever process exits last. */
   readonly folder: SocketDirectory
-  /** Its environment, and that of its threads at their start. */
   readonly env: Readonly<Record<string, string>>
   readonly onLine: (worker: ExecutorWorker, line: Control.Line) => void
-  /** The process is gone: `host-crash`, or `stopped` when it was ended on purpose. Its workers end right after. */
+  /** Called when the process exits, just before its workers are marked as ended. */
   readonly onExit: (reason: Executor.ExitReason) => void
 }
 
-/** Milliseconds a worker has for its first sign of life. */
 const BootMs = 15_000
-/** Milliseconds from the order to end a thread until its whole host is ended instead. */
+/** If a thread takes longer than this to terminate, its whole host is killed. */
 const KillMs = 3000
-/** Milliseconds between two looks whether a retired thread has finished its calls. */
+/** How often to check whether a retired thread has finished its calls. */
 const RetiredMs = 20
-/** Milliseconds to wait for the host to say why a connection closed. */
+/** How long to wait for the host to report why a connection closed. */
 const ReasonMs = 2000
 
-/** No descriptor, process or memory was free. */
 const shortages: ReadonlySet<unknown> = new Set(["EMFILE", "ENFILE", "EAGAIN", "ENOMEM"])
 
 let sockets = 0
 
-/** A thread in the host, connected. */
+/** A connection to one worker thread. */
 export class ExecutorWorker {
   readonly id: number
   readonly mux: Mux.Mux
   readonly host: ExecutorHost
   readonly exited: Promise<Executor.ExitReason>
-  /** Takes no new calls: it has ended, or will once its calls are finished. */
+  /** Resolves when the worker stops accepting calls. */
   readonly retired: Promise<Executor.ExitReason>
-  /** Set once it has ended or is ending. */
+  /** Set as soon as the worker starts terminating. */
   reason: Executor.ExitReason | undefined
   readonly #socket: Net.Socket
   readonly #resolve: (reason: Executor.ExitReason) => void
@@ -78,12 +73,12 @@ export class ExecutorWorker {
     socket.on("data", (chunk) => typeof chunk === "string" ? undefined : this.mux.receive(chunk))
     socket.on("error", () => {})
     socket.on("close", () => {
-      // The reason comes from the host, usually right behind this.
+      // The host usually reports the reason a moment later.
       if (!this.#gone) this.#timer ??= setTimeout(() => this.kill(lost), ReasonMs)
     })
   }
 
-  /** Ends the thread, for this reason unless it was ending for another one. */
+  /** Terminates the thread. An earlier reason takes precedence. */
   kill(reason: Executor.ExitReason): void {
     if (this.#gone) return
     this.reason ??= reason
@@ -93,7 +88,7 @@ export class ExecutorWorker {
     this.#timer = setTimeout(() => this.host.killFor(this), KillMs)
   }
 
-  /** For the host: it is not sound any more, and ends once its calls are finished. Each has its own time limit. */
+  /** Terminates the thread once its calls have finished or timed out. */
   retire(reason: Executor.ExitReason): void {
     if (this.reason !== undefined) return
     this.#retire(reason)
@@ -103,7 +98,7 @@ export class ExecutorWorker {
     }, RetiredMs)
   }
 
-  /** For the host: the thread has ended. */
+  /** Called when the host reports that the thread has exited. */
   ended(reason: Executor.ExitReason): void {
     if (this.#gone) return
     this.#gone = true
@@ -162,17 +157,15 @@ export class ExecutorHost {
     return this.#child.pid
   }
 
-  /** False once it has ended, or is ending. */
   get alive(): boolean {
     return this.#reason === undefined
   }
 
-  /** It could not take a further worker: those it has go on. */
+  /** Whether the host has rejected a new worker. Its existing workers keep running. */
   get isFull(): boolean {
     return this.#full
   }
 
-  /** Workers in it, those still booting included. */
   get size(): number {
     return this.#workers.size + this.#booting.size
   }
@@ -181,7 +174,7 @@ export class ExecutorHost {
     return this.#workers.values()
   }
 
-  /** A new thread, ready to become an instance, booting with this niceness. Rejects with an `Executor.ExitReason`. */
+  /** Boots a worker thread. Rejects with an `Executor.ExitReason`. */
   spawnWorker(memoryMb: number, nice = 0): Promise<ExecutorWorker> {
     if (this.#reason !== undefined) return Promise.reject(this.#reason)
     const id = ++this.#lastId
@@ -199,7 +192,7 @@ export class ExecutorHost {
     return promise
   }
 
-  /** The worker became an instance with this limit. */
+  /** Starts enforcing a worker's memory limit. */
   assign(id: number, memoryMb: number): void {
     this.#send({ _tag: "Assign", id, memoryMb })
   }
@@ -208,7 +201,6 @@ export class ExecutorHost {
     this.#send({ _tag: "Kill", id })
   }
 
-  /** Ends the process with all its workers. */
   kill(reason: Executor.ExitReason): void {
     this.#reason ??= reason
     const pid = this.#child.pid
@@ -220,13 +212,13 @@ export class ExecutorHost {
     }
   }
 
-  /** Ends the process because this worker cannot be ended alone. */
+  /** Kills the whole process because `worker` could not be terminated. */
   killFor(worker: ExecutorWorker): void {
     this.#culprit ??= worker
     this.kill({ kind: "host-crash", message: `thread ${worker.id} in it could not be ended` })
   }
 
-  /** The worker for which the process was ended, where that is known. */
+  /** The worker that caused the process to be killed, if known. */
   get culprit(): ExecutorWorker | undefined {
     return this.#culprit
   }

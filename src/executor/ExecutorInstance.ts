@@ -1,7 +1,6 @@
-/** One instance of a function, as the agent holds it: a worker with a function in it.
+/** The node's handle to a worker thread that runs a function.
  *
- * Boundary: turns calls into streams of the worker's connection and its ends into reasons.
- * Invariants: F1 (a call on an ended instance reports the end on its stream, it never throws). */
+ * Invariants: F1 (calling a stopped instance fails the call's stream instead of throwing). */
 import * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
 import * as CallText from "./CallText.ts"
@@ -71,7 +70,6 @@ export class ExecutorInstance implements Executor.Instance {
     return promise
   }
 
-  /** Passes on what it wrote. */
   log(log: Executor.Log): void {
     this.#spec.onLog?.(log)
   }
@@ -124,7 +122,7 @@ export class ExecutorInstance implements Executor.Instance {
   }
 }
 
-/** A stream that has failed before it began and says so a little later. */
+/** Returns a stream that fails asynchronously, once the caller has attached its listeners. */
 const refused = (code: string, message: string): Mux.MuxStream => {
   const stream = { ...Mux.silent(), finished: true }
   queueMicrotask(() => stream.onError?.(code, message))

@@ -1,9 +1,7 @@
-/** The executor of a node: instances of functions in worker threads of executor hosts, with spares kept warm.
+/** Starts and stops function instances, which run as worker threads in executor host processes.
  *
- * Boundary: it starts, counts and ends instances and hosts; which instance serves a call, and when a call has taken too
- * long, is the gateway's decision. A spare is a worker that has everything but the function; what a start waits for is
- * then the import of its bundle. Versions whose host died under them are suspects and get a host of their own.
- * Invariants: F1, F2, M5 (instances, starts, spares, hosts and suspects are bounded). */
+ * Spares are booted in advance, so a start only has to import the bundle. A version suspected of crashing its host
+ * gets a host of its own. Invariants: F1, F2, M5 (instances, starts, spares, hosts and suspects are bounded). */
 import * as Path from "node:path"
 import * as Executor from "../functions/protocol/Executor.ts"
 import type * as Control from "./Control.ts"
@@ -14,35 +12,35 @@ import * as NodeCheck from "./NodeCheck.ts"
 import { SocketDirectory } from "./SocketDirectory.ts"
 
 export interface Options {
-  /** Pre-warmed workers to keep. Default: 1, and 2 while functions start soon after one another. */
+  /** The number of prewarmed workers. Default: 1, or 2 during a burst of starts. */
   readonly spares?: number | undefined
-  /** Milliseconds without a start after which starts are rare again. Default 5,000. */
+  /** A burst ends after this long without a start. Default: 5,000. */
   readonly restMs?: number
-  /** Heap limit of spares in MiB; functions that need more start cold. Default 128. */
+  /** The heap limit of spares, in MiB. Functions that need more start cold. Default: 128. */
   readonly spareMemoryMb?: number
-  /** Instances at once, those starting included. Default 64. */
+  /** Includes instances that are still starting. Default: 64. */
   readonly maxInstances?: number
-  /** Starts at once; up to 256 more wait. Default 4. */
+  /** Up to 256 more starts can queue. Default: 4. */
   readonly concurrentStarts?: number
-  /** Milliseconds a bundle may take to load. Default 10,000. */
+  /** The time limit for loading a bundle. Default: 10,000. */
   readonly initTimeoutMs?: number
-  /** Niceness of function threads, 0 to 19. Default 10. */
+  /** The nice value of function threads, from 0 to 19. Default: 10. */
   readonly nice?: number
-  /** Where the private folder for sockets is made; a short path. Default: the system's folder for temporary files. */
+  /** The parent of the socket directory, which must have a short path. Default: the system's temporary directory. */
   readonly folder?: string
   readonly onLog?: (log: Executor.Log) => void
 }
 
 const MaxWaiting = 256
 const MaxSuspects = 256
-/** A start that takes longer waits for something else than the processor: the next one begins beside it. */
+/** A start that takes longer than this is probably waiting for I/O, so it releases its concurrency slot. */
 const TurnMs = 1000
-/** A suspect whose own host has lived this long may return to the shared one. */
+/** How long a suspected version stays isolated. */
 const ClearMs = 5 * 60_000
 const MaxBackoffMs = 5000
-/** After so many in a row the cause is not one function that took its host along. */
+/** This many consecutive failures indicate a problem with the machine rather than with one function. */
 const LastingFailures = 5
-/** Making a spare would slow down the first calls of the instance that took one. */
+/** Replacing a spare immediately would slow down the new instance's first calls. */
 const RefillMs = 50
 
 interface Settings {
@@ -70,7 +68,7 @@ export class ExecutorPool implements Executor.Executor {
     readonly reject: (reason: Executor.ExitReason) => void
   }> = []
   readonly #expecting: Array<() => void> = []
-  /** Hosts of functions with process variables, by these. */
+  /** Hosts for functions that set process-level variables, keyed by those variables. */
   readonly #particular = new Map<string, ExecutorHost.ExecutorHost>()
   #shared: ExecutorHost.ExecutorHost | undefined
   #spares: Array<ExecutorHost.ExecutorWorker> = []
@@ -79,9 +77,8 @@ export class ExecutorPool implements Executor.Executor {
   #acquiring = 0
   #failures = 0
   #hasBooted = false
-  /** Functions start soon after one another. */
   #isBurst = false
-  /** Runs while the last start is recent. */
+  /** Pending until `restMs` after the last start. */
   #resting: NodeJS.Timeout | undefined
   #timer: NodeJS.Timeout | undefined
   #closed = false
@@ -105,23 +102,21 @@ export class ExecutorPool implements Executor.Executor {
     return this.#spares.length
   }
 
-  /** Spares to keep. */
   get #wanted(): number {
     return this.#settings.spares ?? (this.#isBurst ? 2 : 1)
   }
 
   get isAble(): boolean {
-    // Without spares only calls would find out, and a node that is not ready gets none.
+    // Without spares, only a call can test the executor, and a node that is not ready receives no calls.
     return this.#settings.spares === 0 || (this.#hasBooted && this.#failures < LastingFailures)
   }
 
-  /** Resolves once all spares are there, or the pool is closed. */
+  /** Resolves once all spares have booted or the pool has closed. */
   get ready(): Promise<void> {
     if (this.#closed || this.#spares.length >= this.#wanted) return Promise.resolve()
     return new Promise((resolve) => this.#expecting.push(resolve))
   }
 
-  /** Instances that run or start. */
   get instances(): number {
     return this.#instances.size + this.#acquiring
   }
@@ -130,7 +125,7 @@ export class ExecutorPool implements Executor.Executor {
     return this.instances >= this.#settings.maxInstances
   }
 
-  /** Process ids of the hosts, for those who measure or break them. */
+  /** The hosts' process IDs, for tests and benchmarks. */
   get pids(): ReadonlyArray<number> {
     return [...this.#hosts].flatMap(({ pid }) => pid === undefined ? [] : [pid])
   }
@@ -238,7 +233,7 @@ export class ExecutorPool implements Executor.Executor {
       if (spare !== undefined) return { worker: spare, start: "prewarmed" }
       const { promise, reject, resolve } = Promise.withResolvers<ExecutorHost.ExecutorWorker>()
       this.#takers.push({ reject, resolve })
-      // After trouble the timer decides, so that a host that cannot live is not started in a loop.
+      // Back off after a failure, to avoid restarting a broken host in a tight loop.
       if (this.#failures === 0) this.#refill()
       else this.#retryLater()
       return { worker: await promise, start: "cold" }
@@ -254,7 +249,6 @@ export class ExecutorPool implements Executor.Executor {
     }
   }
 
-  /** The host of functions with these process variables. */
   #hostWith(env: Readonly<Record<string, string>>): ExecutorHost.ExecutorHost {
     const key = JSON.stringify(env)
     const known = this.#particular.get(key)
@@ -272,7 +266,7 @@ export class ExecutorPool implements Executor.Executor {
     return this.#shared
   }
 
-  /** A worker beside others; where their host can take no more, in the next one. */
+  /** Spawns a worker in the shared host, or in a new one if that is full. */
   async #spawn(memoryMb: number, nice?: number): Promise<ExecutorHost.ExecutorWorker> {
     const host = this.#sharedHost()
     try {
@@ -282,7 +276,7 @@ export class ExecutorPool implements Executor.Executor {
       })
       return worker
     } catch (reason) {
-      // One that cannot take its first worker is not too full.
+      // If even an empty host has no room, another host will not help.
       if (!host.isFull || host.size === 0) throw reason
       return this.#spawn(memoryMb, nice)
     }
@@ -329,11 +323,11 @@ export class ExecutorPool implements Executor.Executor {
     return false
   }
 
-  /** Makes workers for those who wait for one, and the spares that are missing. */
+  /** Boots workers for waiting starts and missing spares. */
   #refill(): void {
     const wanted = (): number => this.#wanted + this.#takers.length
     while (!this.#closed && this.#spares.length + this.#booting < wanted()) {
-      // The first call of a node waits for its first worker.
+      // The first worker boots at full priority, because the node's first call waits for it.
       const isAwaited = !this.#hasBooted || this.#booting < this.#takers.length
       const nice = isAwaited ? 0 : this.#settings.nice
       this.#booting++
@@ -341,7 +335,7 @@ export class ExecutorPool implements Executor.Executor {
         (worker) => this.#booted(worker),
         (reason) => {
           this.#booting--
-          // Room may come back: the gateway closes idle connections, other programs end.
+          // A resource shortage may be temporary, so retry before failing a start.
           if (reason.lacksRoom !== true || this.#failures >= LastingFailures) this.#takers.shift()?.reject(reason)
           this.#retryLater()
         }
@@ -356,7 +350,7 @@ export class ExecutorPool implements Executor.Executor {
     const taker = this.#takers.shift()
     if (taker !== undefined) return taker.resolve(worker)
     this.#spares.push(worker)
-    this.#trim() // it may have taken longer than the burst for which it was begun
+    this.#trim() // the burst may have ended while it was booting
     if (this.#spares.length >= this.#wanted) { for (const next of this.#expecting.splice(0)) next() }
     void worker.exited.then(() => {
       if (!this.#spares.includes(worker)) return
@@ -365,7 +359,7 @@ export class ExecutorPool implements Executor.Executor {
     })
   }
 
-  /** Fills up again, at once after the first trouble, then ever later. */
+  /** Refills immediately after the first failure, then with exponential backoff. */
   #retryLater(): void {
     if (this.#timer !== undefined) return
     this.#refillLater(this.#failures === 0 ? 0 : Math.min(MaxBackoffMs, 50 * 2 ** this.#failures))
@@ -393,7 +387,7 @@ export class ExecutorPool implements Executor.Executor {
 const refuse = (reason: Executor.StartReason, message: string): Executor.StartError =>
   new Executor.StartError({ reason, message })
 
-/** A worker in a host that ends with the last of them. */
+/** Spawns a worker in a host that exits with its last worker. */
 const ending = async (host: ExecutorHost.ExecutorHost, memoryMb: number): Promise<ExecutorHost.ExecutorWorker> => {
   const end = (): void => {
     if (host.size === 0) host.kill({ kind: "stopped", message: "its functions have ended" })
@@ -408,7 +402,7 @@ const ending = async (host: ExecutorHost.ExecutorHost, memoryMb: number): Promis
   }
 }
 
-/** With the place, where the import did not say it. */
+/** Adds the location of a syntax error, which `import` does not report. */
 const explained = async (error: unknown, { bundlePath }: Executor.StartSpec): Promise<unknown> => {
   if (!Executor.isStartError(error) || !error.message.startsWith("SyntaxError")) return error
   if (error.message.includes(Path.basename(bundlePath))) return error

@@ -1,10 +1,7 @@
-/** What a function may pass on of an answer it fetched.
+/** Makes fetched responses safe for a function to forward.
  *
- * `fetch` decodes a compressed body and leaves `content-encoding` and `content-length` as they came (Fetch standard,
- * HTTP-network fetch): sent on with the decoded body they make an answer unreadable. So the headers of such an answer
- * still tell both by name, but do not list them. A `Response`, `Headers` or object made from the list then describes the
- * body that the function has in hand.
- * Boundary: headers and bytes that a function makes itself pass untouched. */
+ * `fetch` decompresses the body but keeps `content-encoding` and `content-length`, which would corrupt a forwarded
+ * response. Both headers are therefore hidden from iteration, and so from copies, but can still be read by name. */
 import process from "node:process"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LogCapture from "./LogCapture.ts"
@@ -13,20 +10,18 @@ const [major = 0, minor = 0] = (process.versions["undici"] ?? "").split(".").map
 const codings = new Set(["gzip", "x-gzip", "deflate", "br"])
 if (major > 7 || (major === 7 && minor >= 11)) codings.add("zstd")
 
-/** `fetch` decodes a body when it knows every coding, and leaves it alone otherwise. */
+/** `fetch` only decodes a body if it supports every listed encoding. */
 const isDecoded = (headers: Headers): boolean => {
   const encoding = headers.get("content-encoding")
   return encoding !== null && encoding.toLowerCase().split(",").every((coding) => codings.has(coding.trim()))
 }
 
-/** Tells of the bytes that were sent, not of what they decode to. */
 const ofEncoded = (name: string): boolean => name === "content-encoding" || name === "content-length"
 
 function entries(this: Headers): ArrayIterator<[string, string]> {
   return [...Headers.prototype.entries.call(this)].filter(([name]) => !ofEncoded(name)).values()
 }
 
-/** The ways to list `Headers`. */
 const listing = {
   entries,
   [Symbol.iterator]: entries,
@@ -41,7 +36,7 @@ const listing = {
   }
 }
 
-/** Replaces methods of one object, out of sight of whatever copies its properties. */
+/** Overrides methods with non-enumerable properties, so that they are not copied. */
 const replace = (target: object, methods: object): void => {
   const described = Object.getOwnPropertyDescriptors(methods)
   for (const key of Reflect.ownKeys(described)) {
@@ -49,11 +44,10 @@ const replace = (target: object, methods: object): void => {
   }
 }
 
-/** This thread has fetched something. */
 let fetches = false
-/** Fetched bodies, and whether they were decoded. */
+/** Whether each fetched body was decoded. */
 const bodies = new WeakMap<ReadableStream, boolean>()
-/** The lengths of the others, by the call that fetched them. */
+/** The content lengths of the undecoded bodies that each call fetched. */
 const lengths = new WeakMap<object, Set<string>>()
 
 const fit = (response: Response): Response => {
@@ -67,7 +61,7 @@ const fit = (response: Response): Response => {
   replace(response, {
     clone: () => {
       const copy = Response.prototype.clone.call(response)
-      fit(response) // it has a new body now
+      fit(response) // cloning replaced the original's body stream
       return fit(copy)
     }
   })
@@ -82,7 +76,6 @@ const noteLength = (length: string | null): void => {
   else noted.add(length)
 }
 
-/** From now on, in this thread. */
 export const install = (): void => {
   const original = globalThis.fetch
   globalThis.fetch = function fetch(input, init) {
@@ -90,7 +83,7 @@ export const install = (): void => {
   }
 }
 
-/** The headers of a function's answer, without those that were copied from a fetched one and do not fit this body. */
+/** Lists a response's headers, dropping any copied from a fetched response that do not describe this body. */
 export const headersOf = ({ body, headers }: Response): Array<[string, string]> => {
   const pairs = [...headers]
   if (!fetches) return pairs

@@ -1,7 +1,5 @@
-/** Runs the calls of a function, and makes a handler of one of the fetch style: a `Request` is made, a `Response` sent.
- *
- * Boundary: which shape a function has is found by `Shape`. What a handler throws is for the log, never for the caller.
- * Invariants: F1 (each call ends with an end or an error on its stream). */
+/** Runs a function's handler for each call. Errors are logged and never sent to the client. Invariants: F1 (every
+ * stream ends or fails). */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
 import { Call, type Context } from "./Call.ts"
@@ -10,12 +8,12 @@ import * as LazyRequest from "./LazyRequest.ts"
 import * as LogCapture from "./LogCapture.ts"
 import * as ResponseWriter from "./ResponseWriter.ts"
 
-/** Answers one call on its stream; settles when the answer is complete. A rejection fails the call. */
+/** Resolves when the response is complete. A rejection fails the call. */
 export type Handler = (call: Call) => Promise<void>
 
 export type Fetch = (request: Request, context: Context) => unknown
 
-/** Takes a call: its body from now on, its handler when `turns` say so. */
+/** Starts buffering the request body and queues the handler. */
 export const call = (
   handler: Handler,
   stream: Mux.MuxStream,
@@ -44,7 +42,7 @@ export const fetchStyle = (fetch: Fetch): Handler => async (call) => {
   if (!call.stream.finished) await ResponseWriter.send(call, response)
 }
 
-/** Has one call answered that nobody made, so that the first real one finds everything loaded and compiled. */
+/** Runs a dummy call, so that the first real call finds the code loaded and compiled. */
 export const warm = async (): Promise<void> => {
   const { promise, resolve } = Promise.withResolvers<void>()
   const stream = { ...Mux.silent(), end: () => resolve(), error: () => resolve() }

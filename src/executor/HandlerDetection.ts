@@ -1,8 +1,5 @@
-/** Finds out what shape a function has, by what its module exports.
- *
- * Job: the fetch style first, because most functions have it; the code of the other shapes is loaded for those that have
- * one. What is no function at all is refused with what was found and what to do.
- * Boundary: how a shape answers calls is its own file below `shapes`. */
+/** Detects a function's handler style from its exports. Fetch handlers are tried first, and other adapters load on
+ * demand. */
 import { readFileSync } from "node:fs"
 import type * as Control from "./Control.ts"
 import * as Handler from "./Handler.ts"
@@ -10,10 +7,9 @@ import * as HandlerSignature from "./HandlerSignature.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
 import * as StackTraces from "./StackTraces.ts"
 
-/** The module exports nothing that could answer calls. */
 export class NoHandler extends StackTraces.Mistake {}
 
-/** How long a module that exports nothing may take until its app listens. */
+/** How long to wait for a module with no exports to call `listen`. */
 const listenMs = 5000
 
 type Method = (...values: ReadonlyArray<unknown>) => unknown
@@ -25,27 +21,27 @@ const fieldOf = (owner: unknown, name: string): unknown => isObject(owner) ? Ref
 
 const isFunction = (value: unknown): value is Method => typeof value === "function"
 
-/** What is left of `module.exports` when nothing was exported. */
+/** A CommonJS module with no exports yields an empty object. */
 const isEmpty = (exported: unknown): boolean =>
   isObject(exported) && Object.getPrototypeOf(exported) === Object.prototype && Reflect.ownKeys(exported).length === 0
 
-/** The default export; of a module that was compiled to CommonJS it is one level deeper, and a promise of one counts. */
+/** Unwraps the default export from CommonJS interop and promises. */
 const defaultOf = async (module: unknown): Promise<{ readonly exported: unknown }> => {
   const found = fieldOf(module, "default")
   if (isEmpty(found)) return { exported: undefined }
   const exported = fieldOf(found, "__esModule") === true ? fieldOf(found, "default") ?? found : found
-  // The routers of itty-router have a method of every name, also `then`.
+  // An itty-router instance has a method for every name, including `then`, so it must not be awaited.
   return { exported: isFunction(fieldOf(exported, "fetch")) ? exported : await exported }
 }
 
-/** Express and Connect apps are listeners with methods of their own. */
+/** Express and Connect apps are recognized by their `handle` and `use` methods. */
 const isListener = (exported: Method, { bundlePath }: Control.StartHead): boolean => {
   if (isFunction(fieldOf(exported, "handle")) && isFunction(fieldOf(exported, "use"))) return true
   return exported.length >= 2 &&
     HandlerSignature.isListener(Function.prototype.toString.call(exported), () => readFileSync(bundlePath, "latin1"))
 }
 
-/** The handler of a module. Rejects with `NoHandler`, or with what its app throws while it gets ready. */
+/** Rejects with `NoHandler`, or with any error that the app throws while initializing. */
 export const find = async (module: unknown, about: Control.StartHead): Promise<Handler.Handler> => {
   const { exported } = await defaultOf(module)
   const handler = fetchOf(exported, about) ?? routesOf(module) ?? await eventsOf(module, exported, about)
@@ -73,7 +69,7 @@ const fetchOf = (exported: unknown, about: Control.StartHead): Handler.Handler |
     : undefined
 }
 
-/** `export const { handler, dispose } = HttpRouter.toWebHandler(...)`, as Effect writes it. */
+/** Matches Effect's `export const { handler, dispose } = HttpRouter.toWebHandler(...)`. */
 const routesOf = (module: unknown): Handler.Handler | undefined => {
   const handler = fieldOf(module, "handler")
   return isFunction(handler) && isFunction(fieldOf(module, "dispose"))
@@ -81,13 +77,13 @@ const routesOf = (module: unknown): Handler.Handler | undefined => {
     : undefined
 }
 
-/** `export const handler = (req, res, next) => ...`, as Astro and SvelteKit build it for Node. */
+/** Matches `export const handler = (req, res, next) => ...`, which Astro and SvelteKit generate. */
 const middlewareOf = (module: unknown, about: Control.StartHead): object | undefined => {
   const handler = fieldOf(module, "handler")
   return isFunction(handler) && isListener(handler, about) ? handler : undefined
 }
 
-/** A handler of AWS Lambda, from a module of either kind; apps of polka have a `handler` too. */
+/** Matches an AWS Lambda handler, but not a Polka app, which also has a `handler` property. */
 const eventsOf = async (
   module: unknown,
   exported: unknown,

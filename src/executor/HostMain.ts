@@ -1,9 +1,8 @@
-/** Entry of an executor host: a process that holds worker threads, one per function instance.
+/** The entry point of an executor host, a process with one worker thread per function instance.
  *
- * Boundary: this thread spawns, watches and kills; it never runs user code and no call passes through it. It loads
- * nothing but Node, so that it starts quickly. It ends, with everything it started, soon after the agent's channel closed,
- * and by no signal that asks it to.
- * Invariants: F2 (a worker over its memory ends alone where that can be had; see `watch`), M5. */
+ * The main thread only spawns, monitors and kills workers, and avoids dependencies to start quickly. It exits
+ * shortly after the node process disconnects. Invariants: F2 (where possible, only the worker that exceeds its
+ * memory limit is killed), M5. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
@@ -15,21 +14,20 @@ import * as MemoryWatch from "./MemoryWatch.ts"
 import * as WorkerSource from "./WorkerSource.ts"
 
 const WatchMs = 100
-/** The same while no instance works. */
+/** The memory sampling interval while all instances are idle. */
 const RestMs = 300
-/** When a node dies, others take over from it on the same machine: to end its functions is as much work, and can wait. */
+/** Delays teardown after the node dies, so that it does not compete with a failover on the same machine. */
 const OrphanMs = 500
 const MiB = 1024 * 1024
 const MaxMessage = 4096
 const MaxChildren = 1000
-/** Descriptors that a thread takes. */
 const ThreadFiles = 8
 
 interface Entry {
   readonly worker: Worker
-  /** Undefined while it is a spare. */
+  /** Undefined for a spare. */
   memory: MemoryWatch.MemoryWatch | undefined
-  /** Processes its function has started and that still run. */
+  /** The IDs of the function's running child processes. */
   readonly children: Set<number>
   end: { readonly kind: "crashed" | "out-of-memory" | "full"; readonly message: string } | undefined
   isReady: boolean
@@ -37,20 +35,20 @@ interface Entry {
 
 const code = WorkerSource.load(new URL("./WorkerMain.ts", import.meta.url))
 const workers = new Map<number, Entry>()
-/** The folder of the workers' sockets; it goes with this process when the agent can no longer remove it. */
+/** The socket directory, which this process removes if the node dies. */
 let folder: string | undefined
 
 const send = (message: Control.ToAgent): void => {
   if (process.connected) process.send?.(message)
 }
 
-/** Ends this process and whatever functions have started in its group. */
+/** Kills this process and everything else in its process group. */
 const vanish = (): never => {
   if (folder !== undefined) Fs.rmSync(folder, { recursive: true, force: true })
   try {
     process.kill(-process.pid, "SIGKILL")
   } catch {
-    // Not the leader of a group.
+    // This process is not a group leader.
   }
   process.kill(process.pid, "SIGKILL")
   return process.exit(1)
@@ -63,7 +61,7 @@ const describe = (error: unknown): string => {
 
 const openFiles = OpenFiles.limit()
 
-/** A further thread would take the descriptors that functions need for their own files and connections. */
+/** Checks whether another thread would leave functions too few file descriptors. */
 const isFull = (): boolean => {
   const open = OpenFiles.countSync()
   if (open === undefined) return workers.size > 0
@@ -106,12 +104,13 @@ const spawn = ({ id, memoryMb, nice, path }: Extract<Control.ToHost, { readonly 
     const { kind, message } = entry.end ?? { kind: "crashed" as const, message: `it exited with code ${code}` }
     send(kind === "full" ? { _tag: "Full", id, message } : { _tag: "Exit", id, kind, message })
   })
-  // What bypasses the console is read and dropped, so that it cannot pile up here.
+  // Discard output that bypasses log capture, so that it cannot accumulate.
   worker.stdout.resume()
   worker.stderr.resume()
 }
 
-/** Whether this process has started it. Only Linux tells; a function could end any process of its user by itself. */
+/** Only Linux can verify this. Trusting the ID elsewhere is harmless, since the function could kill the process
+ * itself. */
 const isChild = (pid: number): boolean => {
   if (process.platform !== "linux") return true
   try {
@@ -122,7 +121,7 @@ const isChild = (pid: number): boolean => {
   }
 }
 
-/** With its group, if it leads one. */
+/** Kills a child process, and its process group if it leads one. */
 const endProcess = (pid: number): void => {
   if (!isChild(pid)) return
   for (const target of [-pid, pid]) {
@@ -130,7 +129,7 @@ const endProcess = (pid: number): void => {
       process.kill(target, "SIGKILL")
       return
     } catch {
-      // It leads no group, or has ended.
+      // The process is not a group leader, or has already exited.
     }
   }
 }
@@ -166,7 +165,7 @@ const fromWorker = (id: number, message: unknown): void => {
 
 let isWatching = false
 
-/** Reads heap and buffers of the instances that work, even in an endless loop; sleeps while there are only spare ones. */
+/** Samples the memory of busy instances, even those stuck in a loop. Stops when only spares remain. */
 const watch = (): void => {
   let works = false
   isWatching = false
@@ -183,7 +182,7 @@ const watch = (): void => {
       entry.end ??= { kind: "out-of-memory", message }
       void worker.terminate()
     }, () => {
-      // It is ending already.
+      // The worker is already terminating.
     })
   }
   if (isWatching) setTimeout(watch, works ? WatchMs : RestMs)
@@ -207,10 +206,11 @@ const receive = (message: Control.ToHost): void => {
 }
 
 process.on("disconnect", () => setTimeout(vanish, OrphanMs))
-// Service managers send their signal to every process of a node. It finishes its calls here, then ends this process.
+// Service managers signal every process of a service. Ignore that, because the node drains its calls and then kills
+// this host.
 for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1"] as const) process.on(signal, () => {})
 process.on("message", receive)
 process.title = "shoal executor host"
 IdleHeap.shrink()
-// The agent may have gone before anybody listened.
+// The node may have exited before the disconnect listener was attached.
 if (!process.connected) vanish()

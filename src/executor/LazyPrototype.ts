@@ -1,21 +1,20 @@
-/** Makes the members of a class of the Fetch standard work on its light stand-ins too.
+/** Patches a Fetch API class so that its members also work on lazy objects.
  *
- * A stand-in inherits from the prototype of the class, so that it has every member; but what those look for in their object
- * is not there. So each member looks first whether it has to do with a stand-in, and then uses the real object behind it.
- * Boundary: what is answered without the real object is up to the class of the stand-in. */
+ * A lazy object inherits the prototype but lacks the internal state, so each patched member delegates to a real
+ * object created on demand. */
 import { markAsUncloneable } from "node:worker_threads"
 
 export type Member<Light> = (light: Light, values: ReadonlyArray<unknown>) => unknown
 
 export interface Options<Light> {
-  /** The stand-in itself, or undefined for any other value. */
+  /** Returns the value if it is a lazy object. */
   readonly of: (value: unknown) => Light | undefined
   readonly real: (light: Light) => object
-  /** What needs no real object, by name of the member. */
+  /** The members that can be implemented without a real object. */
   readonly own: Readonly<Record<string, Member<Light>>>
 }
 
-/** Replaces the members of `prototype`, with the names, lengths and attributes that they had. */
+/** Replaces the members of `prototype`, preserving their names, lengths and attributes. */
 export const overlay = <Light>(prototype: object, { of, own, real }: Options<Light>): void => {
   for (const key of Reflect.ownKeys(prototype)) {
     const descriptor = Object.getOwnPropertyDescriptor(prototype, key)
@@ -50,11 +49,11 @@ export const overlay = <Light>(prototype: object, { of, own, real }: Options<Lig
 
 const none: ReadonlyArray<unknown> = []
 
-/** Lets objects of `light` pass for objects of the class of `prototype`. */
+/** Makes lazy objects pass `instanceof` and `constructor` checks for the real class. */
 export const disguise = (light: { readonly prototype: object }, prototype: object): void => {
   Reflect.deleteProperty(light.prototype, "constructor")
   Object.setPrototypeOf(light.prototype, prototype)
 }
 
-/** Objects of these classes cannot be sent to other threads, and neither can their stand-ins. */
+/** Like the real objects, lazy objects must not be cloneable. */
 export const bind = markAsUncloneable

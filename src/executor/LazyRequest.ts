@@ -1,23 +1,21 @@
-/** The request of a call, which becomes a `Request` of Node only when it is looked at closely.
+/** A lightweight `Request` that avoids the cost of constructing a real one.
  *
- * To make a `Request` takes a good part of a short call, and most functions look at its method, address, headers and body.
- * These are answered here, by the rules of the Fetch standard. Everything else, such as a clone, a copy or a stream, comes
- * from a real request behind it, which is made then. `instanceof`, `fetch` and `new Request(request)` see no difference.
- * Boundary: data of the call is `Call`'s; the signal follows the call as that of a real request does (`Signals`). */
+ * It implements the method, URL, headers, signal and buffered body reads. Anything else creates a real request on
+ * demand. */
 import * as AbortSignals from "./AbortSignals.ts"
 import type { Call } from "./Call.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"
 
-/** Methods that stay as they are; others are a matter for the real class. */
+/** Other methods need the real class to validate and normalize them. */
 const usual = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
-/** Path and query that a URL leaves as they are: without dot segments, and without what has to be encoded. */
+/** Matches URLs that need no normalization: no dot segments and no characters to escape. */
 const plain = /^(?:\/(?!\.|%2e)[\w\-.~:@,+;=%]*)+(?:\?[\w\-.~:@,+;=%/?&]*)?$/i
 
 const RealRequest = globalThis.Request
 const RealHeaders = globalThis.Headers
 const decoder = new TextDecoder()
 
-/** The origin that came last, and what a URL makes of it. */
+/** Caches the most recently normalized origin. */
 const last = { given: "", origin: "" }
 
 const originOf = (given: string): string => {
@@ -40,7 +38,6 @@ const makeHeaders = ({ head }: Call): Headers => {
   return headers
 }
 
-/** A request of Node for a call; `headers` are copied. */
 const makeReal = (
   call: Call,
   headers: Headers,
@@ -59,7 +56,7 @@ class Light {
   readonly #url: string
   #headers: Headers | undefined
   #real: Request | undefined
-  /** The body was read without a real request. */
+  /** Whether the body was consumed without creating a real request. */
   #isUsed = false
 
   constructor(call: Call) {
@@ -80,7 +77,7 @@ class Light {
       self.#real = makeReal(call, headers ?? makeHeaders(call), body)
       if (self.#isUsed) void self.#real.text()
     } else if (headers !== undefined) {
-      // The function may have changed those that it has.
+      // The function may have modified its headers since they were copied.
       const copies = self.#real.headers
       const names = [...copies.keys()]
       for (const name of names) copies.delete(name)
@@ -109,7 +106,7 @@ class Light {
     return self.#isUsed || self.#real?.bodyUsed === true
   }
 
-  /** The whole body; undefined when only a real request can answer. */
+  /** Buffers the body, or returns undefined if a real request is needed. */
   static whole(this: void, self: Light): Promise<Uint8Array<ArrayBuffer>> | undefined {
     const { body } = self.#call
     if (self.#real !== undefined || self.#isUsed || body === undefined || !hasBody(self.#call)) return undefined
@@ -148,13 +145,13 @@ export const install = (): void => {
   globalThis.Request = Standing
 }
 
-/** What the functions of Node can use in place of a light request; any other value is returned as it is. */
+/** Converts a lazy request to a real one, and returns any other value unchanged. */
 export const realOf = <A>(value: A): A | Request => {
   const light = Light.of(value)
   return light === undefined ? value : Light.real(light)
 }
 
-/** The request of a call: a light one after `install`, where the method allows it. */
+/** Creates a call's request. It is lazy if `install` has run and the method is a common one. */
 export const make = (call: Call): Request => {
   const light: unknown = usual.has(call.head.method) ? new Light(call) : undefined
   if (light instanceof RealRequest) return light

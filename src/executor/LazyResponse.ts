@@ -1,15 +1,12 @@
-/** A `Response` of text that a function makes, and that becomes one of Node only when it is looked at closely.
+/** A lightweight `Response` for text bodies with plain headers.
  *
- * To make a `Response` of Node, and to read its body as a stream, takes longer than all else of a short call. A response
- * made of text, a status and plain headers is kept as that, in the form that the Fetch standard gives it, and is sent so.
- * Whatever else it is made of, and whoever asks for more than its status, gets a real one. `instanceof` and subclasses see
- * no difference.
- * Boundary: `Reply` sends what `take` returns. */
+ * Constructing and streaming a real response would dominate a short call, so one is only created if code reads more
+ * than the status. */
 import * as LazyPrototype from "./LazyPrototype.ts"
 
 const RealResponse = globalThis.Response
 
-/** What is sent of a response that no code looked at: names in lower case and sorted, as `Headers` lists them. */
+/** Header names are lowercase and sorted, as `Headers` would list them. */
 export interface Plain {
   readonly status: number
   readonly headers: ReadonlyArray<readonly [name: string, value: string]>
@@ -17,17 +14,17 @@ export interface Plain {
 }
 
 const token = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/
-/** No line ends, no spaces around it, and every character a byte. */
+/** Matches Latin-1 text with no line breaks or surrounding whitespace. */
 const fieldValue = /^(?:[!-~\x80-\xff](?:[\t -~\x80-\xff]*[!-~\x80-\xff])?)?$/
 const textType = "text/plain;charset=UTF-8"
-/** With this one comes a rule about answers that were fetched (`FetchedResponse`). */
+/** This header needs a real response, so that `FetchedResponse` can check it. */
 const lengthName = "content-length"
 
 const isPlainObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype
   && Object.getOwnPropertySymbols(value).length === 0
 
-/** Undefined when these are headers for the real class to judge. */
+/** Returns undefined if the real class must validate the headers. */
 const headersOf = (given: unknown, type: string | undefined): Array<[string, string]> | undefined => {
   const pairs: Array<[string, string]> = []
   let typed = type === undefined
@@ -48,7 +45,6 @@ const headersOf = (given: unknown, type: string | undefined): Array<[string, str
   return pairs.length < 2 ? pairs : pairs.sort(([a], [b]) => a < b ? -1 : 1)
 }
 
-/** Those that may have a body. */
 const hasBody = (status: number): boolean => status !== 204 && status !== 205 && status !== 304
 
 class Light {
@@ -69,7 +65,7 @@ class Light {
     if (self.#real !== undefined) return self.#real
     const { headers, status, text } = self.#plain
     self.#real = new RealResponse(text ?? null, { status, headers: headers.map(([name, value]) => [name, value]) })
-    if (self.#isSent) void self.#real.text() // its body has been used
+    if (self.#isSent) void self.#real.text() // marks the body as used
     return self.#real
   }
 
@@ -77,7 +73,7 @@ class Light {
     return self.#plain.status
   }
 
-  /** Once, and only while there is no real one. */
+  /** Consumes the response, unless it was already sent or converted to a real one. */
   static take(this: void, self: Light): Plain | undefined {
     if (self.#real !== undefined || self.#isSent) return undefined
     self.#isSent = self.#plain.text !== undefined
@@ -85,7 +81,7 @@ class Light {
   }
 }
 
-/** Status and headers; undefined when they are for the real class to judge. */
+/** Returns undefined if the real class must validate the options. */
 const settingsOf = (init: unknown, type: string | undefined): Omit<Plain, "text"> | undefined => {
   if (init !== undefined && !isPlainObject(init)) return undefined
   const { headers, status = 200, statusText } = init ?? {}
@@ -95,7 +91,6 @@ const settingsOf = (init: unknown, type: string | undefined): Omit<Plain, "text"
   return pairs === undefined ? undefined : { status, headers: pairs }
 }
 
-/** Undefined when it is not made of text and plain settings. */
 const lightOf = ([body, init]: ReadonlyArray<unknown>): Light | undefined => {
   if (typeof body !== "string" && body !== null && body !== undefined) return undefined
   const text = body ?? undefined
@@ -103,11 +98,11 @@ const lightOf = ([body, init]: ReadonlyArray<unknown>): Light | undefined => {
   return settings === undefined ? undefined : new Light({ ...settings, text })
 }
 
-/** `Response.json`, with the light one where that will do. */
+/** Wraps `Response.json` to return a lazy response where possible. */
 const jsonOf = (original: (data: unknown, init?: ResponseInit) => Response) =>
   function json(data: unknown, init?: ResponseInit): unknown {
     const settings = settingsOf(init, "application/json")
-    // Its type leaves out that there are values without a text.
+    // Despite its type, `JSON.stringify` can return undefined.
     const text: string | undefined = settings === undefined ? undefined : JSON.stringify(data)
     return settings === undefined || text === undefined ? original(data, init) : new Light({ ...settings, text })
   }
@@ -129,7 +124,7 @@ export const install = (): void => {
   globalThis.Response = Standing
 }
 
-/** What to send of a response that was not looked at; undefined for every other value. */
+/** Returns the contents of a response that is still lazy, or undefined for any other value. */
 export const take = (returned: unknown): Plain | undefined => {
   const light = Light.of(returned)
   return light === undefined ? undefined : Light.take(light)

@@ -1,12 +1,8 @@
-/** What a function prints, as bounded log lines with the call they belong to.
+/** Captures a function's console and standard stream output as log lines, attributed to the current call.
  *
- * Job: console, standard streams and writes to their descriptors work as on a terminal. What one call of the console prints
- * is one entry of the log; what is written to a stream is cut at the ends of its lines. Calls that run at the same time do
- * not mix: each has its own groups and its own begun line.
- * Boundary: runs in the worker, before user code. Lines leave one by one through the worker's message port, which also
- * works while the function's loop is stuck and right before it exits. Too many are dropped and counted; the count
- * travels with the next line, or after a moment with an empty one. What child processes and native code print does not pass here.
- * Invariants: F2 (a flood of logs costs a counter), M5. */
+ * Each console call is one entry, while stream output is split at newlines. Lines are posted immediately, so they
+ * arrive even if the function hangs or exits. Output from child processes and native code is not captured.
+ * Invariants: F2 (excess lines are only counted), M5. */
 import { AsyncLocalStorage } from "node:async_hooks"
 import { Console } from "node:console"
 import process from "node:process"
@@ -14,7 +10,6 @@ import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Control from "./Control.ts"
 import * as StdioCapture from "./StdioCapture.ts"
 
-/** The call that code runs for. */
 export const currentCall = new AsyncLocalStorage<{
   readonly head: Executor.CallHead
   readonly onLost: ((error: unknown) => void) | undefined
@@ -25,11 +20,11 @@ export const currentCall = new AsyncLocalStorage<{
 export type Sink = (line: Control.Line) => void
 type Level = Control.Line["level"]
 
-/** What is kept between two writes, of a call or of code outside of calls. */
+/** Kept per call, so that output from concurrent calls does not mix. */
 export interface Printing {
-  /** Indentation by `console.group`. */
+  /** The current `console.group` indentation. */
   indent: string
-  /** Text without the end of its line. */
+  /** The unterminated line on stdout and on stderr. */
   readonly begun: { 1: string; 2: string }
 }
 
@@ -43,10 +38,10 @@ const here = (): Printing => {
 }
 const levels = { 1: "info", 2: "error" } as const
 const maxIndent = 64
-/** Text outside of calls waits this long for the end of its line, and a count of lost lines for the next one. */
+/** The delay before flushing a count of dropped lines, or a partial line printed outside a call. */
 const endMs = 1000
 
-/** Sends lines as far as their number allows. */
+/** Rate-limits log lines with a token bucket. */
 class Writer {
   readonly #sink: Sink
   #tokens = Control.LineBurst
@@ -59,7 +54,7 @@ class Writer {
     this.#sink = sink
   }
 
-  /** False: there were too many, and this one was counted. */
+  /** Returns false, and counts the line as dropped, if the rate limit is exceeded. */
   admits(): boolean {
     if (this.#tokens < 1) {
       const now = performance.now()
@@ -82,7 +77,7 @@ class Writer {
     this.#send({ callId, level, text: cut })
   }
 
-  /** Nothing may come that the count of lost lines could travel with. */
+  /** Reports dropped lines without waiting for another line to carry the count. */
   readonly tell = (): void => {
     clearTimeout(this.#telling)
     this.#telling = undefined
@@ -94,7 +89,6 @@ class Writer {
     this.#dropped = 0
   }
 
-  /** Text for a standard stream. */
   readonly text = (stream: 1 | 2, text: string): void => {
     const { begun } = here()
     const lines = (begun[stream] + text).split("\n")
@@ -106,7 +100,6 @@ class Writer {
     this.#ending = setTimeout(() => this.#endOutside(), endMs).unref()
   }
 
-  /** Ends the lines that the running code has begun. */
   readonly end = (): void => {
     const { begun } = here()
     for (const stream of [1, 2] as const) {
@@ -126,12 +119,12 @@ const loss: typeof Executor.loss = { level: "warn", text: "" }
 
 let writer = new Writer(() => {})
 
-/** The call that runs prints no more. */
+/** Flushes the current call's partial lines. */
 export const end = (): void => {
   if (currentCall.getStore()?.printing !== undefined) writer.end()
 }
 
-/** A console that writes each entry with this level, or that of its stream. */
+/** Creates a console that logs at `level`, or by default at each stream's level. */
 const consoleOf = (level?: Level): Console => {
   const to = (stream: 1 | 2) => ({
     write: (entry: string): boolean => {
@@ -146,13 +139,13 @@ const consoleOf = (level?: Level): Console => {
     }
   })
   const inspectOptions = { breakLength: Infinity, maxStringLength: Control.MaxLine }
-  // Its type asks for whole streams; what it uses of one is `write`.
+  // The type requires full streams, but `Console` only calls `write`.
   return Reflect.construct(Console, [
     { stdout: to(1), stderr: to(2), ignoreErrors: false, colorMode: false, inspectOptions }
   ])
 }
 
-/** The method of a console, called only when there is room for a line: nothing is formatted in vain. */
+/** Checks the rate limit first, to avoid formatting lines that would be dropped. */
 const gated =
   (from: Console, method: "debug" | "error" | "info" | "log" | "warn") => (...values: Array<unknown>): void => {
     if (writer.admits()) from[method](...values)
@@ -171,7 +164,7 @@ const replaceConsole = (): void => {
     error: gated(plain, "error"),
     debug: gated(low, "debug"),
     warn: gated(warning, "warn"),
-    // Not wrapped: its stack begins behind itself.
+    // A wrapper would show up in the printed stack trace.
     trace: Reflect.get(low, "trace"),
     group,
     groupCollapsed: group,
@@ -194,7 +187,7 @@ const replaceStreams = (): void => {
   }
 }
 
-/** Points everything that prints in this thread at `sink`. */
+/** Redirects this thread's output to `sink`. */
 export const install = (sink: Sink): void => {
   writer = new Writer(sink)
   replaceConsole()

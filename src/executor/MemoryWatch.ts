@@ -1,32 +1,31 @@
-/** Whether an instance holds more memory than it may, by samples of its heap and its buffers. PURE.
+/** Decides from heap and buffer samples whether an instance has exceeded its memory limit. PURE.
  *
- * `resourceLimits` does not count buffers, and V8 may abort the whole process at a heap limit: so what grows slowly is ended
- * alone, a little before. Garbage counts until it is collected, hence the slack and the samples in a row.
- * Boundary: the owner takes the samples. A sample wakes the thread, so only one that has worked since the last is due. */
+ * `resourceLimits` ignores buffers, and V8 may abort the whole process at its heap limit, so instances are stopped
+ * slightly earlier. Samples include uncollected garbage, hence the slack and the need for several in a row. */
 
 const MiB = 1024 * 1024
-/** How far V8's own limit lies above the function's. */
+/** The margin between the function's limit and V8's. */
 export const heapSlack = 32 * MiB
-/** V8 lets about this much of buffers become garbage before it collects. */
+/** V8 accumulates about this much buffer garbage before collecting it. */
 const bufferSlack = 96 * MiB
 const patience = 5
-/** What a thread has to work, milliseconds, until the next sample: answering the last one took a part of it. */
+/** The busy time needed between samples. Sampling itself wakes the thread, and must not trigger another sample. */
 const leastWork = 1
 
 export interface MemoryWatch {
-  /** Bytes it may hold. */
+  /** In bytes. */
   readonly limit: number
-  /** Samples in a row above the limit. */
+  /** The number of consecutive samples above the limit. */
   over: number
-  /** Milliseconds its loop had been busy when the last sample was taken. */
+  /** The event loop's total busy time at the last sample, in milliseconds. */
   active: number
-  /** A sample is being taken. */
+  /** Whether a sample is pending. */
   asked: boolean
 }
 
 export const make = (limit: number): MemoryWatch => ({ limit, over: 0, active: 0, asked: false })
 
-/** Whether to take a sample now of a thread whose loop has been busy for `active` milliseconds. */
+/** Returns true, and marks a sample as pending, if one is due. */
 export const ask = (self: MemoryWatch, active: number): boolean => {
   if (self.asked || (active - self.active < leastWork && self.over === 0)) return false
   self.active = active
@@ -34,7 +33,7 @@ export const ask = (self: MemoryWatch, active: number): boolean => {
   return true
 }
 
-/** Takes a sample, in bytes. Returns what it is ended for, if it has to be. */
+/** Records a sample, in bytes. Returns an error message if the instance must be stopped. */
 export const judge = (self: MemoryWatch, heap: number, buffers: number): string | undefined => {
   const { limit } = self
   self.asked = false

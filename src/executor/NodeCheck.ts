@@ -1,6 +1,4 @@
-/** What Node itself says of a function that does not start, and tells nobody inside its process.
- *
- * Boundary: each check is a process of its own. Used only after a start has failed, so its cost does not matter. */
+/** Diagnoses a failed start by running Node.js in a separate process and reading its error output. */
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -9,7 +7,6 @@ import process from "node:process"
 const MaxOutput = 4096
 const TimeoutMs = 5000
 
-/** What Node writes to its error output with these arguments, and the file on its input. */
 const complaint = (
   args: ReadonlyArray<string>,
   { env = {}, input }: { readonly env?: Readonly<Record<string, string>>; readonly input?: string }
@@ -32,15 +29,14 @@ const complaint = (
   return promise
 }
 
-/** Where a bundle does not parse: `file:line`, the line and the error; an import tells only that there is an error.
- * Undefined when the check finds nothing. */
+/** Returns the bundle's syntax error with its location, if it has one. */
 export const syntax = async (bundlePath: string): Promise<string | undefined> => {
   const output = await complaint(["--input-type=module", "--check", "-"], { input: bundlePath })
   const [report = ""] = output.split(/\n {4}at /)
   return report.startsWith("[stdin]") ? report.replace("[stdin]", Path.basename(bundlePath)) : undefined
 }
 
-/** Why no process starts with these variables; undefined when one does. */
+/** Returns the error if Node.js cannot start with these environment variables. */
 export const environment = async (env: Readonly<Record<string, string>>): Promise<string | undefined> => {
   const output = (await complaint(["--eval", "0"], { env })).trim()
   return output === "" ? undefined : output.replace(/^\S*node\S*: /, "")

@@ -1,12 +1,9 @@
-/** The body of one request in a worker: what has come and was not read yet.
+/** Buffers a request body in the worker, and returns flow control credit as the function reads or discards it.
  *
- * Boundary: it takes the data of a call's stream from the first moment, also while the call waits for its turn, and
- * becomes a `ReadableStream` only for a handler that wants one. Credit goes back as the function reads, or at once when
- * it does not want the rest.
- * Invariants: M5 (it holds at most one window of its stream). */
+ * Invariants: M5 (at most one window is buffered). */
 import type * as Mux from "../functions/protocol/Mux.ts"
 
-/** Takes the next chunk, or undefined at the end. */
+/** Receives the next chunk, or undefined at the end of the body. */
 export type Reader = (chunk: Uint8Array | undefined) => void
 
 export class RequestBody {
@@ -32,7 +29,7 @@ export class RequestBody {
     }
   }
 
-  /** Gives the next chunk, now or when it has come; never after `fail`. One reader waits at a time. */
+  /** Passes the next chunk to `reader`, unless the call has failed. Only one read may be pending. */
   read(reader: Reader): void {
     if (this.#failed !== undefined) return
     const chunk = this.#chunks.shift()
@@ -44,7 +41,7 @@ export class RequestBody {
     reader(chunk)
   }
 
-  /** Whether there is anything in it, once that is known. */
+  /** Resolves to true at the first chunk, or to false if the body is empty. */
   filled(): Promise<boolean> {
     return new Promise((resolve) => {
       const look = (): void => {
@@ -55,7 +52,7 @@ export class RequestBody {
     })
   }
 
-  /** All of it, in a buffer of its own. */
+  /** Reads the whole body into a new, unpooled buffer. */
   whole(): Promise<Uint8Array<ArrayBuffer>> {
     const taken: Array<Uint8Array> = []
     let length = 0
@@ -95,14 +92,14 @@ export class RequestBody {
     }, { highWaterMark: 0 })
   }
 
-  /** Nobody reads the rest. */
+  /** Discards the rest of the body. */
   drop(): void {
     this.#wanted = false
     this.#waiting = undefined
     for (const chunk of this.#chunks.splice(0)) this.#stream.consumed(chunk.length)
   }
 
-  /** The call was given up: what still reads fails. */
+  /** Fails pending reads when the call is aborted. */
   fail(error: Error): void {
     this.#failed = error
     this.#waiting = undefined

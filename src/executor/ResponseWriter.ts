@@ -1,8 +1,7 @@
-/** Sends what a handler returned, if it has the shape of a Response.
+/** Writes a handler's response to the call's stream, with backpressure.
  *
- * Job: a Response of this thread goes the short way. One of another implementation (a copy of undici, node-fetch, another
- * realm) or a plain object with a status and headers or a body becomes one first.
- * Boundary: bodies leave with the credit of the call's stream. */
+ * Response-like values, such as plain objects or responses from node-fetch or another copy of undici, are converted
+ * first. */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type { Call } from "./Call.ts"
 import * as FetchedResponse from "./FetchedResponse.ts"
@@ -25,7 +24,7 @@ export const send = async (call: Call, returned: unknown): Promise<void> => {
   if (body !== null) await sendBody(call, body)
 }
 
-/** The last head that was written: a function mostly says the same. */
+/** Caches the last encoded head, since a function usually repeats its status and headers. */
 const last: { plain: LazyResponse.Plain | undefined; text: string } = { plain: undefined, text: "" }
 
 const headOf = (plain: LazyResponse.Plain): string => {
@@ -64,13 +63,11 @@ const bytesOf = (chunk: unknown): Uint8Array => {
   )
 }
 
-// --- what is not a Response of this thread
 
 type Fields = Readonly<Record<string, unknown>>
 
 const isObject = (value: unknown): value is Fields => typeof value === "object" && value !== null
 
-/** Whether it has the shape of a Response. */
 export const isReply = (returned: unknown): returned is Fields =>
   isObject(returned) && Number.isInteger(returned["status"]) && ("headers" in returned || "body" in returned)
 
@@ -87,11 +84,11 @@ const toResponse = (returned: unknown): Response => {
 
 const hasNoBody = (status: number): boolean => status === 204 || status === 205 || status === 304
 
-/** Headers of any implementation, a Map, pairs, or an object of values. */
+/** Accepts any `Headers` implementation, a map, a list of pairs or a plain object. */
 const headersOf = (headers: unknown): Headers => {
   const all = new Headers()
   if (!isObject(headers)) return all
-  // An older node-fetch joins cookies with commas unless it is asked like this.
+  // Older versions of node-fetch join cookies with commas, except in `raw()`.
   const raw = typeof headers["raw"] === "function" ? headers["raw"]() : headers
   const entries: Iterable<unknown> = isIterable(raw) ? raw : Object.entries(raw)
   for (const entry of entries) {
@@ -113,7 +110,7 @@ const bodyOf = (response: Fields): ConstructorParameters<typeof Response>[0] => 
   const { arrayBuffer, body } = response
   if (typeof body === "string" || body === null) return body
   if (body === undefined) {
-    // Some implementations have no streams, only ways to read the whole.
+    // Some implementations have no body stream and can only be read in full.
     return typeof arrayBuffer === "function" ? from(readWhole(() => arrayBuffer.call(response))) : null
   }
   if (body instanceof ReadableStream || body instanceof Blob || body instanceof FormData) return body
@@ -137,7 +134,7 @@ async function* readWhole(read: () => unknown): AsyncGenerator<unknown> {
   yield new Uint8Array(await read() as ArrayBuffer)
 }
 
-/** The stream of another realm or library. */
+/** Reads a stream from another realm or library. */
 async function* readAll(getReader: () => ReadableStreamDefaultReader<unknown>): AsyncGenerator<unknown> {
   const reader = getReader()
   try {
@@ -153,7 +150,6 @@ const nameOf = (value: unknown): string => {
   return typeof constructor === "function" && constructor.name !== "" ? constructor.name : "object"
 }
 
-/** What was returned instead of a Response, and what to do about it. */
 const mistakeOf = (returned: unknown): string => {
   const remedy = returned === undefined
     ? "is a `return` missing?"

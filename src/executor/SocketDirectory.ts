@@ -1,24 +1,23 @@
-/** The private folder for the sockets of workers, among the temporary files of the system.
+/** A private temporary directory for worker sockets.
  *
- * Job: has a path that is short enough for sockets, and is made again when it was cleaned away, which many systems do with what is
- * old there. Folders left behind by killed nodes are removed when the next one starts.
- * Boundary: a socket is needed only until its worker is connected; then its file is gone. */
+ * It is recreated if the system cleans it up. Directories left by killed nodes are removed when the next node
+ * starts. */
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import * as SystemError from "../os/SystemError.ts"
 
-/** There is none. Fault: the machine's configuration. State: nothing was started. Retry: after the cause is gone. */
+/** The directory could not be created, so nothing was started. Retry after fixing TMPDIR. */
 export class NoSocketFolder extends Error {}
 
-/** The longest path of a socket has about 104 bytes, 40 of them below this. */
+/** Socket paths are limited to about 104 bytes, and our own names take 40. */
 const maxBytes = 60
 
 const ownerFile = "owner"
 const abandonedAfterMs = 24 * 60 * 60 * 1000
 
-/** Process IDs are only comparable within one PID namespace, and containers may share a temporary folder. */
+/** Process IDs are only comparable within one PID namespace, and containers may share a temporary directory. */
 const pidNamespace = (): string => {
   try {
     return Fs.readlinkSync("/proc/self/ns/pid")
@@ -36,7 +35,8 @@ const claim = (folder: string): string => {
   return folder
 }
 
-/** Falls back to the folder's age if its owner cannot be checked. An owner that is still running then creates a new one. */
+/** Falls back to the directory's age if its owner cannot be checked. An owner that is still running then creates a
+ * new one. */
 const isAbandoned = async (folder: string, now: number): Promise<boolean> => {
   const stats = await Fs.promises.lstat(folder)
   if (!stats.isDirectory() || stats.uid !== process.geteuid?.()) return false
@@ -77,7 +77,7 @@ const make = (wanted: string): string => {
 }
 
 export class SocketDirectory {
-  /** Resolves when the best-effort removal of abandoned folders has finished. */
+  /** Resolves when the best-effort removal of abandoned directories has finished. */
   readonly cleanup: Promise<void>
   readonly #wanted: string
   #path: string
@@ -88,7 +88,6 @@ export class SocketDirectory {
     this.cleanup = removeAbandoned(this.#path).catch(() => {})
   }
 
-  /** Where it is at present. */
   get path(): string {
     if (!Fs.existsSync(this.#path)) this.#path = make(this.#wanted)
     return this.#path

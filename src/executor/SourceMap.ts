@@ -1,16 +1,14 @@
-/** Looks places of a bundle up in its source map. PURE.
- *
- * Boundary: the mappings are read in one pass for a few places, and nothing of them is kept: a decoded map takes many
- * times the memory of its text, which would be the function's. `Stacks` has the file and keeps what was found. */
+/** Looks up bundle positions in a source map in a single pass. A fully decoded map would use too much of the
+ * function's memory. PURE. */
 
-/** Both count from 1. */
+/** Line and column are 1-based. */
 export interface Place {
   readonly line: number
   readonly column: number
 }
 
 export interface Source extends Place {
-  /** Its index in the `sources` of the map. */
+  /** An index into the map's `sources`. */
   readonly source: number
 }
 
@@ -21,11 +19,11 @@ for (let value = 0; value < base64.length; value++) digits[base64.charCodeAt(val
 const comma = 0x2c
 const semicolon = 0x3b
 
-/** The source of each place, in their order; undefined where the map has none. `mappings` is that of a map of version 3. */
+/** Returns the source of each position, or undefined if it is unmapped. Expects version 3 mappings. */
 export const find = (mappings: string, places: ReadonlyArray<Place>): ReadonlyArray<Source | undefined> => {
   const found = places.map((): Source | undefined => undefined)
   const last = places.reduce((line, place) => Math.max(line, place.line), 0)
-  // Column, source, source line and source column; the name is skipped. All but the column continue over lines.
+  // The fields are column, source, source line, source column and name. Only the column resets on each line.
   const fields = [0, 0, 0, 0, 0]
   let field = 0
   let value = 0
@@ -55,7 +53,7 @@ export const find = (mappings: string, places: ReadonlyArray<Place>): ReadonlyAr
   return found
 }
 
-/** A segment holds from its column to the next one. */
+/** A segment applies from its column until the next segment. */
 const take = (
   [start = 0, source = 0, line = 0, column = 0]: ReadonlyArray<number>,
   length: number,

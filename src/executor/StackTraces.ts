@@ -1,9 +1,6 @@
-/** Stacks that name the function's source instead of its bundle.
+/** Maps stack traces back to the function's source and removes Shoal's own frames.
  *
- * Job: from `install` on, every stack of this thread ends where the platform's own frames begin, and places in the bundle
- * of `follow` are those of its source map: an inline one, or the file that its last line names.
- * Boundary: a map is read when a stack with a new place is asked for, never before, and what stays in memory is the text of
- * the places. Without a map a stack names the bundle. */
+ * The source map is only read when a trace contains a new position, and only the results are cached. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { fileURLToPath, pathToFileURL } from "node:url"
@@ -16,18 +13,17 @@ interface Map3 {
   readonly sources: ReadonlyArray<string>
 }
 
-/** Places whose text is kept. */
 const maxKnown = 2000
-/** Larger files are left alone: reading them would take the memory of the function. */
+/** Larger files are not mapped, because reading them would count against the function's memory. */
 const maxBytes = 48 * 1024 * 1024
 const mark = "//# sourceMappingURL="
 
-/** Where the worker's own code is. */
+/** This file must stay in the same directory as the worker's entry point. */
 const ours = new URL(".", import.meta.url).href
 
 const read = (path: string): Buffer | undefined => Fs.statSync(path).size > maxBytes ? undefined : Fs.readFileSync(path)
 
-/** The JSON of a bundle's map. */
+/** Reads a bundle's inline or external source map. */
 const textOf = (path: string): string | undefined => {
   const bundle = read(path)
   const start = bundle?.lastIndexOf(mark) ?? -1
@@ -56,12 +52,10 @@ const load = (path: string): Map3 | undefined => {
   }
 }
 
-/** As the author knows it: a path from where the function lies. */
 const nameOf = (source: string): string =>
   source.startsWith("file:") ? fileURLToPath(source) : source.replace(/^(?:\.\.?\/)+/, "")
 
-/** `file:line:column` of the sources of these places in the bundle at `path`, undefined for a place that has none; or
- * undefined if there is no map. */
+/** Maps bundle positions to `file:line:column`. Returns undefined if the bundle has no source map. */
 export const sourcesOf = (
   path: string,
   places: ReadonlyArray<SourceMap.Place>
@@ -76,21 +70,20 @@ export const sourcesOf = (
 
 interface Bundle {
   readonly path: string
-  /** Finds its places in a stack. */
+  /** Matches the bundle's positions in a stack trace. */
   readonly pattern: RegExp
-  /** Texts by place in the bundle; the oldest are forgotten first. */
+  /** Caches source locations by bundle position. The oldest are evicted first. */
   readonly known: Map<string, string>
 }
 
 let followed: string | undefined
 let bundle: Bundle | undefined
 
-/** From now on places in this file become those of its sources. */
+/** Enables source mapping for the bundle at `path`. */
 export const follow = (path: string): void => {
   followed = path
 }
 
-/** Made when a stack is asked for: most functions never fail. */
 const makeBundle = (path: string): Bundle => {
   const url = pathToFileURL(path).href.replace(/[^\w/:-]/g, "\\$&")
   return { path, pattern: new RegExp(`${url}:(\\d+):(\\d+)`, "g"), known: new Map() }
@@ -111,7 +104,6 @@ const learn = ({ known, path, pattern }: Bundle, stack: string): void => {
   }
 }
 
-/** Without the frames of the platform below those of the function, and with its sources. */
 const tidy = (stack: string): string => {
   const own = stack.indexOf(ours)
   const above = own === -1 ? -1 : stack.lastIndexOf("\n    at ", own)
@@ -132,10 +124,10 @@ export const install = (): void => {
   }
 }
 
-/** What is wrong with a function as a whole, or with what it returned. The message says it all: the stack is ours. */
+/** A misuse of the handler API. It is logged without a stack trace, which would show only Shoal's frames. */
 export class Mistake extends Error {}
 
-/** An error for the log, with its causes, as Node prints it. */
+/** Formats an error and its causes for the log. */
 export const describe = (error: unknown): string => {
   if (error instanceof Mistake) return error.message
   try {

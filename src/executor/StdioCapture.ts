@@ -1,7 +1,6 @@
-/** What a function writes to the descriptors of the standard streams, as loggers such as pino do.
+/** Captures direct `node:fs` writes to stdout and stderr, which loggers such as pino use.
  *
- * Boundary: the descriptors lead nowhere, so the functions of `node:fs` keep their results and errors; they only report
- * first what they are given for these two. A write that another one makes is reported once. */
+ * The original write still goes to the null device, so its results and errors are unchanged. */
 import Fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"
 
@@ -11,7 +10,7 @@ export type Take = (stream: 1 | 2, text: string) => void
 const streams = new Map<unknown, 1 | 2>([[1, 1], [2, 2], ["/dev/stdout", 1], ["/dev/stderr", 2]])
 const names = ["write", "writeSync", "writev", "writevSync", "writeFileSync", "appendFileSync"] as const
 
-/** Text as it is, bytes as far as their characters are complete. */
+/** Decodes a chunk, holding back an incomplete trailing character. */
 export const decode = (decoder: TextDecoder, chunk: unknown, encoding: unknown): string => {
   if (chunk instanceof Uint8Array) return decoder.decode(chunk, { stream: true })
   if (typeof chunk !== "string") return ""
@@ -19,7 +18,7 @@ export const decode = (decoder: TextDecoder, chunk: unknown, encoding: unknown):
   return isText ? chunk : Buffer.from(chunk, encoding).toString()
 }
 
-/** The part of a buffer that is written: by offset and length, or by an object of them. */
+/** Applies a write's offset and length, given either as arguments or as an options object. */
 const partOf = (view: ArrayBufferView, [first, second]: ReadonlyArray<unknown>): Uint8Array => {
   const given = typeof first === "object" && first !== null ? { ...first } : { offset: first, length: second }
   const offset = "offset" in given && typeof given.offset === "number" ? given.offset : 0

@@ -1,19 +1,15 @@
-/** Errors that no code of the function caught.
+/** Handles a function's uncaught errors, unless it has installed its own listeners.
  *
- * A rejected promise that nobody awaited undoes nothing: it becomes an error in the log, with the id of its call, and the
- * calls of the instance continue. An exception that reached the event loop has cut through code that may have been at
- * work for other calls, a parser or a pool of connections: its own call fails, the others finish, and the instance ends.
- * Boundary: a function with listeners of its own for these events decides by itself. Until the function has loaded, both
- * end the start.
- * Invariants: F1, F2. */
+ * An unhandled rejection is logged. An uncaught exception may have corrupted shared state, so it fails its call and
+ * retires the instance. While the function is loading, either one fails the start. Invariants: F1, F2. */
 import process from "node:process"
 import * as LogCapture from "./LogCapture.ts"
 import * as StackTraces from "./StackTraces.ts"
 
 export interface Owner {
-  /** The function is loading: this is why it does not start. False when it has loaded. */
+  /** Fails the start, or returns false if the function has already loaded. */
   readonly failStart: (error: unknown) => boolean
-  /** The instance must end once its calls have. */
+  /** Stops the instance once its calls have finished. */
   readonly retire: (cause: string) => void
 }
 

@@ -1,9 +1,7 @@
-/** Entry of a worker thread: a spare that becomes the instance of one function.
+/** The entry point of a worker thread, which boots as a spare and then runs one function.
  *
- * Boundary: it owns one socket to the agent, on which the first stream says what to become and every later one is a
- * call; `Invocation` runs calls. It is small and without Effect, because spares are made while others work, and it
- * warms what a first call would wait for. User code in here can break only this thread.
- * Invariants: F2. */
+ * The first stream on its socket loads the function, and later streams carry calls. It avoids Effect to boot
+ * quickly. Invariants: F2. */
 import * as Module from "node:module"
 import * as Net from "node:net"
 import * as Os from "node:os"
@@ -38,12 +36,11 @@ const decode = (bytes: Uint8Array): string => Buffer.from(bytes.buffer, bytes.by
 const data: Control.WorkerData = workerData
 let handler: Handler.Handler | undefined
 let bundlePath = ""
-/** The stream of the start, until it has ended. */
 let starting: Mux.MuxStream | undefined
 
 const post = (message: Control.FromWorker): void => parentPort?.postMessage(message)
 
-/** Bundles are ECMAScript modules whatever their file is called. */
+/** Imports a bundle as an ES module, whatever its file extension. */
 const importModule = (path: string): Promise<unknown> => {
   const bundle = pathToFileURL(path).href
   Module.registerHooks({
@@ -53,8 +50,8 @@ const importModule = (path: string): Promise<unknown> => {
   return import(bundle)
 }
 
-/** What code written for CommonJS expects to find beside it; packages that were bundled into a module still use it. Defined
- * before there is a bundle, because to add them to the global object takes longer than anything else of a start. */
+/** Defines the CommonJS globals that bundled packages may use. Adding globals is slow, so it is done while the
+ * worker is a spare. */
 const defineModule = (): void => {
   const module = { exports: {} }
   let require: unknown
@@ -72,7 +69,6 @@ const defineModule = (): void => {
   }
 }
 
-/** A start that has failed keeps its first reason. */
 const failStart = (error: unknown): boolean => {
   starting?.error(
     error instanceof HandlerDetection.NoHandler ? "no-handler" : "import-failed",
@@ -89,7 +85,7 @@ const start = async (stream: Mux.MuxStream, head: Control.StartHead, flush: () =
     StackTraces.follow(bundlePath)
     const module = await importModule(bundlePath)
     const found = await HandlerDetection.find(module, head)
-    // A promise that was rejected meanwhile is reported before the next turn of the loop, and ends the start.
+    // Wait one event loop turn, so that an unhandled rejection during loading fails the start.
     await new Promise((resolve) => setImmediate(resolve))
     if (stream.finished) return
     handler = found
@@ -100,12 +96,12 @@ const start = async (stream: Mux.MuxStream, head: Control.StartHead, flush: () =
   }
 }
 
-/** On Linux this is the priority of this thread alone. */
+/** On Linux, this only affects the current thread. */
 const lowerPriority = (nice: number): void => {
   try {
     Os.setPriority(0, nice)
   } catch {
-    // Not allowed here: run at the priority of the host.
+    // Not permitted, so keep the host's priority.
   }
 }
 
@@ -128,7 +124,7 @@ const serve = (socket: Net.Socket): void => {
     onBroken: () => process.exit(70),
     onPending: outgoing.onPending
   })
-  // Without an agent there is nobody to work for; the host ends first when the whole node is gone.
+  // Exit once the node disconnects. If the node died, the host normally exits first.
   const orphaned = () => setTimeout(() => process.exit(0), OrphanMs)
   socket.on("data", (chunk) => typeof chunk === "string" ? undefined : mux.receive(chunk))
   socket.on("error", () => {})
@@ -152,8 +148,8 @@ const nothing: Control.StartHead = { name: "", version: "", bundlePath: "", env:
 await HandlerDetection.find({ default: (request: Request) => request }, nothing)
 ListenInterceptor.install()
 IdleHeap.shrink()
-// One connection, then the path is gone: closing the server unlinks it. When the node dies its socket stays half open until this
-// process ends as well: to close it is work in the moments in which others take over.
+// Accept one connection, then close the server to unlink the socket. Half-open mode defers cleanup until after a
+// failover.
 const server = Net.createServer({ allowHalfOpen: true }, (socket) => {
   server.close()
   serve(socket)

@@ -1,18 +1,16 @@
-/** How worker threads get their code: the built entry, or the TypeScript sources stripped once for all of them.
+/** Provides the code for worker threads.
  *
- * Boundary: a thread that strips types itself takes twice as long to be ready, so the host does it once and hands the
- * texts over; a loader hook in the thread serves them under their own addresses. In the built package the entry is one
- * bundled file and nothing of this is used. */
+ * When Shoal runs from source, the host strips types once for all workers, which halves their boot time. The built
+ * package skips this. */
 import * as Fs from "node:fs"
 import * as Module from "node:module"
 
 export interface WorkerSource {
-  /** The file of a thread, or with `sources` the program that serves them. */
+  /** The entry file, or a bootstrap script that loads modules from `sources`. */
   readonly entry: URL | string
   readonly sources: Readonly<Record<string, string>>
 }
 
-/** Runs first in a thread that was given sources. */
 const boot = (entry: string): string => `
   const { workerData } = require("node:worker_threads")
   require("node:module").registerHooks({
@@ -32,7 +30,6 @@ const collect = (url: URL, sources: Record<string, string>): void => {
   for (const [, named, dynamic = ""] of text.matchAll(imported)) collect(new URL(named ?? dynamic, url), sources)
 }
 
-/** The code of the threads that begin with `entry`. */
 export const load = (entry: URL): WorkerSource => {
   if (!entry.pathname.endsWith(".ts")) return { entry, sources: {} }
   const sources: Record<string, string> = {}

@@ -1,14 +1,11 @@
-/** What agent and worker write to each other: all of one turn of the event loop leaves at once.
- *
- * Where many calls are under way, a write for each would take much of the time. Where there are few, the caller waits for this one:
- * then it leaves as soon as the code that wrote has returned. */
+/** Batches socket writes per event loop turn under load, and flushes them immediately otherwise. */
 import type * as Net from "node:net"
 import process from "node:process"
 import type * as Mux from "../functions/protocol/Mux.ts"
 
-/** So many calls are few. */
+/** Batching starts above this many in-flight calls. */
 const few = 2
-/** After there were more, so many writes wait for their turn to end: under load calls often end together, and are few for a moment. */
+/** Batching continues for this many flushes, because the in-flight count dips briefly even under load. */
 const patience = 16
 
 export class WriteBuffer {

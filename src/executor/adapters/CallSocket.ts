@@ -1,10 +1,7 @@
-/** One call as a connection of its own to a `node:http` server in this thread.
+/** An in-memory socket that presents one call to a `node:http` server, so apps get the usual events, backpressure
+ * and aborts.
  *
- * Job: the server parses the request and writes the answer as it does everywhere, so an app finds everything it knows:
- * `finish` and `close`, back pressure, an aborted request when the caller has gone.
- * Boundary: a stream, no socket of the system. What of a socket apps look at is here: the caller's address, whether the
- * connection is encrypted, and setters without an effect.
- * Invariants: F1 (`answered` settles when the answer is complete, or can no longer be). */
+ * Invariants: F1 (`answered` settles when the response completes or fails). */
 import { Duplex } from "node:stream"
 import type { Call } from "../Call.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
@@ -15,7 +12,7 @@ type Done = (error?: Error | null) => void
 
 const end = Buffer.from("0\r\n\r\n")
 
-/** A request line with headers as it came, but for what the call says of the caller. */
+/** Serializes the request line and headers, taking the host from the client's origin. */
 const headOf = ({ head }: Call, chunked: boolean): Buffer => {
   const origin = head.origin === undefined ? undefined : URL.parse(head.origin)
   let text = `${head.method} ${head.url} HTTP/1.1\r\n`
@@ -29,7 +26,7 @@ const headOf = ({ head }: Call, chunked: boolean): Buffer => {
 }
 
 export class CallSocket extends Duplex {
-  /** The answer is complete. */
+  /** Resolves when the response is complete. */
   readonly answered: Promise<void>
   readonly encrypted: boolean
   readonly remoteAddress: string | undefined
@@ -62,32 +59,32 @@ export class CallSocket extends Duplex {
     })
     call.stream.onWritable = () => this.#writable()
     call.onAbort(() => this.destroy())
-    // Its errors are those of the call: the server has its own listener, which comes and goes.
+    // Errors are reported through the call, and the server's own listener is not always attached.
     this.on("error", () => {})
   }
 
-  /** The answer's head was written. */
+  /** Whether the response headers have been written. */
   get hasBegun(): boolean {
     return this.#answer.hasBegun
   }
 
-  /** The app failed: the call does too, unless it was answered already. */
+  /** Fails the call, or only logs the error if the response is already complete. */
   fail(error: unknown): void {
     if (this.#answer.isDone) console.error(`the call was answered already: ${StackTraces.describe(error)}`)
     else this.#settle.reject(error)
   }
 
-  /** Answers with what the app returned instead of writing it. */
+  /** Sends a response that the app returned instead of writing. */
   async reply(returned: unknown): Promise<void> {
     await ResponseWriter.send(this.#call, returned)
     this.#settle.resolve()
   }
 
-  /** Sends the request. */
+  /** Feeds the request to the server. */
   async begin(): Promise<void> {
     const { body, head } = this.#call
     const isSized = head.headers.some(([name]) => name === "content-length")
-    // Only a request that has a body is framed like one: apps tell by that whether there is something to parse.
+    // Only use chunked encoding for a non-empty body, because apps take it as a sign that there is something to parse.
     this.#chunked = !isSized && body !== undefined && await body.filled()
     this.push(headOf(this.#call, this.#chunked))
     this.#begun = true
@@ -100,7 +97,7 @@ export class CallSocket extends Duplex {
     body.read((chunk) => {
       if (this.destroyed) return
       if (!this.#chunked) {
-        // A request has an end of its own; that of the connection would say that the caller has gone.
+        // Do not end the stream, which the server would treat as a client disconnect.
         if (chunk !== undefined) this.push(chunk)
       } else if (chunk === undefined) {
         this.#chunked = false
@@ -136,7 +133,7 @@ export class CallSocket extends Duplex {
     done(error)
   }
 
-  /** What an app may set on a socket, and what has no meaning here. */
+  /** Apps call the following socket methods, which have no effect here. */
   setTimeout(): this {
     return this
   }
@@ -164,8 +161,8 @@ export class CallSocket extends Duplex {
     this.#settle.reject(new StackTraces.Mistake("the app closed the connection before its answer was complete"))
   }
 
-  /** In a turn of its own, as a socket of the system completes a write: the server counts on nothing being sent between a
-   * write and the end of its tick. */
+  /** Completes the write in a later turn, like a real socket. The server assumes that it cannot complete within the
+   * same tick. */
   #writable(): void {
     const resume = this.#resume
     this.#room = true

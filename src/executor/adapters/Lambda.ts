@@ -1,9 +1,6 @@
-/** Handlers of AWS Lambda behind an HTTP API: `export const handler = async (event, context) => ...`.
+/** Runs AWS Lambda handlers, using API Gateway payload format 2.0 plus the compatible fields of 1.0.
  *
- * Job: a call becomes an event of the proxy format 2.0, and what the handler returns, or gives to its callback, the answer.
- * Fields of format 1.0 that do not contradict are there too, so that handlers of either find what they read.
- * Boundary: the names are Amazon's; there is no account, stage or log stream behind them. Bodies are whole, in both
- * directions. Source: "Working with AWS Lambda proxy integrations for HTTP APIs" of the API Gateway guide. */
+ * Request and response bodies are buffered. Account, stage and log stream names are placeholders. */
 import { Buffer, isUtf8 } from "node:buffer"
 import type * as Executor from "../../functions/protocol/Executor.ts"
 import type { Call } from "../Call.ts"
@@ -20,7 +17,7 @@ const isObject = (value: unknown): value is Fields => typeof value === "object" 
 
 const add = (lists: Lists, name: string, value: string): void => {
   if (Object.hasOwn(lists, name)) lists[name]?.push(value)
-  // A name such as __proto__ is one like others.
+  // Plain assignment would mishandle `__proto__`.
   else Object.defineProperty(lists, name, { value: [value], enumerable: true, configurable: true, writable: true })
 }
 
@@ -42,7 +39,6 @@ const wholeOf = (call: Call): Promise<Buffer> => {
   return promise
 }
 
-/** Text as it is, anything else as base64. */
 const bodyOf = (bytes: Buffer): { readonly body?: string; readonly isBase64Encoded: boolean } => {
   if (bytes.length === 0) return { isBase64Encoded: false }
   const isText = isUtf8(bytes)
@@ -51,7 +47,7 @@ const bodyOf = (bytes: Buffer): { readonly body?: string; readonly isBase64Encod
 
 const months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
 
-/** `12/Mar/2020:19:03:58 +0000` */
+/** Formats a date as `12/Mar/2020:19:03:58 +0000`. */
 const timeOf = (date: Date): string => {
   const [day = "", time = ""] = date.toISOString().split("T")
   const [year, month, dayOfMonth] = day.split("-")
@@ -101,7 +97,7 @@ const eventOf = (head: Executor.CallHead, bytes: Buffer): Fields => {
   }
 }
 
-/** What a handler learns of where it runs, and the ways of old to answer. */
+/** Builds the Lambda context, including the legacy `done`, `fail` and `succeed` callbacks. */
 const contextOf = (call: Call, about: Control.StartHead, answer: Answer): Fields => ({
   callbackWaitsForEmptyEventLoop: true,
   functionName: about.name,
@@ -119,7 +115,7 @@ const contextOf = (call: Call, about: Control.StartHead, answer: Answer): Fields
 
 type Answer = (error?: unknown, result?: unknown) => void
 
-/** The result of a handler, by whatever way it comes first. */
+/** Settles with the handler's return value or callback result, whichever comes first. */
 const resultOf = (
   handler: Method,
   call: Call,
@@ -133,7 +129,7 @@ const resultOf = (
     if (error === undefined || error === null) resolve(result)
     else reject(error)
   }
-  // Who answers by a callback may have failed where nothing caught it.
+  // A callback-style handler may fail with an unhandled rejection and never call back.
   call.onLost = (error) => answered || answer(error)
   const returned = handler(values.event, contextOf(call, values.about, answer), answer)
   if (isObject(returned) && typeof returned["then"] === "function") {
@@ -145,7 +141,7 @@ const resultOf = (
   return promise
 }
 
-/** A result without status is the body, as JSON unless it is text. */
+/** A result without `statusCode` becomes the response body. */
 const responseOf = (result: unknown): Response => {
   if (!isObject(result) || !("statusCode" in result)) {
     if (result === undefined) throw new StackTraces.Mistake("the handler returned nothing: is a `return` missing?")

@@ -1,16 +1,14 @@
-/** Apps made for `node:http`: a `(request, response)` listener, a `Server`, express, koa, fastify and their like.
- *
- * Job: finds the server of an app, or makes one, and gives it each call as a connection of its own. Nothing listens.
- * Boundary: an answer comes by `response.end`, so what a listener returns or throws counts only as long as there is none. */
+/** Runs `node:http` listeners, servers and frameworks such as Express, giving each call its own in-memory
+ * connection. */
 import * as Http from "node:http"
 import type { Handler } from "../Handler.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
 import { CallSocket } from "./CallSocket.ts"
 
-/** An error that nothing caught may be that of a handler whose app does not wait for it, as express 4: it will not answer.
- * Work on the side has this long to prove that it was only that. */
+/** How long a call may take to respond after an unhandled rejection. Express 4 never responds if an async handler
+ * rejects. */
 const lostMs = 1000
-/** What the gateway lets through. */
+/** Large enough for any request that the gateway accepts. */
 const maxHeaderSize = 256 * 1024
 
 type Method = (...values: ReadonlyArray<unknown>) => unknown
@@ -27,7 +25,7 @@ const isEmitter = (value: unknown): value is Http.Server =>
   methodOf(value, "emit") !== undefined && methodOf(value, "listeners") !== undefined
   && methodOf(value, "listen") !== undefined
 
-/** The server or listener behind an app: by what its framework has for embedding it. */
+/** Extracts the server or listener through the framework's embedding API. */
 const embedded = async (app: object): Promise<unknown> => {
   const ready = methodOf(app, "ready")
   if (ready !== undefined && "server" in app) { // fastify
@@ -52,7 +50,7 @@ const serverOf = async (app: unknown): Promise<Http.Server | undefined> => {
   if (app instanceof Http.Server) return app
   if (isFunction(app)) return Http.createServer({ maxHeaderSize }, app)
   if (typeof app !== "object" || app === null) return undefined
-  // Servers of https and http2 expect another connection, and their listeners the same request.
+  // HTTPS and HTTP/2 servers cannot accept a plain connection, so move their listeners to an HTTP server.
   if (isEmitter(app) && app.listeners("request").length > 0) {
     const server = Http.createServer({ maxHeaderSize })
     for (const listener of app.listeners("request")) server.on("request", (...values) => listener.apply(app, values))
@@ -61,7 +59,7 @@ const serverOf = async (app: unknown): Promise<Http.Server | undefined> => {
   return serverOf(await embedded(app))
 }
 
-/** Calls the listeners one by one, because an emitter tells nobody what they throw or return. */
+/** Calls request listeners directly, because `emit` discards their results and promises. */
 const listenTo = (server: Http.Server): void => {
   const emit: Method = server.emit.bind(server)
   server.emit = (event: string | symbol, ...values: ReadonlyArray<unknown>): boolean => {
@@ -76,7 +74,7 @@ const listenTo = (server: Http.Server): void => {
 const run = async (response: Http.ServerResponse, listener: () => unknown): Promise<void> => {
   const { req: { socket } } = response
   if (!(socket instanceof CallSocket)) return
-  // Without a listener, an answer that is continued after its end would end the instance.
+  // Without a listener, a write after `end` would crash the instance.
   response.on("error", (error) => socket.fail(error))
   try {
     const returned = await listener()
@@ -86,7 +84,7 @@ const run = async (response: Http.ServerResponse, listener: () => unknown): Prom
   }
 }
 
-/** Answers calls with an app; undefined if it is none. */
+/** Returns undefined if `app` is not a recognized app. */
 export const find = async (app: unknown): Promise<Handler | undefined> => {
   const server = await serverOf(app)
   if (server === undefined) return undefined
@@ -98,7 +96,7 @@ export const find = async (app: unknown): Promise<Handler | undefined> => {
     server.emit("connection", socket)
     void socket.begin()
     await socket.answered
-    // The server has some work left with a finished answer.
+    // Let the server finish its own cleanup first.
     setImmediate(() => socket.destroy())
   }
 }

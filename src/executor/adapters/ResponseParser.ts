@@ -1,9 +1,7 @@
-/** Reads the answers of a `node:http` server back from the bytes it writes. PURE.
+/** Parses one HTTP response from the bytes that a `node:http` server writes, skipping 1xx responses (RFC 9112,
+ * section 6.3). PURE.
  *
- * Boundary: one answer per reader, with the interim ones before it left out. Server and reader are in one thread, so the
- * framing is what Node makes (RFC 9112 6.3); what an app writes past its server may be anything, and then `push` says what
- * is wrong.
- * Invariants: M5 (a head of at most `maxHead` bytes is kept until it is complete, and never a body). */
+ * Invariants: M5 (at most `maxHead` bytes of headers are buffered, and bodies never are). */
 
 export interface Sink {
   readonly onHead: (head: {
@@ -11,7 +9,6 @@ export interface Sink {
     readonly headers: ReadonlyArray<readonly [name: string, value: string]>
   }) => void
   readonly onData: (chunk: Uint8Array) => void
-  /** The answer is complete. */
   readonly onEnd: () => void
 }
 
@@ -20,17 +17,16 @@ const maxLine = 1024
 const nothing = new Uint8Array(0)
 const newline = 0x0a
 
-/** `length` counts down; the other ones end by themselves or with the connection. */
+/** `length` reads a body of known size, and `close` reads until the connection closes. */
 type State = "head" | "length" | "chunk-size" | "chunk" | "chunk-end" | "trailer" | "close" | "done"
 
-/** Every byte is one character. */
 const latin1 = ({ buffer, byteLength, byteOffset }: Uint8Array): string =>
   Buffer.from(buffer, byteOffset, byteLength).toString("latin1")
 
 const join = (first: Uint8Array, second: Uint8Array): Uint8Array =>
   first.length === 0 ? second : Buffer.concat([first, second])
 
-/** Where the empty line behind the head ends; -1 while it has not come. */
+/** Returns the offset after the blank line that ends the headers, or -1. */
 const endOfHead = (bytes: Uint8Array): number => {
   for (let at = bytes.indexOf(newline); at !== -1; at = bytes.indexOf(newline, at + 1)) {
     const next = bytes[at + 1] === 0x0d ? at + 2 : at + 1
@@ -43,9 +39,9 @@ export class Answer {
   readonly #sink: Sink
   readonly #bodiless: boolean
   #state: State = "head"
-  /** The begun head or line. */
+  /** The incomplete header block or line. */
   #held: Uint8Array = nothing
-  /** Bytes left of the body or the chunk. */
+  /** The bytes remaining in the body or the current chunk. */
   #left = 0
 
   constructor(method: string, sink: Sink) {
@@ -61,7 +57,7 @@ export class Answer {
     return this.#state === "done"
   }
 
-  /** Takes the next bytes; returns what is wrong with them. What comes behind the answer is ignored. */
+  /** Returns an error message if the input is malformed. Bytes after the response are ignored. */
   push(chunk: Uint8Array): string | undefined {
     let rest: Uint8Array | string = chunk
     while (rest.length > 0 && this.#state !== "done") {
@@ -71,13 +67,13 @@ export class Answer {
     return undefined
   }
 
-  /** The server closed the connection. False: the answer is cut off. */
+  /** Signals the end of input. Returns false if the response is truncated. */
   end(): boolean {
     if (this.#state === "close") this.#end()
     return this.isDone
   }
 
-  /** Takes some bytes and returns the others, or what is wrong. */
+  /** Returns the unconsumed bytes, or an error message. */
   #take(bytes: Uint8Array): Uint8Array | string {
     switch (this.#state) {
       case "head":
@@ -142,7 +138,7 @@ export class Answer {
     return bytes.subarray(part.length)
   }
 
-  /** A line around a chunk: its size, its end, or a trailer. */
+  /** Parses a chunk size, a chunk terminator or a trailer. */
   #line(bytes: Uint8Array): Uint8Array | string {
     const end = bytes.indexOf(newline)
     this.#held = join(this.#held, end === -1 ? bytes : bytes.subarray(0, end))
