@@ -82,25 +82,25 @@ export class ClusterGroup extends HttpApiGroup.make("cluster").add(
   HttpApiEndpoint.get("members", "/system/members", { query, success: paged(Schemas.Member), error })
     .annotateMerge(summary("List the members")),
   HttpApiEndpoint.get("status", "/system/status", { success: Schemas.Status, error })
-    .annotateMerge(summary("Describe the cluster as the node sees it")),
+    .annotateMerge(summary("Get this node's view of the cluster")),
   HttpApiEndpoint.get("doctor", "/system/doctor", { success: Schemas.Checkup, error })
-    .annotateMerge(summary("Look at the node and its surroundings, which takes some seconds")),
+    .annotateMerge(summary("Run diagnostic checks (takes a few seconds)")),
   HttpApiEndpoint.get("logs", "/system/logs", {
     query: Schemas.LogQuery,
     success: HttpApiSchema.StreamNdjson({ schema: Schemas.LogEvent }),
     error
-  }).annotateMerge(summary("Read the log of all nodes, as lines of JSON")),
+  }).annotateMerge(summary("Stream logs from all nodes as newline-delimited JSON")),
   HttpApiEndpoint.post("handover", "/system/handover", {
     payload: Schemas.Handover,
     success: Schemas.HandedOver,
     error
-  }).annotateMerge(summary("Make another member master")),
+  }).annotateMerge(summary("Hand over the master role to another member")),
   HttpApiEndpoint.post("forget", "/system/forget", { payload: Schemas.Forget, success: Schemas.Forgotten, error })
-    .annotateMerge(summary("Treat a failed member as one that left")),
+    .annotateMerge(summary("Mark a failed member as having left")),
   HttpApiEndpoint.post("leave", "/system/leave", {
     success: Schemas.Leaving.pipe(HttpApiSchema.status(202)),
     error
-  }).annotateMerge(summary("Make the node leave and end"))
+  }).annotateMerge(summary("Leave the cluster and shut down"))
 ) {}
 
 const deploy = {
@@ -115,41 +115,41 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
   HttpApiEndpoint.get("list", "/system/functions", { query, success: paged(Schemas.Listed), error })
     .annotateMerge(summary("List the functions")),
   HttpApiEndpoint.get("describe", "/system/functions/:name", describe)
-    .annotateMerge(summary("Describe a function with its versions")),
+    .annotateMerge(summary("Describe a function and its versions")),
   HttpApiEndpoint.get("describeAsOpenFaas", "/system/function/:name", describe)
-    .annotateMerge(summary("The same under the path of OpenFaaS")),
+    .annotateMerge(summary("Describe a function (OpenFaaS-compatible path)")),
   HttpApiEndpoint.post("deploy", "/system/functions", deploy)
-    .annotateMerge(summary("Deploy a version, if it starts")),
-  HttpApiEndpoint.put("update", "/system/functions", deploy).annotateMerge(summary("The same")),
+    .annotateMerge(summary("Deploy a version after checking that it starts")),
+  HttpApiEndpoint.put("update", "/system/functions", deploy).annotateMerge(summary("Deploy a version (same as POST)")),
   HttpApiEndpoint.post("rollback", "/system/functions/:name/rollback", {
     params: name,
     payload: Schemas.Rollback,
     success: Schemas.RolledBack,
     error: deploy.error
-  }).annotateMerge(summary("Return to an earlier version")),
+  }).annotateMerge(summary("Roll back to an earlier version")),
   HttpApiEndpoint.get("rollout", "/system/functions/:name/rollout", { params: name, success: Schemas.Rollout, error })
-    .annotateMerge(summary("Describe how a version is released in steps")),
+    .annotateMerge(summary("Get the status of a rollout")),
   HttpApiEndpoint.post("changeRollout", "/system/functions/:name/rollout", {
     params: name,
     payload: Schemas.RolloutCommand,
     success: Schemas.Rollout,
     error
-  }).annotateMerge(summary("Promote, pause, resume or abort a release in steps")),
+  }).annotateMerge(summary("Promote, pause, resume or abort a rollout")),
   HttpApiEndpoint.delete("remove", "/system/functions", { payload: Schemas.Remove, success: Schemas.Removed, error })
-    .annotateMerge(summary("Remove a function with all its versions")),
+    .annotateMerge(summary("Remove a function and all its versions")),
   HttpApiEndpoint.delete("erase", "/system/functions/:name/versions/:version", {
     params: { ...name, version: Schema.String },
     success: Schemas.Erased,
     error
   }).annotateMerge(summary("Erase an unused version from every node")),
   HttpApiEndpoint.post("missingFiles", "/system/files", { payload: Schemas.Parts, success: Schemas.Missing, error })
-    .annotateMerge(summary("Tell which files of a function the node lacks")),
+    .annotateMerge(summary("List the asset parts that need uploading")),
   HttpApiEndpoint.put("sendFile", "/system/files/:digest", {
     params: { digest: Schema.String },
     payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
     success: Schemas.Received,
     error
-  }).annotateMerge(summary("Send a file of a function")),
+  }).annotateMerge(summary("Upload an asset part")),
   HttpApiEndpoint.get("backup", "/system/backup", {
     query: { allowMissing: Schema.optionalKey(Schema.Boolean) },
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
@@ -172,18 +172,18 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
 /** Endpoints for cluster upgrades. */
 export class ReleaseGroup extends HttpApiGroup.make("release").add(
   HttpApiEndpoint.get("status", "/system/release", { success: Schemas.ReleaseStatus, error })
-    .annotateMerge(summary("Describe how the cluster releases Shoal itself")),
+    .annotateMerge(summary("Get the cluster's upgrade status")),
   HttpApiEndpoint.post("change", "/system/release", {
     payload: Schemas.ReleaseCommand,
     success: Schemas.ReleaseStatus,
     error
-  }).annotateMerge(summary("Begin a release of Shoal, or change how it goes on"))
+  }).annotateMerge(summary("Start or control a cluster upgrade"))
 ) {}
 
 /** Endpoints for rotating cluster keys. */
 export class KeysGroup extends HttpApiGroup.make("keys").add(
   HttpApiEndpoint.get("list", "/system/keys", { success: Schema.Array(Schemas.NodeKeys), error })
-    .annotateMerge(summary("List the keys of every member by their fingerprints")),
+    .annotateMerge(summary("List every member's key fingerprints")),
   HttpApiEndpoint.post("install", "/system/keys", {
     payload: Schemas.InstallKey,
     success: Schema.Array(Schemas.Outcome),
@@ -204,13 +204,13 @@ export class KeysGroup extends HttpApiGroup.make("keys").add(
 /** Endpoints that support the dashboard at `/ui`. */
 export class PageGroup extends HttpApiGroup.make("page").add(
   HttpApiEndpoint.post("token", "/system/token", { success: Schemas.PageToken, error })
-    .annotateMerge(summary("Get the token that opens the page of this node")),
+    .annotateMerge(summary("Get this node's dashboard token")),
   HttpApiEndpoint.post("call", "/system/call", {
     payload: Schemas.Call,
     success: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
     error
   }).annotateMerge(
-    summary("Call a function: the answer is a line of JSON with status and headers, then the body as it comes")
+    summary("Call a function; responds with its status and headers as a line of JSON, then its body")
   )
 ) {}
 

@@ -49,7 +49,7 @@ export const noRoute = (path: string): AdminError =>
     component: "admin",
     reason: "not-found",
     retryable: false,
-    detail: `nothing at ${path.slice(0, 100)}`
+    detail: `no route matches ${path.slice(0, 100)}`
   })
 
 export const noMethod = (path: string, allow: ReadonlyArray<string>): AdminError =>
@@ -58,7 +58,7 @@ export const noMethod = (path: string, allow: ReadonlyArray<string>): AdminError
     component: "admin",
     reason: "method-not-allowed",
     retryable: false,
-    detail: `${path} takes ${allow.join(", ")}`,
+    detail: `${path} only allows ${allow.join(", ")}`,
     allow
   })
 
@@ -67,7 +67,7 @@ export const internal: AdminError = new AdminError({
   component: "admin",
   reason: "internal",
   retryable: false,
-  detail: "see the log of this node"
+  detail: "internal error; see this node's log for details"
 })
 
 export const unavailable = (reason: "not-durable" | "no-master" | "unavailable", detail: string): AdminError =>
@@ -81,7 +81,7 @@ export const missing = ({ name, unavailable: isOpen }: NotFound): AdminError =>
 export const ofHandover = ({ detail, reason }: HandoverRefused): AdminError => {
   const retryable = reason === "busy" || reason === "aborted"
   const status = reason === "not-a-member" ? 404 : reason === "aborted" ? 503 : 409
-  const said = reason === "aborted" ? `the handover was aborted because ${detail}; the master stays` : detail
+  const said = reason === "aborted" ? `the handover was aborted because ${detail}; the master is unchanged` : detail
   return new AdminError({ status, component: "cluster", reason, retryable, detail: said.slice(0, maxDetail) })
 }
 
@@ -109,7 +109,7 @@ export const noRollout = (name: string): AdminError =>
     component: "catalog",
     reason: "no-rollout",
     retryable: false,
-    detail: `${name.slice(0, 100)} has never been released in steps: \`shoal deploy --share 10%\` begins that`
+    detail: `${name.slice(0, 100)} has no rollout: start one with \`shoal deploy --share 10%\``
   })
 
 export const ofRollout = ({ detail, reason }: RolloutRefused): AdminError =>
@@ -134,7 +134,7 @@ export const noReleases: AdminError = new AdminError({
   component: "admin",
   reason: "no-releases",
   retryable: false,
-  detail: "the node does not take part in releases of Shoal: start all nodes with --releases SOURCE"
+  detail: "upgrades are not enabled on this node: start all nodes with --releases SOURCE"
 })
 
 export const ofUpgrade = ({ detail, reason }: UpgradeRefused): AdminError => {

@@ -109,7 +109,7 @@ export const make = Effect.fnUntraced(
         Effect.catchTag("Refusal", (refusal) => AdminError.reply(request, refusal)),
         Effect.catchCause((cause) =>
           Effect.andThen(
-            Effect.logError("an administration request failed", Cause.pretty(cause)),
+            Effect.logError("an admin API request failed", Cause.pretty(cause)),
             AdminError.reply(request, AdminError.internal)
           )
         ),

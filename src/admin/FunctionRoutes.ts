@@ -35,7 +35,9 @@ const prepareRollout = Effect.fnUntraced(function*(
   { rollouts }: Options
 ) {
   if (rollout === undefined) return undefined
-  if (rollouts === undefined || alias !== undefined) return yield* badRequest("rollout: only without an alias")
+  if (rollouts === undefined || alias !== undefined) {
+    return yield* badRequest("rollout: cannot be combined with an alias")
+  }
   const plan = yield* RolloutRoutes.planOf(rollout)
   const from = yield* rollouts.check(service)
   return from === undefined ? undefined : {
@@ -82,10 +84,10 @@ const deploy = Effect.fnUntraced(function*({ body, starter }: RouteRequest, opti
 
 const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<Uint8Array, AdminError.AdminError> =>
   strip === undefined
-    ? Effect.fail(badRequest("typescript: this node takes JavaScript only"))
+    ? Effect.fail(badRequest("typescript: this node only accepts JavaScript"))
     : Effect.mapError(
       strip(source),
-      (problem) => badRequest(`the TypeScript cannot be read: ${problem.slice(0, maxDetail)}`)
+      (problem) => badRequest(`cannot parse the TypeScript: ${problem.slice(0, maxDetail)}`)
     )
 
 /** Fails with a retryable 503 if the node could not run the startup check, and with 422 if the function failed it. */
@@ -101,7 +103,7 @@ const rejectFailedStart = Effect.fnUntraced(function*(error: NotStarted, alias: 
       component: "executor",
       reason: cause === "capacity" ? "no-capacity" : "draining",
       retryable: true,
-      detail: `${self} cannot find out whether ${name} starts: ${detail}`,
+      detail: `${self} cannot check whether ${name} starts: ${detail}`,
       more
     })
   }

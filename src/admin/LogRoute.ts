@@ -31,11 +31,11 @@ export const parse = (query: string, now: number): Result.Result<Query, string> 
   const asked = new URLSearchParams(query)
   const get = (name: string) => asked.get(name) ?? undefined
   const [name, level, callId, since, tail] = ["function", "level", "call", "since", "tail"].map(get)
-  if (name !== undefined && !isName(name)) return Result.fail("function: not a name of a function")
+  if (name !== undefined && !isName(name)) return Result.fail("function: not a valid function name")
   if (level !== undefined && !isLevel(level)) return Result.fail(`level: expected one of ${Line.levels.join(", ")}`)
   const from = since === undefined ? Option.some(undefined) : Since.parse(since, now)
   if (Option.isNone(from)) {
-    return Result.fail("since: expected a time such as 2026-01-31T12:00:00Z, or how long ago, such as 10m")
+    return Result.fail("since: expected a time such as 2026-01-31T12:00:00Z, or a duration such as 10m")
   }
   if (tail !== undefined && !/^\d{1,9}$/.test(tail)) return Result.fail("tail: expected a whole number of lines")
   return Result.succeed({
@@ -82,7 +82,7 @@ const reply = Effect.fnUntraced(function*(logs: Logs["Service"], query: string) 
   const name = filter.function
   if (name !== undefined && !events.some(({ event }) => event === "line")) {
     const known = yield* (yield* Catalog).describe(name)
-    if (Option.isNone(known)) return yield* notFound(`no function ${name}, and no lines of a former one`)
+    if (Option.isNone(known)) return yield* notFound(`no function ${name}, and no logs under that name`)
   }
   const last = events.filter(({ event }) => event === "line").length - tail
   let lines = 0

@@ -52,7 +52,7 @@ export const make = ({ leave, membership, view }: Options): Handlers => ({
   "cluster.leave": Effect.fnUntraced(function*() {
     const { self } = yield* view
     yield* Effect.forkDetach(leave.pipe(
-      Effect.tapCause((cause) => Effect.logError("leaving failed", cause)),
+      Effect.tapCause((cause) => Effect.logError("failed to leave the cluster", cause)),
       Effect.ignoreCause
     ))
     return yield* json(202, { self, leaving: true } satisfies Schemas.Leaving)

@@ -26,12 +26,12 @@ export const of = <A>(
   const limit = asked.get("limit")
   const after = asked.get("after")
   if (limit === null) {
-    return after === null ? Result.succeed({ items, next: undefined }) : Result.fail("after: needs a limit beside it")
+    return after === null ? Result.succeed({ items, next: undefined }) : Result.fail("after: requires a limit")
   }
   if (!/^\d{1,4}$/.test(limit) || Number(limit) < 1 || Number(limit) > Schemas.maxPage) {
     return Result.fail(`limit: expected a whole number from 1 to ${Schemas.maxPage}`)
   }
-  if (after !== null && after.length > maxCursor) return Result.fail("after: not a cursor of this list")
+  if (after !== null && after.length > maxCursor) return Result.fail("after: not a valid cursor")
   const from = after === null ? 0 : behind(items, (item) => nameOf(item) > after)
   const page = items.slice(from, from + Number(limit))
   const last = page.at(-1)

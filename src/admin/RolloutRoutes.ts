@@ -27,7 +27,9 @@ const parts = (percent: number): number => Math.round(percent * perPercent * 1e6
 /** Applies defaults to the requested steps and validates the resulting plan. */
 export const planOf = (steps: Schemas.Steps): Effect.Effect<RolloutState.Plan, AdminError.AdminError> => {
   const { byHand = false, shares, ...given } = steps
-  if (given.calls === 0) return Effect.fail(AdminError.badRequest("rollout: calls: expected 1 or more to judge it by"))
+  if (given.calls === 0) {
+    return Effect.fail(AdminError.badRequest("rollout: calls: at least 1 call is needed to evaluate the canary"))
+  }
   const least = byHand ? byHandDeadlineMs : Math.max(deadlineMs, 2 * shares.length * (given.holdMs ?? defaults.holdMs))
   const plan = { ...defaults, deadlineMs: least, byHand, ...given, shares: shares.map(parts) }
   return Effect.mapError(
@@ -55,7 +57,7 @@ export const read = Effect.fnUntraced(function*(rollouts: Service, name: string)
 export const tell = Effect.fnUntraced(function*(rollouts: Service, name: string, body: Uint8Array | undefined) {
   const { action, share } = yield* AdminError.decodeBody(CommandBody, body, `{ "action": "promote" }`)
   if (share !== undefined && action !== "promote") {
-    return yield* AdminError.badRequest("share: only `promote` takes one")
+    return yield* AdminError.badRequest("share: only valid with `promote`")
   }
   if (share !== undefined && !(share > 0 && share <= 100)) {
     return yield* AdminError.badRequest("share: expected more than 0 and at most 100")

@@ -67,13 +67,13 @@ export const of = (failure: {
   const plain = (error: string, remedy?: string): Verdict => ({ error, source, remedy })
   switch (reason) {
     case "no-handler": {
-      const [found = error, remedy = "Export one as default."] = error.split(/(?<=\.) (?=Export )/)
+      const [found = error, remedy = "Export a handler as the default export."] = error.split(/(?<=\.) (?=Export )/)
       return plain(found.replace(/\.$/, ""), remedy)
     }
     case "init-timeout":
       return plain(
         `it did not finish loading in ${Math.round(tookMs / 1000)} s`,
-        "Look for a loop or an await at the top level that does not end, and do slow work during the first call."
+        "Look for a top-level loop or await that never finishes, and defer slow work to the first call."
       )
     case "out-of-memory":
       return plain(
@@ -83,7 +83,7 @@ export const of = (failure: {
     case "crashed":
     case "host-crash":
     case "stopped":
-      return plain(error.startsWith("it exited") ? `${error} while it was loaded` : error)
+      return plain(error.startsWith("it exited") ? `${error} while loading` : error)
     default:
       return plain(error)
   }

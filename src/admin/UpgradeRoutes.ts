@@ -54,7 +54,7 @@ export const tell = Effect.fnUntraced(function*(upgrades: Service | undefined, b
   if (upgrades === undefined) return yield* AdminError.noReleases
   const { action, version } = yield* AdminError.decodeBody(CommandBody, body, `{ "action": "apply" }`)
   if (version !== undefined && action !== "apply") {
-    return yield* AdminError.badRequest("version: only `apply` takes one")
+    return yield* AdminError.badRequest("version: only valid with `apply`")
   }
   const command: Commands.Command = action === "apply" ? { _tag: action, version } : { _tag: action }
   return yield* AdminError.json(200, toStatus(yield* upgrades.tell(command)))

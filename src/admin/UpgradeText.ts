@@ -27,11 +27,11 @@ export interface Choice {
 export const isRunning = ({ phase }: Pick<Upgrade, "phase">): boolean => phase !== "over"
 
 const reasons: Readonly<Record<string, string>> = {
-  judged: "it did as well as the former release",
-  "by-hand": "a person decided it",
-  errors: "calls failed clearly more often than on the former release",
-  deadline: "the deadline had come",
-  superseded: "another release took its place"
+  judged: "it performed as well as the previous release",
+  "by-hand": "an operator requested it",
+  errors: "its error rate was significantly higher than the previous release's",
+  deadline: "the deadline passed",
+  superseded: "another upgrade superseded it"
 }
 
 const counted = (count: number, name: string): string => `${count} ${name}${count === 1 ? "" : "s"}`
@@ -59,21 +59,21 @@ export const standing = (upgrade: Upgrade): string => {
   const why = verdict === null ? "" : `, because ${reasonOf(upgrade, verdict)}`
   switch (phase) {
     case "growing":
-      return nodes.some(isReady) ? `${to} has ${share}% of the calls` : `the first nodes of ${to} are starting`
+      return nodes.some(isReady) ? `${to} receives ${share}% of the calls` : `the first ${to} nodes are starting`
     case "paused":
       return {
-        "by-hand": `${to} keeps ${share}% of the calls: paused by a person`,
-        "no-traffic": `${to} keeps ${share}% of the calls: too few came to judge it`,
-        "cannot-roll-back": `${to} does badly, and no node of ${from} is there to return to`
+        "by-hand": `${to} is held at ${share}% of the calls: paused by an operator`,
+        "no-traffic": `${to} is held at ${share}% of the calls: too little traffic to evaluate it`,
+        "cannot-roll-back": `${to} is failing, and there is no ${from} node to roll back to`
       }[paused ?? "by-hand"]
     case "promoting":
-      return `${to} replaces the nodes of ${from}${why}`
+      return `${to} is replacing ${from}${why}`
     case "returning":
-      return `the nodes of ${to} leave, ${from} serves${why}`
+      return `rolling back from ${to} to ${from}${why}`
     case "over":
       return verdict === null || verdict.outcome === "promoted"
         ? `${to} has replaced ${from}${verdict?.reason === "errors" ? why : ""}`
-        : `${from} serves; ${to} was given up${why}`
+        : `${from} is serving; ${to} was rolled back${why}`
   }
 }
 
@@ -84,25 +84,27 @@ export const next = (upgrade: Upgrade, time: (iso: string) => string): string =>
   const more = further === undefined ? "all nodes" : `${further}% of the calls`
   switch (phase) {
     case "growing":
-      return `${more} after ${calls} calls that go as well as on ${from}; back to ${from} at ${
-        time(deadline)
-      } otherwise`
+      return `advance to ${more} after ${calls} healthy calls; roll back to ${from} at ${time(deadline)} otherwise`
     case "paused":
-      return paused === "by-hand" ? `back to ${from} at ${time(deadline)}` : "nothing, until a person decides"
+      return paused === "by-hand"
+        ? `roll back to ${from} at ${time(deadline)}`
+        : "waiting for an operator to promote or abort"
     case "promoting": {
       const failed = new Set(failedOf(upgrade).map(({ replaces }) => replaces)).size
       if (failed > 0) {
-        return `${counted(failed, "node")} could not be replaced and ${failed === 1 ? "serves" : "serve"} on`
+        return `${counted(failed, "node")} could not be replaced and ${failed === 1 ? "is" : "are"} still serving`
       }
       return leaving.length > 0
         ? `${leaving.join(", ")} ${leaving.length === 1 ? "leaves once its" : "leave once their"} calls are done`
-        : "the remaining nodes, one by one"
+        : "replace the remaining nodes one at a time"
     }
     case "returning":
-      return `${from} has all calls once they are gone`
+      return `${from} receives all calls once the new nodes have left`
     case "over":
-      if (verdict !== null && verdict.outcome !== "promoted") return `${to} is not tried again by itself`
-      return upgrade.final ? "nothing, it is final" : `final after an hour; until then ${from} can be had back`
+      if (verdict !== null && verdict.outcome !== "promoted") return `${to} will not be retried automatically`
+      return upgrade.final
+        ? "nothing, the upgrade is final"
+        : `final after an hour; until then you can roll back to ${from}`
   }
 }
 
@@ -112,16 +114,18 @@ export const choices = (upgrade: Upgrade): ReadonlyArray<Choice> => {
   const further = shares.find((one) => one > share)
   const promote: Choice = {
     action: "promote",
-    does: further === undefined ? `gives ${to} all nodes` : `gives ${to} ${further}% of the calls`
+    does: further === undefined ? `upgrades all nodes to ${to}` : `sends ${further}% of the calls to ${to}`
   }
-  const abort: Choice = { action: "abort", does: `returns to ${from}` }
+  const abort: Choice = { action: "abort", does: `rolls back to ${from}` }
   switch (phase) {
     case "growing":
-      return [promote, { action: "pause", does: "keeps the share as it is" }, abort]
+      return [promote, { action: "pause", does: "holds the current traffic share" }, abort]
     case "paused":
-      return paused === "by-hand" ? [{ action: "resume", does: "continues" }, promote, abort] : [promote, abort]
+      return paused === "by-hand"
+        ? [{ action: "resume", does: "resumes the upgrade" }, promote, abort]
+        : [promote, abort]
     case "promoting":
-      return failedOf(upgrade).length > 0 ? [{ action: "retry", does: "tries them again" }, abort] : [abort]
+      return failedOf(upgrade).length > 0 ? [{ action: "retry", does: "retries the failed nodes" }, abort] : [abort]
     case "returning":
       return []
     case "over":

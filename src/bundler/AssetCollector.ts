@@ -87,7 +87,7 @@ export class AssetCollector {
   /** Includes a file, directory or glob that the user listed. */
   include(pattern: string): void {
     const found = Fs.existsSync(pattern) ? [pattern] : Fs.globSync(pattern).map((path) => Path.resolve(path)).sort()
-    if (found.length === 0) throw failed(pattern, "is among the files of the function, and there is no such file")
+    if (found.length === 0) throw failed(pattern, "is listed in the function's files, but there is no such file")
     for (const path of found) this.read.set(path, new Set([named]))
   }
 
@@ -161,7 +161,7 @@ export class AssetCollector {
     if (known !== undefined && known !== folder) {
       throw failed(
         importer,
-        `needs ${name} from ${shortest(folder)}, and others from ${shortest(known)}: install one version`
+        `needs ${name} from ${shortest(folder)}, but other modules use ${shortest(known)}: install one version`
       )
     }
     this.packages.set(name, folder)
@@ -188,10 +188,10 @@ export class AssetCollector {
     if (this.bytes > AssetIndex.maxBytes || this.files.size >= AssetIndex.maxFiles) {
       throw failed(
         typeof source === "string" ? source : this.entryFolder,
-        `does not fit: all files of a function may have ${
+        `does not fit: a function is limited to ${
           AssetIndex.maxBytes / 1024 / 1024
-        } MiB and be ${AssetIndex.maxFiles}; ` +
-          "leave out what it does not read, or fetch it when the function runs"
+        } MiB and ${AssetIndex.maxFiles} files; ` +
+          "remove unused files, or download them at runtime"
       )
     }
     this.files.set(path, {
@@ -206,12 +206,15 @@ export class AssetCollector {
     const real = resolved(path)
     if (real === undefined) return []
     if (!isInPackage(path) && real !== path && !isInside(this.project, real)) {
-      throw failed(path, `is a link that leads out of ${shortest(this.project)}, to ${real}: copy what it leads to`)
+      throw failed(
+        path,
+        `is a symlink that points outside ${shortest(this.project)}, to ${real}: copy the target instead`
+      )
     }
     const stat = Fs.statSync(real)
     if (stat.isFile()) return [path]
     if (!stat.isDirectory()) return [] // a socket, pipe or device
-    if (around.includes(real)) throw failed(path, `is a link to a folder around it, ${real}: remove it`)
+    if (around.includes(real)) throw failed(path, `is a symlink to a parent directory, ${real}: remove it`)
     return Fs.readdirSync(path).filter((name) => name !== "node_modules" && name !== ".git").sort()
       .flatMap((name) => this.listed(Path.join(path, name), [...around, real]))
   }
@@ -295,9 +298,9 @@ const resolved = (path: string): string | undefined => {
     return Fs.realpathSync(path)
   } catch (cause) {
     const code = cause instanceof Error && "code" in cause ? cause.code : undefined
-    if (code === "ELOOP") throw failed(path, "is a link that leads to itself: remove it")
+    if (code === "ELOOP") throw failed(path, "is a circular symlink: remove it")
     if (code === "ENOENT" && Fs.lstatSync(path, { throwIfNoEntry: false }) !== undefined) {
-      throw failed(path, "is a link to a file that is not there: remove it")
+      throw failed(path, "is a broken symlink: remove it")
     }
     return undefined
   }

@@ -71,7 +71,9 @@ const mark = (source: string, id: string): string | undefined => {
     const type = attributes.get("type")
     if (type === undefined || (type === "json" && path.value.endsWith(".json"))) continue
     const kind = Object.hasOwn(kinds, type) ? kinds[type] : undefined
-    if (kind === undefined) throw failed(id, `imports ${path.value} as "${type}", not as text, bytes or json`)
+    if (kind === undefined) {
+      throw failed(id, `imports ${path.value} as "${type}", but only text, bytes and json are supported`)
+    }
     edits.push({ start: path.start, end: path.end, text: JSON.stringify(`${path.value}?shoal-type=${kind}`) })
   }
   return edits.length === 0 ? undefined : Syntax.edit(source, edits)

@@ -80,7 +80,7 @@ export const pack = (options: {
     ...(platforms === undefined ? {} : { platforms })
   })
   if (index.length > AssetIndex.maxIndexBytes) {
-    throw failed(entryFolder, `has too many files with long paths: their list has ${index.length} bytes`)
+    throw failed(entryFolder, `has too many files with long paths: the index would take ${index.length} bytes`)
   }
   return {
     index,

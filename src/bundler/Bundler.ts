@@ -108,7 +108,9 @@ const generate = async ({ carrying, entry, entryFolder, inputs, place }: Wanted)
     const [chunk, ...others] = output
     const beside = others.map(({ fileName }) => fileName).filter((name) => name !== chunk.sourcemapFileName)
     carrying.contains(chunk.moduleIds)
-    if (beside.length > 0) throw failed(entry, `needs files beside the code: ${beside.join(", ")}`)
+    if (beside.length > 0) {
+      throw failed(entry, `produces extra output files, which are not supported: ${beside.join(", ")}`)
+    }
     return { chunk, unresolved }
   } finally {
     await build.close()
@@ -129,7 +131,7 @@ const codeOf = async (wanted: Wanted, warnings: Array<Problem>): Promise<Uint8Ar
   // An app may call `listen` and export nothing. The startup check validates the handler itself.
   const mayAnswer = chunk.exports.some((name) => name === "default" || name === "handler") ||
     /\blisten\b/.test(chunk.code)
-  if (!mayAnswer) throw failed(wanted.entry, "has no default export: a function, { fetch } or an app")
+  if (!mayAnswer) throw failed(wanted.entry, "has no default export: export a function, { fetch } or an app")
   return toBytes(chunk)
 }
 
@@ -150,7 +152,7 @@ const make = async (path: string, { external = [], files: named = [] }: Options)
   const made = { entry, code, warnings, inputs: [...inputs] }
   if (files.length === 0 && code.length <= maxBundleBytes) return made
   const { isNeeded, platforms } = carrying
-  if (platforms?.length === 0) throw failed(path, "uses packages with native code that no machine has in common")
+  if (platforms?.length === 0) throw failed(path, "uses native packages that have no platform in common")
   const parcel = AssetPack.pack({
     entryFolder,
     entry: { path: codeName, bytes: code, executable: false },

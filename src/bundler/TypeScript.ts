@@ -25,7 +25,7 @@ export const strip = (source: Uint8Array): Effect.Effect<Uint8Array, string> =>
     worker.on("message", (told: Told) =>
       resume("code" in told ? Effect.succeed(new TextEncoder().encode(told.code)) : Effect.fail(told.problem)))
     worker.on("error", (error) =>
-      resume(Effect.fail(error instanceof Error ? error.message : "it cannot be read")))
+      resume(Effect.fail(error instanceof Error ? error.message : "the parser failed")))
     return Effect.promise(() =>
       worker.terminate()
     )

@@ -33,7 +33,7 @@ export class Call {
   /** Created when the call first prints. */
   printing: LogCapture.Printing | undefined
   /** Names the pending operation in the timeout message. */
-  awaits = "the promise of the handler"
+  awaits = "the handler's promise"
   /** Receives the call's unhandled rejections, for adapters that respond through a callback. */
   onLost: ((error: unknown) => void) | undefined
   readonly #started = performance.now()
@@ -46,7 +46,7 @@ export class Call {
     this.head = head
     this.context = new CallContext(this)
     this.body = hasBody(head) ? new RequestBody(stream) : undefined
-    stream.onCancel = () => this.#abort("the call was given up")
+    stream.onCancel = () => this.#abort("the call was aborted")
     stream.onError = (_, message) => this.#abort(message)
   }
 
@@ -103,7 +103,7 @@ export class Call {
     this.#gone = new DOMException(reason, "AbortError")
     this.body?.fail(this.#gone)
     if (performance.now() >= this.#started + this.head.timeoutMs - earlyMs) {
-      const text = `the call was given up after ${this.head.timeoutMs} ms: it still waits for ${this.awaits}`
+      const text = `the call timed out after ${this.head.timeoutMs} ms: it was still waiting for ${this.awaits}`
       LogCapture.currentCall.run(this, () => console.error(text))
     }
     this.#controller?.abort(this.#gone)

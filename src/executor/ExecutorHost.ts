@@ -68,7 +68,7 @@ export class ExecutorWorker {
       maxStreams: 4096,
       write: outgoing.write,
       onPending: outgoing.onPending,
-      onBroken: (broken) => this.kill({ kind: "crashed", message: `it broke its connection: ${broken}` })
+      onBroken: (broken) => this.kill({ kind: "crashed", message: `it violated the worker protocol: ${broken}` })
     })
     socket.on("data", (chunk) => typeof chunk === "string" ? undefined : this.mux.receive(chunk))
     socket.on("error", () => {})
@@ -149,7 +149,7 @@ export class ExecutorHost {
     })
     this.#child.on(
       "exit",
-      (code, signal) => this.#ended({ message: `its process ended with ${signal ?? code}` }, resolve)
+      (code, signal) => this.#ended({ message: `its process exited with ${signal ?? code}` }, resolve)
     )
   }
 
@@ -215,7 +215,7 @@ export class ExecutorHost {
   /** Kills the whole process because `worker` could not be terminated. */
   killFor(worker: ExecutorWorker): void {
     this.#culprit ??= worker
-    this.kill({ kind: "host-crash", message: `thread ${worker.id} in it could not be ended` })
+    this.kill({ kind: "host-crash", message: `thread ${worker.id} could not be terminated` })
   }
 
   /** The worker that caused the process to be killed, if known. */

@@ -53,7 +53,7 @@ export class ExecutorInstance implements Executor.Instance {
     const stream = this.#worker.mux.open(Buffer.from(JSON.stringify(head)))
     if (stream === undefined) {
       const ended = this.#worker.reason
-      fail(ended?.kind ?? "capacity", ended?.message ?? "the head of the start is too large")
+      fail(ended?.kind ?? "capacity", ended?.message ?? "the function's startup settings are too large")
       return promise
     }
     const timer = setTimeout(() => fail("init-timeout", `${name} did not load in ${how.timeoutMs} ms`), how.timeoutMs)
@@ -79,7 +79,7 @@ export class ExecutorInstance implements Executor.Instance {
     if (stream !== undefined) return stream
     const { reason } = this.#worker
     return reason === undefined
-      ? refused("capacity", "too many calls, or the head is too large")
+      ? refused("capacity", "too many calls, or the request headers are too large")
       : refused(reason.kind, reason.message)
   }
 

@@ -175,19 +175,21 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   #trim(): void {
-    for (const spare of this.#spares.splice(this.#wanted)) spare.kill({ kind: "stopped", message: "starts are rare" })
+    for (const spare of this.#spares.splice(this.#wanted)) {
+      spare.kill({ kind: "stopped", message: "the spare is no longer needed" })
+    }
   }
 
   async #admit(): Promise<void> {
     if (this.#running >= this.#settings.concurrentStarts) {
-      if (this.#waiting.length >= MaxWaiting) throw refuse("capacity", "too many starts are waiting")
+      if (this.#waiting.length >= MaxWaiting) throw refuse("capacity", "too many instances are waiting to start")
       await new Promise<void>((resolve) => this.#waiting.push(resolve))
     }
     if (this.#closed || this.isFull) {
       this.#waiting.shift()?.()
       throw this.#closed
         ? refuse("closed", "the executor is closed")
-        : refuse("capacity", `${this.#settings.maxInstances} instances run already`)
+        : refuse("capacity", `${this.#settings.maxInstances} instances are already running`)
     }
     this.#running++
     this.#acquiring++
@@ -203,7 +205,7 @@ export class ExecutorPool implements Executor.Executor {
       this.#log(worker, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
     }
     worker.host.assign(worker.id, spec.limits.memoryMb)
-    const giveUp = (): void => void instance.stop("its start was given up")
+    const giveUp = (): void => void instance.stop("its startup was canceled")
     spec.signal?.addEventListener("abort", giveUp)
     if (spec.signal?.aborted === true) giveUp()
     try {
@@ -272,7 +274,7 @@ export class ExecutorPool implements Executor.Executor {
     try {
       const worker = await host.spawnWorker(memoryMb, nice)
       void worker.exited.then(() => {
-        if (host.isFull && host.size === 0) host.kill({ kind: "stopped", message: "its functions have ended" })
+        if (host.isFull && host.size === 0) host.kill({ kind: "stopped", message: "its last instance has stopped" })
       })
       return worker
     } catch (reason) {
@@ -390,7 +392,7 @@ const refuse = (reason: Executor.StartReason, message: string): Executor.StartEr
 /** Spawns a worker in a host that exits with its last worker. */
 const ending = async (host: ExecutorHost.ExecutorHost, memoryMb: number): Promise<ExecutorHost.ExecutorWorker> => {
   const end = (): void => {
-    if (host.size === 0) host.kill({ kind: "stopped", message: "its functions have ended" })
+    if (host.size === 0) host.kill({ kind: "stopped", message: "its last instance has stopped" })
   }
   try {
     const worker = await host.spawnWorker(memoryMb)

@@ -102,9 +102,9 @@ const foundOf = (module: unknown, exported: unknown): string => {
     return `its default export is ${kind}${names.length === 0 ? "" : ` with ${names.join(", ")}`}`
   }
   const names = isObject(module) ? Object.keys(module).filter((name) => name !== "default").slice(0, 5) : []
-  return names.length === 0 ? "it exports nothing" : `it exports ${names.join(", ")}, and no default`
+  return names.length === 0 ? "it exports nothing" : `it exports ${names.join(", ")}, but has no default export`
 }
 
 const remedy =
-  "Export as default a function that takes a Request and returns a Response, an object with such a fetch, or an "
-  + "app of node:http, express, koa or fastify; or a handler of AWS Lambda as `handler`."
+  "Export a default function that takes a Request and returns a Response, an object with such a fetch method, or a "
+  + "node:http, Express, Koa or Fastify app. For AWS Lambda, export `handler`."

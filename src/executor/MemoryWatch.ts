@@ -40,5 +40,5 @@ export const judge = (self: MemoryWatch, heap: number, buffers: number): string 
   const isTooMuch = heap > limit + heapSlack / 2 || heap + buffers > limit + bufferSlack
   self.over = isTooMuch ? self.over + 1 : 0
   if (self.over < patience && heap + buffers < 2 * limit + bufferSlack) return undefined
-  return `it held ${Math.round((heap + buffers) / MiB)} MiB of ${Math.round(limit / MiB)}`
+  return `it used ${Math.round((heap + buffers) / MiB)} MiB, but its limit is ${Math.round(limit / MiB)} MiB`
 }

@@ -16,7 +16,7 @@ export const send = async (call: Call, returned: unknown): Promise<void> => {
   const response = returned instanceof Response ? returned : toResponse(returned)
   const { body, bodyUsed, status } = response
   if (bodyUsed || body?.locked === true) {
-    throw new StackTraces.Mistake("the body of the returned Response was used already")
+    throw new StackTraces.Mistake("the body of the returned Response has already been used")
   }
   if (status < 200) throw new StackTraces.Mistake("Response.error() cannot be sent: return a Response with a status")
   const head: Executor.ReplyHead = { status, headers: FetchedResponse.headersOf(response) }
@@ -63,7 +63,6 @@ const bytesOf = (chunk: unknown): Uint8Array => {
   )
 }
 
-
 type Fields = Readonly<Record<string, unknown>>
 
 const isObject = (value: unknown): value is Fields => typeof value === "object" && value !== null
@@ -74,7 +73,9 @@ export const isReply = (returned: unknown): returned is Fields =>
 const toResponse = (returned: unknown): Response => {
   if (!isReply(returned)) throw new StackTraces.Mistake(mistakeOf(returned))
   const { status, statusText } = returned
-  if (returned["bodyUsed"] === true) throw new StackTraces.Mistake("the body of the returned Response was used already")
+  if (returned["bodyUsed"] === true) {
+    throw new StackTraces.Mistake("the body of the returned Response has already been used")
+  }
   const init = { status: Number(status), headers: headersOf(returned["headers"]) }
   return new Response(
     hasNoBody(init.status) ? null : bodyOf(returned),
@@ -154,7 +155,7 @@ const mistakeOf = (returned: unknown): string => {
   const remedy = returned === undefined
     ? "is a `return` missing?"
     : isObject(returned) && "statusCode" in returned
-    ? "handlers of AWS Lambda are exported as `handler`"
+    ? "AWS Lambda handlers must be exported as `handler`"
     : isObject(returned)
     ? "use `return Response.json(value)`"
     : "use `return new Response(text)`"

@@ -70,9 +70,9 @@ const make = (wanted: string): string => {
     }
   }
   throw new NoSocketFolder(
-    `cannot make a folder for temporary files in ${isShort ? wanted : "/tmp"}: ${
+    `cannot create a temporary directory in ${isShort ? wanted : "/tmp"}: ${
       SystemError.ofFile(refused, wanted)
-    }; functions need one: set TMPDIR to a folder with a path of at most ${maxBytes} bytes`
+    }; functions need one: set TMPDIR to a directory with a path of at most ${maxBytes} bytes`
   )
 }
 

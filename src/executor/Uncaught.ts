@@ -18,7 +18,7 @@ const isOnly = (event: "unhandledRejection" | "uncaughtException"): boolean => p
 export const install = ({ failStart, retire }: Owner): void => {
   process.on("unhandledRejection", (error) => {
     if (!isOnly("unhandledRejection") || failStart(error)) return
-    console.error(`an error was not caught: ${StackTraces.describe(error)}`)
+    console.error(`unhandled promise rejection: ${StackTraces.describe(error)}`)
     LogCapture.currentCall.getStore()?.onLost?.(error)
   })
   process.on("uncaughtException", (error) => {

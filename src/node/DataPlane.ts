@@ -20,7 +20,7 @@ export class GatewayNotOpened extends Schema.TaggedError<GatewayNotOpened>()("Ga
 /** The gateway thread crashed, and in-flight calls were lost. The node must be restarted. */
 export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnded", { cause: Schema.String }) {
   override get message(): string {
-    return `the gateway ended by itself: ${this.cause.split("\n", 1)[0]}`
+    return `the gateway stopped unexpectedly: ${this.cause.split("\n", 1)[0]}`
   }
 }
 

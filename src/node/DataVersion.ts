@@ -21,10 +21,10 @@ export const problem = async (root: string): Promise<string | undefined> => {
   for (const folder of folders) {
     const [first] = await Fs.readdir(Path.join(root, folder)).catch(() => [])
     const bytes = first === undefined ? undefined : await read(Path.join(root, folder, first))
-    if (bytes !== undefined && Store.isSealedLater(bytes)) return later(`${folder}/${first} has a format of its own`)
+    if (bytes !== undefined && Store.isSealedLater(bytes)) return later(`${folder}/${first} has an unknown format`)
   }
   return undefined
 }
 
 const later = (evidence: string): string =>
-  `a later release of Shoal has written it (${evidence}); start that release on it, or name another folder`
+  `it was written by a newer release of Shoal (${evidence}); run that release, or use another data directory`

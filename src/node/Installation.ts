@@ -23,8 +23,8 @@ const versionAt = (name: string, place: string): string | undefined => {
 
 export const explain = (cause: unknown, installed: string | undefined): string =>
   installed === undefined
-    ? `the package @effect/platform-node is missing, which shoal needs beside effect: ${remedy}`
-    : `@effect/platform-node ${installed} does not fit effect ${Version.getCurrentVersion()}: ${remedy} ` +
+    ? `the package @effect/platform-node is missing, and Shoal requires it: ${remedy}`
+    : `@effect/platform-node ${installed} is incompatible with effect ${Version.getCurrentVersion()}: ${remedy} ` +
       `(${cause instanceof Error ? cause.message.split("\n", 1)[0] : String(cause)})`
 
 /** Wraps an import in progress. Once the module has loaded, the effect completes synchronously. */
@@ -49,7 +49,7 @@ let warned = false
  * incompatible. */
 export const check: Effect.Effect<void> = Effect.withFiber((fiber) => {
   if (Promise.withResolvers === undefined) {
-    return Effect.die(new Error(`Node ${process.versions.node} is too old for a node of shoal: install 22.19 or newer`))
+    return Effect.die(new Error(`Node ${process.versions.node} is too old to run a Shoal node: install 22.19 or newer`))
   }
   if (fiber.constructor === Effect.runFork(Effect.void).constructor) return Effect.void
   if (warned) return Effect.void

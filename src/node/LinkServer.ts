@@ -26,7 +26,7 @@ export const maxQuestions = 2048
 export const maxNews = 16_384
 
 export const dropped = Metric.counter("shoal_link_dropped_total", {
-  description: "Messages of a gateway dropped because too many were open",
+  description: "Gateway messages dropped because too many were pending",
   incremental: true
 })
 
@@ -156,7 +156,7 @@ const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort
         Effect.catchCause((cause) =>
           Cause.hasInterruptsOnly(cause)
             ? Effect.void
-            : Effect.logError("a question of the gateway failed", cause).pipe(
+            : Effect.logError("a request from the gateway failed", cause).pipe(
               Effect.annotateLogs({ question: question._tag })
             )
         )
@@ -179,7 +179,7 @@ const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort
     Effect.forever(
       Effect.flatMap(Queue.takeAll(news), Effect.forEach((each) => take(services, each), { discard: true }))
     )
-  ]).pipe(Effect.andThen(Effect.die("the link lost a source of changes")))
+  ]).pipe(Effect.andThen(Effect.die("a change stream feeding the gateway ended unexpectedly")))
 }, Effect.scoped)
 
 const make = Effect.gen(function*() {

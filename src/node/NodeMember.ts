@@ -62,7 +62,7 @@ const make = Effect.fnUntraced(function*(
   if (keyring === undefined && !Endpoint.isLoopback(address.host)) {
     yield* Effect.annotateLogs(
       Effect.logWarning(
-        "this member communicates in clear: whoever reaches its address can read its messages and join; give all members `keys`"
+        "this member's traffic is not encrypted: anyone who can reach it can read its messages and join; give all members `keys`"
       ),
       { bind }
     )

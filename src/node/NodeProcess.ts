@@ -71,8 +71,8 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
     const onLeaving = () => {
       if (manager === undefined) return
       const report = successor.next === undefined
-        ? ServiceManager.reportEnd(manager, "leaving the cluster, and finishing calls in progress")
-        : ServiceManager.reportChange(manager, "restarting with another release, after calls in progress")
+        ? ServiceManager.reportEnd(manager, "leaving the cluster and finishing calls in progress")
+        : ServiceManager.reportChange(manager, "restarting with another release once calls have finished")
       reporting(Effect.timeoutOption(report, mostLeavingMs))
     }
     if (launched !== undefined) yield* isFree(own.dataDir)
@@ -116,7 +116,7 @@ const hidden = ({ release }: NodeConfig) =>
   new Node.NodeError({
     reason: "configuration",
     message:
-      `--release ${release}: with --releases others have to see which release of Shoal the node runs; name yours in a tag`
+      `--release ${release}: cannot be combined with --releases, which must advertise the Shoal version; use a tag instead`
   })
 
 const isWatched = (): boolean =>
@@ -156,7 +156,7 @@ const handedOver = Effect.gen(function*() {
     case "Foreign":
       yield* Effect.annotateLogs(
         Effect.logWarning(
-          "ignoring sockets that were handed to another process; start shoal without npx or a shell around it"
+          "ignoring sockets meant for another process; start shoal directly, without npx or a wrapper shell"
         ),
         { process: sockets.owner }
       )

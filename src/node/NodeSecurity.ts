@@ -91,7 +91,7 @@ export const make = Effect.fnUntraced(function*(config: NodeConfig): Effect.fn.R
   const onRefused = ({ reason, remote }: Tcp.Refused) => {
     say(Metric.update(Metric.withAttributes(PeerServer.rejected, { reason: `tls ${reason}` }), 1))
     if (!complaints.due(remote, monotonicMillis(clock))) return
-    say(Effect.annotateLogs(Effect.logWarning("refused a connection without a key of this cluster"), {
+    say(Effect.annotateLogs(Effect.logWarning("rejected a connection without a valid cluster key"), {
       reason,
       from: remote
     }))
@@ -99,8 +99,8 @@ export const make = Effect.fnUntraced(function*(config: NodeConfig): Effect.fn.R
   const onAccepted = (key: string) =>
     say(
       keyring.use(key).pipe(
-        Effect.andThen(Effect.logInfo("the cluster uses another key of this node's keyring, encrypting with it now")),
-        Effect.catch(({ message }) => Effect.logWarning("cannot encrypt with the key of the cluster", message)),
+        Effect.andThen(Effect.logInfo("switched to the key that the rest of the cluster uses")),
+        Effect.catch(({ message }) => Effect.logWarning("cannot switch to the cluster's key", message)),
         Effect.annotateLogs({ key })
       )
     )

@@ -114,7 +114,7 @@ const appendFile = async (file: string, bytes: Uint8Array): Promise<void> => {
   if (size === undefined) await DataDirectory.sync(folder)
 }
 
-const tooLarge = (): RangeError => new RangeError(`a file has at most ${maxFileBytes} bytes`)
+const tooLarge = (): RangeError => new RangeError(`the file exceeds the limit of ${maxFileBytes} bytes`)
 
 const readBounded = async (file: string): Promise<Option.Option<Uint8Array>> => {
   try {

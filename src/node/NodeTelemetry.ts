@@ -22,7 +22,7 @@ export const begin = Effect.fnUntraced(function*(
     void Effect.runForkWith(context)(Effect.annotateLogs(Effect.logWarning(message), fields))
   yield* Effect.promise(() => import("../telemetry/otel/Exporters.ts")).pipe(
     Effect.flatMap((_) => Layer.build(_.metrics(settings, metrics, log))),
-    Effect.catchCause((cause) => Effect.logWarning("the metrics of the control plane are not exported", cause))
+    Effect.catchCause((cause) => Effect.logWarning("cannot export control plane metrics", cause))
   )
   return settings
 })

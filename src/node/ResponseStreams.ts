@@ -67,7 +67,7 @@ export class ResponseStreams {
             this.port.post({ _tag: "AdminEnd", id, whole: Exit.isSuccess(exit) && exit.value })
           })
         ),
-        Effect.tapCause((cause) => Effect.logError("an answer broke off", cause)),
+        Effect.tapCause((cause) => Effect.logError("a streaming admin response failed", cause)),
         Effect.ignoreCause
       )
     })

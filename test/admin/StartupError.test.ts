@@ -51,11 +51,11 @@ describe("StartupError", () => {
       "it did not finish loading in 10 s"
     )
     assert.include(verdict("out-of-memory", "the heap reached its limit").error, "128 MiB")
-    const none = verdict("no-handler", "it has no handler: it exports nothing. Export as default a function.")
+    const none = verdict("no-handler", "it has no handler: it exports nothing. Export a default function.")
     assert.deepInclude(none, {
       error: "it has no handler: it exports nothing",
-      remedy: "Export as default a function."
+      remedy: "Export a default function."
     })
-    assert.strictEqual(verdict("crashed", "it exited with code 3").error, "it exited with code 3 while it was loaded")
+    assert.strictEqual(verdict("crashed", "it exited with code 3").error, "it exited with code 3 while loading")
   })
 })

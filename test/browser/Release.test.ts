@@ -46,7 +46,9 @@ it("shows the nodes of both releases, the share of the calls and every step, and
     }],
     steps: [...steps, { at: MemoryUpgrades.start + 70_000, text: "n4.b is ready and gets 10% of the calls" }]
   }))
-  await page.shows(/0\.3\.0 has 10% of the calls\.[^]*0\.3\.0: 0 of 30 calls failed, 0\.2\.0: 9 of 900 calls failed/)
+  await page.shows(
+    /0\.3\.0 receives 10% of the calls\.[^]*0\.3\.0: 0 of 30 calls failed, 0\.2\.0: 9 of 900 calls failed/
+  )
   await page.shows(/0\.2\.0 5 nodes[^]*0\.3\.0 one node/)
   await page.shows("n5.b could not replace n5: <b>no</b> space")
   await save(page, "canary")
@@ -56,6 +58,6 @@ it("shows the nodes of both releases, the share of the calls and every step, and
   await page.look({ width: 1040, height: 900, dark: true })
   await save(page, "canary-dark")
   await page.click("Roll back")
-  await page.shows("The nodes of 0.3.0 leave, 0.2.0 serves, because a person decided it.")
+  await page.shows("Rolling back from 0.3.0 to 0.2.0, because an operator requested it.")
   await page.close()
 })

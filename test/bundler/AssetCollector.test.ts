@@ -216,7 +216,7 @@ export default () => { try { return load.mac() } catch (error) { return error.me
         Fs.truncateSync(Path.join(folder, "data", name), AssetIndex.maxBytes / 2) // without blocks on the disk
       }
       const { message } = yield* Effect.flip(Bundler.bundle(folder))
-      assert.match(message, /data\/c does not fit: all files of a function may have 256 MiB/)
+      assert.match(message, /data\/c does not fit: a function is limited to 256 MiB/)
     }).pipe(Effect.scoped))
 
   it.live("names links that lead out of the project, to themselves, to a folder around them, or nowhere", () =>
@@ -232,9 +232,12 @@ export default () => { try { return load.mac() } catch (error) { return error.me
           Fs.symlinkSync(target, Path.join(folder, link))
           return (yield* Effect.flip(Bundler.bundle(folder))).message
         })
-      assert.match(yield* error("data/out", outside), /data\/out is a link that leads out of .* copy what it leads to$/)
-      assert.match(yield* error("data/self", "self"), /data\/self is a link that leads to itself: remove it$/)
-      assert.match(yield* error("data/up", "."), /data\/up is a link to a folder around it, .*: remove it$/)
-      assert.match(yield* error("data/gone", "nothing"), /data\/gone is a link to a file that is not there: remove it$/)
+      assert.match(
+        yield* error("data/out", outside),
+        /data\/out is a symlink that points outside .* copy the target instead$/
+      )
+      assert.match(yield* error("data/self", "self"), /data\/self is a circular symlink: remove it$/)
+      assert.match(yield* error("data/up", "."), /data\/up is a symlink to a parent directory, .*: remove it$/)
+      assert.match(yield* error("data/gone", "nothing"), /data\/gone is a broken symlink: remove it$/)
     }).pipe(Effect.scoped))
 })

@@ -208,7 +208,10 @@ export default async () => {
       )
       assert.match(messages[0] ?? "", /latin\.txt is not UTF-8 text: save it as UTF-8, or import it with/)
       assert.match(messages[1] ?? "", /no\.wasm is not a WebAssembly module$/)
-      assert.match(messages[2] ?? "", /type\.ts imports \.\/latin\.txt as "css", not as text, bytes or json$/)
+      assert.match(
+        messages[2] ?? "",
+        /type\.ts imports \.\/latin\.txt as "css", but only text, bytes and json are supported$/
+      )
       assert.match(messages[3] ?? "", /gone\.ts:1:18 Could not resolve '\.\/gone\.txt'$/)
       assert.match(messages[4] ?? "", /wide\.ts is not UTF-8 text: save it as UTF-8$/)
     }).pipe(Effect.scoped))

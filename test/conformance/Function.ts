@@ -145,12 +145,12 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
         await log.until(({ callId, text }) => callId === "late" && text === "waiting")
         stream.cancel()
         const line = await log.until(({ callId, instance, text }) =>
-          instance === running.id && callId === "late" && text.startsWith("the call was given up after 1 ms")
+          instance === running.id && callId === "late" && text.startsWith("the call timed out after 1 ms")
         )
-        assert.match(line.text, /it still waits for (?:the promise|response\.end)/)
+        assert.match(line.text, /it was still waiting for (?:the handler's promise|response\.end)/)
         assert.notInclude(
           log.seen.map(({ callId, text }) => callId === "late" ? "" : text).join(),
-          "was given up after"
+          "timed out after"
         )
       })
     }

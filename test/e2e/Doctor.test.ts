@@ -77,7 +77,7 @@ describe("shoal doctor", () => {
       ...first("const { now } = Date; Date.now = () => now() + 90_000; process.availableMemory = () => 5e7")
     })
     const found = await wrong(node)
-    assert.match(found["clock"] ?? "", /^the clock of cramped is 90\.\d s ahead of the others$/)
+    assert.match(found["clock"] ?? "", /^the clock on cramped is 90\.\d s ahead of the others$/)
     assert.match(found["memory"] ?? "", /^only 47 MiB available/)
     assert.match(found["descriptors"] ?? "", /only 400 files/)
     assert.include(found["versions"], "0.1.9 on cramped")
@@ -85,7 +85,7 @@ describe("shoal doctor", () => {
     const others = await wrong(cluster.node("n1"))
     assert.deepStrictEqual(Object.keys(others), ["versions", "clock", ...mounts ? ["disk"] : []])
     if (mounts) assert.match(others["disk"] ?? "", /^only \d+ MiB free on cramped$/)
-    assert.match(others["clock"] ?? "", /^clocks differ from that of n1: cramped by 90\.\d s$/)
+    assert.match(others["clock"] ?? "", /^clocks are out of sync with n1: cramped by 90\.\d s$/)
     await gone(node)
   })
 
@@ -94,13 +94,13 @@ describe("shoal doctor", () => {
     assert.match((await wrong(narrow))["packet size"] ?? "", /^datagrams of \d+ bytes are lost on the way to n1, n2/)
     await gone(narrow)
     const mute = await joined("mute", first(losing("true")))
-    assert.match((await wrong(mute))["datagrams"] ?? "", /^UDP datagrams to n1, n2 are not answered$/)
+    assert.match((await wrong(mute))["datagrams"] ?? "", /^UDP datagrams to n1, n2 are not acknowledged$/)
     await gone(mute)
   })
 
   it("sees that a node is alone because it has another key", async () => {
     const node = await cluster.add("lost", { env: { SHOAL_KEY: Buffer.alloc(32, 5).toString("base64") } })
-    assert.strictEqual((await wrong(node))["members"], "lost has reached no other member since its start")
+    assert.strictEqual((await wrong(node))["members"], "lost has not reached any other member since it started")
     node.kill("SIGKILL")
   })
 
@@ -108,7 +108,7 @@ describe("shoal doctor", () => {
     const node = cluster.node("n1")
     const more = Buffer.alloc(32, 4).toString("base64")
     assert.strictEqual((await shoal(["key", "install", more, "--server", node.http, "--key", key])).code, 0)
-    assert.match((await wrong(node))["key"] ?? "", /is still installed beside/)
+    assert.match((await wrong(node))["key"] ?? "", /is still installed alongside/)
     const second = cluster.node("n2")
     second.kill("SIGSTOP")
     assert.match((await wrong(node))["streams"] ?? "", /n2/)

@@ -44,7 +44,7 @@ describe("Functions that misbehave", () => {
       ["/reject", /^TypeError: rejected/],
       ["/text", /returned string/],
       ["/nothing", /returned undefined/],
-      ["/used", /used already/]
+      ["/used", /already been used/]
     ]
     for (const [path, cause] of causes) {
       const { error, status } = await Calls.call(instance, path)
@@ -136,7 +136,7 @@ describe("Functions that misbehave", () => {
     const lost = Calls.open(instance, "/unhandled", { callId: "careless" })
     const line = await log.find("nobody caught this")
     assert.deepInclude(line, { instance: instance.id, level: "error", callId: "careless" })
-    assert.match(line.text, /not caught: Error: nobody caught this\n.*misbehave\.js:/s)
+    assert.match(line.text, /unhandled promise rejection: Error: nobody caught this\n.*misbehave\.js:/s)
     assert.strictEqual((await Calls.call(instance, "/")).body, "fine")
     assert.deepStrictEqual([waiting.finished, lost.finished], [false, false])
     await instance.stop("tested")

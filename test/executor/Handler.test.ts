@@ -140,7 +140,7 @@ describe("A function of the fetch style", () => {
     ["undefined", /returned undefined instead of a Response: is a `return` missing\?$/],
     ["({ total: 1 })", /returned Object instead of a Response: use `return Response.json\(value\)`$/],
     ["({ status: \"open\", body: 1 })", /returned Object instead of a Response/],
-    ["({ statusCode: 200 })", /are exported as `handler`$/],
+    ["({ statusCode: 200 })", /must be exported as `handler`$/],
     ["Response.error()", /Response.error\(\) cannot be sent/],
     ["({ status: 200, body: 5n })", /the body of the returned Response is bigint/],
     ["new Response(ReadableStream.from([{ a: 1 }]))", /a chunk that is Object instead of bytes or text/]

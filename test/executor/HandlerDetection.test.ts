@@ -79,8 +79,11 @@ describe("An app that listens on a port", () => {
 describe("A module", () => {
   it("is refused with what it exports and what to do when nothing of that answers calls", async () => {
     const modules: ReadonlyArray<readonly [code: string, found: string]> = [
-      [`export const routes = [], port = 1`, "it exports port, routes, and no default. Export as default a function"],
-      [`export const a = undefined; export default {}`, "it exports a, and no default. Export"],
+      [
+        `export const routes = [], port = 1`,
+        "it exports port, routes, but has no default export. Export a default function"
+      ],
+      [`export const a = undefined; export default {}`, "it exports a, but has no default export. Export"],
       [`export default { routes: [], port: 1 }`, "its default export is object with routes, port. Export"],
       [`export default "text"`, "its default export is string. Export"],
       [`export default null`, "its default export is null. Export"]

@@ -214,7 +214,7 @@ describe("A light request", () => {
       const reading = outcome(() => reads[read](request))
       stream.onData?.(Buffer.from("x"))
       stream.onCancel?.()
-      assert.strictEqual(await reading, "AbortError: the call was given up")
+      assert.strictEqual(await reading, "AbortError: the call was aborted")
       assert.isTrue(signal.aborted && copy.signal.aborted)
       assert.strictEqual(request.signal, signal)
       assert.strictEqual(await outcome(() => request.text()), "TypeError: Body is unusable: Body has already been read")

@@ -21,7 +21,13 @@ describe("MemoryWatch", () => {
       assert.isTrue(MemoryWatch.ask(watch, 5))
       return MemoryWatch.judge(watch, 200 * MiB, 0)
     })
-    assert.deepStrictEqual(samples, [undefined, undefined, undefined, undefined, "it held 200 MiB of 128"])
+    assert.deepStrictEqual(samples, [
+      undefined,
+      undefined,
+      undefined,
+      undefined,
+      "it used 200 MiB, but its limit is 128 MiB"
+    ])
   })
 
   it("ends what holds far more at once, and leaves garbage alone", () => {
@@ -29,6 +35,6 @@ describe("MemoryWatch", () => {
     assert.isUndefined(MemoryWatch.judge(watch, 200 * MiB, 0))
     assert.isUndefined(MemoryWatch.judge(watch, 100 * MiB, 0))
     assert.strictEqual(watch.over, 0)
-    assert.strictEqual(MemoryWatch.judge(watch, 50 * MiB, 400 * MiB), "it held 450 MiB of 128")
+    assert.strictEqual(MemoryWatch.judge(watch, 50 * MiB, 400 * MiB), "it used 450 MiB, but its limit is 128 MiB")
   })
 })

@@ -10,7 +10,7 @@ describe("what is installed", () => {
       /^the package @effect\/platform-node is missing.*`npm install /
     )
     const misfit = Installation.explain(cause, "4.0.6")
-    assert.match(misfit, /^@effect\/platform-node 4\.0\.6 does not fit effect 4\.\d+\.\d+: run `npm install /)
+    assert.match(misfit, /^@effect\/platform-node 4\.0\.6 is incompatible with effect 4\.\d+\.\d+: run `npm install /)
     assert.match(misfit, /\(Cannot find module 'effect\/Crypto'\)$/)
   })
 

@@ -71,6 +71,6 @@ describe("Node", () => {
       const thread = new GatewayThread(GatewayWorker.start(new URL("../gateway/BreakingMain.ts", import.meta.url)))
       const error = yield* Effect.flip(Node.run(configOf(yield* folder), () => {}, { thread }))
       assert.strictEqual(error.reason, "stopped")
-      assert.strictEqual(error.message, "the gateway ended by itself: Error: broken on purpose")
+      assert.strictEqual(error.message, "the gateway stopped unexpectedly: Error: broken on purpose")
     }).pipe(Effect.scoped))
 })

@@ -157,7 +157,7 @@ describe("NodeStore on a real folder", () => {
         const error = yield* Effect.flip(useStore(dir, () => Effect.void))
         assert.match(
           error.message,
-          /a later release of Shoal has written it .*start that release on it, or name another/
+          /it was written by a newer release of Shoal .*run that release, or use another/
         )
         assert.deepStrictEqual(Fs.readdirSync(dir, { recursive: true }), before)
       }

@@ -81,7 +81,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
 
   const control = (member: ClusterView.MemberView): Effect.Effect<Pick<Facts.Peer, "silent" | "clock">> =>
     readClock(member).pipe(
-      Effect.timeoutOrElse({ duration: answersWithin, orElse: () => Effect.fail("no answer in time") }),
+      Effect.timeoutOrElse({ duration: answersWithin, orElse: () => Effect.fail("timed out") }),
       Effect.match({ onSuccess: (clock) => ({ clock, silent: undefined }), onFailure: (error) => silence(error) }),
       // An older node that rejects the request is still reachable.
       Effect.catchCause((cause) =>
@@ -163,5 +163,5 @@ const silence = (error: unknown): Pick<Facts.Peer, "silent" | "clock"> => ({
     ? error
     : Schema.is(Peers.PeerUnavailable)(error)
     ? error.detail
-    : "no answer"
+    : "no response"
 })

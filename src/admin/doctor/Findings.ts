@@ -28,8 +28,8 @@ const members: Check = ({ hasJoined, master, members, self }) => {
   if (!hasJoined) {
     return bad(
       "members",
-      `${self} has reached no other member since its start`,
-      "Check --join, --label, the key and the firewall; `shoal logs --level warn` has the cause for each address."
+      `${self} has not reached any other member since it started`,
+      "Check --join, --label, the key and the firewall; `shoal logs --level warn` shows why each address failed."
     )
   }
   const dead = members.filter(({ status }) => status === "dead").map(({ id }) => id)
@@ -43,8 +43,8 @@ const members: Check = ({ hasJoined, master, members, self }) => {
   if (master === undefined) {
     return bad(
       "members",
-      "there is no master: functions run, deploys wait",
-      "Wait some seconds and run this again; if there is still none, start more nodes."
+      "there is no master: functions still run, but deploys are blocked",
+      "Try again in a few seconds. If there is still no master, start more nodes."
     )
   }
   const alive = members.filter(({ status }) => status === "alive").length
@@ -56,18 +56,18 @@ const clock: Check = ({ peers, self }) => {
   const isOff = ({ clock }: Peer) => clock !== undefined && Math.abs(clock.ahead) - clock.within > clockMs
   const off = asked.filter(isOff)
   const remedy = (where: string) =>
-    `Synchronize the clock of ${where} by NTP, for example with chrony or systemd-timesyncd.`
+    `Synchronize the clock on ${where} with NTP, for example using chrony or systemd-timesyncd.`
   if (off.length > 0 && off.length * 2 > asked.length && asked.length > 1) {
     const ahead = off[0]?.clock?.ahead ?? 0
     return bad(
       "clock",
-      `the clock of ${self} is ${seconds(ahead)} ${ahead > 0 ? "behind" : "ahead of"} the others`,
+      `the clock on ${self} is ${seconds(ahead)} ${ahead > 0 ? "behind" : "ahead of"} the others`,
       remedy(self)
     )
   }
   if (off.length > 0) {
     const apart = off.map(({ clock, id }) => `${id} by ${seconds(clock?.ahead ?? 0)}`)
-    return bad("clock", `clocks differ from that of ${self}: ${listed(apart)}`, remedy(idsOf(off)))
+    return bad("clock", `clocks are out of sync with ${self}: ${listed(apart)}`, remedy(idsOf(off)))
   }
   const unknown = peers.length - asked.length
   const rest = unknown === 0 ? "" : `, ${counted(unknown, "node")} unknown`
@@ -85,8 +85,8 @@ const streams: Check = ({ peers, self }) => {
     const why = silent.map(({ id, silent }) => `${id} (${silent})`)
     return bad(
       "streams",
-      `no answer on the control connection to ${listed(why)}`,
-      "Open the port of --rpc between the machines, and check whether the other node is overloaded."
+      `no response on the control connection to ${listed(why)}`,
+      "Open the --rpc port between the machines, and check whether the other node is overloaded."
     )
   }
   const closed = peers.flatMap((peer) => peer.closed.map((address) => `${peer.id} (${address})`))
@@ -100,10 +100,10 @@ const datagrams: Check = ({ peers }) => {
   return lost.length > 0
     ? bad(
       "datagrams",
-      `UDP datagrams to ${idsOf(lost)} are not answered`,
-      "Open the port of --bind for UDP between the machines, in both directions."
+      `UDP datagrams to ${idsOf(lost)} are not acknowledged`,
+      "Open the --bind port for UDP between the machines, in both directions."
     )
-    : good("datagrams", `answered by ${counted(peers.length, "other node")}`)
+    : good("datagrams", `acknowledged by ${counted(peers.length, "other node")}`)
 }
 
 const packetSize: Check = ({ long, peers, self }) => {
@@ -119,7 +119,7 @@ const packetSize: Check = ({ long, peers, self }) => {
   return lost.length > 0
     ? bad(
       "packet size",
-      `datagrams of ${long} bytes are lost on the way to ${idsOf(lost)}, shorter ones arrive`,
+      `datagrams of ${long} bytes are lost on the way to ${idsOf(lost)}, but smaller ones arrive`,
       "Give all nodes a smaller --datagram-size, such as 1200, or let the network forward fragments."
     )
     : good("packet size", `datagrams of ${long} bytes and full-size TCP packets arrive`)
@@ -167,7 +167,7 @@ const replication: Check = (
 
 const descriptors: Check = ({ machine: { descriptors: { limit, open } } }) => {
   const remedy =
-    "Raise the limit of open files: run `ulimit -n 65536` before the node, or set LimitNOFILE=65536 in its systemd unit."
+    "Raise the open file limit: run `ulimit -n 65536` before starting the node, or set LimitNOFILE=65536 in its systemd unit."
   if (limit < leastDescriptors) {
     return bad("descriptors", `the node may open only ${limit} files and connections`, remedy)
   }
@@ -192,7 +192,7 @@ const key: Check = ({ keys }) => {
     return bad(
       "key",
       `could not read the keys of ${listed(unknown)}`,
-      "Run `shoal key list` when these nodes answer again."
+      "Run `shoal key list` once these nodes are reachable."
     )
   }
   const used = new Set(keys.flatMap(({ keys }) => keys.filter(({ primary }) => primary).map(({ id }) => id)))
@@ -209,8 +209,8 @@ const key: Check = ({ keys }) => {
   return old.length > 0
     ? bad(
       "key",
-      `${listed(old)} is still installed beside ${first}`,
-      `Finish the change: \`shoal key remove ${old[0]}\`, or \`shoal key use\` it first.`
+      `${listed(old)} is still installed alongside ${first}`,
+      `Finish the key rotation: \`shoal key remove ${old[0]}\`, or \`shoal key use\` it first.`
     )
     : good("key", `all nodes use ${first}`)
 }
@@ -233,7 +233,7 @@ const versions: Check = ({ members }) => {
   return bad(
     "versions",
     `nodes run different releases: ${groups.join("; ")}`,
-    "Finish the update of the other nodes."
+    "Finish upgrading the remaining nodes."
   )
 }
 

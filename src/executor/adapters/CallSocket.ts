@@ -70,7 +70,7 @@ export class CallSocket extends Duplex {
 
   /** Fails the call, or only logs the error if the response is already complete. */
   fail(error: unknown): void {
-    if (this.#answer.isDone) console.error(`the call was answered already: ${StackTraces.describe(error)}`)
+    if (this.#answer.isDone) console.error(`error after the response was sent: ${StackTraces.describe(error)}`)
     else this.#settle.reject(error)
   }
 
@@ -158,7 +158,7 @@ export class CallSocket extends Duplex {
 
   #close(): void {
     if (this.#answer.end()) return
-    this.#settle.reject(new StackTraces.Mistake("the app closed the connection before its answer was complete"))
+    this.#settle.reject(new StackTraces.Mistake("the app closed the connection before its response was complete"))
   }
 
   /** Completes the write in a later turn, like a real socket. The server assumes that it cannot complete within the

@@ -124,7 +124,7 @@ const resultOf = (
   const { promise, reject, resolve } = Promise.withResolvers<unknown>()
   let answered = false
   const answer: Answer = (error, result) => {
-    if (answered) return console.error("the handler answered a second time, which has no effect")
+    if (answered) return console.error("the handler responded twice; the second response is ignored")
     answered = true
     if (error === undefined || error === null) resolve(result)
     else reject(error)
@@ -170,7 +170,7 @@ const entriesOf = (fields: unknown): ReadonlyArray<[string, unknown]> =>
   isObject(fields) ? Object.entries(fields).filter(([, value]) => value !== undefined && value !== null) : []
 
 export const make = (handler: Method, about: Control.StartHead): Handler => async (call) => {
-  call.awaits = "the promise of the handler, or its callback"
+  call.awaits = "the handler's promise or callback"
   const event = eventOf(call.head, await wholeOf(call))
   await ResponseWriter.send(call, responseOf(await resultOf(handler, call, { event, about })))
 }

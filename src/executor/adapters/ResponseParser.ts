@@ -94,12 +94,12 @@ export class Answer {
     const end = endOfHead(head)
     if (end === -1) {
       this.#held = head
-      return head.length > maxHead ? "the head of the answer is too large" : nothing
+      return head.length > maxHead ? "the response headers are too large" : nothing
     }
     this.#held = nothing
     const [first = "", ...lines] = latin1(head.subarray(0, end)).split(/\r?\n/)
     const status = Number(/^HTTP\/1\.[01] (\d{3})\b/.exec(first)?.[1])
-    if (Number.isNaN(status)) return "the app wrote something else than an answer"
+    if (Number.isNaN(status)) return "the app wrote an invalid HTTP response"
     if (status === 101) return "a function cannot switch to another protocol, such as WebSocket"
     if (status >= 200) this.#begin(status, lines)
     return head.subarray(end)
@@ -143,17 +143,17 @@ export class Answer {
     const end = bytes.indexOf(newline)
     this.#held = join(this.#held, end === -1 ? bytes : bytes.subarray(0, end))
     if (this.#held.length > maxLine) {
-      if (this.#state !== "trailer") return "the body of the answer is framed wrongly"
+      if (this.#state !== "trailer") return "the response body has invalid chunked encoding"
       this.#held = this.#held.slice(0, maxLine)
     }
     if (end === -1) return nothing
     const line = latin1(this.#held).trim()
     this.#held = nothing
     if (this.#state === "chunk-end") {
-      if (line !== "") return "the body of the answer is framed wrongly"
+      if (line !== "") return "the response body has invalid chunked encoding"
       this.#state = "chunk-size"
     } else if (this.#state === "chunk-size") {
-      if (!/^[0-9a-f]{1,12}(?:\s*;.*)?$/i.test(line)) return "the body of the answer is framed wrongly"
+      if (!/^[0-9a-f]{1,12}(?:\s*;.*)?$/i.test(line)) return "the response body has invalid chunked encoding"
       this.#left = Number.parseInt(line, 16)
       this.#state = this.#left === 0 ? "trailer" : "chunk"
     } else if (line === "") this.#end()

@@ -51,7 +51,7 @@ const becoming = async (
   { args, env, program, socket }: Started,
   entry: string
 ): Promise<string> => {
-  if (!Fs.existsSync(entry)) return `${entry} is not there`
+  if (!Fs.existsSync(entry)) return `${entry} does not exist`
   const key = config.keys?.[0]
   const isKept = socket !== undefined && await Reexec.hold(socket)()
   try {
@@ -98,7 +98,7 @@ export const resume = Effect.fnUntraced(function*<C extends NodeConfig>(
   if (version !== started.program.version && (resumedBy === undefined || served !== last)) {
     const problem = yield* Effect.promise(() => becoming(config, { ...started, program: installed }, entry))
     yield* Effect.annotateLogs(
-      Effect.logWarning("cannot start the release that served last, starting the installed one"),
+      Effect.logWarning("cannot start the last active release, falling back to the installed one"),
       { version, problem }
     )
   }

@@ -57,7 +57,7 @@ describe("Findings", () => {
     if (a === undefined || b === undefined || c === undefined) throw new Error("there are three")
     only("members", "b has failed", { members: [a, { ...b, status: "dead" }, c] })
     assert.deepStrictEqual(wrong({ members: [a, { ...b, status: "left", release: "0" }] }), {})
-    only("members", /^a has reached no other member/, { hasJoined: false, peers: [], members: [a] })
+    only("members", /^a has not reached any other member/, { hasJoined: false, peers: [], members: [a] })
     only("members", /no master/, { master: undefined })
     only("versions", "nodes run different releases: 1 on a, b; 2 on c", { members: [a, b, { ...c, release: "2" }] })
   })
@@ -73,13 +73,13 @@ describe("Findings", () => {
   it("name another node whose disk is full or whose network drops full-size packets", () => {
     only("disk", "only 0 MiB free on b", { peers: [peer("b", { freeDisk: 0 }), peer("c", { freeDisk: 1e10 })] })
     only("packet size", /between a and c,/, { peers: [peer("b"), peer("c", { dropsFullPackets: true })] })
-    only("streams", /c/, { peers: [peer("c", { dropsFullPackets: true, silent: "no answer" })] })
+    only("streams", /c/, { peers: [peer("c", { dropsFullPackets: true, silent: "no response" })] })
   })
 
   it("tell whose clock is wrong, unless the answer took too long to tell", () => {
     const ahead = (ahead: number, within = 2) => ({ clock: { ahead, within } })
-    only("clock", "clocks differ from that of a: b by 5.0 s", { peers: [peer("b", ahead(5000)), peer("c")] })
-    only("clock", "the clock of a is 5.0 s behind the others", {
+    only("clock", "clocks are out of sync with a: b by 5.0 s", { peers: [peer("b", ahead(5000)), peer("c")] })
+    only("clock", "the clock on a is 5.0 s behind the others", {
       peers: [peer("b", ahead(5000)), peer("c", ahead(5001))]
     })
     assert.deepStrictEqual(wrong({ peers: [peer("b", ahead(1400, 600)), peer("c", { clock: undefined })] }), {})
@@ -109,9 +109,9 @@ describe("Findings", () => {
 
   it("tell how far a change of keys is", () => {
     only("key", "nodes use different keys", { keys: keys("k1", "k2") })
-    only("key", "k2 is still installed beside k1", {
+    only("key", "k2 is still installed alongside k1", {
       keys: [{ node: "a", problem: undefined, keys: [{ id: "k1", primary: true }, { id: "k2", primary: false }] }]
     })
-    only("key", "could not read the keys of a", { keys: [{ node: "a", problem: "no answer", keys: [] }] })
+    only("key", "could not read the keys of a", { keys: [{ node: "a", problem: "no response", keys: [] }] })
   })
 })

@@ -67,13 +67,13 @@ describe("shoal release", () => {
       assert.deepStrictEqual(text.split("\n"), [
         "running   0.2.0",
         "source    releases (minor)",
-        "upgrade   0.3.0 has 10% of the calls",
+        "upgrade   0.3.0 receives 10% of the calls",
         "canary    0.3.0: 0 of 30 calls failed (0.0%)",
         "baseline  0.2.0: 9 of 900 calls failed (1.0%)",
-        "next      all nodes after 100 calls that go as well as on 0.2.0; back to 0.2.0 at 2026-01-31 13:01:00Z otherwise",
-        "          `shoal upgrade promote` gives 0.3.0 all nodes",
-        "          `shoal upgrade pause` keeps the share as it is",
-        "          `shoal upgrade abort` returns to 0.2.0",
+        "next      advance to all nodes after 100 healthy calls; roll back to 0.2.0 at 2026-01-31 13:01:00Z otherwise",
+        "          `shoal upgrade promote` upgrades all nodes to 0.3.0",
+        "          `shoal upgrade pause` holds the current traffic share",
+        "          `shoal upgrade abort` rolls back to 0.2.0",
         "",
         "NODE  REPLACES  RELEASE  STATE   SINCE                 DETAIL",
         "b.b   b         0.3.0    ready   2026-01-31 12:00:00Z",
@@ -92,11 +92,11 @@ describe("shoal release", () => {
       events = [() => {}, () => {}, over]
       assert.deepStrictEqual((yield* run("pause", { follow: true })).split("\n"), [
         "2026-01-31 12:02:00Z  pause requested by an operator",
-        "0.3.0 keeps 10% of the calls: paused by a person; next: back to 0.2.0 at 2026-01-31 13:01:00Z",
-        "  `shoal upgrade resume` continues",
-        "  `shoal upgrade promote` gives 0.3.0 all nodes",
-        "  `shoal upgrade abort` returns to 0.2.0",
-        "0.3.0 has replaced 0.2.0; next: final after an hour; until then 0.2.0 can be had back",
+        "0.3.0 is held at 10% of the calls: paused by an operator; next: roll back to 0.2.0 at 2026-01-31 13:01:00Z",
+        "  `shoal upgrade resume` resumes the upgrade",
+        "  `shoal upgrade promote` upgrades all nodes to 0.3.0",
+        "  `shoal upgrade abort` rolls back to 0.2.0",
+        "0.3.0 has replaced 0.2.0; next: final after an hour; until then you can roll back to 0.2.0",
         ""
       ])
     }))
@@ -116,14 +116,14 @@ describe("shoal release", () => {
       const { error, stdout } = yield* Effect.flip(run("status", { follow: true }))
       assert.deepStrictEqual(stdout.split("\n"), [
         "2026-01-31 12:01:00Z  upgrading from 0.2.0 to 0.3.0",
-        "the first nodes of 0.3.0 are starting; next: all nodes after 100 calls that go as well as on 0.2.0; back to " +
+        "the first 0.3.0 nodes are starting; next: advance to all nodes after 100 healthy calls; roll back to " +
         "0.2.0 at 2026-01-31 13:01:00Z otherwise",
         "2026-01-31 12:02:00Z  0.3.0 was given up",
-        "0.2.0 serves; 0.3.0 was given up, because calls failed clearly more often than on the former release; next: " +
-        "0.3.0 is not tried again by itself",
+        "0.2.0 is serving; 0.3.0 was rolled back, because its error rate was significantly higher than the previous release's; next: " +
+        "0.3.0 will not be retried automatically",
         ""
       ])
-      assert.match(Failure.render(error), /0\.3\.0 was given up, because .*\n.*`shoal upgrade retry` to try again/)
+      assert.match(Failure.render(error), /0\.3\.0 was rolled back, because .*\n.*`shoal upgrade retry` to try again/)
       assert.strictEqual(Failure.exitCode(error), 1)
     }))
 

@@ -66,12 +66,12 @@ describe("ResponseParser", () => {
   it("knows when it was cut off, and says what is no answer", () => {
     const { answer } = read(join("HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nfour"), [])
     assert.isFalse(answer.end())
-    assert.match(read(join("hello\r\n\r\n"), []).wrong ?? "", /something else than an answer/)
+    assert.match(read(join("hello\r\n\r\n"), []).wrong ?? "", /invalid HTTP response/)
     assert.match(read(join("HTTP/1.1 101 Switching Protocols\r\n\r\n"), []).wrong ?? "", /WebSocket/)
     assert.match(read(join("x".repeat(200_000)), []).wrong ?? "", /too large/)
     assert.match(
       read(join("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nzz\r\n"), []).wrong ?? "",
-      /framed wrongly/
+      /invalid chunked encoding/
     )
   })
 
