@@ -4,8 +4,8 @@ import { started } from "./AdminWorld.ts"
 
 const base64 = (code: string): string => Buffer.from(code).toString("base64")
 
-describe("the administration", () => {
-  it("forgets a member that has failed, and says why it does not forget another", () => {
+describe("Admin", () => {
+  it("forgets a failed member and rejects any other", () => {
     const { ask } = started()
     const forget = (body: unknown) => ask("a", "POST", "/system/forget", body)
     assert.deepStrictEqual(forget({ name: "gone" }).body, { name: "gone", forgotten: true })
@@ -16,7 +16,7 @@ describe("the administration", () => {
     assert.deepInclude(unknown.body, { component: "cluster", reason: "not-a-member" })
   })
 
-  it("lists the members in the stable shape", () => {
+  it("lists members in a stable format", () => {
     const { ask } = started()
     const { body, status } = ask("c", "GET", "/system/members")
     assert.strictEqual(status, 200)
@@ -33,7 +33,7 @@ describe("the administration", () => {
     })
   })
 
-  it("tells its status in the stable shape", () => {
+  it("reports status in a stable format", () => {
     const { ask, cluster } = started()
     cluster.get(cluster.deploy("a", "hello", "1"))
     cluster.tellGone(["b"], ["c"])
@@ -53,7 +53,7 @@ describe("the administration", () => {
     })
   })
 
-  it("names no master while the holder of the reign is dead or another run of it is back", () => {
+  it("reports no master while the last one is dead or has restarted", () => {
     const { ask, cluster } = started()
     const master = () => (ask("b", "GET", "/system/status").body as { readonly reign: unknown }).reign
     assert.deepStrictEqual(master(), { epoch: 4, master: "a" })
@@ -65,7 +65,7 @@ describe("the administration", () => {
     assert.deepStrictEqual(master(), { epoch: 4, master: null })
   })
 
-  it("returns a function to its version before, and says why it cannot", () => {
+  it("rolls back a function, or explains why it cannot", () => {
     const { ask, cluster } = started()
     const deploy = (code: string) => cluster.get(cluster.deploy("a", "hello", code))
     const [first, second] = [deploy("1"), deploy("2")]
@@ -88,13 +88,13 @@ describe("the administration", () => {
     assert.deepInclude(unknown.body, { reason: "not-found", message: "no function other" })
   })
 
-  it("gives a version a share of the calls, then all or none, as it is told at any node", () => {
+  it("starts, promotes and aborts a rollout through any node", () => {
     const { ask, cluster } = started()
     const deploy = (code: string, rollout?: unknown) =>
       ask("b", "POST", "/system/functions", { service: "hello", bundle: base64(code), ...(rollout ? { rollout } : {}) })
     const path = "/system/functions/hello/rollout"
     assert.strictEqual(ask("a", "GET", path).status, 404)
-    // no version was there that could keep the other calls
+    // The first deploy has no baseline.
     assert.notProperty(deploy("1", { shares: [10] }).body, "rollout")
     const first = cluster.live("a", "hello")
     const { body, status } = deploy("2", { shares: [0.07, 50], calls: 5 })
@@ -131,7 +131,7 @@ describe("the administration", () => {
     for (const rollout of wrong) assert.deepInclude(deploy("4", rollout).body, { reason: "bad-request" })
   })
 
-  it("returns a function that is released in steps to the version that has the other calls", () => {
+  it("rolls back to the baseline during a rollout", () => {
     const { ask, cluster } = started()
     const first = cluster.get(cluster.deploy("a", "hello", "1"))
     const rollout = { shares: [10] }
@@ -186,7 +186,7 @@ describe("the administration", () => {
     assert.strictEqual(ask("a", "GET", "/system/functions/hello").status, 404)
   })
 
-  it("says what is wrong with an input and how it should be", () => {
+  it("explains invalid input and the expected format", () => {
     const { ask } = started()
     const refused = (body: unknown, method = "POST") => {
       const reply = ask("a", method, "/system/functions", body)
@@ -212,7 +212,7 @@ describe("the administration", () => {
     assert.include(JSON.stringify(warned.body), "unknown time zone Asia/Tokio")
   })
 
-  it("answers 404 and 405 with JSON", () => {
+  it("returns 404 and 405 as JSON", () => {
     const { ask } = started()
     for (const path of ["/system", "/system/", "/system/nothing", "/system/functions/a/b", "/system/__proto__"]) {
       const reply = ask("a", "GET", path)
@@ -229,7 +229,7 @@ describe("the administration", () => {
     assert.strictEqual(ask("a", "constructor", "/system/members").status, 405)
   })
 
-  it("answers 503 that may be retried when a deploy cannot be made durable or has no master", () => {
+  it("returns a retryable 503 if a deploy is not durable or there is no master", () => {
     const { ask, cluster } = started()
     const body = { service: "hello", bundle: base64("1") }
     cluster.net.partition(["10.0.0.97"], ["10.0.0.98", "10.0.0.99"])
@@ -245,7 +245,7 @@ describe("the administration", () => {
     assert.deepInclude(cut.body as Record<string, unknown>, { reason: "no-master", retryable: true })
   })
 
-  it("leaves when it is told to", () => {
+  it("leaves on request", () => {
     const { ask, cluster, left } = started()
     const reply = ask("b", "POST", "/system/leave")
     cluster.world.runFor(1)
@@ -253,7 +253,7 @@ describe("the administration", () => {
     assert.strictEqual(ask("b", "GET", "/system/leave").status, 405)
   })
 
-  it("gives a list in pages, in which a change between two of them moves nothing", () => {
+  it("keeps cursors valid when the list changes between pages", () => {
     const { ask, cluster } = started()
     for (const name of ["a", "b", "c", "d", "e"]) cluster.get(cluster.deploy("a", name, "1"))
     cluster.world.runFor(100)

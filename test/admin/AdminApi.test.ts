@@ -26,7 +26,7 @@ const http = (ask: Ask): HttpClient.HttpClient =>
 const using = <A, E>(ask: Ask, use: (client: AdminApi.Client) => Effect.Effect<A, E>) =>
   Effect.provideService(Effect.flatMap(AdminApi.client(), use), HttpClient.HttpClient, http(ask))
 
-/** `GET /system/members` of every endpoint, with a value for each parameter. */
+/** Lists each endpoint's method and path, with sample parameters. */
 const endpoints = (): ReadonlyArray<readonly [method: string, path: string]> => {
   const found: Array<readonly [string, string]> = []
   HttpApi.reflect(AdminApi.Api, {
@@ -39,12 +39,12 @@ const endpoints = (): ReadonlyArray<readonly [method: string, path: string]> => 
   return found
 }
 
-describe("the contract of the administration", () => {
-  it("has every route that a node answers, and no other", () => {
+describe("AdminApi", () => {
+  it("declares exactly the methods that a node serves", () => {
     const { ask } = started()
     const paths = new Set(endpoints().map(([, path]) => path))
     for (const path of paths) {
-      // Keys are answered by nodes that have some, the other two by the gateway: see its tests.
+      // Key routes need a keyring, and the gateway serves the other two.
       if (path.startsWith("/system/keys") || ["/system/token", "/system/call"].includes(path)) continue
       const methods = endpoints().filter(([, other]) => other === path).map(([method]) => method)
       assert.sameMembers([...ask("a", "TRACE", path).allow ?? []], methods, path)
@@ -52,7 +52,7 @@ describe("the contract of the administration", () => {
     assert.isAbove(paths.size, 8)
   })
 
-  it.effect("gives a typed client of what nodes answer", () =>
+  it.effect("provides a typed client", () =>
     Effect.gen(function*() {
       const { ask, cluster } = started()
       const bundle = new TextEncoder().encode("export default () => 1")
@@ -105,7 +105,7 @@ describe("the contract of the administration", () => {
       assert.deepStrictEqual(yield* texts({ tail: 1, follow: true, level: "warn", since: "10m" }), ["three", "lost"])
     }))
 
-  it("refuses a log of a function that nobody knows, and a query that is wrong", () => {
+  it("rejects a log query that is invalid or names an unknown function", () => {
     const { ask } = started()
     const refused = (query: string) => {
       const { body, status } = ask("a", "GET", `/system/logs?${query}`)
@@ -117,7 +117,7 @@ describe("the contract of the administration", () => {
     }
   })
 
-  it("is written down in docs/openapi.json", () => {
+  it("matches docs/openapi.json", () => {
     const path = new URL("../../docs/openapi.json", import.meta.url)
     const text = `${JSON.stringify(AdminApi.document(), undefined, 2)}\n`
     if (process.env["UPDATE_DOCS"] !== undefined) Fs.writeFileSync(path, text)

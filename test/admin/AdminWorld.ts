@@ -1,4 +1,4 @@
-/** The administration of nodes whose cluster and catalog run in a simulated world. */
+/** Runs the admin API on a simulated cluster. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

@@ -1,4 +1,4 @@
-/** Releases of Shoal in memory: what people say changes the record as in a cluster, and no node does anything about it. */
+/** An in-memory `Upgrades` service. Commands update the record, but no nodes are replaced. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Commands from "../../src/upgrade/Commands.ts"
@@ -18,7 +18,7 @@ export const found: Release.Release = {
 
 export const make = (): {
   readonly upgrades: Upgrades["Service"]
-  /** Of the release under way, as nodes would. */
+  /** Simulates progress in the current upgrade. */
   readonly change: (change: (upgrade: Upgrade.Upgrade) => Partial<Upgrade.Upgrade>) => void
 } => {
   let platform: UpgradeRecord.UpgradeRecord = { ...UpgradeRecord.empty, found }

@@ -41,7 +41,7 @@ const view = (
   ...more
 })
 
-/** Why b reigns after a. */
+/** Returns the recorded cause of the change from master a to b. */
 const cause = (second: ClusterView): string | undefined => {
   const founded = view(reign(1, "a", { predecessor: undefined }), [], { self: "a" as MemberId })
   const before = ReignHistory.follow(ReignHistory.empty, founded, 1)
@@ -51,7 +51,7 @@ const cause = (second: ClusterView): string | undefined => {
 }
 
 describe("ReignHistory", () => {
-  it("tells why one master followed another", () => {
+  it("records why the master changed", () => {
     const next = reign(2, "b")
     assert.strictEqual(cause(view(next, [member("a", "dead"), member("b")])), "failed")
     assert.strictEqual(cause(view(next, [member("a", "suspect"), member("b")])), "failed")
@@ -63,7 +63,7 @@ describe("ReignHistory", () => {
     assert.strictEqual(cause(view(reign(2, "b", { kind: "granted" }), [member("a"), member("b")])), "handover")
   })
 
-  it("says so when it only came later, and keeps the last ones", () => {
+  it("marks a reign that predates the node, and keeps only recent ones", () => {
     let reigns = ReignHistory.follow(ReignHistory.empty, view(undefined, []), 0)
     assert.deepStrictEqual(reigns, ReignHistory.empty)
     reigns = ReignHistory.follow(reigns, view(reign(7, "a"), []), 1)

@@ -9,7 +9,7 @@ const verdict = (reason: string, detail: string) =>
   StartupError.of({ manifest: { limits: Manifest.defaults }, reason, detail, tookMs: 10_049 })
 
 describe("StartupError", () => {
-  it("takes an error apart into what happened and where in the source", () => {
+  it("extracts the message and source location", () => {
     const stack = `Error: ENOENT: no such file, open 'x'\n    at readFileSync (node:fs:620:20)\n` +
       `    at file:///home/ada/my%20app/hello.ts:3:29\n${loader}`
     assert.deepInclude(verdict("import-failed", stack), {
@@ -29,7 +29,7 @@ describe("StartupError", () => {
     assert.strictEqual(verdict("import-failed", only).source?.file, "/app/node_modules/pg/lib/parse.js")
   })
 
-  it("says why a call at the top level failed, and where it was awaited", () => {
+  it("reports the cause and location of a failed top-level await", () => {
     const stack = `TypeError: fetch failed\n    at node:internal/deps/undici/undici:14415:23\n` +
       `    at process.processTicksAndRejections (node:internal/process/task_queues:104:5)\n` +
       `    at async hello.ts:1:11 {\n  [cause]: Error: connect ECONNREFUSED 127.0.0.1:1\n` +
@@ -40,12 +40,12 @@ describe("StartupError", () => {
     })
   })
 
-  it("names no place that says nothing to the author", () => {
+  it("omits locations outside the author's source", () => {
     assert.isUndefined(verdict("import-failed", `Error: x\n    at ${bundle}:3:29\n${loader}`).source)
     assert.isUndefined(verdict("import-failed", "thrown: a string").source)
   })
 
-  it("says in words what no error says, and what helps", () => {
+  it("explains failures that have no stack trace and suggests a fix", () => {
     assert.strictEqual(
       verdict("init-timeout", "hello did not load in 10000 ms").error,
       "it did not finish loading in 10 s"

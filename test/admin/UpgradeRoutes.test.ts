@@ -7,7 +7,7 @@ import * as MemoryUpgrades from "./MemoryUpgrades.ts"
 const path = "/system/release"
 
 describe(path, () => {
-  it("tells what was found, begins with it, and has every step with its time", () => {
+  it("reports an available release, applies it and timestamps each step", () => {
     const { ask } = started()
     const before = ask("b", "GET", path)
     assert.strictEqual(before.status, 200)
@@ -36,7 +36,7 @@ describe(path, () => {
     assert.deepInclude(aborted.release, { phase: "returning", share: 0 })
   })
 
-  it("refuses what has no meaning, with the reason", () => {
+  it("rejects invalid commands with a reason", () => {
     const { ask } = started()
     const refused = (body: unknown) => {
       const answer = ask("b", "POST", path, body)
@@ -51,14 +51,14 @@ describe(path, () => {
     assert.deepStrictEqual(refused({ action: "resume" }), [409, "release-decided"])
   })
 
-  it.effect("says how to take part where a node does not", () =>
+  it.effect("explains how to enable upgrades", () =>
     Effect.gen(function*() {
       const refusal = yield* Effect.flip(AdminReleases.read(undefined))
       assert.deepInclude(refusal, { status: 404, reason: "no-releases" })
       assert.match(refusal.detail, /start all nodes with --releases SOURCE/)
     }))
 
-  it.effect("shows the nodes that take the place of others, and why one failed", () =>
+  it.effect("lists replacement nodes and their failures", () =>
     Effect.gen(function*() {
       const { change, upgrades } = MemoryUpgrades.make()
       yield* upgrades.tell({ _tag: "apply" })

@@ -30,7 +30,7 @@ export const footer = () => readFileSync(\`\${__dirname}/footer #1.txt\`, "utf8"
 }
 
 describe("AssetCollector", () => {
-  it.live("takes along the files that the function reads, and no others, to where it looks for them", () =>
+  it.live("includes exactly the files that the function reads, at the expected paths", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of(site)
       const bundled = yield* Bundler.bundle(Path.join(folder, "functions/site.ts"))
@@ -46,7 +46,7 @@ describe("AssetCollector", () => {
       assert.deepStrictEqual(yield* Folder.run(bundled), ["page", "home", 2, "footer"])
     }).pipe(Effect.scoped))
 
-  it.live("leaves files where they are that only unused parts of a package read", () =>
+  it.live("omits files that only unused package code reads", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "used.ts": `import { Small } from "dep"\nexport default () => Small.value\n`,
@@ -61,7 +61,7 @@ describe("AssetCollector", () => {
       assert.isUndefined(bundled.parcel)
     }).pipe(Effect.scoped))
 
-  it.live("gives the same parts for the same files in another folder, and shares those of packages after a change", () =>
+  it.live("produces location-independent parts and reuses package parts after an edit", () =>
     Effect.gen(function*() {
       const files = (page: string) => ({
         ...site,
@@ -111,7 +111,7 @@ export const { version } = require("../package.json")
       assert.deepStrictEqual(yield* Folder.run(bundled), ["p {}", "2.0.0", true])
     }).pipe(Effect.scoped))
 
-  it.live("carries what compiled packages put behind a folder that they find out, and defaults of settings", () =>
+  it.live("includes companion files of compiled packages and default paths", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "index.js": `import read from "compiled"\nexport default () => [read(), read.data()]\n`,
@@ -133,7 +133,7 @@ module.exports.data = () => fs.readFileSync(path.join(folder, "a.dat"), "utf8")
       assert.lengthOf(pathsOf(bundled), 3)
     }).pipe(Effect.scoped))
 
-  it.live("carries packages with native code, and those it is told to, with what they need", () =>
+  it.live("ships native and external packages with their dependencies", () =>
     Effect.gen(function*() {
       const native = Buffer.concat([Buffer.from("cffaedfe0c000001", "hex"), Buffer.alloc(100)])
       const files = {
@@ -162,7 +162,7 @@ module.exports.data = () => fs.readFileSync(path.join(folder, "a.dat"), "utf8")
       assert.deepStrictEqual(yield* Folder.run(both), ["inner addon.node", "outer plain"])
     }).pipe(Effect.scoped))
 
-  it.live("does not ask for the machine of an accelerator that a package can do without", () =>
+  it.live("does not restrict platforms for an optional native accelerator", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "index.js": `import sockets from "sockets"\nexport default () => sockets\n`,
@@ -181,7 +181,7 @@ module.exports.data = () => fs.readFileSync(path.join(folder, "a.dat"), "utf8")
       assert.strictEqual(yield* Folder.run(bundled), "mac.node")
     }).pipe(Effect.scoped))
 
-  it.live("takes single add-ons for as many machines as there are, and finds them where the function runs", () =>
+  it.live("includes standalone add-ons for every platform and resolves them at runtime", () =>
     Effect.gen(function*() {
       const head = (hex: string) => Buffer.concat([Buffer.from(hex, "hex"), Buffer.alloc(100)])
       const folder = yield* Folder.of({
@@ -205,7 +205,7 @@ export default () => { try { return load.mac() } catch (error) { return error.me
       assert.match(String(yield* Folder.run(bundled)), /shoal-laid-out-.*native.mac\.node/)
     }).pipe(Effect.scoped))
 
-  it.live("refuses files that are larger together than a function may be, and names the one that does not fit", () =>
+  it.live("rejects assets over the size limit and names the offending file", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "index.js": `export default () => new URL("./data", import.meta.url)`,
@@ -213,13 +213,13 @@ export default () => { try { return load.mac() } catch (error) { return error.me
       })
       for (const name of ["b", "c"]) {
         Fs.writeFileSync(Path.join(folder, "data", name), "")
-        Fs.truncateSync(Path.join(folder, "data", name), AssetIndex.maxBytes / 2) // without blocks on the disk
+        Fs.truncateSync(Path.join(folder, "data", name), AssetIndex.maxBytes / 2) // A sparse file.
       }
       const { message } = yield* Effect.flip(Bundler.bundle(folder))
       assert.match(message, /data\/c does not fit: a function is limited to 256 MiB/)
     }).pipe(Effect.scoped))
 
-  it.live("names links that lead out of the project, to themselves, to a folder around them, or nowhere", () =>
+  it.live("reports symlinks that are broken, circular or point outside the project", () =>
     Effect.gen(function*() {
       const outside = yield* Folder.of({ "secret.txt": "secret" })
       const error = (link: string, target: string) =>

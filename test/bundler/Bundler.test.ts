@@ -8,11 +8,11 @@ import { pathToFileURL } from "node:url"
 import * as Bundler from "../../src/bundler/Bundler.ts"
 import * as Folder from "./Folder.ts"
 
-/** From a file: code that requires has to have a place. */
+/** Imports through a file, because `require` needs a real path. */
 const importOf = async (code: Uint8Array) => {
   const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-bundle-"))
   try {
-    // without its map, whose sources the test runner would look for
+    // Strip the source map, or the test runner would look for its sources.
     const [text = ""] = Buffer.from(code).toString().split("\n//# sourceMappingURL=")
     Fs.writeFileSync(Path.join(folder, "bundle.mjs"), text)
     return await import(pathToFileURL(Path.join(folder, "bundle.mjs")).href)
@@ -32,7 +32,7 @@ export default { fetch: (request: Request): string => greet(basename(request.url
 }
 
 describe("Bundler", () => {
-  it.live("puts TypeScript and what it imports into one module that runs", () =>
+  it.live("bundles TypeScript and its imports into a runnable module", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of(hello)
       const { code } = yield* Bundler.bundle(Path.join(folder, "hello.ts"))
@@ -40,7 +40,7 @@ describe("Bundler", () => {
       assert.strictEqual(module.default.fetch({ url: "http://x/ann" }), "hello ann")
     }).pipe(Effect.scoped))
 
-  it.live("gives the same bytes for the same sources in another folder, and others after a change", () =>
+  it.live("produces output that depends on the sources but not their location", () =>
     Effect.gen(function*() {
       const [a, b, c] = yield* Effect.all([
         Folder.of(hello),
@@ -59,7 +59,7 @@ describe("Bundler", () => {
       assert.notStrictEqual(first, other)
     }).pipe(Effect.scoped))
 
-  it.live("takes a folder by its index or by the main file of its package.json, and packages beside it", () =>
+  it.live("bundles a directory through its index or main file, including packages", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "one/index.js": `import { n } from "dep"\nexport default () => n\n`,
@@ -76,7 +76,7 @@ describe("Bundler", () => {
       assert.deepStrictEqual(values, [41, 42])
     }).pipe(Effect.scoped))
 
-  it.live("names the place and the cause of what does not bundle", () =>
+  it.live("reports the location and cause of an error", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "syntax.ts": `export const a = 1\nexport default function( { return 1 }\n`,
@@ -99,7 +99,7 @@ describe("Bundler", () => {
       assert.match(messages[6] ?? "", /missing\.ts does not exist/)
     }).pipe(Effect.scoped))
 
-  it.live("runs dynamic imports, of the function's own files and of Node's modules", () =>
+  it.live("supports dynamic imports of local and built-in modules", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "first.ts":
@@ -112,7 +112,7 @@ describe("Bundler", () => {
       assert.deepStrictEqual(warnings, [])
     }).pipe(Effect.scoped))
 
-  it.live("warns of packages that are only asked for in a function or a try, and leaves out those it is told to", () =>
+  it.live("warns about missing optional packages and skips external ones", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "knexlike.js": `const drivers = require("drivers")\nmodule.exports = () => drivers.kind\n`,
@@ -142,7 +142,7 @@ exports.types = () => require("./dialect.js")
       assert.deepStrictEqual((yield* at("knexlike.js", ["absent-driver", "absent-types"])).warnings, [])
     }).pipe(Effect.scoped))
 
-  it.live("gives text files as strings, WebAssembly as a module and all others as bytes, unless the import says more", () =>
+  it.live("imports files as text, WebAssembly or bytes, honoring import attributes", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "all.ts": `import add from "./add.wasm"
@@ -191,7 +191,7 @@ export default async () => {
       })
     }).pipe(Effect.scoped))
 
-  it.live("names a file that is not what its import says", () =>
+  it.live("reports a file that does not match its import type", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "latin.ts": `import text from "./latin.txt"\nexport default () => text\n`,
@@ -216,7 +216,7 @@ export default async () => {
       assert.match(messages[4] ?? "", /wide\.ts is not UTF-8 text: save it as UTF-8$/)
     }).pipe(Effect.scoped))
 
-  it.live("finds the entry of a folder as Node does, and TypeScript where nothing was built", () =>
+  it.live("resolves a directory's entry like Node.js, falling back to TypeScript", () =>
     Effect.gen(function*() {
       const entry = (name: string) => `export default () => "${name}"\n`
       const manifest = (fields: object) => `\ufeff${JSON.stringify(fields)}`
@@ -263,7 +263,7 @@ export default async () => {
       )
     }).pipe(Effect.scoped))
 
-  it.live("maps its lines to those of the sources, by paths that do not tell where they lie", () =>
+  it.live("emits a source map with relative paths", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "src/entry.ts": `import { fail } from "../lib/fail.ts"\nimport dep from "dep"\nexport default [fail, dep]\n`,
@@ -288,7 +288,7 @@ export default async () => {
       assert.deepStrictEqual(placeOf(`new Error("dep"`), ["../node_modules/dep/index.js", 2])
     }).pipe(Effect.scoped))
 
-  it.live("tells every file that it was made of", () =>
+  it.live("lists every input file", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "entry.ts": `import { one } from "./lib/one.ts"\nimport dep from "dep"\nimport data from "./data.json"\n` +
@@ -307,7 +307,7 @@ export default async () => {
       ])
     }).pipe(Effect.scoped))
 
-  it("names a function after its file or folder", () => {
+  it("names a function after its file or directory", () => {
     assert.strictEqual(Bundler.nameOf("a/Hello_World.ts"), "hello-world")
     assert.strictEqual(Bundler.nameOf("a/thumb/index.ts"), "thumb")
     assert.strictEqual(Bundler.nameOf("a/thumb"), "thumb")

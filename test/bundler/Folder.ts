@@ -1,4 +1,4 @@
-/** Sources on a disk for tests of the bundler, and what becomes of them, laid out as a node does it. */
+/** Helpers that write sources to disk and unpack bundles the way a node does. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Fs from "node:fs"
@@ -17,7 +17,7 @@ export const write = (folder: string, files: Record<string, string | Uint8Array>
   }
 }
 
-/** A folder with these files until the scope closes. */
+/** Creates a directory with these files and removes it when the scope closes. */
 export const of = (files: Record<string, string | Uint8Array>) =>
   Effect.acquireRelease(
     Effect.sync(() => {
@@ -34,7 +34,7 @@ export const indexOf = ({ parcel }: Bundler.Bundled): AssetIndex.Index => {
   return index
 }
 
-/** What the function's default export gives, in a folder of its own. */
+/** Unpacks a bundle into a new directory and calls its default export. */
 export const run = (bundled: Bundler.Bundled) =>
   Effect.acquireUseRelease(
     Effect.sync(() => make("shoal-laid-out-")),
@@ -47,7 +47,7 @@ export const run = (bundled: Bundler.Bundled) =>
             parts.get(index.parts[at]?.digest ?? "")?.subarray(start, start + length) ?? new Uint8Array(0)
           )
           const text = Buffer.concat(pieces)
-          // without maps, whose sources the test runner would look for
+          // Strip source maps, or the test runner would look for their sources.
           const end = text.indexOf("\n//# sourceMappingURL=")
           write(folder, { [path]: end === -1 ? text : text.subarray(0, end) })
         }

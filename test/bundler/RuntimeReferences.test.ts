@@ -9,7 +9,7 @@ import * as Folder from "./Folder.ts"
 const pathsOf = (bundled: Bundler.Bundled) => Folder.indexOf(bundled).files.map(({ path }) => path).sort()
 
 describe("RuntimeReferences", () => {
-  it.live("finds files by where the function is started on the author's machine, and takes no others along", () =>
+  it.live("includes only the files referenced relative to the working directory", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "package.json": "{}",
@@ -58,7 +58,7 @@ exports.serveStatic = (root) => (name) => {
       assert.deepStrictEqual(yield* Folder.run(bundled), ["data", "settings", "a", "index", false, "A=a", true])
     }).pipe(Effect.scoped))
 
-  it.live("leaves alone what lies outside the function's project", () =>
+  it.live("ignores paths outside the project", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "own/package.json": "{}",
@@ -70,7 +70,7 @@ exports.serveStatic = (root) => (name) => {
       assert.deepStrictEqual(pathsOf(bundled), ["data.txt", "shoal-function.mjs"])
     }).pipe(Effect.scoped))
 
-  it.live("leaves out what only looks like a file that is read, where it is too large or leads out of the project", () =>
+  it.live("skips guessed paths that are too large or link outside the project", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "package.json": "{}",
@@ -79,14 +79,14 @@ exports.serveStatic = (root) => (name) => {
         "uploads/film": "",
         "links/file": ""
       })
-      Fs.truncateSync(Path.join(folder, "uploads/film"), AssetIndex.maxBytes + 1) // without blocks on the disk
+      Fs.truncateSync(Path.join(folder, "uploads/film"), AssetIndex.maxBytes + 1) // A sparse file.
       Fs.symlinkSync("/", Path.join(folder, "links/out"))
       const bundled = yield* Bundler.bundle(folder)
       assert.deepStrictEqual(pathsOf(bundled), ["shoal-function.mjs", "small.txt"])
       assert.isFalse(bundled.isNeeded, "nodes of release 0.1.0 run it as before")
     }).pipe(Effect.scoped))
 
-  it.live("takes along packages that others load by a name: engines, transports, drivers, and those it is told to", () =>
+  it.live("includes view engines, transports, drivers and external packages", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "index.js": `import web from "web"
@@ -115,7 +115,7 @@ exports.render = (name) => exports.load(settings["view engine"]) + exports.load(
       assert.deepStrictEqual(yield* Folder.run(bundled), ["engine other ", "transport ", "driver ", "told "])
     }).pipe(Effect.scoped))
 
-  it.live("takes along a module's own folder where all of it is asked for", () =>
+  it.live("includes a module's own directory if it is used as a whole", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "index.js": `import assets from "assets"

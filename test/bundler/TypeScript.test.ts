@@ -6,7 +6,7 @@ const strip = (text: string) =>
   Effect.map(TypeScript.strip(new TextEncoder().encode(text)), (code) => new TextDecoder().decode(code))
 
 describe("TypeScript", () => {
-  it.live("removes the types of a module and leaves the rest where it was", () =>
+  it.live("strips types and preserves positions", () =>
     Effect.gen(function*() {
       assert.strictEqual(
         yield* strip("export default (a: Request): string => `ü`"),
@@ -14,7 +14,7 @@ describe("TypeScript", () => {
       )
     }))
 
-  it.live("says what is wrong in one that cannot be read, or needs more", () =>
+  it.live("reports invalid and non-erasable syntax", () =>
     Effect.gen(function*() {
       assert.match(yield* Effect.flip(strip("const = 1")), /\S/)
       assert.match(yield* Effect.flip(strip("enum A { b }")), /enum/)

@@ -4,7 +4,7 @@ import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
 import * as Headers from "../../src/gateway/http/Headers.ts"
 import * as Calls from "./Calls.ts"
 
-/** A gateway that answers with the depth it reads, and with the trace if there is one. */
+/** A fake gateway that echoes the depth and trace headers. */
 const gateway = async (): Promise<{ readonly url: string } & AsyncDisposable> => {
   const server = Http.createServer((request, response) => {
     const sent = request.headers["x-shoal-depth"]
@@ -23,7 +23,7 @@ const gateway = async (): Promise<{ readonly url: string } & AsyncDisposable> =>
 }
 
 describe("CallDepth", () => {
-  it("tells the gateway one level more than that of the running call, by fetch and by node:http", async () => {
+  it("increments the depth header for fetch and node:http", async () => {
     const pool = ExecutorPool.make()
     await using there = await gateway()
     try {

@@ -30,13 +30,13 @@ const head: Executor.CallHead = {
 }
 
 describe("CallText", () => {
-  it("gives back what was written", () => {
+  it("round-trips a call head", () => {
     assert.deepStrictEqual(fieldsOf(CallText.decode(CallText.encode(head))), fieldsOf(head))
     const { base: _, client: __, hasBody: ___, origin: ____, ...least } = { ...head, headers: [] }
     assert.deepStrictEqual(fieldsOf(CallText.decode(CallText.encode(least))), fieldsOf({ ...least, hasBody: true }))
   })
 
-  it("lets no value become a header", () => {
+  it("prevents header injection", () => {
     const broken = { ...head, url: "/a\nb", callId: "\n", headers: [["a\nb", "c\nx-admin\nyes"]] } as const
     const { callId, headers, url } = CallText.decode(CallText.encode(broken))
     assert.deepStrictEqual([callId, url, headers], [" ", "/a b", [["a b", "c x-admin yes"]]])

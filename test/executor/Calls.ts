@@ -1,4 +1,4 @@
-/** What the executor's tests share: specs of the fixtures and calls read to their end. */
+/** Helpers for starting fixture functions and reading their responses. */
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
@@ -16,13 +16,13 @@ export const spec = (name: string, changes: Partial<Executor.StartSpec> = {}): E
   ...changes
 })
 
-/** A folder for functions that a test writes itself. */
+/** Creates a directory for functions that a test generates. */
 export const folder = () => {
   const path = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-functions-"))
   let written = 0
   return {
     path,
-    /** The specification of a function with this code. */
+    /** Writes a function and returns its start spec. */
     write: (code: string, changes: Partial<Executor.StartSpec> = {}): Executor.StartSpec => {
       const name = `written-${++written}`
       const bundlePath = Path.join(path, `${name}.mjs`)
@@ -54,7 +54,7 @@ export const open = (instance: Executor.Instance, url: string, changes: Partial<
     ...changes
   })
 
-/** Reads a call to its end, whatever end that is. */
+/** Reads a call until it completes or fails. */
 export const read = (stream: Mux.MuxStream): Promise<Reply> => {
   const { promise, resolve } = Promise.withResolvers<Reply>()
   let head: Executor.ReplyHead = { status: 0, headers: [] }

@@ -1,5 +1,5 @@
-/** A process whose open files are all in use when a function is to start. They are freed once a start has failed for that,
- * or, with the argument `ever`, never. Prints what the function answers, or why there is no instance. */
+/** Starts a function with no file descriptors left, and prints its response or the error. The descriptors are freed
+ * after the first failure, unless the argument is `ever`. */
 import type { ChildProcess } from "node:child_process"
 import * as DiagnosticsChannel from "node:diagnostics_channel"
 import * as Fs from "node:fs"
@@ -14,7 +14,7 @@ const fill = (): void => {
   try {
     while (true) held.push(Fs.openSync("/dev/null", "r"))
   } catch {
-    // All are in use.
+    // The limit has been reached.
   }
 }
 

@@ -34,7 +34,7 @@ const reasonOf = async (name: string): Promise<string> => {
 }
 
 describe("ExecutorPool", () => {
-  it("answers a call from a spare that became the instance, and makes another one", async () => {
+  it("starts an instance from a spare and replaces the spare", async () => {
     await pool.ready
     assert.strictEqual(pool.spares, 1)
     const instance = await pool.start(Calls.spec("hello"))
@@ -47,7 +47,7 @@ describe("ExecutorPool", () => {
     assert.strictEqual(pool.spares, 1)
   })
 
-  it("keeps a second spare only while functions start soon after one another", async () => {
+  it("keeps a second spare only during a burst of starts", async () => {
     const own = ExecutorPool.make({ restMs: 1000 })
     try {
       await waitUntil("two spares", async () => {
@@ -68,7 +68,7 @@ describe("ExecutorPool", () => {
     await cold.stop("done")
   })
 
-  it("hands over method, address, headers, body and environment, and nothing of the agent's environment", async () => {
+  it("passes the request and the function's environment, but not the node's", async () => {
     const instance = await pool.start(Calls.spec("echo", { env: { GREETING: "hi" } }))
     const reply = await Calls.call(instance, "/a%20b?q=1", {
       callId: "call-id-1",
@@ -108,19 +108,19 @@ describe("ExecutorPool", () => {
     assert.deepInclude(headers, ["x-kind", "stream"])
   })
 
-  it("answers without reading a body it does not want", async () => {
+  it("responds without reading the request body", async () => {
     const instance = await pool.start(Calls.spec("echo"))
     const reply = await Calls.call(instance, "/ignore", { method: "POST", body: bytes(1_000_000) })
     assert.deepStrictEqual([reply.body, reply.error], ["ignored", undefined])
   })
 
-  it("keeps many calls of one instance apart", async () => {
+  it("isolates concurrent calls to one instance", async () => {
     const instance = await pool.start(Calls.spec("hello"))
     const replies = await Promise.all(Array.from({ length: 500 }, (_, index) => Calls.call(instance, `/${index}`)))
     assert.deepStrictEqual(replies.map(({ body }) => body), replies.map((_, index) => `hello /${index}`))
   })
 
-  it("says why and where a bundle did not become an instance", async () => {
+  it("reports why and where a bundle failed to load", async () => {
     assert.match(await reasonOf("throws"), /^import-failed: Error: no configuration\s.*throws\.js:4/s)
     assert.match(await reasonOf("missing"), /^import-failed: .*no-such-package.*missing\.js/s)
     assert.match(await reasonOf("nohandler"), /^no-handler: /)
@@ -129,7 +129,7 @@ describe("ExecutorPool", () => {
     assert.match(await reasonOf("spins"), /^init-timeout: /)
   })
 
-  it("ends a start that is given up, also of a function that hangs while it loads", async () => {
+  it("cancels a start even if the function hangs while loading", async () => {
     const giveUp = new AbortController()
     const written = Calls.lines()
     const starting = pool.start(Calls.spec("hangs", { signal: giveUp.signal, onLog: written.onLog }))
@@ -148,7 +148,7 @@ describe("ExecutorPool", () => {
       assert.match(refused, /broken:2\nexport const = 2\n.*SyntaxError: Unexpected token '='/s)
     }))
 
-  it("refuses starts beyond its capacity", async () => {
+  it("rejects starts beyond its capacity", async () => {
     const small = ExecutorPool.make({ spares: 0, maxInstances: 1 })
     try {
       await small.start(Calls.spec("hello"))
@@ -167,7 +167,7 @@ describe("ExecutorPool", () => {
       assert.strictEqual((await Calls.call(instance, "/")).body, "by digest")
     }))
 
-  it("gives log lines their instance, level and call", async () => {
+  it("tags log lines with their instance, level and call", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     await Calls.call(instance, "/long-line", { callId: "writer" })
     const raw = await log.find("raw line")
@@ -179,7 +179,7 @@ describe("ExecutorPool", () => {
     assert.strictEqual((await log.find("failed after the answer")).callId, "later")
   })
 
-  it("tells the function when a call was given up", async () => {
+  it("signals the function when a call is aborted", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     const stream = Calls.open(instance, "/signal")
     await log.find("listening")
@@ -189,7 +189,7 @@ describe("ExecutorPool", () => {
     assert.strictEqual(instance.inflight, 0)
   })
 
-  it("stops reading an endless answer at one window, and cancels its source with the call", async () => {
+  it("applies backpressure to an endless response and cancels it with the call", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     const stream = Calls.open(instance, "/endless")
     const full = Promise.withResolvers<void>()
@@ -205,7 +205,7 @@ describe("ExecutorPool", () => {
     await log.find("stream cancelled")
   })
 
-  it("starts functions also when its folder has a long name, and when that was cleaned away", () =>
+  it("copes with a socket directory that is too long or was deleted", () =>
     withFolder(async (folder) => {
       const long = Path.join(folder, "\u3042".repeat(30))
       Fs.mkdirSync(long)
@@ -214,7 +214,7 @@ describe("ExecutorPool", () => {
         try {
           await other.ready
           for (const name of Fs.readdirSync(folder)) Fs.rmSync(Path.join(folder, name), { recursive: true })
-          // The third is none of those that were ready before.
+          // The third start cannot use an existing spare.
           for (let i = 0; i < 3; i++) {
             assert.strictEqual((await Calls.call(await other.start(Calls.spec("hello")), "/")).status, 200)
           }

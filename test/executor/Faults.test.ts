@@ -1,4 +1,4 @@
-/** What functions do wrong, and that only they suffer from it (F2). */
+/** Checks that a misbehaving function affects only itself (F2). */
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import { spawn } from "node:child_process"
 import { once } from "node:events"
@@ -24,7 +24,7 @@ const withPool = async (use: (own: ExecutorPool.ExecutorPool) => Promise<void>):
   }
 }
 
-/** False also for one that has ended and was not waited for. */
+/** Returns false for a zombie process too. */
 const isRunning = (pid: number): boolean => {
   try {
     process.kill(pid, 0)
@@ -56,13 +56,13 @@ describe("Functions that misbehave", () => {
     assert.strictEqual((await Calls.call(instance, "/")).body, "fine")
   })
 
-  it("break off their answer when its source breaks", async () => {
+  it("abort their response when its stream fails", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     const { body, error, status } = await Calls.call(instance, "/fail-midway")
     assert.deepStrictEqual([status, body, error?.code], [200, "first", "handler-error"])
   })
 
-  it("answer a ping before they begin with a call that was sent behind it", async () => {
+  it("respond to a ping before starting a later call", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     const answered = instance.ping(2000)
     const spinning = Calls.call(instance, "/spin")
@@ -72,7 +72,7 @@ describe("Functions that misbehave", () => {
     assert.strictEqual((await spinning).error?.code, "stopped")
   })
 
-  it("are ended out of an endless loop while others keep answering", async () => {
+  it("are terminated in an infinite loop while others keep responding", async () => {
     const spinning = await pool.start(Calls.spec("misbehave"))
     const other = await pool.start(Calls.spec("hello"))
     const stuck = Calls.call(spinning, "/spin")
@@ -87,7 +87,7 @@ describe("Functions that misbehave", () => {
     assert.strictEqual((await Calls.call(other, "/")).body, "hello /")
   })
 
-  it("still answer pings, and calls one by one, while many calls are hard at work", async () => {
+  it("keep responding to pings and calls under CPU load", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     await Promise.all(Array.from({ length: 20 }, () => Calls.call(instance, "/busy")))
     let answered = 0
@@ -101,7 +101,7 @@ describe("Functions that misbehave", () => {
     assert.deepStrictEqual(new Set(await Promise.all(calls)), new Set(["busy"]))
   })
 
-  it("run at a lower priority than everything else of the node", async () => {
+  it("run at a lower priority than the rest of the node", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     await Calls.call(instance, "/")
     // Only Linux has a priority for each thread.
@@ -130,7 +130,7 @@ describe("Functions that misbehave", () => {
     await other.stop("done")
   })
 
-  it("report a promise that nothing caught under the id of its call, and continue with all calls", async () => {
+  it("log an unhandled rejection with its call ID and keep running", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     const waiting = Calls.open(instance, "/signal")
     const lost = Calls.open(instance, "/unhandled", { callId: "careless" })
@@ -142,7 +142,7 @@ describe("Functions that misbehave", () => {
     await instance.stop("tested")
   })
 
-  it("fail one call by an exception that nothing caught, finish the others, and end then", async () => {
+  it("fail one call on an uncaught exception, finish the others and then exit", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     const other = Calls.open(instance, "/echo", { method: "POST" })
     const reply = Calls.read(other)
@@ -160,10 +160,10 @@ describe("Functions that misbehave", () => {
     while (await instance.ping()) await new Promise((resolve) => setImmediate(resolve))
   })
 
-  it("flood the log only up to its bound, and the count of lost lines is told", async () => {
+  it("have their logs rate-limited, with a count of dropped lines", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     assert.strictEqual((await Calls.call(instance, "/flood")).body, "flooded")
-    // The next line that is let through carries the count, or one of its own when none comes.
+    // The count arrives with the next accepted line, or by itself.
     await log.until((line) => line.instance === instance.id && line.text === "" && line.dropped > 0)
     const told = log.seen.reduce((sum, line) => sum + (line.instance === instance.id ? line.dropped : 0), 0)
     assert.isAtLeast(told, 100_000)
@@ -179,7 +179,7 @@ describe("Functions that misbehave", () => {
   })
 
   for (const path of ["/buffers", "/buffers-at-once", "/leak"]) {
-    it(`end alone when they hold more than their memory, by ${path}`, async () => {
+    it(`are stopped individually when they exceed their memory limit through ${path}`, async () => {
       const instance = await pool.start(Calls.spec("misbehave", { limits: { memoryMb: 64 } }))
       const other = await pool.start(Calls.spec("hello"))
       const { error } = await Calls.call(instance, path)
@@ -189,12 +189,12 @@ describe("Functions that misbehave", () => {
     })
   }
 
-  it("may make garbage of many times their memory", async () => {
+  it("may allocate far more garbage than their memory limit", async () => {
     const instance = await pool.start(Calls.spec("misbehave", { limits: { memoryMb: 64 } }))
     assert.strictEqual((await Calls.call(instance, "/churn")).body, "churned")
   })
 
-  it("end by a heap bomb, at worst with their host, which comes back", () =>
+  it("are stopped after a heap bomb, and their host restarts if it crashed", () =>
     withPool(async (own) => {
       const instance = await own.start(Calls.spec("misbehave", { limits: { memoryMb: 64 } }))
       const { error } = await Calls.call(instance, "/heap")
@@ -238,12 +238,12 @@ describe("Functions that misbehave", () => {
       assert.strictEqual((await Calls.call(await own.start(Calls.spec("hello")), "/")).body, "hello /")
     }))
 
-  it("take the processes they have started along, also those of a group of their own", async () => {
+  it("have their child processes killed, including detached ones", async () => {
     const instance = await pool.start(Calls.spec("misbehave"))
     const { body } = await Calls.call(instance, "/children")
     const pids: ReadonlyArray<number> = JSON.parse(body)
     for (const pid of pids) assert.doesNotThrow(() => process.kill(pid, 0))
-    // What was posted before an answer to a ping has arrived.
+    // Wait until the earlier messages have arrived.
     await log.until((line) => line.instance === instance.id && line.text === "children started")
     await instance.stop("tested")
     for (const pid of pids) while (isRunning(pid)) await new Promise((resolve) => setImmediate(resolve))
@@ -261,7 +261,7 @@ describe("Functions that misbehave", () => {
     assert.match(told.message, /could not be started.*EMFILE/)
   })
 
-  it("end with their host when the agent is killed", async () => {
+  it("exit with their host when the node is killed", async () => {
     const agent = spawn(process.execPath, [Path.join(import.meta.dirname, "AgentMain.ts")], {
       stdio: ["ignore", "pipe", "inherit"]
     })

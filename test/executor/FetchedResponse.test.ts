@@ -14,7 +14,7 @@ const encode: Readonly<Record<string, (text: string) => Uint8Array>> = {
   identity: (plain) => Buffer.from(plain)
 }
 
-/** An upstream that sends the text in the coding that its path names, with its length. */
+/** An upstream server that compresses its response with the encoding named in the path. */
 const upstream = Http.createServer((request, response) => {
   const coding = decodeURIComponent((request.url ?? "").slice(1))
   const body = encode[coding]?.(text) ?? Buffer.from(text)
@@ -36,7 +36,7 @@ afterAll(async () => {
   await new Promise((resolve) => upstream.close(resolve))
 })
 
-/** What a function answers that passes it on in this way. */
+/** Calls a function that forwards the upstream response in the given way. */
 const pass = async (way: string, coding: string, method = "GET") => {
   const bound = upstream.address()
   const port = typeof bound === "object" ? bound?.port : 0
@@ -48,7 +48,7 @@ const pass = async (way: string, coding: string, method = "GET") => {
 
 describe("FetchedResponse", () => {
   for (const coding of ["gzip", "br", "deflate", "gzip, br"]) {
-    it(`describes what fetch has decoded from ${coding} as it is, however it is passed on`, async () => {
+    it(`drops stale ${coding} headers however the response is forwarded`, async () => {
       for (const way of ["direct", "clone", "body", "text", "headers", "each", "named"]) {
         const passed = await pass(way, coding)
         assert.deepInclude(passed, { body: text, coding: [], length: [] }, way)
@@ -58,7 +58,7 @@ describe("FetchedResponse", () => {
     })
   }
 
-  it("keeps coding and length where fetch has decoded nothing", async () => {
+  it("keeps the encoding and length of an undecoded body", async () => {
     const length = [String(text.length)]
     assert.deepInclude(await pass("direct", ""), { body: text, coding: [], length })
     assert.deepInclude(await pass("clone", ""), { body: text, coding: [], length })
@@ -68,22 +68,22 @@ describe("FetchedResponse", () => {
     assert.deepInclude(head, { body: "", coding: ["gzip"], length: [String(encode["gzip"]?.(text).length)] })
   })
 
-  it("takes the length of a fetched answer from a body that is another one", async () => {
+  it("drops a copied content length if the body was replaced", async () => {
     const { body, length } = await pass("changed", "")
     assert.deepStrictEqual([body.length, length], [2 * text.length, []])
   })
 
-  it("leaves the coding that a function makes itself", async () => {
+  it("keeps an encoding that the function applied", async () => {
     assert.deepInclude(await pass("again", "gzip"), { coding: ["gzip"] })
   })
 
-  it("passes several cookies on as several", async () => {
+  it("forwards multiple cookies separately", async () => {
     for (const way of ["direct", "body", "each"]) {
       assert.deepStrictEqual((await pass(way, "gzip")).cookies, ["a=1", "b=2"], way)
     }
   })
 
-  it("still tells the coding to a function that asks for it by name", async () => {
+  it("still exposes the encoding through headers.get", async () => {
     assert.strictEqual((await pass("told", "gzip")).body, `["gzip",true]`)
   })
 })

@@ -10,8 +10,8 @@ afterAll(async () => {
   folder.remove()
 })
 
-describe("A function of the fetch style", () => {
-  it("gets the caller's address: its own, that of the function, and that of the request", async () => {
+describe("A fetch handler", () => {
+  it("receives the client address, base path and request URL", async () => {
     const instance = await pool.start(folder.write(`
       export default (request, _, { base, client }) =>
         Response.json([request.url, new URL("/login", request.url).href, base, client ?? null])
@@ -31,7 +31,7 @@ describe("A function of the fetch style", () => {
     ])
   })
 
-  it("can follow the caller's leave in everything that is made from the request", async () => {
+  it("sees a client disconnect on every derived request", async () => {
     const instance = await pool.start(folder.write(`
       const kinds = {
         request: (request) => request.signal,
@@ -112,7 +112,7 @@ describe("A function of the fetch style", () => {
     ["a form", `({ status: 201, headers: { a: "1" }, body: new URLSearchParams({ b: "c d" }) })`, "b=c+d"]
   ]
   for (const [what, code, body] of replies) {
-    it(`may answer with ${what}`, async () => {
+    it(`may respond with ${what}`, async () => {
       const instance = await pool.start(folder.write(`
         import { Readable } from "node:stream"
         import * as vm from "node:vm"
@@ -145,7 +145,7 @@ describe("A function of the fetch style", () => {
     ["({ status: 200, body: 5n })", /the body of the returned Response is bigint/],
     ["new Response(ReadableStream.from([{ a: 1 }]))", /a chunk that is Object instead of bytes or text/]
   ]
-  it("is told what it did wrong when its answer cannot be sent", async () => {
+  it("gets a helpful error for an invalid response", async () => {
     for (const [code, message] of mistakes) {
       const instance = await pool.start(folder.write(`export default () => (${code})`))
       const { error } = await Calls.call(instance, "/")
@@ -155,7 +155,7 @@ describe("A function of the fetch style", () => {
     }
   })
 
-  it("finds what CommonJS has beside each module", async () => {
+  it("can use the CommonJS globals", async () => {
     const spec = folder.write(`
       export default () => Response.json([
         __dirname, __filename, require("node:path").sep, typeof module.exports, module.exports === exports,

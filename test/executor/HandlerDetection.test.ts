@@ -50,7 +50,7 @@ describe("An app that listens on a port", () => {
     ]
   ]
   for (const [what, code, body] of apps) {
-    it(`${what} answers calls, in as many instances as wanted`, async () => {
+    it(`${what} serves calls from multiple instances`, async () => {
       const spec = folder.write(`import { createServer } from "node:http"\n${code}`)
       for (const instance of await Promise.all([pool.start(spec), pool.start(spec)])) {
         assert.strictEqual((await Calls.call(instance, "/")).body, body)
@@ -59,7 +59,7 @@ describe("An app that listens on a port", () => {
     })
   }
 
-  it("opens it when it is not the function's own, or is any port", async () => {
+  it("really listens on port 0, or if it is not the handler", async () => {
     const instance = await pool.start(folder.write(`
       import { createServer } from "node:http"
       const free = await new Promise((resolve) => {
@@ -77,7 +77,7 @@ describe("An app that listens on a port", () => {
 })
 
 describe("A module", () => {
-  it("is refused with what it exports and what to do when nothing of that answers calls", async () => {
+  it("without a handler is rejected with its exports and a suggested fix", async () => {
     const modules: ReadonlyArray<readonly [code: string, found: string]> = [
       [
         `export const routes = [], port = 1`,
@@ -95,7 +95,7 @@ describe("A module", () => {
     }
   })
 
-  it("may be compiled from one kind of module to the other, and export a promise", async () => {
+  it("may use CommonJS interop or export a promise", async () => {
     const answer = `() => new Response("found")`
     const modules = [
       `export default { __esModule: true, default: ${answer} }`,
@@ -103,7 +103,7 @@ describe("A module", () => {
       `export default { handler: async () => "found" }`,
       `export default Promise.resolve({ fetch: ${answer} })`,
       `export const handler = ${answer}, dispose = async () => {}`,
-      // a router with a method for every name is no promise
+      // A router with a method for every name must not be mistaken for a promise.
       `export default new Proxy({ fetch: ${answer} }, { get: (own, name) => own[name] ?? (() => {}) })`
     ]
     for (const code of modules) {
@@ -113,7 +113,7 @@ describe("A module", () => {
     }
   })
 
-  it("may export a listener of node:http as `handler`, beside a server that listens", async () => {
+  it("may export a node:http listener as `handler` and also call listen", async () => {
     const instance = await pool.start(folder.write(`import { createServer } from "node:http"
       export const handler = (req, res) => void res.end("answered " + req.url)
       createServer(handler).listen(4321)`))
@@ -121,7 +121,7 @@ describe("A module", () => {
     await instance.stop("tested")
   })
 
-  it("tells a listener of node:http from a function of the fetch style by its second parameter", async () => {
+  it("is detected as a listener or a fetch handler by its second parameter", async () => {
     const kinds: ReadonlyArray<readonly [code: string, body: string]> = [
       [`function handler({ url }, response) { response.end("listener") }`, "listener"],
       [`async (req, _res) => void _res.end("listener")`, "listener"],

@@ -1,4 +1,4 @@
-/** Whether an instance may end for others: what it still does is known to the instance only. */
+/** Checks when an instance reports that it is idle and can be evicted. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
 import type * as Executor from "../../src/functions/protocol/Executor.ts"
@@ -18,7 +18,7 @@ const until = async (instance: Executor.Instance, idle: boolean): Promise<void> 
 }
 
 describe("a function that hangs while it loads", () => {
-  it("does not hold up the starts of others", async () => {
+  it("does not block other starts", async () => {
     const single = ExecutorPool.make({ spares: 1, concurrentStarts: 1, initTimeoutMs: 600_000 })
     try {
       const hanging = single.start(written.write("await new Promise(() => setInterval(() => {}, 1000))")).then(
@@ -43,7 +43,7 @@ describe("an instance", () => {
     assert.isTrue(await instance.isIdle(patientMs))
   })
 
-  it("is not while work goes on that it gave to waitUntil, as long as a call may take", async () => {
+  it("is busy during waitUntil work, for up to one call timeout", async () => {
     const code = `let end
       export default (request, env, context) => {
         const { pathname } = new URL(request.url)
@@ -63,7 +63,7 @@ describe("an instance", () => {
     await until(instance, true)
   })
 
-  it("is not while a call runs whose caller has gone", async () => {
+  it("is busy while an aborted call is still running", async () => {
     const code = `let end
       export default async (request) => {
         if (request.url.endsWith("/end")) end()
@@ -82,7 +82,7 @@ describe("an instance", () => {
     await until(instance, true)
   })
 
-  it("is not when it does not answer, or has ended", async () => {
+  it("is not idle if it is unresponsive or has exited", async () => {
     const code = `export default () => {
         setTimeout(() => { while (true) {} }, 50)
         return new Response("done")

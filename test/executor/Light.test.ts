@@ -1,5 +1,4 @@
-/** Light requests and responses beside those of Node: the same values, the same errors, whatever is asked in whatever order. What
- * is compared follows the sections of the Fetch standard on `Headers`, bodies, `Request` and `Response`. */
+/** Differential tests: lazy requests and responses must match the native classes for any sequence of operations. */
 import { afterAll, assert, describe, it } from "@effect/vitest"
 import { inspect } from "node:util"
 import * as AbortSignals from "../../src/executor/AbortSignals.ts"
@@ -20,7 +19,7 @@ afterAll(() => {
 
 type Body = Request | Response
 
-/** What an operation gives, or throws. */
+/** Captures an operation's result or error. */
 const outcome = async (run: () => unknown): Promise<unknown> => {
   try {
     return await run()
@@ -122,7 +121,7 @@ const compare = async <A extends Body>(
 
 const origin = "http://shop.example:8080"
 
-/** The light request of a call, and one of Node that was sent the same. */
+/** Creates a lazy request and an equivalent native one. */
 const requests = (asked: {
   readonly method: string
   readonly url: string
@@ -152,7 +151,7 @@ const requests = (asked: {
   return { call, pair: [LazyRequest.make(call), real] as const, stream }
 }
 
-describe("A light request", () => {
+describe("LazyRequest", () => {
   const asked: ReadonlyArray<Parameters<typeof requests>[0]> = [
     { method: "GET", url: "/" },
     { method: "GET", url: "/a/b?c=d&e=%20", headers: [["a", "1"], ["b", "2"], ["a", "3"], ["cookie", "x=1; y=2"]] },
@@ -167,14 +166,14 @@ describe("A light request", () => {
     }
   ]
 
-  it("answers as one of Node does, in any order", async () => {
+  it("matches a native request for any sequence of operations", async () => {
     for (let seed = 0; seed < 3000; seed++) {
       const { pair } = requests(asked[seed % asked.length] ?? { method: "GET", url: "/" })
       await compare(pair, ofRequest, seed)
     }
   })
 
-  it("has the address that a URL makes of it", () => {
+  it("normalizes its URL", () => {
     const urls = [
       "//a",
       "/a//b/",
@@ -204,7 +203,7 @@ describe("A light request", () => {
     }
   })
 
-  it("fails what reads its body when the call is given up", async () => {
+  it("fails body reads when the call is aborted", async () => {
     for (const read of ["text", "json", "bytes", "arrayBuffer", "blob"] as const) {
       const stream = Mux.silent()
       const head = { callId: "c", method: "POST", url: "/", headers: [], timeoutMs: 60_000, depth: 0 }
@@ -221,7 +220,7 @@ describe("A light request", () => {
     }
   })
 
-  it("works with members that were taken from the class", () => {
+  it("works with methods borrowed from the prototype", () => {
     const { pair: [light] } = requests({ method: "GET", url: "/a" })
     assert.strictEqual(Reflect.get(Request.prototype, "url", light), `${origin}/a`)
     assert.throws(() => Reflect.get(Request.prototype, "url", {}), TypeError)
@@ -237,7 +236,7 @@ const json = (values: ReadonlyArray<unknown>): Response =>
 
 const realJson = (values: ReadonlyArray<unknown>): Response => Reflect.apply(usualJson?.value, usual.Response, values)
 
-describe("A light response", () => {
+describe("LazyResponse", () => {
   const inits: ReadonlyArray<unknown> = [
     undefined,
     null,
@@ -286,7 +285,7 @@ describe("A light response", () => {
     Symbol("a")
   ]
 
-  it("answers as one of Node does, in any order", async () => {
+  it("matches a native response for any sequence of operations", async () => {
     let seed = 0
     for (const body of bodies) {
       for (const init of inits) {
@@ -300,7 +299,7 @@ describe("A light response", () => {
     }
     assert.isAbove(seed, 500)
   })
-  it("of JSON is that of Node", async () => {
+  it("matches the native Response.json", async () => {
     const data = [undefined, null, 1, "ä", { a: [1] }, () => {}, Symbol("a"), 1n, { toJSON: () => undefined }]
     let seed = 0
     for (const value of data) {
@@ -314,7 +313,7 @@ describe("A light response", () => {
     assert.isAbove(seed, 50)
   })
 
-  it("is sent as one of Node would be, and once", async () => {
+  it("is sent like a native response, and only once", async () => {
     for (const body of bodies) {
       for (const init of inits) {
         const light = await outcome(() => construct(Response, [body, init]))
@@ -329,7 +328,7 @@ describe("A light response", () => {
     }
   })
 
-  it("is not sent as it was made once it has been looked at", () => {
+  it("leaves the fast path once it has been inspected", () => {
     const response = new Response("a", { headers: { a: "1" } })
     response.headers.set("a", "2")
     assert.isUndefined(LazyResponse.take(response))

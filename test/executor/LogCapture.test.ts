@@ -10,7 +10,7 @@ afterAll(async () => {
   folder.remove()
 })
 
-/** What one call of a function with this body prints, each entry with its level. */
+/** Runs a function with this body and returns its log entries with their levels. */
 const printed = async (body: string, head = ""): Promise<Array<string>> => {
   const instance = await pool.start(folder.write(`
     import fs from "node:fs"
@@ -23,7 +23,7 @@ const printed = async (body: string, head = ""): Promise<Array<string>> => {
   `))
   const { error } = await Calls.call(instance, "/", { callId: "printing" })
   assert.isUndefined(error)
-  // Lines take another way than answers, in their order.
+  // Log lines arrive in order, but on a different channel from responses.
   await Calls.call(instance, "/", { callId: "after" })
   const isNext = (line: { readonly callId: string | undefined }) => line.callId === "after"
   await log.until((line) => line.instance === instance.id && isNext(line))
@@ -32,7 +32,7 @@ const printed = async (body: string, head = ""): Promise<Array<string>> => {
   return own.map(({ level, text }) => `${level}: ${text}`)
 }
 
-describe("What a function prints", () => {
+describe("LogCapture", () => {
   it("keeps groups, options, tables, counts and times as on a terminal", async () => {
     const lines = await printed(`
       console.group("outer", 1)
@@ -69,7 +69,7 @@ describe("What a function prints", () => {
     ])
   })
 
-  it("joins what is written in parts, and ends the last line with the call", async () => {
+  it("joins partial writes and flushes the last line when the call ends", async () => {
     const lines = await printed(`
       process.stdout.write("one ")
       process.stderr.write("other\\n")
@@ -91,7 +91,7 @@ describe("What a function prints", () => {
     ])
   })
 
-  it("shows what loggers write to the descriptors, with the results they expect", async () => {
+  it("captures file descriptor writes and preserves their results", async () => {
     const lines = await printed(`
       const written = fs.writeSync(1, '{"level":30,"msg":"by pino"}\\n')
       const text = Buffer.from("--part of a buffer\\n--")
@@ -115,12 +115,12 @@ describe("What a function prints", () => {
     ])
   })
 
-  it("reports warnings of Node", async () => {
+  it("captures Node.js warnings", async () => {
     const lines = await printed(`process.emitWarning("too many", "OddWarning"); await sleep(0)`)
     assert.match(lines.join("\n"), /^error: \(node:\d+\) OddWarning: too many/)
   })
 
-  it("does not mix the groups and begun lines of calls that run at the same time", async () => {
+  it("separates the groups and partial lines of concurrent calls", async () => {
     const instance = await pool.start(folder.write(`
       import { setTimeout as sleep } from "node:timers/promises"
       export default async (request) => {
@@ -140,7 +140,7 @@ describe("What a function prints", () => {
     assert.deepStrictEqual([of("a"), of("b")], [["from /a", "  indented?"], ["from /b", "indented?"]])
   })
 
-  it("reaches the log also when the function exits right behind it, or prints outside of a call", async () => {
+  it("captures output printed just before exit or outside a call", async () => {
     const instance = await pool.start(folder.write(`
       process.stdout.write("begun while loading")
       export default () => {

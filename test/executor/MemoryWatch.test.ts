@@ -4,7 +4,7 @@ import * as MemoryWatch from "../../src/executor/MemoryWatch.ts"
 const MiB = 1024 * 1024
 
 describe("MemoryWatch", () => {
-  it("takes samples while a thread works, and none for the work that samples are", () => {
+  it("samples a busy thread, ignoring the work that sampling causes", () => {
     const watch = MemoryWatch.make(128 * MiB)
     assert.isTrue(MemoryWatch.ask(watch, 5))
     assert.isFalse(MemoryWatch.ask(watch, 50))
@@ -15,7 +15,7 @@ describe("MemoryWatch", () => {
     assert.isTrue(MemoryWatch.ask(watch, 51.1))
   })
 
-  it("ends what stays above its limit, also when it stopped working there", () => {
+  it("stops an instance that stays above its limit, even when idle", () => {
     const watch = MemoryWatch.make(128 * MiB)
     const samples = Array.from({ length: 5 }, () => {
       assert.isTrue(MemoryWatch.ask(watch, 5))
@@ -30,7 +30,7 @@ describe("MemoryWatch", () => {
     ])
   })
 
-  it("ends what holds far more at once, and leaves garbage alone", () => {
+  it("stops an instance far above its limit immediately, but tolerates garbage", () => {
     const watch = MemoryWatch.make(128 * MiB)
     assert.isUndefined(MemoryWatch.judge(watch, 200 * MiB, 0))
     assert.isUndefined(MemoryWatch.judge(watch, 100 * MiB, 0))

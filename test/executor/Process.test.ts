@@ -27,7 +27,7 @@ const answer = async (code: string, env: Readonly<Record<string, string>>): Prom
 const tls = Path.resolve(import.meta.dirname, "../fixtures/tls")
 
 describe("Variables that are read when a process starts", () => {
-  it("have their effect on dates, texts and directories", async () => {
+  it("affect dates, locales and directories", async () => {
     const hour = `\`\${new Date(0).getHours()} \${process.env.TZ} \${env.TZ}\``
     assert.strictEqual(await answer(hour, { TZ: "Asia/Tokyo" }), "9 Asia/Tokyo Asia/Tokyo")
     assert.strictEqual(await answer(hour, { TZ: "America/New_York" }), "19 America/New_York America/New_York")
@@ -38,7 +38,7 @@ describe("Variables that are read when a process starts", () => {
     assert.strictEqual(await answer(order, { NODE_OPTIONS: "--dns-result-order=ipv6first" }), "ipv6first")
   })
 
-  it("make a function trust a certificate of its own", async () => {
+  it("let a function trust a custom certificate", async () => {
     const server = Https.createServer({
       cert: Fs.readFileSync(Path.join(tls, "cert.pem")),
       key: Fs.readFileSync(Path.join(tls, "key.pem"))
@@ -47,7 +47,7 @@ describe("Variables that are read when a process starts", () => {
     try {
       const bound = server.address()
       const port = typeof bound === "object" ? bound?.port : 0
-      // The certificate names no host, so only its signature is looked at.
+      // The certificate has no host name, so only its signature is checked.
       const code = `await import("node:https").then(({ get }) => new Promise((resolve) =>
         get({ host: "127.0.0.1", port: ${port}, checkServerIdentity: () => {} }, () => resolve("trusted"))
           .on("error", (error) => resolve(error.code))))`
@@ -59,7 +59,7 @@ describe("Variables that are read when a process starts", () => {
     }
   })
 
-  it("put functions that share them into one process, apart from the others, which ends with the last of them", async () => {
+  it("give matching functions a separate host that exits with the last of them", async () => {
     const pid = "export default () => new Response(String(process.pid))"
     const of = (env: Readonly<Record<string, string>>) => pool.start(folder.write(pid, { env }))
     const instances = await Promise.all([of({ TZ: "Asia/Tokyo", A: "1" }), of({ A: "2", TZ: "Asia/Tokyo" }), of({})])

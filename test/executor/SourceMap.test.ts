@@ -18,7 +18,7 @@ const number = (value: number): string => {
 
 const between = (minimum: number, maximum: number) => Schema.Int.check(Schema.isBetween({ minimum, maximum }))
 
-/** A segment: how far behind the last one, and its source, or none. */
+/** A segment's offset from the previous one, and its optional source. */
 const Segment = Schema.Struct({
   behind: between(1, 3000),
   fields: between(0, 2),
@@ -44,7 +44,7 @@ const encode = (lines: typeof Lines.Type): string => {
 const sources = ["a.ts", "b.ts", "c.ts", "d.ts"]
 
 describe("SourceMap", () => {
-  it.prop("finds what Node finds, wherever the line has a segment", { lines: Lines, places: Places }, (given) => {
+  it.prop("agrees with Node.js on mapped positions", { lines: Lines, places: Places }, (given) => {
     const mappings = encode(given.lines)
     const node = new Module.SourceMap({
       version: 3,
@@ -72,7 +72,7 @@ describe("SourceMap", () => {
     }
   })
 
-  it.prop("is total on any text", [Schema.String, Places], ([mappings, places]) => {
+  it.prop("never throws on arbitrary text", [Schema.String, Places], ([mappings, places]) => {
     assert.lengthOf(SourceMap.find(mappings, places), places.length)
   })
 })

@@ -34,7 +34,7 @@ export const fail = (text: Text): never => {
 }
 `
 
-/** The function above as a bundle, with its map as \`sourcemap\` says. */
+/** Bundles the function above with the given kind of source map. */
 const bundled = async (sourcemap: boolean | "inline", change = (code: string): string => code) => {
   const source = Fs.mkdtempSync(Path.join(folder.path, "source-"))
   Fs.mkdirSync(Path.join(source, "lib"))
@@ -68,14 +68,14 @@ describe("StackTraces", () => {
     })
   }
 
-  it("name the source in the reason why a function does not start", async () => {
+  it("name the source in startup errors", async () => {
     const spec = await bundled(true, (code) => `${code}fail("no configuration")\n`)
     const refused = await pool.start(spec).then(() => "started", (error: unknown) => error)
     assert.deepInclude(refused, { reason: "import-failed" })
     assert.match(String(refused), /RangeError: no configuration\n +at .*lib\/fail\.ts:4:\d+\)\n +at .*index\.ts:14:/)
   })
 
-  it("name the bundle where there is no map, or none that can be read", async () => {
+  it("name the bundle if the map is missing or unreadable", async () => {
     const plain = await pool.start(await bundled(false))
     assert.match((await Calls.call(plain, "/throw")).error?.message ?? "", /RangeError: thrown\n +at .*bundle\.js:\d+/)
     for (const [index, map] of ["{", "[]", `{"mappings":"!","sources":[]}`, undefined].entries()) {
@@ -90,7 +90,7 @@ describe("StackTraces", () => {
     }
   })
 
-  it("are left to a function that prepares them itself", async () => {
+  it("respect a function's own prepareStackTrace", async () => {
     const instance = await pool.start(folder.write(`
       const sites = () => {
         const usual = Error.prepareStackTrace

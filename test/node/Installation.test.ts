@@ -2,8 +2,8 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Installation from "../../src/node/Installation.ts"
 
-describe("what is installed", () => {
-  it("is told from what does not fit, with the command that mends it", () => {
+describe("Installation", () => {
+  it("explains a missing or incompatible package and how to install it", () => {
     const cause = new Error("Cannot find module 'effect/Crypto'\n    at somewhere")
     assert.match(
       Installation.explain(cause, undefined),
@@ -14,7 +14,7 @@ describe("what is installed", () => {
     assert.match(misfit, /\(Cannot find module 'effect\/Crypto'\)$/)
   })
 
-  it.effect("is loaded once, and passes the check when it is one Effect", () =>
+  it.effect("loads the platform once and accepts a single copy of Effect", () =>
     Effect.gen(function*() {
       yield* Installation.check
       assert.strictEqual(yield* Installation.nodeSocket, yield* Installation.nodeSocket)

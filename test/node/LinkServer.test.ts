@@ -37,7 +37,7 @@ const manifest: Link.Version = {
 }
 const listed: Link.Function = { name: "hello", aliases: { live: manifest.version }, manifests: [manifest] }
 
-/** A link server over a control plane that writes down what it is told. */
+/** Runs a link server on a fake control plane that records its calls. */
 const setup = Effect.gen(function*() {
   const told: Array<string> = []
   const tell = (what: string) => (version: string) => Effect.sync(() => void told.push(`${what} ${version}`))
@@ -106,7 +106,7 @@ const ask = (path: string, id: number): Link.ToControl => ({
 })
 
 describe("LinkServer", () => {
-  it.effect("pushes view and functions at once, and again on every change", () =>
+  it.effect("pushes the view and catalog initially and on every change", () =>
     Effect.gen(function*() {
       const { functions, received, settle, views } = yield* setup
       assert.deepStrictEqual(received.map(({ _tag }) => _tag).sort(), ["Catalog", "View"])
@@ -119,7 +119,7 @@ describe("LinkServer", () => {
       ])
     }))
 
-  it.effect("answers every question with its id", () =>
+  it.effect("responds to each request with its ID", () =>
     Effect.gen(function*() {
       const { gateway, received, settle } = yield* setup
       received.length = 0
@@ -146,7 +146,7 @@ describe("LinkServer", () => {
       ])
     }))
 
-  it.effect("takes news in order", () =>
+  it.effect("applies notifications in order", () =>
     Effect.gen(function*() {
       const { gateway, settle, told } = yield* setup
       gateway.post({ _tag: "LeaseRenew", version: "v" })
@@ -157,7 +157,7 @@ describe("LinkServer", () => {
       assert.deepStrictEqual(told, ["renew v", "register v", "deregister v", "end v"])
     }))
 
-  it.effect("does not let a slow or a failing question hold up another", () =>
+  it.effect("does not let a slow or failing request block another", () =>
     Effect.gen(function*() {
       const { gateway, received, settle, slow } = yield* setup
       received.length = 0
@@ -171,7 +171,7 @@ describe("LinkServer", () => {
       assert.deepStrictEqual(received.map((message) => "id" in message && message.id), [3, 1])
     }))
 
-  it.effect("keeps a bounded number of questions open, and recovers when they are answered", () =>
+  it.effect("limits pending requests and recovers when they complete", () =>
     Effect.gen(function*() {
       const { gateway, received, settle, slow } = yield* setup
       received.length = 0
@@ -184,7 +184,7 @@ describe("LinkServer", () => {
       assert.strictEqual(received.length, LinkServer.maxQuestions + 1)
     }))
 
-  it.effect("tells its gateways when the node leaves", () =>
+  it.effect("notifies its gateways when the node leaves", () =>
     Effect.gen(function*() {
       const { received, server } = yield* setup
       yield* server.drain

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os"
 import * as Machine from "../../src/node/Machine.ts"
 
 describe("Machine", () => {
-  it.live("tells what is free, and nothing of a folder that is not there", () =>
+  it.live("reports free resources, but no disk space for a missing directory", () =>
     Effect.gen(function*() {
       const { descriptors, disk, memory } = yield* Machine.probes(tmpdir()).machine
       assert.isAbove(disk?.free ?? 0, 0)
@@ -14,7 +14,7 @@ describe("Machine", () => {
       assert.isUndefined((yield* Machine.probes("/no/such/folder").machine).disk)
     }))
 
-  it.live("knows whether a port accepts connections", () =>
+  it.live("detects whether a port accepts connections", () =>
     Effect.gen(function*() {
       const { accepts } = Machine.probes("")
       const server = Net.createServer((socket) => socket.on("error", () => {}))

@@ -66,7 +66,7 @@ describe("Node", () => {
       }).pipe(Effect.provide(layer))
     }).pipe(Effect.scoped, Effect.provide(Logger.layer([]))))
 
-  it.live("ends with the cause when its gateway does", () =>
+  it.live("fails with the cause when its gateway crashes", () =>
     Effect.gen(function*() {
       const thread = new GatewayThread(GatewayWorker.start(new URL("../gateway/BreakingMain.ts", import.meta.url)))
       const error = yield* Effect.flip(Node.run(configOf(yield* folder), () => {}, { thread }))

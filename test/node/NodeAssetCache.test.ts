@@ -25,7 +25,7 @@ const scratch = Effect.acquireRelease(
 )
 
 describe("NodeAssetCache", () => {
-  it.live("lays files out read-only, notices a change, and removes them", () =>
+  it.live("unpacks read-only files, detects changes and removes them", () =>
     Effect.gen(function*() {
       const dir = yield* scratch
       yield* Effect.gen(function*() {
@@ -45,7 +45,7 @@ describe("NodeAssetCache", () => {
       }).pipe(Effect.provide(NodeAssetCache.layer({ dir })))
     }).pipe(Effect.scoped))
 
-  it.live("leaves nothing of a folder that could not be finished, nor of a former process", () =>
+  it.live("cleans up after a failed unpack and after a previous process", () =>
     Effect.gen(function*() {
       const dir = yield* scratch
       Fs.mkdirSync(Path.join(dir, "folders/old"), { recursive: true })

@@ -1,4 +1,4 @@
-/** Members as programs embed them, on loopback sockets. */
+/** Tests embedded members on loopback sockets. */
 import { assert, describe, it } from "@effect/vitest"
 import * as ConfigProvider from "effect/ConfigProvider"
 import * as Context from "effect/Context"
@@ -35,7 +35,7 @@ type Member = Membership["Service"]
 
 const seedOf = ({ self }: Member) => Effect.map(self, ({ address }) => [formatAddress(address)])
 
-/** Waits for the status of a member that `one` sees. */
+/** Waits until the named member is seen with this status. */
 const sees = ({ changes, members }: Member, name: string, status: string) =>
   changes.pipe(
     Stream.mapEffect(() => members),
@@ -52,7 +52,7 @@ const logged = <A, E, R>(effect: Effect.Effect<A, E, R>) => {
 }
 
 describe("NodeMember", () => {
-  it.live("joins with a key of the cluster, announces its tags, and says goodbye when its scope closes", () =>
+  it.live("joins with a cluster key, advertises its tags and leaves when its scope closes", () =>
     Effect.gen(function*() {
       const a = yield* start({ name: "a", keys: [keys[0]] })
       assert.isTrue(a.transport.secured)
@@ -84,7 +84,7 @@ describe("NodeMember", () => {
       assert.notMatch((yield* clear("127.0.0.1:0")).join("\n"), warning)
     }))
 
-  it.live("refuses impossible settings with their names, and never repeats a key", () =>
+  it.live("names an invalid setting without revealing a key", () =>
     Effect.gen(function*() {
       const problem = (options: Partial<NodeMember.Options>) =>
         Effect.map(Effect.flip(Effect.scoped(start({ name: "a", ...options }))), ({ message }) => message)
@@ -99,7 +99,7 @@ describe("NodeMember", () => {
       assert.match(yield* problem({ join: ["http://a"] }), /setting "join": .*URL/)
     }))
 
-  it.live("reads the variables of the command, and takes the key out of the environment", () =>
+  it.live("reads the CLI's variables and removes the key from the environment", () =>
     Effect.gen(function*() {
       const folder = yield* Effect.acquireRelease(
         Effect.sync(() => Fs.mkdtempSync(Path.join(tmpdir(), "shoal-member-"))),
@@ -126,12 +126,12 @@ describe("NodeMember", () => {
         assert.deepStrictEqual((yield* members).map(Place.read), [Option.some({ zone: "eu", slots: 2 })])
         assert.isFalse(hasKey())
       }).pipe(Effect.provide(Layer.fresh(NodeMember.layerFromEnv)))
-      const lines = yield* logged(Effect.andThen(built, built)) // the second one finds the key as well
+      const lines = yield* logged(Effect.andThen(built, built)) // The second member must still find the key.
       assert.deepStrictEqual(lines, [])
       assert.include(Fs.readFileSync(file, "utf8"), `"zone": "eu"`)
     }).pipe(Effect.scoped))
 
-  it.live("prefers what the ConfigProvider of the program has for a variable", () =>
+  it.live("prefers values from the program's ConfigProvider", () =>
     Effect.gen(function*() {
       const { members, self } = yield* Membership
       assert.strictEqual((yield* self).id, "from-provider")

@@ -36,7 +36,7 @@ const exit = await Effect.runPromiseExit(Effect.scoped(Effect.andThen(
 console.log(JSON.stringify(exit))
 `
 
-/** Another process that opens the folder; it says `held`, or why it does not. */
+/** Opens the directory in another process, which prints `held` or the error. */
 const open = (dir: string) =>
   Effect.acquireRelease(
     Effect.promise(async () => {
@@ -59,8 +59,8 @@ const open = (dir: string) =>
 const useStore = <A, E>(dir: string, use: (store: Store.Store["Service"]) => Effect.Effect<A, E>) =>
   Effect.flatMap(Store.Store, use).pipe(Effect.provide(NodeStore.layer({ dir }), { local: true }))
 
-describe("NodeStore on a real folder", () => {
-  it.live("keeps what it wrote for the next process and forgets the leftovers of a crash", () =>
+describe("NodeStore on disk", () => {
+  it.live("persists files and deletes leftovers from a crash", () =>
     Effect.gen(function*() {
       const dir = yield* temporary
       yield* useStore(dir, (store) => store.replace("a/b", bytes("kept")))
@@ -70,7 +70,7 @@ describe("NodeStore on a real folder", () => {
       assert.deepStrictEqual(Fs.readdirSync(Path.join(dir, "a")), ["b"])
     }).pipe(Effect.scoped))
 
-  it.live("makes a folder again that went away meanwhile", () =>
+  it.live("recreates a deleted directory", () =>
     Effect.gen(function*() {
       const dir = yield* temporary
       const found = yield* useStore(dir, (store) =>
@@ -85,7 +85,7 @@ describe("NodeStore on a real folder", () => {
       assert.deepStrictEqual(found, ["a/b/log"])
     }).pipe(Effect.scoped))
 
-  it.live("tells why it cannot write", () =>
+  it.live("reports why a write failed", () =>
     Effect.gen(function*() {
       const dir = yield* temporary
       Fs.writeFileSync(Path.join(dir, "file"), "")
@@ -95,7 +95,7 @@ describe("NodeStore on a real folder", () => {
       assert.strictEqual(inside._tag, "StoreError")
     }).pipe(Effect.scoped))
 
-  it.live("refuses a second opening and names the holder, also within one process", () =>
+  it.live("rejects a second open and names the lock holder, even within one process", () =>
     Effect.gen(function*() {
       const dir = yield* temporary
       const error = yield* useStore(dir, () => Effect.flip(useStore(dir, () => Effect.void)))
@@ -111,7 +111,7 @@ describe("NodeStore on a real folder", () => {
       assert.notInclude(third.message, "http")
     }).pipe(Effect.scoped))
 
-  it.live("takes the folder of a killed process, never that of a living one", () =>
+  it.live("takes over the lock from a killed process, but not from a live one", () =>
     Effect.gen(function*() {
       const dir = yield* temporary
       const holder = yield* open(dir)
@@ -126,12 +126,12 @@ describe("NodeStore on a real folder", () => {
       yield* useStore(dir, () => Effect.void)
     }).pipe(Effect.scoped))
 
-  it.live("refuses a folder that a node in another container has, and takes it when that one is gone", () =>
+  it.live("respects a lock held in another container until its node exits", () =>
     Effect.gen(function*() {
       const dir = yield* temporary
       const socket = yield* Effect.promise(() => LockSocket.open(dir))
       if (socket === undefined) return assert.notStrictEqual(process.platform, "linux")
-      // Process ids of containers mean nothing here.
+      // A process ID from another container is meaningless here.
       const holder = { pid: 1, started: "1", boot: "", free: false, socket: socket.name }
       Fs.writeFileSync(Path.join(dir, ".lock.3"), JSON.stringify(holder))
       const error = yield* Effect.flip(useStore(dir, () => Effect.void))
@@ -142,7 +142,7 @@ describe("NodeStore on a real folder", () => {
       assert.deepStrictEqual(Fs.readdirSync(dir), [".lock.4"])
     }).pipe(Effect.scoped))
 
-  it.live("refuses a folder of a later release, and touches nothing in it", () =>
+  it.live("rejects a directory from a newer release without modifying it", () =>
     Effect.gen(function*() {
       const later = Store.seal(bytes("{}"))
       later[4] = 2
@@ -163,7 +163,7 @@ describe("NodeStore on a real folder", () => {
       }
     }).pipe(Effect.scoped))
 
-  it.live("gives the folder of a killed process to exactly one of many", () =>
+  it.live("grants a stale lock to exactly one of many contenders", () =>
     Effect.gen(function*() {
       const dir = yield* temporary
       Fs.writeFileSync(

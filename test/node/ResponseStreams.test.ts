@@ -27,8 +27,8 @@ const setup = Effect.gen(function*() {
   return { bodies, bytes, endless, leaving, posted, settle, state }
 })
 
-describe("the body of an answer that continues", () => {
-  it.effect("comes whole, in pieces", () =>
+describe("a streaming response", () => {
+  it.effect("is delivered in full, in chunks", () =>
     Effect.gen(function*() {
       const { bodies, posted } = yield* setup
       const long = Uint8Array.from({ length: ResponseStreams.pieceBytes + 5 }, (_, at) => at % 251)
@@ -60,7 +60,7 @@ describe("the body of an answer that continues", () => {
       assert.isAtMost(bytes(), most + 100_000)
     }))
 
-  it.effect("ends with its reader, and with one that takes nothing for too long", () =>
+  it.effect("ends when its client disconnects or stalls", () =>
     Effect.gen(function*() {
       for (const how of ["gone", "slow"] as const) {
         const { bodies, endless, posted, settle, state } = yield* setup
@@ -74,14 +74,14 @@ describe("the body of an answer that continues", () => {
       }
     }))
 
-  it.effect("breaks off when its source has a defect", () =>
+  it.effect("is aborted by a defect in its source", () =>
     Effect.gen(function*() {
       const { bodies, posted } = yield* setup
       yield* bodies.send(1, head, Stream.concat(Stream.make(Uint8Array.of(1)), Stream.die("lost")))
       assert.deepStrictEqual(posted.at(-1), { _tag: "AdminEnd", id: 1, whole: false })
     }))
 
-  it.effect("ends well when the node leaves", () =>
+  it.effect("ends cleanly when the node leaves", () =>
     Effect.gen(function*() {
       const { bodies, endless, leaving, posted, settle } = yield* setup
       const sending = yield* Effect.forkScoped(bodies.send(1, head, endless))

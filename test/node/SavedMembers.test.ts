@@ -14,7 +14,7 @@ const withFile = (file: Uint8Array | undefined) => {
 }
 
 describe("SavedMembers", () => {
-  it("gives back what was saved, and nothing where a file is missing, torn or something else", () => {
+  it("loads the saved list and ignores a missing, truncated or invalid file", () => {
     assert.deepStrictEqual(withFile(Store.seal(bytes)), { bytes, living: true })
     assert.isUndefined(withFile(undefined))
     assert.isUndefined(withFile(Store.seal(bytes).subarray(0, 40)))

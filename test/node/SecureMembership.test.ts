@@ -51,14 +51,14 @@ const sees = ({ changes, members }: Member, ...expected: ReadonlyArray<string>) 
 const ids = ({ members }: Member) => Effect.map(members, (all) => all.map(({ id }): string => id).sort())
 
 describe("Membership with a key on real loopback sockets", () => {
-  it.live("joins by encrypted datagrams and streams, and refuses a stranger on both", () =>
+  it.live("joins over encrypted UDP and TCP, and rejects the wrong key on both", () =>
     Effect.gen(function*() {
       const a = yield* member("a", 1)
       const seed = [formatAddress((yield* a.self).address)]
       const b = yield* member("b", 1, seed)
       for (const one of [a, b]) yield* sees(one, "a:alive", "b:alive")
       const x = yield* member("x", 2, seed)
-      // The stranger's join is turned away by the handshake, its pings by the seal.
+      // The outsider's join fails the handshake, and its pings fail decryption.
       yield* Effect.sync(() => a.refused.length).pipe(
         Effect.repeat({ until: (refused) => refused >= 2, schedule: Schedule.spaced("20 millis") }),
         Effect.timeout("10 seconds")
@@ -67,7 +67,7 @@ describe("Membership with a key on real loopback sockets", () => {
       assert.deepStrictEqual(new Set(a.refused), new Set(["unknown-key"]))
     }).pipe(Effect.scoped, Effect.provide([NodeCipher.layer, Logger.layer([])])))
 
-  it.live("goes on while its key is exchanged, and takes in a member that knows only the new one", () =>
+  it.live("keeps working during key rotation and admits a member with only the new key", () =>
     Effect.gen(function*() {
       const a = yield* member("a", 1)
       const seed = [formatAddress((yield* a.self).address)]
@@ -83,14 +83,14 @@ describe("Membership with a key on real loopback sockets", () => {
       assert.strictEqual((yield* a.statistics).suspicionsRaised, 0)
     }).pipe(Effect.scoped, Effect.provide([NodeCipher.layer, Logger.layer([])])))
 
-  it.live("takes in a member that was away while the key was changed, once it holds the present one", () =>
+  it.live("readmits a member that missed a key rotation once it has the current key", () =>
     Effect.gen(function*() {
       const a = yield* member("a", 2)
       const seed = [formatAddress((yield* a.self).address)]
-      const b = yield* member("b", 1, seed, [3, 2]) // its folder has the old keys, its start gave it the new one
+      const b = yield* member("b", 1, seed, [3, 2]) // It has the old keys on disk and is started with the new one.
       for (const one of [a, b]) yield* sees(one, "a:alive", "b:alive")
       assert.strictEqual(b.keyring.ring.primary().id, a.keyring.ring.primary().id)
-      // A stranger changes nothing any more.
+      // An outsider can no longer affect the cluster.
       const x = yield* member("x", 3)
       yield* b.join([formatAddress((yield* x.self).address)])
       yield* Effect.sync(() => x.refused.length).pipe(

@@ -30,7 +30,7 @@ const well: Facts = {
 const keys = (...primaries: ReadonlyArray<string>): Facts["keys"] =>
   primaries.map((id, at) => ({ node: `n${at}`, keys: [{ id, primary: true }], problem: undefined }))
 
-/** What is found wrong when one thing is different, by check. */
+/** Returns the failed checks, by name, after overriding some healthy facts. */
 const wrong = (more: Partial<Facts>): Readonly<Record<string, string>> =>
   Object.fromEntries(
     Findings.of({ ...well, ...more }).filter(({ isWell }) => !isWell).map(({ check, text }) => [check, text])
@@ -44,7 +44,7 @@ const only = (check: string, text: string | RegExp, more: Partial<Facts>): void 
 const machine = (more: Partial<Facts["machine"]>): Partial<Facts> => ({ machine: { ...well.machine, ...more } })
 
 describe("Findings", () => {
-  it("are all well for a node that is, alone or with a key too", () => {
+  it("all pass for a healthy node, including one that is alone or has a key", () => {
     assert.deepStrictEqual(wrong({}), {})
     assert.deepStrictEqual(wrong({ peers: [], members: well.members.slice(0, 1) }), {})
     assert.deepStrictEqual(wrong({ keys: keys("k1", "k1") }), {})
@@ -76,7 +76,7 @@ describe("Findings", () => {
     only("streams", /c/, { peers: [peer("c", { dropsFullPackets: true, silent: "no response" })] })
   })
 
-  it("tell whose clock is wrong, unless the answer took too long to tell", () => {
+  it("identify a skewed clock, unless latency makes it uncertain", () => {
     const ahead = (ahead: number, within = 2) => ({ clock: { ahead, within } })
     only("clock", "clocks are out of sync with a: b by 5.0 s", { peers: [peer("b", ahead(5000)), peer("c")] })
     only("clock", "the clock on a is 5.0 s behind the others", {
@@ -85,7 +85,7 @@ describe("Findings", () => {
     assert.deepStrictEqual(wrong({ peers: [peer("b", ahead(1400, 600)), peer("c", { clock: undefined })] }), {})
   })
 
-  it("tell which way to a node is closed", () => {
+  it("identify blocked ports and protocols", () => {
     only("streams", /control connection to b \(refused\)/, {
       peers: [peer("b", { silent: "refused", clock: undefined }), peer("c")]
     })
@@ -100,14 +100,14 @@ describe("Findings", () => {
     })
   })
 
-  it("tell what the machine lacks", () => {
+  it("report resource shortages", () => {
     only("disk", "only 1 MiB free in /data", machine({ disk: { folder: "/data", free: 2 ** 20 } }))
     only("memory", /^only 1 MiB available/, machine({ memory: 2 ** 20 }))
     only("descriptors", /only 256/, machine({ descriptors: { limit: 256, open: 3 } }))
     only("descriptors", "3990 of 4096 are in use", machine({ descriptors: { limit: 4096, open: 3990 } }))
   })
 
-  it("tell how far a change of keys is", () => {
+  it("report an unfinished key rotation", () => {
     only("key", "nodes use different keys", { keys: keys("k1", "k2") })
     only("key", "k2 is still installed alongside k1", {
       keys: [{ node: "a", problem: undefined, keys: [{ id: "k1", primary: true }, { id: "k2", primary: false }] }]

@@ -5,7 +5,7 @@ import { Answer } from "../../../src/executor/adapters/ResponseParser.ts"
 const Size = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 50 }))
 const Parts = Schema.Array(Schema.Array(Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 255 }))))
 
-/** Reads an answer in chunks of these sizes. */
+/** Parses a response in chunks of these sizes. */
 const read = (bytes: Uint8Array, sizes: ReadonlyArray<number>, method = "GET") => {
   const seen = { status: 0, headers: Array<readonly [string, string]>(), body: Array<number>(), ends: 0 }
   const answer = new Answer(method, {
@@ -27,7 +27,7 @@ const join = (...parts: ReadonlyArray<Uint8Array | string>): Uint8Array =>
   new Uint8Array(Buffer.concat(parts.map((part) => typeof part === "string" ? latin1(part) : part)))
 
 describe("ResponseParser", () => {
-  it.prop("gives back what a server wrote, whatever its framing and the cuts", {
+  it.prop("parses a response with any framing and chunk boundaries", {
     parts: Parts,
     sizes: Schema.Array(Size)
   }, ({
@@ -55,7 +55,7 @@ describe("ResponseParser", () => {
     }
   })
 
-  it("has no body by HEAD, and for statuses that have none", () => {
+  it("expects no body for HEAD or a bodiless status", () => {
     const length = "content-length: 5\r\n\r\n"
     assert.deepInclude(read(join("HTTP/1.1 200 OK\r\n", length), [], "HEAD"), { ends: 1, status: 200 })
     for (const status of [204, 304]) {
@@ -63,7 +63,7 @@ describe("ResponseParser", () => {
     }
   })
 
-  it("knows when it was cut off, and says what is no answer", () => {
+  it("detects truncated and malformed responses", () => {
     const { answer } = read(join("HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nfour"), [])
     assert.isFalse(answer.end())
     assert.match(read(join("hello\r\n\r\n"), []).wrong ?? "", /invalid HTTP response/)
@@ -75,7 +75,7 @@ describe("ResponseParser", () => {
     )
   })
 
-  it.prop("is total on arbitrary bytes", [Schema.Uint8Array, Schema.Array(Size)], ([bytes, sizes]) => {
+  it.prop("never throws on arbitrary bytes", [Schema.Uint8Array, Schema.Array(Size)], ([bytes, sizes]) => {
     read(bytes, sizes)
     const { body } = read(join("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n", bytes), sizes)
     assert.isAtMost(body.length, bytes.length)

@@ -13,7 +13,7 @@ const meta: NodeMeta.NodeMeta = {
   tags: { zone: "a" }
 }
 
-/** A node that has announced itself, in a program that announces something beside it. */
+/** Creates a node whose metadata also includes application data. */
 const make = (host: string) => {
   const program = new TextEncoder().encode(JSON.stringify({ shop: 1, tags: meta.tags }))
   let announced = NodeMetadata.beside(NodeMeta.encode(meta) ?? assert.fail(), program)
@@ -37,7 +37,7 @@ const make = (host: string) => {
 }
 
 describe("ClientAddress", () => {
-  it.effect("is announced once it is taken, by the host that others know, beside all else", () =>
+  it.effect("is advertised with the reachable host, preserving other metadata", () =>
     Effect.gen(function*() {
       for (const [host, http] of [["0.0.0.0", "10.0.0.1:8080"], ["10.0.0.9", "10.0.0.9:8080"]] as const) {
         const node = make(host)
@@ -47,7 +47,7 @@ describe("ClientAddress", () => {
       }
     }))
 
-  it.effect("stays as it is when the socket cannot be used, with the reason", () =>
+  it.effect("stays unchanged and reports the cause if the socket is unusable", () =>
     Effect.gen(function*() {
       const node = make("0.0.0.0")
       const error = yield* Effect.flip(ClientAddress.take(7, node))

@@ -1,4 +1,4 @@
-/** The script of `docs/operations/upgrade-drivers.md`, as it stands there but for its folder. */
+/** Tests the command driver with the script from the manual, changing only its directory. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
@@ -103,7 +103,7 @@ describe("nodes that a command starts", () => {
     ["writes without end", "head -c 2000000 /dev/zero #", /^refused: .* printed more than 1 MB$/]
   ]
   for (const [what, command, expected] of failures) {
-    it.live(`are refused with the reason when it ${what}`, () =>
+    it.live(`fail with a reason when the command ${what}`, () =>
       Effect.gen(function*() {
         const { launch, list } = yield* Infrastructure
         for (const effect of [list, launch(launching(runs)("0".repeat(16), "a"))]) {

@@ -5,7 +5,7 @@ import * as ContainerCopy from "../../../src/upgrade/drivers/ContainerCopy.ts"
 const obstacle = (HostConfig: ContainerCopy.Container["HostConfig"]) =>
   ContainerCopy.obstacle({ Id: "1", Name: "/a", Image: "image", Config: {}, HostConfig, NetworkSettings: {} })
 
-it("There cannot be two containers with a published port, but with a port that their image exposes", () => {
+it("A published port prevents a second container, but an exposed port does not", () => {
   assert.isUndefined(obstacle({ NetworkMode: "bridge" }))
   assert.isUndefined(obstacle({ PortBindings: { "8080/tcp": null } }))
   assert.isUndefined(obstacle({ PortBindings: { "8080/tcp": [] } }))

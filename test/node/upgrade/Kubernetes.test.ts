@@ -45,7 +45,7 @@ const placeOf = (pod: string): Kubernetes.Place => ({
   }
 })
 
-/** What the program of a pod does first. */
+/** Simulates a pod's startup. */
 const run = async (image: string, pod: string): Promise<string | undefined> => {
   if (image === "here/shoal:1") return undefined
   const claimed = await Effect.runPromise(Kubernetes.claim(placeOf(pod)))
@@ -83,7 +83,7 @@ const launching = (entry: string) => (id: string, replaces: string): Launch => (
 
 const replicas = (name: string): unknown => server?.deployments.get(name)?.spec.replicas
 
-describe("nodes in pods of Kubernetes", () => {
+describe("nodes in Kubernetes pods", () => {
   const scope = Scope.makeUnsafe()
   beforeAll(async () => {
     server = await Effect.runPromise(Scope.provide(KubernetesServer.make({ deployment, run }), scope))
@@ -98,7 +98,7 @@ describe("nodes in pods of Kubernetes", () => {
     starts: (id) => claims.filter((one) => one.id === id).length
   })
 
-  it.live("take the place of those of the other Deployment, and the last one leaves nothing behind", () =>
+  it.live("replace the other Deployment's nodes and clean up afterward", () =>
     Effect.gen(function*() {
       const infrastructure = yield* Infrastructure
       for (const { id } of yield* infrastructure.list) yield* infrastructure.end(id)
@@ -113,7 +113,7 @@ describe("nodes in pods of Kubernetes", () => {
       yield* Effect.forkScoped(Kubernetes.end(placeOf(old)))
       yield* Effect.promise(() => waitUntil("the old pod to end", () => server?.pods.has(old) === false))
       assert.strictEqual(replicas("web"), 2)
-      // the way back: pods of the former image, where they were
+      // Roll back to the previous image in the original Deployment.
       yield* infrastructure.launch({
         ...launching("here/shoal:1")("4".repeat(16), "a")
       })

@@ -1,5 +1,5 @@
-/** The part of Kubernetes that releases use, in memory, with the answers that its documentation describes: Deployments with versions that
- * refuse a change based on an old one, and pods that follow them. */
+/** An in-memory fake of the Kubernetes API that upgrades use: Deployments with optimistic concurrency, and their
+ * pods. */
 import * as Effect from "effect/Effect"
 import { createHash } from "node:crypto"
 import * as Http from "node:http"
@@ -33,7 +33,7 @@ type Body = Partial<Thing> & { readonly preconditions?: { readonly resourceVersi
 
 export interface Options {
   readonly deployment: Thing
-  /** What the container of a pod does: it runs on, or gives its last words. */
+  /** Simulates a pod's container. Returns its last output if it exits. */
   readonly run: (image: string, pod: string) => Promise<string | undefined>
 }
 
@@ -42,7 +42,7 @@ export interface Server {
   readonly deployments: Map<string, Thing>
   readonly pods: Map<string, Thing>
   readonly asked: Array<string>
-  /** Answers instead of the server, if it gives one; `null`: no answer at all. */
+  /** Overrides the response. Returning null leaves the request unanswered. */
   intercept: (method: string, path: string) => { readonly status: number; readonly body: unknown } | null | undefined
 }
 
@@ -91,7 +91,7 @@ const start = ({ deployment, run }: Options) => {
     }
   }
 
-  /** As many pods as are wanted. */
+  /** Scales the pods to the desired replica count. */
   const follow = (name: string): void => {
     const { replicas = 0, template } = deployments.get(name)?.spec ?? {}
     const hash = createHash("sha1").update(JSON.stringify(template ?? "")).digest("hex").slice(0, 10)

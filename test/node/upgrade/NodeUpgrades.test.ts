@@ -5,7 +5,7 @@ import { InfrastructureError } from "../../../src/upgrade/Infrastructure.ts"
 
 const refused = Effect.fail(new InfrastructureError({ reason: "refused", message: "no" }))
 
-/** What a node does when another one has taken its place. */
+/** Records the steps that a replaced node takes to leave. */
 const steps = (external?: "asks" | "asks in vain" | "started it" | "becomes it") => {
   const done: Array<string> = []
   const note = (text: string) => Effect.sync(() => void done.push(text))
@@ -17,12 +17,12 @@ const steps = (external?: "asks" | "asks in vain" | "started it" | "becomes it")
     successor,
     external === undefined || external === "becomes it" ? undefined : ends[external]
   )
-  // decided while the node runs
+  // The successor is chosen while the node is running.
   if (external === "becomes it") successor.next = { id: "1", begin: () => Promise.reject(new Error("too early")) }
   return Effect.as(leave, done)
 }
 
-it.effect("A node gives its socket up at once only where the next process on its machine has it too", () =>
+it.effect("A node releases its socket early only if a local replacement shares it", () =>
   Effect.gen(function*() {
     assert.deepStrictEqual(yield* steps(), ["gives its socket up", "leaves"])
     assert.deepStrictEqual(yield* steps("becomes it"), ["leaves"])

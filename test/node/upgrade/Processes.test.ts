@@ -18,7 +18,7 @@ const program = (name: string, text: string): string => {
   return file
 }
 
-/** Writes down what it was given, and runs until it is asked to end. */
+/** Records its arguments and runs until it is stopped. */
 const runs = program(
   "runs.mjs",
   `import * as Fs from "node:fs"
@@ -111,7 +111,7 @@ describe("processes on this machine", () => {
     starts: (id) => starts(id).length
   })
 
-  it("give a successor the arguments of its node, with a name, a folder and addresses of its own, and no key among them", () => {
+  it("pass on the node's arguments with a new name, directory and addresses, but without the key", () => {
     const [start] = starts("00000000000000a1")
     assert.deepStrictEqual(start?.given, [
       "up",
