@@ -62,7 +62,9 @@ try {
   await page.click("Call", "form button")
   await page.shows("Hello, Ada")
   await sleep(3000)
-  if (folder === undefined) Fs.writeFileSync(Path.join(root, "docs/dashboard.png"), Png.shrink(await page.picture(false)))
+  if (folder === undefined) {
+    Fs.writeFileSync(Path.join(root, "docs/dashboard.png"), Png.shrink(await page.picture(false)))
+  }
   await save(page, "work", desktop)
   await save(page, "dark", { ...desktop, dark: true })
   await save(page, "phone", { width: 390, height: 844, phone: true })

@@ -82,10 +82,16 @@ export const callRows = (): Rows =>
 /** Admin errors that are converted from a service's error. */
 const converted = (detail = ""): Rows =>
   [
-    ...HandoverRefused.fields.reason.literals.map((reason) => AdminError.ofHandover(new HandoverRefused({ reason, detail }))),
+    ...HandoverRefused.fields.reason.literals.map((reason) =>
+      AdminError.ofHandover(new HandoverRefused({ reason, detail }))
+    ),
     ...NotErased.fields.reason.literals.map((reason) => AdminError.ofNotErased(new NotErased({ reason, detail }))),
-    ...RolloutRefused.fields.reason.literals.map((reason) => AdminError.ofRollout(new RolloutRefused({ reason, detail }))),
-    ...UpgradeRefused.fields.reason.literals.map((reason) => AdminError.ofUpgrade(new UpgradeRefused({ reason, detail }))),
+    ...RolloutRefused.fields.reason.literals.map((reason) =>
+      AdminError.ofRollout(new RolloutRefused({ reason, detail }))
+    ),
+    ...UpgradeRefused.fields.reason.literals.map((reason) =>
+      AdminError.ofUpgrade(new UpgradeRefused({ reason, detail }))
+    ),
     ...KeyringError.fields.reason.literals.map((reason) => AdminError.ofKeyring(new KeyringError({ reason, id: "" }))),
     AdminError.unavailable("no-master", detail),
     AdminError.unavailable("unavailable", detail)

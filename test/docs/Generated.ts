@@ -19,7 +19,12 @@ const table = (head: ReadonlyArray<string>, rows: ReadonlyArray<ReadonlyArray<st
     .map((cells) => `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`).join("\n")
 
 const session = Layer.mock(Session)({
-  version: "", pid: 0, entry: "", env: {}, hostname: "", home: undefined,
+  version: "",
+  pid: 0,
+  entry: "",
+  env: {},
+  hostname: "",
+  home: undefined,
   terminal: { interactive: false, color: false, columns: () => 0, rows: () => 0 },
   input: () => Readable.from([])
 })
@@ -44,16 +49,23 @@ const sections: Readonly<Record<string, () => string | Promise<string>>> = {
   commands: () => renderHelp([]),
   "call errors": () => table(errorColumns, Errors.callRows()),
   "admin errors": () => table(errorColumns, Errors.adminRows()),
-  metrics: () => table(["Metric", "Type", "Description"], Metrics.rows.map((row) => [code(row.name), row.kind, row.meaning])),
+  metrics: () =>
+    table(["Metric", "Type", "Description"], Metrics.rows.map((row) => [code(row.name), row.kind, row.meaning])),
   settings: () =>
     table(
       ["Flag", "Variable", "Default", "Description"],
       Object.values<NodeSettings.Setting>(NodeSettings.settings).map((setting) => [
-        code(`--${setting.flag} ${setting.metavar}`), code(setting.env), setting.default ?? "", setting.description
+        code(`--${setting.flag} ${setting.metavar}`),
+        code(setting.env),
+        setting.default ?? "",
+        setting.description
       ])
     ),
   options: () =>
-    table(["Option", "Description"], documentedFields("src/membership/Config.ts", "Options").map(([name, text]) => [code(name), text])),
+    table(
+      ["Option", "Description"],
+      documentedFields("src/membership/Config.ts", "Options").map(([name, text]) => [code(name), text])
+    ),
   params: () =>
     table(
       ["Parameter", "Description", "lan", "wan", "local"],
@@ -65,7 +77,9 @@ const sections: Readonly<Record<string, () => string | Promise<string>>> = {
       ["Route", "Description"],
       Object.entries<Record<string, { readonly summary?: string }>>(JSON.parse(read("docs/openapi.json")).paths)
         .flatMap(([path, methods]) =>
-          Object.entries(methods).map(([method, { summary = "" }]) => [code(`${method.toUpperCase()} ${path}`), summary])
+          Object.entries(methods).map((
+            [method, { summary = "" }]
+          ) => [code(`${method.toUpperCase()} ${path}`), summary])
         )
     )
 }

@@ -40,8 +40,15 @@ describe("the manual", () => {
   })
 
   it("refers only to files and headings that exist", () => {
-    assert.deepStrictEqual(pages.flatMap((page) => brokenReferences(page, read(page)).map((link) => `${page}: ${link}`)), [])
-    assert.deepStrictEqual(brokenReferences("README.md", "[a](no.md) [b](#no) [c](#shoal) `src/no`"), ["no.md", "#no", "src/no"])
+    assert.deepStrictEqual(
+      pages.flatMap((page) => brokenReferences(page, read(page)).map((link) => `${page}: ${link}`)),
+      []
+    )
+    assert.deepStrictEqual(brokenReferences("README.md", "[a](no.md) [b](#no) [c](#shoal) `src/no`"), [
+      "no.md",
+      "#no",
+      "src/no"
+    ])
   })
 
   it("describes every source directory", () => {
@@ -49,7 +56,9 @@ describe("the manual", () => {
   })
 
   it("lists every metric", () => {
-    const names = source.flatMap((node) => constants(children(node, "arguments")[0])).filter((name) => name.startsWith("shoal_"))
+    const names = source.flatMap((node) => constants(children(node, "arguments")[0])).filter((name) =>
+      name.startsWith("shoal_")
+    )
     assert.isNotEmpty(names)
     assert.deepStrictEqual(names.filter((name) => !Metrics.known.has(name)), [])
   })
@@ -67,7 +76,9 @@ describe("the troubleshooting page", () => {
   })
 
   it("quotes only messages that exist", () => {
-    const texts = source.flatMap((node) => node.type === "TemplateElement" ? [JSON.stringify(node["value"])] : constants(node))
+    const texts = source.flatMap((node) =>
+      node.type === "TemplateElement" ? [JSON.stringify(node["value"])] : constants(node)
+    )
     assert.deepStrictEqual(quoted.filter((prefix) => !texts.some((text) => text.includes(prefix))), [])
   })
 })

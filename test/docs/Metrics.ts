@@ -8,7 +8,6 @@ import * as LinkServer from "../../src/node/LinkServer.ts"
 import * as PeerServer from "../../src/peers/PeerServer.ts"
 import * as Releases from "../../src/upgrade/Metrics.ts"
 
-
 interface Row {
   readonly name: string
   readonly kind: string

@@ -92,7 +92,8 @@ const followPage = async (packed: string): Promise<void> => {
 const prepareOldest = async () => {
   const packed = await test("the package is built, and small", pack)
   if (packed === undefined) return undefined
-  await test("the programs of docs/library/tutorial.md print what it shows, in an empty project", () => followPage(packed))
+  await test("the programs of docs/library/tutorial.md print what it shows, in an empty project", () =>
+    followPage(packed))
   const project = await test("it installs beside the oldest Effect, on the oldest Node", () =>
     install("oldest", packed))
   await test("it installs globally", () => installGlobally(packed))
