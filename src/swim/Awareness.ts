@@ -1,12 +1,10 @@
-/** Lifeguard's local health score: how much a member mistrusts its own punctuality (0 = healthy).
- *
- * PURE. Boundary: counts; `Probe` stretches interval and timeout by `factor` (paper rule: both). Also watches the
- * loss of the node's own direct probes over the last 50 (rule 6). */
+/** Lifeguard's local health score, where 0 is healthy. `Probe` multiplies its interval and timeout by `factor`. Also
+ * tracks the loss rate of the last 50 direct probes. PURE. */
 export interface Awareness {
   readonly enabled: boolean
   readonly max: number
   score: number
-  /** Outcomes of the last probes, 1 = lost. */
+  /** Ring buffer of recent probe results; 1 means lost. */
   readonly outcomes: Uint8Array
   place: number
   seen: number
@@ -41,5 +39,5 @@ export const record = (self: Awareness, lost: boolean): void => {
 
 export const loss = (self: Awareness): number => self.seen === 0 ? 0 : self.lost / self.seen
 
-/** More than a tenth of at least 10 recent direct probes were lost. */
+/** Whether over 10% of recent direct probes were lost. Needs at least 10 samples. */
 export const isLossy = (self: Awareness): boolean => self.seen >= 10 && self.lost * 10 > self.seen

@@ -1,8 +1,7 @@
-/** What was said lately, by origin: puts user broadcasts in order and keeps them for those who missed some.
+/** Stores recent broadcasts for in-order delivery and retransmission. Each combination of origin, boot ID and
+ * priority is a lane, with its own sequence numbers starting at 0. PURE.
  *
- * PURE. Boundary: knows numbers and bounds; when to ask whom is decided in `Broadcasts`. A lane is one origin, one run of
- * it and one priority: numbers count from 0 in each lane, and each lane is delivered in order.
- * Invariants: M5 (bytes, age and lanes are bounded; the oldest goes first). */
+ * Invariants: M5 (size, age and lane count are bounded; the oldest entry is evicted first). */
 import type * as Member from "./Member.ts"
 import type * as Message from "./Message.ts"
 
@@ -10,28 +9,29 @@ export interface Lane {
   readonly origin: Member.MemberId
   readonly bootId: number
   readonly lane: number
-  /** The next number to deliver. */
+  /** The next sequence number to deliver. */
   next: number
-  /** Where delivery stood before numbers were given up: until the next delivery a broadcast from there on undoes that. */
+  /** The value of `next` before a gap was skipped. Delivery rewinds to it if a skipped broadcast arrives first. */
   done: number
-  /** One above the highest number heard of. */
+  /** One past the highest sequence number any peer has reported. */
   head: number
-  /** One above the highest number that a broadcast had: only that is passed on, so that a lie about a head ends here. */
+  /** One past the highest sequence number received. Advertised instead of `head` so that false reports do not
+   * spread. */
   seen: number
-  /** A number from far ahead that nothing else speaks for yet, -1 = none. */
+  /** An unconfirmed sequence number far ahead of `next`, or -1. */
   far: number
-  /** Everything below may be gone from here. */
+  /** Lower sequence numbers may have been evicted. */
   low: number
-  /** What is kept; `undefined` stands for one that a newer one has made pointless. */
+  /** Broadcasts by sequence number; `undefined` marks a superseded one. */
   readonly entries: Map<number, Message.Broadcast | undefined>
-  /** The newest number by kind and key. */
+  /** The latest sequence number for each kind and key. */
   readonly keys: Map<string, number>
-  /** Since when `next` is missed, -1 = it is not. */
+  /** When delivery stalled on a gap, or -1. */
   stuckAt: number
-  /** When a peer was asked, -1 = no question is open. */
+  /** When the pending repair request was sent, or -1. */
   askedAt: number
   asks: number
-  /** When its newest number was heard of. */
+  /** When `head` last advanced. */
   newsAt: number
 }
 
@@ -44,7 +44,7 @@ interface Kept {
 
 export interface Log {
   readonly lanes: Map<string, Lane>
-  /** Lanes with news, oldest first. */
+  /** Recently active lanes, oldest first. */
   readonly recent: Array<Lane>
   readonly maxBytes: number
   readonly maxAge: number
@@ -52,12 +52,12 @@ export interface Log {
   fifo: Array<Kept>
   first: number
   bytes: number
-  /** Numbers given up: nobody had them any more. */
+  /** The number of broadcasts that could not be recovered. */
   missed: number
 }
 
 const maxRecent = 64
-/** Costs of an entry beside its payload. */
+/** Estimated overhead per entry. */
 const entryBytes = 64
 
 export const make = (options: {
@@ -76,7 +76,7 @@ export interface Place {
 
 export const find = (self: Log, at: Place): Lane | undefined => self.lanes.get(laneKey(at.origin, at.bootId, at.lane))
 
-/** The lane, new if need be, beginning with the number `start`; nothing when there are too many. */
+/** Finds a lane or creates it at sequence number `start`. Returns `undefined` at the lane limit. */
 export const open = (self: Log, at: Place, start = 0): Lane | undefined => {
   const key = laneKey(at.origin, at.bootId, at.lane)
   const known = self.lanes.get(key)
@@ -103,7 +103,7 @@ export const open = (self: Log, at: Place, start = 0): Lane | undefined => {
   return lane
 }
 
-/** Takes notice of a number; the lane is then among the recent ones. */
+/** Advances the lane's head past `seq` and marks the lane as recently active. */
 export const hear = (self: Log, lane: Lane, seq: number, now: number): void => {
   if (seq < lane.head) return
   lane.head = seq + 1
@@ -113,7 +113,7 @@ export const hear = (self: Log, lane: Lane, seq: number, now: number): void => {
   const at = recent.indexOf(lane)
   if (at >= 0) recent.splice(at, 1)
   recent.push(lane)
-  // Repair looks only at recent lanes, so a lane with a gap stays.
+  // Repair only scans recent lanes, so never evict one that has a gap.
   while (recent.length > maxRecent) {
     const complete = recent.findIndex(({ head, next }) => next >= head)
     if (complete < 0) return
@@ -123,7 +123,7 @@ export const hear = (self: Log, lane: Lane, seq: number, now: number): void => {
 
 const keyOf = (message: Message.Broadcast): string => `${message.kind}\u0000${message.key}`
 
-/** Keeps one. The number that its key makes pointless is returned, its own when it is pointless itself. */
+/** Stores a broadcast. If another has the same key, returns the older of the two sequence numbers; otherwise -1. */
 export const keep = (self: Log, lane: Lane, message: Message.Broadcast, now: number): number => {
   lane.seen = Math.max(lane.seen, message.seq + 1)
   let pointless = -1
@@ -138,10 +138,10 @@ export const keep = (self: Log, lane: Lane, message: Message.Broadcast, now: num
   return pointless
 }
 
-/** Marks a number as not needed by any member. */
+/** Records that the broadcast at `seq` was superseded. */
 export const skip = (self: Log, lane: Lane, seq: number, now: number): void => put(self, lane, seq, undefined, now)
 
-/** Marks a kept broadcast as replaced. Its key is removed too, because the entry that is evicted later no longer has it. */
+/** Marks a stored broadcast as superseded. Removes its key now, since eviction will no longer be able to. */
 export const annul = (lane: Lane, seq: number): void => {
   const message = lane.entries.get(seq)
   if (message === undefined) return
@@ -161,7 +161,7 @@ const put = (self: Log, lane: Lane, seq: number, message: Message.Broadcast | un
   while (self.bytes > self.maxBytes && self.first < self.fifo.length - 1) evict(self)
 }
 
-/** The age of the oldest one kept. */
+/** The age of the oldest entry, in milliseconds. */
 export const oldest = (self: Log, now: number): number => {
   const kept = self.fifo[self.first]
   return kept === undefined ? 0 : now - kept.at
@@ -182,7 +182,7 @@ const evict = (self: Log): void => {
   self.first = 0
 }
 
-/** Forgets what is too old, and lanes of runs that are over. */
+/** Evicts expired entries and the idle lanes of processes that have ended. */
 export const reap = (self: Log, now: number, isOver: (lane: Lane) => boolean): void => {
   while (self.first < self.fifo.length && oldest(self, now) > self.maxAge) evict(self)
   for (const [key, lane] of self.lanes) {

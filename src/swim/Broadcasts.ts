@@ -1,12 +1,10 @@
-/** User broadcasts: numbered per origin, run and priority, delivered in order and once, passed on within their own queue,
- * and asked for where a number is missing.
+/** Gossips user broadcasts and delivers them in order, without duplicates. PURE.
  *
- * PURE. Boundary: payloads are opaque; kinds and schemas are the layers' above. What is kept is `BroadcastLog`'s.
- * Repair: a member that misses a number for longer than gossip takes asks a peer (`Want`, every second time the origin)
- * and gets what the peer has, then a `Have`. Heads travel with acknowledgements and exchanges, so that the loss of the
- * last one is noticed too. Whoever is a member when something is said gets it while it is kept (`broadcastAge`); a newcomer
- * begins with what is said from then on, where those that were there before tell it how far each lane is.
- * Invariants: M5 (queue, log and answers are bounded: what does not fit is refused to the caller). */
+ * A member that detects a gap sends `Want`, alternating between a random peer and the origin. Acks and state
+ * exchanges carry lane heads, so losing the last broadcast is detected too. Broadcasts can be recovered for
+ * `broadcastAge`. A new member starts at the current head of each lane.
+ *
+ * Invariants: M5 (the queue, log and repair responses are bounded). */
 import * as Log from "./BroadcastLog.ts"
 import * as Core from "./Core.ts"
 import * as Gossip from "./Gossip.ts"
@@ -16,24 +14,23 @@ import type * as Message from "./Message.ts"
 import * as Prng from "./Prng.ts"
 import * as Spread from "./Spread.ts"
 
-/** Numbers that one question covers, one bit each. */
+/** How many sequence numbers one repair request covers. */
 const window = 1024
-/** A lane is not followed further ahead than this: what lies between is given up. */
+/** The largest gap that repair tries to fill. */
 const maxAhead = 65_536
-/** Datagrams in one answer. */
+/** Maximum datagrams per repair response. */
 const answerPackets = 12
-/** Answers in one gossip interval. */
+/** Maximum repair responses per gossip interval. */
 const answerBudget = 16
-/** Lanes asked about at once. */
+/** Maximum lanes under repair at once. */
 const askAtOnce = 4
-/** Heads told with one acknowledgement. */
 const headsPerAck = 6
-/** Unanswered questions before a number may be given up. */
+/** Repair attempts required before a gap may be skipped. */
 const patience = 8
 
 const queueOf = (core: Core.Core, lane: number): Gossip.Gossip => lane === 0 ? core.broadcasts : core.urgent
 
-/** A broadcast with a key takes the place of an older one with the same key. */
+/** A keyed broadcast replaces any queued broadcast with the same key. */
 const queueKey = (message: Message.Broadcast): string =>
   message.key === ""
     ? `${message.seq}\u0000${message.bootId}\u0000${message.origin}`
@@ -43,14 +40,13 @@ export interface Publish {
   readonly kind: string
   readonly key: string
   readonly payload: Uint8Array
-  /** Goes out before others, in an order of its own. */
+  /** Urgent broadcasts are sent first and ordered separately. */
   readonly urgent?: boolean | undefined
-  /** Keys of older broadcasts of the same kind that are pointless now. */
+  /** Keys of earlier broadcasts of the same kind that this one supersedes. */
   readonly invalidates?: ReadonlyArray<string> | undefined
 }
 
-/** Numbers, delivers and spreads one of our own. Refused, with nothing changed, when it fits into no packet or the queue is
- * full. */
+/** Delivers a broadcast locally and gossips it. Rejects it with no effect if it is too large or the queue is full. */
 export const publish = (core: Core.Core, options: Publish): void => {
   if (core.status === "left") return Core.reject(core, "left")
   const { bootId, id: origin } = core.self
@@ -69,7 +65,8 @@ export const publish = (core: Core.Core, options: Publish): void => {
   Core.notify(core, { _tag: "Delivered", broadcast: message })
 }
 
-/** A quarter of the queue is left to what others say, and nothing is taken that pushes out what may still be asked for. */
+/** Applies backpressure to reserve a quarter of the queue for peers and to avoid evicting entries they may still
+ * need. */
 const isBusy = (core: Core.Core, lane: number, size: number): boolean => {
   const { log } = core
   const queue = queueOf(core, lane)
@@ -90,7 +87,7 @@ const invalidate = (core: Core.Core, kind: string, key: string): void => {
   }
 }
 
-/** The lane of a run that we know. Where we came later than it and nobody has told us how far it is, it begins with `told`. */
+/** Finds or opens the lane of a known origin. If the lane predates our join, delivery begins at `start`. */
 const laneOf = (core: Core.Core, at: Log.Place, told: number): Log.Lane | undefined => {
   const known = Log.find(core.log, at)
   if (known !== undefined) return known
@@ -120,7 +117,7 @@ export const receive = (core: Core.Core, message: Message.Broadcast): void => {
   deliver(core, lane)
 }
 
-/** After a long absence a lane is far ahead. One number alone may be a lie: two that lie together are believed. */
+/** Skips far ahead after a long absence. One sequence number could be forged, so this requires two close together. */
 const leaps = (core: Core.Core, lane: Log.Lane, seq: number): boolean => {
   const { far } = lane
   lane.far = seq
@@ -132,14 +129,14 @@ const leaps = (core: Core.Core, lane: Log.Lane, seq: number): boolean => {
   return true
 }
 
-/** What was given up comes after all, and nothing later has come: whoever told of later numbers was wrong. */
+/** Rewinds when a skipped broadcast arrives before any later one, which means the reported head was wrong. */
 const resume = (core: Core.Core, lane: Log.Lane): void => {
   core.log.missed -= lane.next - lane.done
   lane.next = lane.done
   lane.head = Math.max(lane.next, lane.seen)
 }
 
-/** Delivers what is next, and watches over what is missing. */
+/** Delivers consecutive broadcasts and schedules a repair if a gap remains. */
 const deliver = (core: Core.Core, lane: Log.Lane): void => {
   const before = lane.next
   while (lane.entries.has(lane.next)) {
@@ -162,7 +159,7 @@ const watch = (core: Core.Core): void => {
   Core.timer(core, Math.max(1, core.params.gossipInterval / 8), Core.Kind.repair)
 }
 
-/** Nobody has what lies below `to` any more. */
+/** Advances the lane to `to`, delivering the broadcasts we have and counting the rest as missed. */
 const giveUp = (core: Core.Core, lane: Log.Lane, to: number): void => {
   let missed = 0
   for (let seq = lane.next; seq < to; seq++) {
@@ -172,7 +169,7 @@ const giveUp = (core: Core.Core, lane: Log.Lane, to: number): void => {
       const broadcast = lane.entries.get(seq)
       if (broadcast !== undefined) Core.notify(core, { _tag: "Delivered", broadcast })
     }
-    // Numbers from far ahead: nothing is held in between.
+    // Nothing is stored this far ahead, so stop scanning.
     if (missed > maxAhead) {
       missed = to - lane.next
       break
@@ -188,7 +185,7 @@ const giveUp = (core: Core.Core, lane: Log.Lane, to: number): void => {
   Core.reject(core, "broadcasts-missed")
 }
 
-/** Asks about the lanes in which a number has been missing for longer than gossip takes. */
+/** Requests retransmission for gaps that gossip should have filled by now. */
 export const onRepair = (core: Core.Core): void => {
   core.repairSet = false
   let open = 0
@@ -197,7 +194,7 @@ export const onRepair = (core: Core.Core): void => {
     open++
     if (open <= askAtOnce) mend(core, lane)
   }
-  // One lane after the other comes first.
+  // Rotate the lanes so that none starves.
   const first = core.log.recent[0]
   if (open > askAtOnce && first !== undefined) {
     core.log.recent.shift()
@@ -260,7 +257,7 @@ const haveOf = (core: Core.Core, lane: Log.Lane): Message.Have => ({
   head: lane.seen
 })
 
-/** Gives a member what it misses and we have; only members get answers, at the address they announce. */
+/** Retransmits the requested broadcasts. Responds only to active members, at their advertised address. */
 export const onWant = (core: Core.Core, message: Message.Want): void => {
   const row = Members.find(core.table, message.from)
   if (row < 0 || !Members.isActive(core.table, row)) return Core.reject(core, "want-from-stranger")
@@ -287,7 +284,7 @@ export const onWant = (core: Core.Core, message: Message.Want): void => {
   Core.send(core, Members.identity(core.table, row).address, answer)
 }
 
-/** As many as nobody needs any more in a row. */
+/** Builds one `Skip` for the consecutive superseded broadcasts starting at `seq`. */
 const skipFrom = (lane: Log.Lane, seq: number, limit: number): Message.Skip => {
   let until = seq + 1
   while (until < limit && lane.entries.has(until) && lane.entries.get(until) === undefined) until++
@@ -303,13 +300,13 @@ export const onSkip = (core: Core.Core, message: Message.Skip): void => {
   deliver(core, lane)
 }
 
-/** A peer reports how far a lane goes. What the origin itself has dropped is no longer looked for. */
+/** Handles a peer's lane position. Gives up on broadcasts that the origin itself has evicted. */
 export const onHave = (core: Core.Core, message: Message.Have): void => {
   if (message.origin === core.self.id) return
   const lane = laneOf(core, message, message.head)
   if (lane === undefined) return
   lane.askedAt = -1
-  // Broadcasts themselves show that a lane is so far.
+  // Only actual broadcasts may advance a lane this far.
   if (message.head > lane.next + maxAhead) return Core.reject(core, "broadcast-too-far-ahead")
   if (message.head > 0) Log.hear(core.log, lane, message.head - 1, core.now)
   if (message.from === message.origin) {
@@ -321,7 +318,7 @@ export const onHave = (core: Core.Core, message: Message.Have): void => {
 
 const nothing: ReadonlyArray<Message.Have> = []
 
-/** The heads of some lanes that grew recently, for a member that has pinged this one. */
+/** Picks a few recently advanced lane heads to piggyback on an ack. */
 export const heads = (core: Core.Core): ReadonlyArray<Message.Have> => {
   const { recent } = core.log
   if (recent.length === 0) return nothing

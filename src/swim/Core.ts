@@ -1,6 +1,6 @@
-/** The state that the protocol's parts share, and how they speak: packets, replies, events, timers.
+/** Shared protocol state, with helpers that emit packets, events and timers. PURE.
  *
- * PURE. Boundary: no rules of the protocol. Invariants: M6 (every datagram is put together here), M7. */
+ * Invariants: M6 (every datagram is assembled here), M7 (deterministic). */
 import * as Awareness from "./Awareness.ts"
 import * as BroadcastLog from "./BroadcastLog.ts"
 import type * as Direct from "./Direct.ts"
@@ -17,7 +17,7 @@ import type * as Signal from "./Signal.ts"
 import * as Timers from "./Timers.ts"
 import * as WallClock from "./WallClock.ts"
 
-/** What a timer means; `a` and `b` are its arguments. */
+/** Timer kinds. Each kind interprets the timer's `a` and `b` arguments differently. */
 export const Kind = {
   probe: 0,
   probeTimeout: 1,
@@ -39,33 +39,32 @@ export const Kind = {
   newcomers: 17
 } as const
 
-/** One ping that waits for its answer. */
+/** A probe in flight. */
 export interface Probe {
   readonly seq: number
   readonly row: number
   readonly bootId: number
   readonly incarnation: number
-  /** The regular probe of this interval, or an extra one that checks a suspicion. */
+  /** False for an extra probe sent to confirm a suspicion. */
   readonly regular: boolean
   sentAt: number
   readonly interval: number
   readonly timeout: number
   acked: boolean
-  /** Acknowledged within the timeout, hence by the target itself. */
+  /** Whether the target acked before the timeout. */
   direct: boolean
-  /** The target itself answered, but after the timeout. */
+  /** Whether the target acked directly, but after the timeout. */
   late: boolean
-  /** A relay, or a stream, reached the target. */
   relayed: boolean
   streamed: boolean
   readonly relays: Array<number>
-  /** What the relays answer to; 0 = none was asked. */
+  /** The sequence number given to relays, or 0 if none were used. */
   relaySeq: number
   nacks: number
   stream: number
 }
 
-/** A ping made for another member. */
+/** A ping sent on behalf of another member. */
 export interface Relay {
   readonly origin: Member.Address
   readonly originSeq: number
@@ -82,9 +81,9 @@ export interface Suspicion {
   readonly needed: number
   readonly accusers: Array<Member.MemberId>
   deadline: number
-  /** When others were asked, -1 = not yet. */
+  /** When we first checked with peers, or -1. */
   asked: number
-  /** The number of the one timer that counts. */
+  /** Identifies the current timer, so that stale ones can be ignored. */
   timer: number
   due: boolean
 }
@@ -94,62 +93,63 @@ export interface Stream {
   readonly initiator: boolean
   readonly purpose: "join" | "seed" | "periodic" | "heal" | "leave" | "ping" | "accepted"
   readonly address: Member.Address
-  /** The seed's or the probe's number. */
+  /** The seed's index or the probe's sequence number. */
   readonly argument: number
   sent: boolean
   received: boolean
   equal: boolean
-  /** A peer without anything takes it all without passing it on. */
+  /** Suppresses gossip about the received state. Set while joining. */
   quiet: boolean
   opened: boolean
-  /** The peer joins by this exchange: how many we had let in when it was sent our table. */
+  /** If the peer is joining, our join count at the time we sent it our table. */
   joiner: number | undefined
-  /** Who is at the other end, once it has said so. */
+  /** Undefined until the peer identifies itself. */
   peer: Member.MemberId | undefined
-  /** We have reached ourselves: a name led back to us. */
+  /** Whether the seed address turned out to be our own. */
   ourselves: boolean
-  /** Why this side gave it up. */
+  /** The reason we aborted the exchange. */
   refused: string | undefined
-  /** Its outcome is known to whoever began it. */
+  /** Whether the outcome has been passed to `Recovery`. */
   reported: boolean
-  /** What the exchange has taught us. */
+  /** The number of received states that had an effect. */
   changed: number
-  /** Living members that it has taught us, although they are no newcomers. */
+  /** The number of long-running members we first learned of in this exchange. */
   strangers: number
 }
 
 export interface Seed {
   readonly address: Member.Address
-  /** Who answered there last; ourselves, when a name led back to us. */
+  /** The member that last responded at this address, possibly this one. */
   member: Member.MemberId | undefined
   attempts: number
   nextAt: number
   busy: boolean
-  /** When it is given up, `Infinity` = never. */
+  /** When to stop retrying, or `Infinity`. */
   until: number
 }
 
 export interface Health {
-  /** Local health by Lifeguard: 0 is healthy; with a higher score probes have more time. At most `awarenessMax`. */
+  /** Lifeguard's local health score, from 0 (healthy) to `awarenessMax`. Higher scores lengthen probe timeouts. */
   readonly score: number
-  /** Share of this member's recent probes that were lost, 0 to 1. */
+  /** The fraction of this member's recent probes that were lost, from 0 to 1. */
   readonly probeLoss: number
-  /** Suspicions that are not yet decided. */
+  /** The number of unresolved suspicions. */
   readonly suspicions: number
-  /** Updates about members that wait to be sent. */
+  /** The number of membership updates waiting to be gossiped. */
   readonly updatesQueued: number
-  /** User broadcasts that wait to be sent. */
+  /** The number of user broadcasts waiting to be gossiped. */
   readonly broadcastsQueued: number
-  /** Broadcasts of other members that were lost for good since the start. */
+  /** The number of broadcasts this member has permanently missed since it started. */
   readonly broadcastsMissed: number
-  /** Other members that are alive; `suspect`, `dead` and `left` likewise. */
+  /** The number of alive peers. Like the counts below, it excludes this member. */
   readonly alive: number
   readonly suspect: number
   readonly dead: number
   readonly left: number
 }
 
-/** @internal The whole state of a machine; users hold it as `Swim.Swim`. */
+/** The full protocol state, exposed publicly as `Swim.Swim`.
+ * @internal */
 export interface Core {
   params: Params.Params
   readonly sizeOf: (message: Message.Message) => number
@@ -163,13 +163,13 @@ export interface Core {
   readonly awareness: Awareness.Awareness
   now: number
   out: Array<Signal.Output>
-  /** The earliest wake-up the outside knows of. */
+  /** The deadline last requested with `SetTimer`. */
   wake: number
-  // ourselves
+  // local member
   self: Member.Identity
   incarnation: number
   status: "alive" | "left"
-  /** The hash of these three, which go into every digest. */
+  /** Cached hash of the three fields above. */
   hashed: Hashed
   readonly wall: WallClock.WallClock
   // probing
@@ -190,7 +190,7 @@ export interface Core {
   eagerSet: boolean
   eagerLeft: number
   eagerRefill: number
-  /** Rows told by the last gossip rounds. */
+  /** Table rows of the most recent gossip targets. */
   readonly told: Array<number>
   readonly items: Map<string, Message.Item>
   itemSum: number
@@ -216,39 +216,38 @@ export interface Core {
   // joining and recovery
   seeds: ReadonlyArray<Seed>
   joined: boolean
-  /** We have said who we are, or nobody was there before us. Until then our first exchange is a join. */
+  /** False until a joining member announces itself. While false, exchanges with seeds are joins. */
   announced: boolean
-  /** Nobody else can be asked: whoever comes joins us. */
+  /** Whether we started a new cluster because there was no seed left to try. */
   alone: boolean
-  /** An older node elsewhere bears our name: we do not announce ourselves. */
+  /** Whether an older member has our name, in which case we must not announce ourselves. */
   conflicted: boolean
-  /** An older run of our name that others take for alive, and since when we know. */
+  /** An older process with our name that peers consider alive, and when we first heard of it. */
   rival: { readonly bootId: number; readonly since: number } | undefined
   contacted: number
   recoveryTimer: number
   recoveryRound: number
   readonly answered: Map<string, number>
-  /** Somebody we held dead is back: its table and ours are compared next. */
+  /** The address of a member that just recovered and is due a state exchange. */
   healed: Member.Address | undefined
-  /** How many we have let in, how many of them we have introduced to everybody once and twice, when last, and whether a timer is
-   * set for it. */
+  /** How many members have joined through us. The fields below track our progress in announcing them. */
   letIn: number
   introduced: number
   introducedTwice: number
   introducedAt: number
   introducing: boolean
-  /** What the last of them said, and how many we had let in when it was sent our table. */
+  /** Recent joiners, each with our join count at the time we sent it our table. */
   readonly newcomers: Array<{ readonly alive: Message.Alive; readonly before: number }>
-  /** Somebody is new: an exchange soon makes sure that nobody misses it. */
+  /** Requests an early state exchange, so that no member misses a join. */
   settle: boolean
   lastHeal: number
-  /** When our table last changed, and the version it then had. */
+  /** When the table reached version `changedTo`. */
   changedAt: number
   changedTo: number
   lastRepair: number
   // leaving
   leaving: Leaving | undefined
-  // the reply that is being put together
+  // pending response to the current packet
   readonly reply: Array<Message.Message>
 }
 
@@ -263,7 +262,7 @@ export interface Leaving {
   readonly acks: Set<Member.MemberId>
   readonly needed: number
   readonly until: number
-  /** The last exchange is waited for until then. */
+  /** The deadline for the final state exchange. */
   readonly exchangeUntil: number
 }
 
@@ -342,7 +341,6 @@ const updateQueue = ({ maxMembers, tunedGossip }: Params.Params): Gossip.Gossip 
     newestFirst: !tunedGossip
   })
 
-/** What users say. */
 const speaking = (params: Params.Params) => {
   const { broadcastAge: maxAge, broadcastBytes: maxBytes, maxMembers } = params
   return {
@@ -361,7 +359,6 @@ const speaking = (params: Params.Params) => {
   }
 }
 
-/** How we find others and they find us. */
 const joining = () => ({
   seeds: [],
   joined: false,
@@ -384,7 +381,7 @@ const joining = () => ({
   lastHeal: -Infinity
 })
 
-/** Active members and ourselves: the n of every formula. */
+/** The cluster size `n` used in the protocol's formulas: active peers plus this member. */
 export const living = (core: Core): number => core.table.active + (core.status === "alive" ? 1 : 0)
 
 export const timer = (core: Core, delay: number, kind: number, a = 0, b = 0): void =>
@@ -431,7 +428,7 @@ export const selfLeft = (core: Core): Message.Left => ({
   incarnation: core.incarnation
 })
 
-/** Every ping and acknowledgement carries a digest: what is hashed of ourselves is kept until it changes. */
+/** Hashes the local member. Cached because every ping and ack needs it. */
 export const selfHash = (core: Core): number => {
   const { hashed, incarnation, self, status } = core
   if (hashed.self !== self || hashed.incarnation !== incarnation || hashed.status !== status) {
@@ -448,24 +445,25 @@ export const itemHash = (item: Message.Item): number => {
   return h
 }
 
-/** Of everything we hold; equal at two members that hold the same. */
+/** Hashes all members and items. Members with the same state get the same hash. */
 export const view = (core: Core): number => (core.table.sum + selfHash(core) + core.itemSum) >>> 0
 
-/** The same without members that failed or left, as pings carry it. Members forget those at different times and newcomers never
- * learn of some, which is no lost update. A failure that was missed still shows, as one living member too many. */
+/** The hash carried by pings. It excludes tombstones, which legitimately differ between members. A missed failure
+ * still shows up as an extra live member. */
 export const digest = (core: Core): number => (view(core) - core.table.gone) >>> 0
 
-/** How often an update is sent; under loss fewer times, because twice as many relays cost the same packets. */
+/** How many times to send each update. Large clusters send fewer under packet loss to offset the extra relay
+ * traffic. */
 export const transmitLimit = (core: Core): number => {
   const { retransmit, tunedGossip } = core.params
   const lossy = tunedGossip && retransmit > 3 && living(core) > 300 && Awareness.isLossy(core.awareness)
   return Math.max(1, Params.transmitLimit(lossy ? { ...core.params, retransmit: 3 } : core.params, living(core)))
 }
 
-/** Fills the rest of a packet: updates first, since who does not know a member refuses its broadcasts, up to the share that
- * is kept for those. Nothing is in one packet twice. */
+/** Fills the rest of a packet with gossip, reserving `broadcastShare` for broadcasts. Membership updates go first
+ * because receivers reject broadcasts from unknown members. */
 const piggyback = (core: Core, messages: Array<Message.Message>, room: number, below: number): void => {
-  // The tick sleeps only while nothing is queued.
+  // If no gossip tick is scheduled, there is nothing to send.
   if (!core.tickSet) return
   const limit = transmitLimit(core)
   const fill = { limit, below, now: core.now, into: messages }
@@ -474,11 +472,11 @@ const piggyback = (core: Core, messages: Array<Message.Message>, room: number, b
   if (share > 0) user(core, { ...fill, room: left })
 }
 
-/** Bytes of waiting broadcasts from which on each is sent fewer times: whoever misses one asks for it. */
+/** Above this many queued bytes, broadcasts are sent fewer times and repair fills the gaps. */
 const crowded = 64 * 1024
 const crowdedLimit = 4
 
-/** User broadcasts, the urgent ones first. */
+/** Adds user broadcasts to a packet, urgent ones first. */
 const user = (core: Core, fill: Gossip.Fill): number => {
   const used = Gossip.fill(core.urgent, fill)
   const limit = core.broadcasts.bytes > crowded ? Math.min(crowdedLimit, fill.limit) : fill.limit
@@ -489,7 +487,7 @@ export const broadcastsQueued = (core: Core): number => Gossip.length(core.broad
 
 const room = (core: Core): number => core.params.datagramBudget - core.overhead
 
-/** Sends messages in as few datagrams as the budget allows, all but the last one. */
+/** Packs messages into datagrams and sends all but the last, which it returns. */
 const begin = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>) => {
   let packet: Array<Message.Message> = []
   let left = room(core)
@@ -517,14 +515,13 @@ export const send = (core: Core, to: Member.Address, messages: ReadonlyArray<Mes
   if (packet.length > 0) core.out.push({ _tag: "Send", to, messages: packet })
 }
 
-/** The same without gossip. */
+/** Like `send`, but without piggybacked gossip. */
 export const sendOnly = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>): void => {
   const { packet } = begin(core, to, messages)
   if (packet.length > 0) core.out.push({ _tag: "Send", to, messages: packet })
 }
 
-/** Up to this size, important updates are sent to all members directly: gossip misses one member in some hundred, which then
- * waits for the next round. */
+/** Clusters up to this size send important updates to every member, since a gossip round occasionally misses one. */
 export const smallCluster = 64
 
 /** Sends a message to all members of a small cluster. */
@@ -536,7 +533,7 @@ export const tellAll = (core: Core, message: Message.Message): void => {
   })
 }
 
-/** Sends a packet of gossip only; false when there was nothing to send. */
+/** Sends a gossip-only packet. Returns false if there was nothing to send. */
 export const sendGossip = (core: Core, to: Member.Address, below: number): boolean => {
   const packet: Array<Message.Message> = []
   piggyback(core, packet, room(core), below)
@@ -545,7 +542,7 @@ export const sendGossip = (core: Core, to: Member.Address, below: number): boole
   return true
 }
 
-/** Adds to the one answer that the packet in hand gets. */
+/** Appends a message to the response to the current packet. */
 export const reply = (core: Core, message: Message.Message): void => {
   core.reply.push(message)
 }
@@ -556,7 +553,7 @@ export const flushReply = (core: Core, to: Member.Address): void => {
   core.reply.length = 0
 }
 
-/** True at most once a second per peer: bounds what strangers and the dead can make us send. */
+/** Limits responses to one per second per address, to bound the traffic that unknown or dead peers can trigger. */
 export const mayAnswer = (core: Core, to: Member.Address): boolean => {
   const key = `${to.host}:${to.port}`
   const last = core.answered.get(key)

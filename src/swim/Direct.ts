@@ -1,8 +1,7 @@
-/** Messages to one member: numbered per pair and run, acknowledged, repeated until then, delivered in order and once.
+/** Reliable, ordered messages to a single member. A message is retransmitted until it is acked, the recipient's
+ * process ends or `broadcastAge` elapses. The sender is notified of the outcome. PURE.
  *
- * PURE. Boundary: payloads are opaque. A message ends with its acknowledgement, with the death of its target's run, or
- * after `broadcastAge`; the sender hears which. `base` tells the receiver what the sender does not wait for any more.
- * Invariants: M5 (so many messages under way per member, so many members). */
+ * Invariants: M5 (the number of peers and of in-flight messages per peer are bounded). */
 import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
@@ -19,14 +18,14 @@ interface Waiting {
   sentAt: number
 }
 
-/** What waits for the acknowledgement of one member. */
+/** Unacknowledged messages to one member. */
 export interface Outbox {
   readonly bootId: number
   next: number
   readonly waiting: Map<number, Waiting>
 }
 
-/** What one run of a member has sent us. */
+/** Reorders the messages received from one process. */
 export interface Inbox {
   readonly bootId: number
   next: number
@@ -35,7 +34,7 @@ export interface Inbox {
 
 export interface Send {
   readonly to: Member.MemberId
-  /** Returned with the outcome. */
+  /** Echoed in the `Sent` event. */
   readonly token: number
   readonly kind: string
   readonly payload: Uint8Array
@@ -86,18 +85,18 @@ const create = (
   return { _tag: "Direct", from: core.self.id, bootId: core.self.bootId, to, toBoot: bootId, seq, base, kind, payload }
 }
 
-/** The lowest number that is still waited for. Numbers are added in rising order. */
+/** The lowest unacknowledged sequence number. Relies on the map's insertion order. */
 const lowest = (outbox: Outbox): number => {
   for (const seq of outbox.waiting.keys()) return seq
   return outbox.next
 }
 
-/** A new one, in place of that of an earlier run. */
+/** Creates an outbox, failing any messages addressed to the member's previous process. */
 const outboxFor = (core: Core.Core, to: Member.MemberId, bootId: number): Outbox | undefined => {
   const known = core.outboxes.get(to)
   if (known !== undefined) abandon(core, known, "member-gone")
   else if (core.outboxes.size >= maxPeers) return undefined
-  // Never below a number that this target may have seen from us.
+  // Start above any sequence number the recipient may have seen from us.
   const outbox: Outbox = { bootId, next: core.directNext, waiting: new Map() }
   core.outboxes.set(to, outbox)
   return outbox
@@ -114,7 +113,7 @@ const watch = (core: Core.Core): void => {
   Core.timer(core, core.params.probeTimeout / 4, Core.Kind.direct)
 }
 
-/** Repeats what was not acknowledged. */
+/** Retransmits unacknowledged messages. */
 export const onTimer = (core: Core.Core): void => {
   core.directSet = false
   let open = false
@@ -176,8 +175,7 @@ export const receive = (core: Core.Core, message: Message.Direct, from: Member.A
   deliver(core, inbox, message.base)
 }
 
-/** In order; numbers below `base` that have not come are given up by their sender. Looks at what is held only: how far
- * `base` lies ahead is a stranger's word. */
+/** Delivers messages in order, skipping gaps below `base`. `base` is untrusted, so never loop up to it. */
 const deliver = (core: Core.Core, inbox: Inbox, base: number): void => {
   if (inbox.next < base) {
     const below = [...inbox.held.keys()].filter((seq) => seq < base)
@@ -193,7 +191,7 @@ const take = (core: Core.Core, inbox: Inbox, seq: number): void => {
   if (message !== undefined) Core.notify(core, { _tag: "Received", message })
 }
 
-/** Makes room for a sender by forgetting one that is gone. */
+/** Evicts the inbox of one inactive member. */
 const forgetOne = (core: Core.Core): boolean => {
   for (const id of core.inboxes.keys()) {
     if (target(core, id) >= 0) continue
@@ -203,7 +201,7 @@ const forgetOne = (core: Core.Core): boolean => {
   return false
 }
 
-/** Forgets pairs that are over. */
+/** Removes the inboxes and empty outboxes of inactive members. */
 export const reap = (core: Core.Core): void => {
   for (const [id, outbox] of core.outboxes) {
     if (outbox.waiting.size === 0 && target(core, id) < 0) core.outboxes.delete(id)

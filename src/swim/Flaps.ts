@@ -1,9 +1,8 @@
-/** Members that die and come back again and again.
+/** Detects flapping members. Two failures within two minutes quarantine a name for one minute. Each further failure
+ * within two minutes of the quarantine's end doubles it, up to an hour. Quarantine is advisory: `health` reports it
+ * and the protocol ignores it. PURE.
  *
- * PURE. Boundary: counts; nothing in the protocol changes for such a member. Layers above ask (`health`) and may leave it
- * out of what they choose. Two deaths within two minutes, of whatever runs, put a name into quarantine for a minute; each
- * further death within two minutes of the end doubles that, up to an hour.
- * Invariants: M5 (at most one entry per dead or lately dead name, 4,096 in all). */
+ * Invariants: M5 (at most 4,096 entries). */
 import type * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 
@@ -14,23 +13,22 @@ const kept = 4096
 
 export interface Flap {
   diedAt: number
-  /** Length of the last quarantine, 0 = there was none. */
+  /** The duration of the last quarantine, or 0. */
   length: number
   until: number
 }
 
-/** A member that failed twice within two minutes, or more often. */
+/** A member that failed at least twice within two minutes. */
 export interface Quarantined {
   readonly id: Member.MemberId
-  /** How much longer it should not be relied upon, milliseconds. */
+  /** The remaining quarantine time, in milliseconds. */
   readonly left: number
 }
 
-/** A death has become known. */
 export const died = (core: Core.Core, id: Member.MemberId): void => {
   const { flaps, now } = core
   const known = flaps.get(id)
-  flaps.delete(id) // the newest is last
+  flaps.delete(id) // reinsert to keep the map ordered by time
   if (known === undefined || now - Math.max(known.diedAt, known.until) > window) {
     for (const [oldest] of flaps) {
       if (flaps.size < kept) break
@@ -51,7 +49,7 @@ export const quarantined = (core: Core.Core): ReadonlyArray<Quarantined> => {
   return all
 }
 
-/** Forgets deaths that matter no more. */
+/** Removes expired entries. */
 export const reap = (core: Core.Core): void => {
   for (const [id, { diedAt, until }] of core.flaps) {
     if (core.now - Math.max(diedAt, until) > window) core.flaps.delete(id)

@@ -1,9 +1,7 @@
-/** What is still to be passed on: per subject the newest message, each with a count of how often it was sent.
+/** The gossip queue. Holds the latest message for each key, with its transmit count. PURE.
  *
- * PURE. Boundary: chooses messages for a packet; whom to send it to is decided in `Spread`.
- * Order: fewest sent first, then largest (by classes of 16 bytes, within one the oldest first, or the newest as memberlist
- * has it). Insert and removal are O(1), filling a packet is O(messages taken). Invariants: M5 (bounded in entries, bytes and age; what cannot ever fit
- * is refused when added). */
+ * The least-sent messages go first, then the largest (in 16-byte size classes), then the oldest. Insertion and
+ * removal are O(1). Invariants: M5 (entry count, size and age are bounded). */
 import type * as Message from "./Message.ts"
 
 const classes = 96
@@ -13,21 +11,19 @@ const classOf = (size: number): number => Math.min(classes - 1, size >> 4)
 interface Level {
   count: number
   readonly bits: Uint32Array
-  /** First and last entry of each class, 0 = none. */
+  /** The head and tail of each size class's list, or 0 if it is empty. */
   readonly ends: Uint32Array
 }
 
-/** Entries are numbered from 1; what is looked at when a packet is filled lies close together, because thousands of
- * machines in one process look at as many queues. */
+/** Entries are numbered from 1 and packed into typed arrays, because the simulator scans thousands of queues. */
 export interface Gossip {
   readonly levels: Array<Level>
   readonly byKey: Map<string, number>
   keys: Array<string>
   messages: Array<Message.Message | undefined>
-  /** Four numbers per entry: the previous, the next, its size (upper 16 bits) and how often it was sent, and when it was
-   * queued: whole ms, of which the lower 32 bits are kept. */
+  /** Four words per entry: previous, next, `size << 16 | transmit count`, and enqueue time in ms modulo 2^32. */
   links: Uint32Array
-  /** Numbers that were given back, by their `next`. */
+  /** The head of the free list. */
   free: number
   bytes: number
   readonly maxEntries: number
@@ -47,7 +43,7 @@ export const make = (options: {
   readonly maxEntries: number
   readonly maxBytes: number
   readonly maxAge: number
-  /** Of equally large ones the newest goes first. Default false. */
+  /** Sends the newest message in a size class first. Defaults to false. */
   readonly newestFirst?: boolean
 }): Gossip => ({
   levels: [],
@@ -113,7 +109,6 @@ const unlink = (self: Gossip, entry: number): void => {
   at.count--
 }
 
-/** A number for a new entry. */
 const take = (self: Gossip): number => {
   const { free } = self
   if (free !== 0) {
@@ -129,7 +124,7 @@ const take = (self: Gossip): number => {
   return entry
 }
 
-/** Of one that is in no list any more. An empty queue keeps little of the room that a full one took. */
+/** Frees an unlinked entry, and shrinks the arrays once the queue is empty. */
 const forget = (self: Gossip, entry: number): void => {
   self.byKey.delete(self.keys[entry] ?? "")
   self.bytes -= sizeOf(self, entry)
@@ -154,7 +149,7 @@ export const remove = (self: Gossip, key: string): void => {
   if (entry !== undefined) drop(self, entry)
 }
 
-/** Replaces what was queued under the key. False when it is too large for any packet. */
+/** Queues a message, replacing any with the same key. Returns false if it cannot fit in a packet. */
 export const add = (
   self: Gossip,
   options: {
@@ -163,7 +158,7 @@ export const add = (
     readonly size: number
     readonly limit: number
     readonly now: number
-    /** How often it counts as sent already. Default 0. */
+    /** The initial transmit count. Defaults to 0. */
     readonly sent?: number
   }
 ): boolean => {
@@ -205,7 +200,7 @@ const dropMostSent = (self: Gossip): boolean => {
   return false
 }
 
-/** The highest class at or below `cls` with entries, or -1. */
+/** The highest nonempty size class at or below `cls`, or -1. */
 const highest = (at: Level, cls: number): number => {
   for (let word = cls >> 5; word >= 0; word--) {
     let bits = at.bits[word] ?? 0
@@ -219,9 +214,9 @@ const taken: Array<number> = []
 
 export interface Fill {
   readonly room: number
-  /** Sends allowed per entry. */
+  /** Maximum transmissions per entry. */
   readonly limit: number
-  /** Only entries sent fewer times than this. */
+  /** Selects only entries with a lower transmit count than this. */
   readonly below: number
   readonly now: number
   readonly into: Array<Message.Message>
@@ -257,7 +252,7 @@ export const fill = (self: Gossip, options: Fill): number => {
       if (message !== undefined) into.push(message)
     }
   }
-  // What goes to the front is put back from the last to the first, so that the order stays.
+  // Entries are reinserted at the front, so reverse them to preserve their order.
   if (self.newestFirst) taken.reverse()
   for (const entry of taken) {
     const place = entry * width + load
@@ -269,7 +264,7 @@ export const fill = (self: Gossip, options: Fill): number => {
   return room - left
 }
 
-// Within one class sizes differ by less than 16 bytes; a few looks are enough.
+// Sizes within a class differ by less than 16 bytes, so checking a few entries is enough.
 const fitting = (self: Gossip, head: number, room: number): number => {
   let entry = head
   for (let looks = 0; entry !== 0 && looks < 4; looks++, entry = get(self.links, entry * width + next)) {

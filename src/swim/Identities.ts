@@ -1,7 +1,5 @@
-/** Interned identities: what a member says about itself is stored once and shared by every table of a process.
- *
- * PURE. Boundary: no status, no incarnation; those are columns of `Members`. A name has one row number while any table
- * holds one of its identities; rows and records are counted and reused. */
+/** Interns member identities so that several tables can share them. Records are reference-counted, and a name keeps
+ * its row number for as long as any table refers to it. PURE. */
 import * as Member from "./Member.ts"
 import type * as Message from "./Message.ts"
 import * as Runs from "./Runs.ts"
@@ -10,16 +8,15 @@ export interface Identities {
   readonly rows: Map<Member.MemberId, number>
   readonly names: Array<Member.MemberId>
   readonly runs: Runs.Runs
-  /** The newest record of each row; `links` leads to the older ones. Mostly one, two while a restart spreads. */
+  /** The newest record for each row. While a restart propagates, older records are chained through `links`. */
   readonly records: Array<number>
   readonly entries: Array<Member.Identity | undefined>
   readonly introductions: Array<Message.Alive | undefined>
-  /** Of each record its row, how many tables hold it, and the next older record of the row, 0 for none. */
+  /** Three words per record: row, reference count, and the row's next older record (or 0). */
   links: Uint32Array
-  /** Metadata that came last, for members that bear the same. */
+  /** Recently seen metadata buffers, for deduplication. */
   readonly metas: Array<Uint8Array>
-  /** Of each record its run, and two hashes: of the identity and of the name. They lie side by side, for most of what
-   * arrives is compared with them alone. */
+  /** Each record's boot ID. Together with `hashes` (identity, then name), this is enough to recognize most messages. */
   boots: Float64Array
   hashes: Uint32Array
   readonly freeRows: Array<number>
@@ -46,7 +43,7 @@ export const make = (): Identities => ({
   freeEntries: []
 })
 
-/** Whether two identities of one name are equal. */
+/** Compares two identities that have the same name. */
 export const same = (a: Member.Identity, b: Member.Identity): boolean =>
   a === b || (a.bootId === b.bootId && a.startedAt === b.startedAt && Member.sameAddress(a.address, b.address) &&
     Member.sameBytes(a.meta, b.meta))
@@ -58,14 +55,14 @@ export const mix = (h: number, value: number): number => {
   return (h ^ (h >>> 13)) >>> 0
 }
 
-/** FNV-1a with a finisher, over UTF-16 units. */
+/** FNV-1a over UTF-16 code units, with a final mix. */
 export const hashName = (name: string): number => {
   let h = 0x811c9dc5
   for (let i = 0; i < name.length; i++) h = Math.imul(h ^ name.charCodeAt(i), 0x01000193)
   return mix(h, name.length)
 }
 
-/** Covers name, run and start time. */
+/** Hashes the name, boot ID and start time. */
 export const hashIdentity = (identity: Member.Identity): number => {
   let h = mix(hashName(identity.id), identity.bootId % 4294967296)
   h = mix(h, Math.floor(identity.bootId / 4294967296))
@@ -100,11 +97,11 @@ const note = (self: Identities, record: number, identity: Member.Identity): void
 
 const olderOf = (self: Identities, record: number): number => self.links[links * record + 2] ?? 0
 
-/** Counts tables that hold the record. Returns how many there are. */
+/** Adds `tables` to a record's reference count and returns the new count. */
 export const count = (self: Identities, record: number, tables: number): number =>
   self.links[links * record + 1] = (self.links[links * record + 1] ?? 0) + tables
 
-/** The same bytes once, where members that came shortly before bear them too. */
+/** Reuses a recent metadata buffer if it has the same contents. */
 const shared = ({ metas }: Identities, meta: Uint8Array): Uint8Array => {
   const known = metas.find((other) => Member.sameBytes(other, meta))
   if (known !== undefined) return known
@@ -113,7 +110,7 @@ const shared = ({ metas }: Identities, meta: Uint8Array): Uint8Array => {
   return meta
 }
 
-/** The record of this identity, counted once more. */
+/** Interns an identity, increments its reference count and returns its record number. */
 export const retain = (self: Identities, identity: Member.Identity): number => {
   const row = rowFor(self, identity.id)
   const newest = self.records[row] ?? 0
@@ -155,10 +152,10 @@ export const release = (self: Identities, record: number): void => {
   self.freeRows.push(row)
 }
 
-/** -1 when no table holds the name. */
+/** Returns the row for a name, or -1. */
 export const row = (self: Identities, id: Member.MemberId): number => self.rows.get(id) ?? -1
 
-/** The same, quicker when that run of it is known. */
+/** Like `row`, but faster when the boot ID is already indexed. */
 export const rowOfRun = (self: Identities, id: Member.MemberId, bootId: Member.BootId): number => {
   const found = Runs.find(self.runs, bootId)
   return found >= 0 && self.names[found] === id ? found : row(self, id)
@@ -170,7 +167,7 @@ export const identity = (self: Identities, record: number): Member.Identity => {
   return known
 }
 
-/** The message that introduces a living member: one object as long as nothing changes, so that it is encoded once. */
+/** Returns the member's `Alive` message, cached so that it is only encoded once. */
 export const introduction = (self: Identities, record: number, incarnation: number): Message.Alive => {
   const known = self.introductions[record]
   if (known?.incarnation === incarnation) return known
@@ -182,6 +179,6 @@ export const hash = (self: Identities, record: number): number => self.hashes[2 
 
 export const nameHash = (self: Identities, record: number): number => self.hashes[2 * record + 1] ?? 0
 
-/** Whether the record is of that run of that name, but for names that have a hash in common. */
+/** Whether the record has this boot ID and name. Names are compared by hash only. */
 export const isRun = (self: Identities, record: number, id: Member.MemberId, bootId: Member.BootId): boolean =>
   self.boots[record] === bootId && nameHash(self, record) === hashName(id)

@@ -1,14 +1,14 @@
-/** Keyed gossip values: the lexicographically higher one replaces the lower one.
+/** Gossiped key-value pairs, where the lexicographically highest value wins. The cluster stores its reign in one.
+ * PURE.
  *
- * PURE. Boundary: what a value means is its owner's (the cluster's reign uses the key "reign").
- * Invariants: M5 (few keys, small values); a value never falls. */
+ * Invariants: M5 (key count and value size are bounded). */
 import * as Core from "./Core.ts"
 import * as Message from "./Message.ts"
 import * as Spread from "./Spread.ts"
 
 export const maxItems = 32
 
-/** Bytes in lexicographic order; a prefix is lower. */
+/** Compares bytes lexicographically. */
 export const compare = (a: Uint8Array, b: Uint8Array): number => {
   const length = Math.min(a.length, b.length)
   for (let i = 0; i < length; i++) {
@@ -18,7 +18,7 @@ export const compare = (a: Uint8Array, b: Uint8Array): number => {
   return a.length - b.length
 }
 
-/** Takes a value in when it is higher; true when it was. */
+/** Stores the item if its value is higher than the current one, and returns whether it did. */
 export const learn = (core: Core.Core, item: Message.Item, spread: boolean): boolean => {
   if (item.value.length > Message.maxItemBytes || item.key.length > Message.maxKeyBytes) {
     Core.reject(core, "oversized-item")

@@ -1,7 +1,5 @@
-/** Leaving: our own `left` is told to a few members until they acknowledge it, to all by gossip.
- *
- * PURE. Boundary: the process may end after `LeaveDone`, which waits for the last exchange too (`Recovery.farewell`), but not
- * for long; a later `Join` makes the member alive again. */
+/** Graceful leave: gossips `Left` and sends it directly to a few members until they ack it. The process may exit
+ * after `LeaveDone`, or rejoin with `Join`. PURE. */
 import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
@@ -24,7 +22,7 @@ export const start = (core: Core.Core): void => {
   tell(core, core.params.tellAll && core.table.active <= Core.smallCluster ? core.table.active : 0)
 }
 
-/** Tells as many as are still needed, twice over and at least `atLeast`, until the deadline. */
+/** Sends `Left` to two members per missing ack (or `atLeast`, if that is more) and schedules a retry. */
 const tell = (core: Core.Core, atLeast: number): void => {
   const { leaving } = core
   if (leaving === undefined) return
@@ -50,7 +48,7 @@ export const onAck = (core: Core.Core, bootId: number, from: Member.MemberId): v
   leaving.acks.add(from)
 }
 
-/** Ends the leave when enough members know of it and the last exchange is over, or has taken too long. */
+/** Completes the leave once enough members have acked and the final exchange is done, or on timeout. */
 export const check = (core: Core.Core, leaving: Core.Leaving): void => {
   if (core.now < leaving.until) {
     if (leaving.acks.size < leaving.needed) return

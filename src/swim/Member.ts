@@ -1,29 +1,29 @@
-/** What gossip knows about one node: who it is (name, run of the process), where it is, and how it is.
+/** A cluster member's identity, address and status. PURE.
  *
- * PURE. Boundary: values and their order only; the table that keeps them is `Members`.
- * Invariants: M1 (`compareState` is the strict order alive(i) < suspect(i) < dead(i) < left(i) < alive(i+1)). */
+ * Invariants: M1 (`compareState` orders alive(i) < suspect(i) < dead(i) < left(i) < alive(i+1)). */
 import type * as Brand from "effect/Brand"
 import * as Schema from "effect/Schema"
 
-/** The name of a member, unique in its cluster, 1 to 128 bytes; `id` makes one from a text. */
+/** A member's name: 1 to 128 bytes, unique within the cluster. Create one with `id`. */
 export type MemberId = string & Brand.Brand<"MemberId">
 
-/** Identifies one run of a process: random, 1 to 2^48 - 1. A restarted process has a new one. */
+/** A random number from 1 to 2^48 - 1 that changes each time the process starts. */
 export type BootId = number
 
-/** One run of one member. */
+/** Identifies a member's process, from start to exit. */
 export interface Run {
   readonly id: MemberId
   readonly bootId: BootId
 }
 
-/** The version of a member's state, from 0. Only the member itself raises it (M2). */
+/** The version of a member's state, starting at 0. Only the member itself increments it (M2). */
 export type Incarnation = number
 
-/** `alive`; `suspect`: did not answer a peer and may still refute that; `dead`: declared failed; `left`: left by itself. */
+/** A `suspect` member missed a probe but can still refute. A `dead` one was declared failed. `left` is a graceful
+ * exit. */
 export type Status = "alive" | "suspect" | "dead" | "left"
 
-/** Where a socket listens. The host is an IP address; only seeds may have a host name. */
+/** A socket address. The host must be an IP address, except for seeds, which may use host names. */
 export interface Address {
   readonly host: string
   readonly port: number
@@ -33,63 +33,62 @@ export interface Address {
 export interface Identity {
   readonly id: MemberId
   readonly bootId: BootId
-  /** When the run started, milliseconds since the Unix epoch, raised where needed so that later members of a cluster have later
-   * times. Older members rank first. */
+  /** The start time in Unix milliseconds, adjusted if needed so that members sort in the order they joined. */
   readonly startedAt: number
   readonly address: Address
   /** The member's metadata, at most `maxMeta` bytes. */
   readonly meta: Uint8Array
 }
 
-/** A member as this process knows it. */
+/** The local view of a member. */
 export interface Member extends Identity {
   readonly incarnation: Incarnation
   readonly status: Status
 }
 
-/** Largest metadata of a member, bytes. */
+/** The maximum size of member metadata, in bytes. */
 export const maxMeta = 512
-/** Longest name of a member, bytes. */
+/** The maximum length of a member name, in bytes. */
 export const maxIdBytes = 128
-/** Longest host of an address, characters. */
+/** The maximum length of a host, in characters. */
 export const maxHostBytes = 255
-/** Highest boot id. */
+/** The largest valid boot ID. */
 export const maxBootId = 2 ** 48 - 1
 
-/** Schema of a member's name, without a check of its length. */
+/** Schema for a member name. Does not validate its length. */
 export const MemberIdSchema = Schema.String.pipe(Schema.brand("MemberId"))
-/** Schema of a member's status. */
+/** Schema for a member status. */
 export const StatusSchema = Schema.Literals(["alive", "suspect", "dead", "left"])
 
-/** A text as the name of a member. Does not check the length, 1 to `maxIdBytes` bytes. */
+/** Brands a string as a member name without validating its length. */
 export const id = (name: string): MemberId => name as MemberId
 
 const ranks: Record<Status, number> = { alive: 0, suspect: 1, dead: 2, left: 3 }
 const statuses: ReadonlyArray<Status> = ["alive", "suspect", "dead", "left"]
 
-/** The number of a status in the order of M1: alive 0, suspect 1, dead 2, left 3. */
+/** Returns the precedence of a status: alive 0, suspect 1, dead 2, left 3. */
 export const rankOf = (status: Status): number => ranks[status]
 
-/** The status of a number that `rankOf` returned. */
+/** The inverse of `rankOf`. */
 export const statusOf = (rank: number): Status => statuses[rank & 3] ?? "alive"
 
-/** What the order of M1 compares. */
+/** The fields that `compareState` compares. */
 export interface State {
   readonly incarnation: Incarnation
   readonly status: Status
 }
 
-/** Compares two states of the same run of a member (M1): negative when `a` is superseded by `b`, 0 when they are equal. */
+/** Compares two states of the same process. Negative if `b` supersedes `a`, and 0 if they are equal. */
 export const compareState = (a: State, b: State): number =>
   a.incarnation !== b.incarnation ? a.incarnation - b.incarnation : ranks[a.status] - ranks[b.status]
 
-/** Compares two runs of one name: negative when `a` is the older one, by start time, then by boot id. */
+/** Orders processes by start time, then boot ID. Negative if `a` is older. */
 export const compareRun = (
   a: { readonly startedAt: number; readonly bootId: BootId },
   b: { readonly startedAt: number; readonly bootId: BootId }
 ): number => a.startedAt !== b.startedAt ? a.startedAt - b.startedAt : a.bootId - b.bootId
 
-/** A deep copy that the caller may change. */
+/** Returns a deep copy of a member. */
 export const copy = (member: Member): Member => ({
   id: member.id,
   bootId: member.bootId,
@@ -100,10 +99,10 @@ export const copy = (member: Member): Member => ({
   status: member.status
 })
 
-/** Whether both have the same host and port, compared as text. */
+/** Whether two addresses are equal. Hosts are compared as strings, without resolving them. */
 export const sameAddress = (a: Address, b: Address): boolean => a.port === b.port && a.host === b.host
 
-/** Whether both have the same bytes. */
+/** Whether two byte arrays have the same contents. */
 export const sameBytes = (a: Uint8Array, b: Uint8Array): boolean => {
   if (a === b) return true
   if (a.length !== b.length) return false

@@ -1,8 +1,7 @@
-/** The table of the other members: a few numbers per entry over interned identities, 20 bytes together. They lie side by
- * side, so that a look at one of ten thousand members waits for memory once.
+/** The table of peers, packed into 20 bytes per entry for cache locality. It excludes the local member. `Rumor`
+ * decides when an entry changes. PURE.
  *
- * PURE. Boundary: stores and finds; whether a claim may replace an entry is decided in `Rumor`. The node itself is not
- * in its own table. Invariants: M3 (probe order), and `put` refuses with a defect what would break M1. */
+ * Invariants: M1 (`put` throws if a state would regress), M3 (probe order). */
 import * as Identities from "./Identities.ts"
 import * as Member from "./Member.ts"
 import type * as Message from "./Message.ts"
@@ -11,27 +10,27 @@ import * as Runs from "./Runs.ts"
 
 export interface Members {
   readonly identities: Identities.Identities
-  /** Four numbers per entry, by the name's row: the interned identity (0 = no entry), the incarnation's lower 32 bits, its
-   * upper 21 with the status in the last two, and since when it has that, in tenths of a second after `base`. */
+  /** Four words per row: identity record (0 if empty), the incarnation's low 32 bits, its high 21 bits plus a 2-bit
+   * status, and the time of the last status change in 100 ms units since `base`. */
   entries: Uint32Array
-  /** The active rows, in random order: [0, cursor) were probed in this round, [cursor, active) were not. */
+  /** Active rows in random order. Those before `cursor` have been probed this round. */
   order: Uint32Array
   active: number
   cursor: number
-  /** Probes of this round; more than `cursor` when members that were probed in it have gone. */
+  /** Probes sent this round. Exceeds `cursor` if probed members have since been removed. */
   made: number
   size: number
-  /** Grows with every change. */
+  /** Incremented on every change. */
   version: number
-  /** A hash of all entries, independent of their order; kept up with every change. */
+  /** An order-independent hash of all entries, updated incrementally. */
   sum: number
-  /** 21 more bits of the same. */
+  /** Extends `sum` by 21 bits. */
   high: number
-  /** The part of `sum` that is about the dead and the left. */
+  /** The contribution of tombstones to `sum`. */
   gone: number
   readonly counts: [number, number, number, number]
   readonly base: number
-  /** Rows that changed, for whoever checks every change; that reader empties it. */
+  /** Changed rows, recorded for the simulator's invariant checker, which clears the list. */
   journal: Array<number> | undefined
 }
 
@@ -42,7 +41,7 @@ export const make = (options: {
   readonly now: number
   readonly identities?: Identities.Identities | undefined
   readonly capacity?: number | undefined
-  /** How far back before `now` a status may have begun, in milliseconds. Default: none. */
+  /** How long before `now` a status change can be dated, in milliseconds. Defaults to 0. */
   readonly history?: number | undefined
 }): Members => {
   const capacity = Math.max(8, options.capacity ?? 8)
@@ -59,7 +58,7 @@ export const make = (options: {
     high: 0,
     gone: 0,
     counts: [0, 0, 0, 0],
-    // Ages that others tell, or that were saved, may lie before the start of this clock.
+    // Received or restored states may predate this process.
     base: options.now - (options.history ?? 0),
     journal: undefined
   }
@@ -79,7 +78,7 @@ const grow = (self: Members, row: number): void => {
 
 const get = (self: Members, row: number, at: number): number => self.entries[row * width + at] ?? 0
 
-/** The number of the interned identity, 0 = no entry. */
+/** Returns the row's identity record, or 0 if the row is empty. */
 export const record = (self: Members, row: number): number => get(self, row, 0)
 
 const rank = (self: Members, row: number): number => get(self, row, 2) & 3
@@ -90,13 +89,13 @@ export const find = (self: Members, id: Member.MemberId): number => {
   return row >= 0 && has(self, row) ? row : -1
 }
 
-/** The same, quicker when that run of it is known. */
+/** Like `find`, but faster when the boot ID is already indexed. */
 export const findRun = (self: Members, id: Member.MemberId, bootId: Member.BootId): number => {
   const row = Identities.rowOfRun(self.identities, id, bootId)
   return row >= 0 && has(self, row) ? row : -1
 }
 
-/** Whether this incarnation of the run, or a later one, is known. True for most messages, so only numbers are compared. */
+/** Whether we already have this incarnation or a later one. This is a hot path, so it only compares numbers. */
 export const knows = (
   self: Members,
   { bootId, id, incarnation: life }: Pick<Message.Alive, "id" | "bootId" | "incarnation">
@@ -112,7 +111,6 @@ export const has = (self: Members, row: number): boolean => record(self, row) !=
 export const identity = (self: Members, row: number): Member.Identity =>
   Identities.identity(self.identities, record(self, row))
 
-/** The message that introduces a living member. */
 export const introduction = (self: Members, row: number): Message.Alive =>
   Identities.introduction(self.identities, record(self, row), incarnation(self, row))
 
@@ -123,7 +121,7 @@ export const status = (self: Members, row: number): Member.Status => Member.stat
 
 export const isActive = (self: Members, row: number): boolean => has(self, row) && rank(self, row) < 2
 
-/** An entry's part of a digest. Suspicions pass by on their own: they count as alive. */
+/** Hashes an entry for the digest. Suspicion is transient, so suspects hash as alive. */
 export const hashOf = (hash: number, incarnation: number, status: Member.Status): number => {
   const h = Identities.mix(Identities.mix(hash, incarnation % 4294967296), Math.floor(incarnation / 4294967296))
   return Identities.mix(h, Member.isActive(status) ? 0 : Member.rankOf(status))
@@ -132,10 +130,10 @@ export const hashOf = (hash: number, incarnation: number, status: Member.Status)
 export const hash = (self: Members, row: number): number =>
   hashOf(Identities.hash(self.identities, record(self, row)), incarnation(self, row), status(self, row))
 
-/** The second hash of an entry, from its first. */
+/** Derives an entry's contribution to `high` from its hash. */
 export const highOf = (hash: number): number => Identities.mix(hash, 0x5bd1e995) & 0x1fffff
 
-/** Adds the entry's part to the hashes of all, or takes it out again. */
+/** Adds an entry to the table's hashes, or subtracts it. */
 const count = (self: Members, row: number, sign: 1 | -1): void => {
   const own = hash(self, row)
   self.sum = (self.sum + sign * own) >>> 0
@@ -169,8 +167,8 @@ export const forEach = (self: Members, f: (row: number) => void): void => {
   }
 }
 
-/** A new active row takes a random place: before the cursor it waits for the next round, and so it does when one that
- * was probed has gone. Otherwise a round could have more probes than there ever were members (M3). */
+/** Inserts a row at a random position in the probe order. If a probed member was removed this round, the row waits
+ * for the next one, so that churn cannot prolong a round indefinitely (M3). */
 const activate = (self: Members, row: number, random: Prng.Prng): void => {
   const waits = self.made > self.cursor
   const place = waits ? self.cursor : Prng.below(random, self.active + 1)
@@ -187,7 +185,7 @@ const activate = (self: Members, row: number, random: Prng.Prng): void => {
   self.active++
 }
 
-/** Keeps both halves of the order intact, so that nobody is skipped in this round. */
+/** Removes a row from the probe order without causing another member to be skipped. */
 const deactivate = (self: Members, row: number): void => {
   const { order } = self
   let place = order.subarray(0, self.active).indexOf(row)
@@ -205,9 +203,9 @@ export interface Entry {
   readonly identity: Member.Identity
   readonly incarnation: number
   readonly status: Member.Status
-  /** When it took this status (monotonic ms). */
+  /** When the status last changed, in monotonic milliseconds. */
   readonly since: number
-  /** The name's row, where the caller knows it. */
+  /** Saves a lookup if the caller already knows the row. */
   readonly row?: number | undefined
 }
 
@@ -216,7 +214,7 @@ const isSame = (self: Members, row: number, identity: Member.Identity): boolean 
   return known !== 0 && Identities.same(Identities.identity(self.identities, known), identity)
 }
 
-/** Inserts or replaces the entry of a name and returns its row. */
+/** Inserts or replaces a member and returns its row. */
 export const put = (self: Members, entry: Entry, random: Prng.Prng): number => {
   const unchanged = entry.row !== undefined && isSame(self, entry.row, entry.identity)
   const retained = unchanged ? record(self, entry.row) : Identities.retain(self.identities, entry.identity)
@@ -266,14 +264,14 @@ export const remove = (self: Members, row: number): void => {
   Identities.release(self.identities, known)
 }
 
-/** The next member to probe: every active one once per round, in an order shuffled anew each round. */
+/** Returns the next row to probe. Each round visits every active member once, in a new random order. */
 export const nextProbe = (self: Members, random: Prng.Prng): number => {
   if (self.active === 0) return -1
   if (self.cursor >= self.active) {
     self.cursor = 0
     self.made = 0
   }
-  // Shuffling lazily, one step of Fisher and Yates per probe.
+  // Shuffle lazily, with one Fisher-Yates step per probe.
   const { order } = self
   const place = self.cursor + Prng.below(random, self.active - self.cursor)
   const row = order[place] ?? 0
@@ -284,7 +282,7 @@ export const nextProbe = (self: Members, random: Prng.Prng): number => {
   return row
 }
 
-/** Up to `count` distinct random active rows that `accept` takes, appended to `into`. */
+/** Appends up to `count` distinct, random active rows that satisfy `accept` to `into`. */
 export const sample = (
   self: Members,
   random: Prng.Prng,

@@ -1,19 +1,17 @@
-/** The messages of the protocol, as one tagged union of check-free schemas.
+/** Schemas for the protocol's messages. `Codec` validates ranges after decoding. PURE.
  *
- * PURE. Boundary: shapes only. Bytes are `wire`'s business, ranges are checked there after decoding (`Codec`),
- * meaning is given by `Swim`. Ask, Who, Sync*, LeftAck, broadcasts and direct messages are extensions: a receiver may drop
- * them and the protocol stays correct. In all of them `bootId` is the run of a member, `incarnation` the version of its
- * state, and `from` the sending member. */
+ * `Ask`, `Who`, `Sync*`, `LeftAck`, broadcasts and direct messages are extensions to SWIM. The protocol remains
+ * correct if a receiver ignores them. */
 import * as Schema from "effect/Schema"
 import { MemberIdSchema, StatusSchema } from "./Member.ts"
 
-// Check-free on purpose: a check would halve the codec's speed; the codec looks at ranges after decoding.
+// Schema checks would halve the codec's throughput, so the codec validates ranges itself.
 /* oxlint-disable effecttsgo/schema-number */
 const Whole = Schema.Number
 const Address = Schema.Struct({ host: Schema.String, port: Whole })
 
-/** Asks for an `Ack`. `target` guards against another node at a reused address. `digest` covers the living members that the
- * sender knows: two members whose digests differ for longer than gossip takes compare their states. */
+/** Requests an `Ack`. `target` guards against address reuse. `digest` hashes the sender's view of the live members,
+ * and a persistent mismatch triggers a state exchange. */
 export const Ping = Schema.TaggedStruct("Ping", {
   seq: Whole,
   target: MemberIdSchema,
@@ -22,7 +20,7 @@ export const Ping = Schema.TaggedStruct("Ping", {
   digest: Whole
 })
 
-/** Asks a relay to ping `target`; `left` is the time in milliseconds until the sender decides. */
+/** Asks a relay to ping `target`. `left` is the time remaining in the probe, in milliseconds. */
 export const PingReq = Schema.TaggedStruct("PingReq", {
   seq: Whole,
   target: MemberIdSchema,
@@ -31,13 +29,13 @@ export const PingReq = Schema.TaggedStruct("PingReq", {
   left: Whole
 })
 
-/** Answers the ping with the number `seq`. */
+/** Acknowledges the ping with sequence number `seq`. */
 export const Ack = Schema.TaggedStruct("Ack", { seq: Whole, digest: Whole })
 
-/** Reports that a relay is well but has no answer from the target yet. */
+/** Tells the prober that the relay is reachable but the target has not responded yet. */
 export const Nack = Schema.TaggedStruct("Nack", { seq: Whole })
 
-/** Introduces a living member; a higher incarnation refutes a suspicion. */
+/** Announces a live member. A higher incarnation refutes a suspicion. */
 export const Alive = Schema.TaggedStruct("Alive", {
   id: MemberIdSchema,
   bootId: Whole,
@@ -47,7 +45,7 @@ export const Alive = Schema.TaggedStruct("Alive", {
   meta: Schema.Uint8Array
 })
 
-/** Accuses a member: `from` had no answer from it. */
+/** Reports that a member did not respond to a probe by `from`. */
 export const Suspect = Schema.TaggedStruct("Suspect", {
   id: MemberIdSchema,
   bootId: Whole,
@@ -63,7 +61,7 @@ export const Dead = Schema.TaggedStruct("Dead", {
   from: MemberIdSchema
 })
 
-/** Announces that a member has left. `own`: it is the sender and waits for a `LeftAck`. */
+/** Announces that a member has left. `own` is true if that member is the sender and expects a `LeftAck`. */
 export const Left = Schema.TaggedStruct("Left", {
   own: Schema.Boolean,
   id: MemberIdSchema,
@@ -74,7 +72,7 @@ export const Left = Schema.TaggedStruct("Left", {
 /** Acknowledges a leave to the leaving member. */
 export const LeftAck = Schema.TaggedStruct("LeftAck", { bootId: Whole, from: MemberIdSchema })
 
-/** Asks for newer states of a member that the sender is about to declare failed. */
+/** Checks whether a peer has newer state for a member that the sender is about to declare dead. */
 export const Ask = Schema.TaggedStruct("Ask", {
   id: MemberIdSchema,
   bootId: Whole,
@@ -82,13 +80,13 @@ export const Ask = Schema.TaggedStruct("Ask", {
   from: MemberIdSchema
 })
 
-/** Asks an unknown member, or an unknown run of a name, to introduce itself. */
+/** Asks a peer with an unknown name or boot ID to identify itself. */
 export const Who = Schema.TaggedStruct("Who", {})
 
-/** A keyed value; the higher one wins, compared byte by byte. */
+/** A key-value pair. The lexicographically highest value wins. */
 export const Item = Schema.TaggedStruct("Item", { key: Schema.String, value: Schema.Uint8Array })
 
-/** A user message to all members. `kind` is its name; `seq` counts per origin, run and `lane` (0, or 1 for urgent ones). */
+/** A user message to all members. Each origin, boot ID and `lane` (0 normal, 1 urgent) has its own sequence. */
 export const Broadcast = Schema.TaggedStruct("Broadcast", {
   origin: MemberIdSchema,
   bootId: Whole,
@@ -108,7 +106,7 @@ export const Skip = Schema.TaggedStruct("Skip", {
   until: Whole
 })
 
-/** Asks for missing broadcasts from `low` on, except those whose bit is set in `have`. */
+/** Requests broadcasts starting at `low`, except those whose bit is set in `have`. */
 export const Want = Schema.TaggedStruct("Want", {
   from: MemberIdSchema,
   origin: MemberIdSchema,
@@ -128,7 +126,7 @@ export const Have = Schema.TaggedStruct("Have", {
   head: Whole
 })
 
-/** A user message to one run (`toBoot`) of one member; the sender no longer waits for numbers below `base`. */
+/** A user message to the process with boot ID `toBoot`. Sequence numbers below `base` will not be retransmitted. */
 export const Direct = Schema.TaggedStruct("Direct", {
   from: MemberIdSchema,
   bootId: Whole,
@@ -140,11 +138,10 @@ export const Direct = Schema.TaggedStruct("Direct", {
   payload: Schema.Uint8Array
 })
 
-/** Acknowledges a `Direct` message; `bootId` is the run that sent it. */
+/** Acknowledges a `Direct` message. `bootId` is that of the original sender. */
 export const DirectAck = Schema.TaggedStruct("DirectAck", { from: MemberIdSchema, bootId: Whole, seq: Whole })
 
-/** Opens a state exchange over a stream: `hash` covers the `count` entries of the sender. A joining member (`join`) has none and
- * asks for everything. */
+/** Opens a state exchange with a hash of the sender's `count` entries. `join` requests the full state. */
 export const SyncDigest = Schema.TaggedStruct("SyncDigest", {
   from: MemberIdSchema,
   bootId: Whole,
@@ -153,7 +150,7 @@ export const SyncDigest = Schema.TaggedStruct("SyncDigest", {
   hash: Whole
 })
 
-/** Answers with one hash per bucket of names; none when both states are equal. */
+/** Responds to `SyncDigest` with one hash per bucket, or no hashes if the states match. */
 export const SyncBuckets = Schema.TaggedStruct("SyncBuckets", {
   from: MemberIdSchema,
   bootId: Whole,
@@ -163,8 +160,7 @@ export const SyncBuckets = Schema.TaggedStruct("SyncBuckets", {
 /** Names the buckets that differ, as a bit set; both sides then send the states in them. */
 export const SyncWant = Schema.TaggedStruct("SyncWant", { buckets: Schema.Uint8Array, count: Whole })
 
-/** One member in a state exchange. `age`: how long it has had this status, milliseconds. `from`: the member that first suspected
- * it. */
+/** A member's entry in a state exchange. `age` is the time in its status, in ms, and `from` is its first accuser. */
 export const State = Schema.TaggedStruct("State", {
   id: MemberIdSchema,
   bootId: Whole,
@@ -177,10 +173,10 @@ export const State = Schema.TaggedStruct("State", {
   from: Schema.optionalKey(MemberIdSchema)
 })
 
-/** Ends the states of one side. */
+/** Marks the end of the sender's half of a state exchange. */
 export const SyncEnd = Schema.TaggedStruct("SyncEnd", {})
 
-/** Any message of the protocol. */
+/** Any protocol message. */
 export const Message = Schema.Union([
   Ping,
   PingReq,
@@ -225,7 +221,7 @@ export type DirectAck = typeof DirectAck.Type
 export type State = typeof State.Type
 export type SyncDigest = typeof SyncDigest.Type
 
-/** Largest value of an item, bytes. */
+/** The maximum size of an item's value, in bytes. */
 export const maxItemBytes = 96
-/** Longest key of an item, bytes. */
+/** The maximum length of an item's key, in bytes. */
 export const maxKeyBytes = 64

@@ -1,28 +1,26 @@
-/** Several that join at the same moment find each other at once.
+/** Speeds up concurrent joins in small clusters. The seed announces joiners to every member in batches, and tells
+ * each joiner who arrived after it. Disabled if `tellAll` is off or `settleInterval` is 0. PURE.
  *
- * PURE. Boundary: hints only, beside gossip and exchanges: a gossip round misses one in some hundred, which then waits for
- * the tick or an exchange. In a cluster of at most 64 members whoever lets newcomers in tells everybody of them, of all that came
- * within some milliseconds in one packet, and tells the newcomers who else came since they read the table.
- * Invariants: M5 (a bounded number of packets per interval). Off without `tellAll`, and where `settleInterval` is 0. */
+ * Invariants: M5 (packets per interval are bounded). */
 import * as Core from "./Core.ts"
 import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 
 const limit = Core.smallCluster
-/** Unit ms between two rounds. Each of them is a packet to every member, and most of what many newcomers cost. */
+/** Milliseconds between batches. Each batch costs one packet per member. */
 const pace = 30
 
 const isOn = ({ params, table }: Core.Core, most: number): boolean =>
   params.tellAll && params.settleInterval > 0 && table.active <= most
 
-/** Whether newcomers are introduced to all members at once; then no other member needs to forward them eagerly. */
+/** Whether seeds announce joiners to everyone, which makes eager forwarding unnecessary. */
 export const areIntroduced = (core: Core.Core): boolean => isOn(core, limit)
 
-/** Whoever lets them in goes on for longer: it knows more members than those who leave the news to it. */
+/** Seeds use a higher limit because they see the cluster grow before the members that rely on them do. */
 const introduces = (core: Core.Core): boolean => isOn(core, 2 * limit)
 
-/** A newcomer has introduced itself; `before` is how many were admitted when it was sent this table. */
+/** Queues a joiner to be announced. `before` is our join count at the time we sent it our table. */
 export const letIn = (core: Core.Core, member: Message.State, before: number): void => {
   if (!introduces(core) || member.status !== "alive") return
   const { address, bootId, id, incarnation, meta, startedAt } = member
@@ -38,8 +36,7 @@ const schedule = (core: Core.Core): void => {
   Core.timer(core, Math.max(0, core.introducedAt + pace - core.now), Core.Kind.newcomers)
 }
 
-/** Introduces those admitted since the last round to all members, and those of the round before again: a packet may have been
- * lost. */
+/** Announces the latest joiners to all members, repeating the previous batch in case it was lost. */
 export const introduce = (core: Core.Core): void => {
   const { newcomers } = core
   const since = (count: number) => newcomers.slice(Math.max(0, newcomers.length - core.letIn + count))

@@ -1,93 +1,90 @@
-/** The protocol's settings, their presets, the rules between them, and what follows from the cluster's size.
- *
- * PURE. Boundary: plain numbers in milliseconds and bytes; `membership` turns `Duration` settings into these.
- * All of them are cluster-wide except where a comment says "per node". */
+/** Protocol settings, presets and validation. Durations are in milliseconds and sizes in bytes. Use the same values
+ * on every member unless a setting says otherwise. PURE. */
 import * as Result from "effect/Result"
 
-/** All settings of the protocol. `lan`, `wan` and `local` are presets; `validate` checks the rules between the fields. */
+/** Protocol settings. Start from the `lan`, `wan` or `local` preset, and check changes with `validate`. */
 export interface Params {
-  /** Each member probes one peer per interval. Unit ms. */
+  /** Milliseconds between probes. Each member probes one peer per interval. */
   readonly probeInterval: number
-  /** How long a direct ping may take before relays are asked to ping. Unit ms, below `probeInterval`. */
+  /** Milliseconds to wait for a direct ack before trying relays. Must be less than `probeInterval`. */
   readonly probeTimeout: number
-  /** Relays asked per unanswered direct ping. */
+  /** The number of relays to use when a direct ping times out. */
   readonly relays: number
-  /** Relays asked instead while this member loses more than 10 % of its own probes. */
+  /** Replaces `relays` while this member is losing more than 10% of its probes. */
   readonly relaysUnderLoss: number
-  /** Time between two rounds of gossip. Unit ms. */
+  /** Milliseconds between gossip rounds. */
   readonly gossipInterval: number
-  /** Members that receive gossip per round. */
+  /** The number of members to gossip to in each round. */
   readonly gossipFanout: number
-  /** Delay before a new update is forwarded, ahead of the next round. Unit ms; 0 switches eager forwarding off. */
+  /** Milliseconds before a new update is forwarded ahead of the next round. 0 disables eager forwarding. */
   readonly eagerDelay: number
-  /** Most eagerly forwarded packets per gossip interval. Per node. */
+  /** The maximum number of eagerly forwarded packets per gossip interval. May differ between members. */
   readonly eagerBudget: number
-  /** Shortest suspicion = alpha * max(1, log10 n) * probeInterval. At least 2. */
+  /** The minimum suspicion timeout is `alpha * max(1, log10 n) * probeInterval`. Must be at least 2. */
   readonly suspicionAlpha: number
-  /** Longest suspicion = beta * shortest. */
+  /** The maximum suspicion timeout, as a multiple of the minimum. */
   readonly suspicionBeta: number
   /** A member sends each update at most retransmit * ceil(log10(n + 1)) times. */
   readonly retransmit: number
-  /** Time between two periodic state exchanges; longer above 32 members. Unit ms. */
+  /** Milliseconds between periodic state exchanges. Scaled up in clusters of more than 32 members. */
   readonly pushPullInterval: number
-  /** How long members that failed or left are remembered. Unit ms. */
+  /** How long to remember members that failed or left, in milliseconds. */
   readonly tombstoneRetention: number
-  /** How long members that failed are retried, at most as long as they are remembered. Unit ms. */
+  /** How long to keep contacting failed members, in milliseconds. Capped by `tombstoneRetention`. */
   readonly rejoinFor: number
-  /** Most members remembered after they failed or left; the oldest are forgotten first. */
+  /** The maximum number of failed or departed members to remember. The oldest are evicted first. */
   readonly maxTombstones: number
-  /** Most members known, including those that failed or left. */
+  /** The maximum number of members, including those that failed or left. */
   readonly maxMembers: number
-  /** Size of the largest datagram, without IP and UDP headers (M6). Unit bytes. */
+  /** The maximum datagram size in bytes, excluding IP and UDP headers (M6). */
   readonly datagramBudget: number
   /** Lifeguard: scale probe interval and timeout by the local health score. */
   readonly awareness: boolean
   /** The highest local health score. */
   readonly awarenessMax: number
-  /** Relays report when the target does not answer them. */
+  /** Have relays send a `Nack` when the target does not respond. */
   readonly nacks: boolean
-  /** Lifeguard: every ping informs a suspect of its suspicion. */
+  /** Lifeguard: tell a suspect that it is suspected whenever it is pinged. */
   readonly buddy: boolean
-  /** Ask peers before a suspicion becomes a failure. */
+  /** Check with peers before declaring a suspect dead. */
   readonly askFirst: boolean
   /** Correct peers that forward a superseded accusation, and ask unknown members that ping to introduce themselves. */
   readonly corrections: boolean
-  /** After a first suspicion some members probe the suspect next. */
+  /** Have a few members probe a new suspect immediately. */
   readonly confirmProbes: boolean
-  /** Suspicions end only after all received packets have been processed. */
+  /** Process all received packets before acting on a timeout. */
   readonly drainThenJudge: boolean
   /** Ping over a stream in addition to the relays. */
   readonly streamPing: boolean
   /** In a cluster of up to 64 members, send joins, leaves and failures to every member at once. */
   readonly tellAll: boolean
-  /** Refined gossip: below ten members each update is sent as often as with ten, under loss fewer times; recent receivers come
-   * last, and so does the newest of equally large updates. */
+  /** Tune gossip by sending more in clusters under ten members and less under packet loss, avoiding recent targets,
+   * and preferring older updates. */
   readonly tunedGossip: boolean
-  /** A joining member reads the state of a peer before it announces itself. Otherwise it announces itself at once and forwards all
-   * it reads. */
+  /** Fetch a peer's state before announcing a join. If false, announce immediately and gossip everything received. */
   readonly readFirst: boolean
-  /** When a timer fires later than this, the process was paused, and all pending deadlines are postponed. Unit ms. */
+  /** A timer that fires more than this many milliseconds late indicates a process pause, and postpones all
+   * deadlines. */
   readonly lateness: number
-  /** Acknowledgements that a leave waits for. */
+  /** The number of acks to wait for when leaving. */
   readonly leaveAcks: number
-  /** How long a leave waits for them at most. Unit ms. */
+  /** How long to wait for acks when leaving, in milliseconds. */
   readonly leaveTimeout: number
-  /** Shortest time between two state exchanges after a join or when the digest of a ping differs, which repair lost updates. Unit
-   * ms; 0 leaves only the periodic ones. */
+  /** Minimum milliseconds between the extra state exchanges that follow a join or digest mismatch. 0 disables them. */
   readonly settleInterval: number
-  /** A state exchange that takes longer is aborted. Unit ms. */
+  /** The timeout for a state exchange, in milliseconds. */
   readonly streamTimeout: number
-  /** Simultaneous state exchanges, in each direction. */
+  /** The maximum number of concurrent state exchanges in each direction. */
   readonly maxStreams: number
-  /** Most bytes of user broadcasts that wait to be sent, and of those kept for members that missed them. */
+  /** The size limit in bytes for the broadcast queue and, separately, for the retransmission log. */
   readonly broadcastBytes: number
-  /** How long a broadcast is forwarded and kept. Unit ms. */
+  /** How long a broadcast is gossiped and retained, in milliseconds. */
   readonly broadcastAge: number
-  /** Share of each packet reserved for user broadcasts while some are waiting, 0 to 0.9. */
+  /** The fraction of each packet reserved for queued user broadcasts, from 0 to 0.9. */
   readonly broadcastShare: number
 }
 
-/** Preset for one data centre. */
+/** Preset for a single data center. */
 export const lan: Params = {
   probeInterval: 1000,
   probeTimeout: 500,
@@ -153,7 +150,7 @@ export const local: Params = {
   pushPullInterval: 15_000
 }
 
-/** Settings that a running member cannot change: the sizes of its tables and buffers are made by them. */
+/** Settings that cannot change at runtime because they determine table and buffer sizes. */
 export const fixed: ReadonlyArray<keyof Params> = [
   "tombstoneRetention",
   "maxMembers",
@@ -166,13 +163,13 @@ export const fixed: ReadonlyArray<keyof Params> = [
   "broadcastAge"
 ]
 
-/** An impossible setting: the field and the rule that it breaks. */
+/** An invalid setting and the rule it violates. */
 export interface Invalid {
   readonly field: keyof Params
   readonly rule: string
 }
 
-/** Ages are kept in 32 bits of tenths of a second, 13 years with the time that the process runs. */
+/** Timestamps are 32-bit counts of 100 ms, so retention plus uptime must stay under 13 years. */
 const maxRetention = 366 * 24 * 3_600_000
 
 const rules: ReadonlyArray<readonly [keyof Params, string, (p: Params) => boolean]> = [
@@ -196,7 +193,7 @@ const rules: ReadonlyArray<readonly [keyof Params, string, (p: Params) => boolea
   ["rejoinFor", "0 (off) or more", (p) => p.rejoinFor >= 0],
   ["maxTombstones", "at least 16", (p) => p.maxTombstones >= 16],
   ["maxMembers", "16 to 1,000,000", (p) => p.maxMembers >= 16 && p.maxMembers <= 1_000_000],
-  // A full Alive (512 B of metadata, names of 128 B) must fit beside a ping.
+  // The largest Alive (512 bytes of metadata, 128-byte name) must fit in a packet with a ping.
   ["datagramBudget", "1200 to 65507 bytes", (p) => p.datagramBudget >= 1200 && p.datagramBudget <= 65_507],
   ["awarenessMax", "0 to 64", (p) => p.awarenessMax >= 0 && p.awarenessMax <= 64],
   ["lateness", "above 0", (p) => p.lateness > 0],
@@ -214,7 +211,7 @@ const rules: ReadonlyArray<readonly [keyof Params, string, (p: Params) => boolea
   ["broadcastShare", "0 to 0.9", (p) => p.broadcastShare >= 0 && p.broadcastShare <= 0.9]
 ]
 
-/** The same settings if they are possible, otherwise the first broken rule. */
+/** Returns the settings if they are valid, or fails with the first rule they violate. */
 export const validate = (params: Params): Result.Result<Params, Invalid> => {
   for (const key of Object.keys(params) as Array<keyof Params>) {
     const value = params[key]
@@ -226,22 +223,21 @@ export const validate = (params: Params): Result.Result<Params, Invalid> => {
   return Result.succeed(params)
 }
 
-/** How often one member sends one update, in a cluster of `n` living members. Below ten members as often as with ten: with four
- * sends one update in seven would miss a member. */
+/** How many times a member sends each update in a cluster of `n`. With `tunedGossip`, smaller clusters count as ten
+ * members, because with only four sends one update in seven would miss a member. */
 export const transmitLimit = (params: Params, n: number): number =>
   params.retransmit * Math.max(params.tunedGossip ? 2 : 1, Math.ceil(Math.log10(n + 1)))
 
-/** The shortest suspicion in a cluster of `n` living members, milliseconds. */
+/** The minimum suspicion timeout in a cluster of `n` members, in milliseconds. */
 export const suspicionMin = (params: Params, n: number): number =>
   params.suspicionAlpha * Math.max(1, Math.log10(Math.max(1, n))) * params.probeInterval
 
-/** How many independent confirmations shorten a suspicion to its minimum in a cluster of `n` living members; 0 where the cluster
- * is too small to give any. */
+/** How many independent confirmations reduce the suspicion timeout to its minimum in a cluster of `n` members. */
 export const confirmations = (params: Params, n: number): number => {
   const k = Math.max(1, Math.floor(params.suspicionAlpha) - 2)
   return Math.max(0, Math.min(k, n - 2))
 }
 
-/** The time between two periodic state exchanges in a cluster of `n` living members, milliseconds. */
+/** Milliseconds between periodic state exchanges in a cluster of `n` members. */
 export const pushPullEvery = (params: Params, n: number): number =>
   n <= 32 ? params.pushPullInterval : params.pushPullInterval * (Math.ceil(Math.log2(n) - 5) + 1)

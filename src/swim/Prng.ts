@@ -1,6 +1,6 @@
-/** A small seeded generator (sfc32) that lives in the protocol's state.
+/** A seeded random number generator (sfc32). Not cryptographically secure. PURE.
  *
- * PURE. Boundary: not for secrets. Invariants: M7 (same seed, same numbers, on every machine). */
+ * Invariants: M7 (a seed produces the same sequence on every platform). */
 export interface Prng {
   a: number
   b: number
@@ -8,7 +8,7 @@ export interface Prng {
   d: number
 }
 
-/** An unsigned 32-bit number. */
+/** Returns an unsigned 32-bit integer. */
 export const next = (self: Prng): number => {
   const t = (((self.a + self.b) | 0) + self.d) | 0
   self.d = (self.d + 1) | 0
@@ -25,12 +25,12 @@ export const make = (seed: number): Prng => {
   return self
 }
 
-/** In [0, 1). */
+/** Returns a number in [0, 1). */
 export const float = (self: Prng): number => next(self) / 4294967296
 
-/** In [0, bound), a whole number. */
+/** Returns an integer in [0, bound). */
 export const below = (self: Prng, bound: number): number => Math.floor(float(self) * bound)
 
-/** In [value * (1 - spread), value * (1 + spread)). */
+/** Returns a number in [value * (1 - spread), value * (1 + spread)). */
 export const jitter = (self: Prng, value: number, spread: number): number =>
   value * (1 - spread + 2 * spread * float(self))

@@ -1,7 +1,7 @@
-/** Probing: shuffled round robin, direct ping, relays with the time left, nacks, verdict at the end of the interval.
+/** Failure detection. Pings one member per interval, falls back to relays on timeout, and suspects the member if no
+ * ack arrives by the end of the interval. PURE.
  *
- * PURE. Boundary: finds out whether a member answers; what a failure means is `Rumor.claim`, the score `Awareness`.
- * Rules: MEMBERSHIP 1 and 2. Invariants: M3 (order in `Members.nextProbe`; one regular probe per stretched interval). */
+ * Invariants: M3 (one regular probe per interval, in shuffled round-robin order). */
 import * as Awareness from "./Awareness.ts"
 import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
@@ -14,13 +14,13 @@ import * as Suspicion from "./Suspicion.ts"
 
 const maxRelays = 1024
 const maxExtra = 16
-/** A nack leaves at this share of the time the asker has left. */
+/** A relay sends its nack after this fraction of the probe's remaining time. */
 const nackAt = 0.8
 
 const interval = (core: Core.Core): number => core.params.probeInterval * Awareness.factor(core.awareness)
 const timeout = (core: Core.Core): number => core.params.probeTimeout * Awareness.factor(core.awareness)
 
-/** The suspect hears of its suspicion first, with every ping, also from relays. */
+/** Attaches the suspicion to any ping sent to a suspect, so that it can refute quickly. */
 const withAccusation = (core: Core.Core, row: number, ping: Message.Ping): ReadonlyArray<Message.Message> => {
   const suspicion = core.params.buddy ? core.suspicions.get(row) : undefined
   return suspicion === undefined ? [ping] : [ping, Suspicion.message(core, suspicion)]
@@ -62,7 +62,7 @@ const begin = (core: Core.Core, row: number, regular: boolean): Core.Probe => {
   return probe
 }
 
-/** The end of one interval and the begin of the next. */
+/** Finishes the current probe and starts the next. */
 export const onTick = (core: Core.Core): void => {
   finish(core)
   if (core.status === "alive") {
@@ -88,7 +88,7 @@ const succeed = (core: Core.Core, probe: Core.Probe): void => {
   Awareness.record(core.awareness, !probe.direct)
 }
 
-/** Checks a suspect out of turn, so that a confirmation does not wait for its place in the round. */
+/** Probes a suspect out of turn to confirm the suspicion sooner. */
 export const extra = (core: Core.Core, row: number): void => {
   let running = 0
   for (const probe of core.probes.values()) {
@@ -112,7 +112,7 @@ const relays = (core: Core.Core): number =>
 
 const relayed: Array<number> = []
 
-/** No answer in time: relays, and a ping over a stream beside them. */
+/** Retries a timed-out ping through relays and over a stream. */
 export const onTimeout = (core: Core.Core, seq: number, openStream: (probe: Core.Probe) => void): void => {
   const probe = core.probes.get(seq)
   if (probe === undefined || probe.acked || !stands(core, probe)) return
@@ -124,7 +124,7 @@ export const onTimeout = (core: Core.Core, seq: number, openStream: (probe: Core
     into: relayed
   })
   const left = Math.max(1, Math.round(probe.sentAt + probe.interval - core.now))
-  // A number of their own: what they pass on is told from a late answer of the target, whatever addresses packets bear.
+  // A separate sequence number distinguishes relayed acks from late direct ones without relying on source addresses.
   if (relayed.length > 0) probe.relaySeq = Core.nextSeq(core)
   for (const row of relayed) {
     probe.relays.push(row)
@@ -140,11 +140,11 @@ export const onTimeout = (core: Core.Core, seq: number, openStream: (probe: Core
   if (core.params.streamPing) openStream(probe)
 }
 
-/** The probe is still about the run it began with, and that run is still active. */
+/** Whether the probe's target is still active and has not restarted. */
 const stands = (core: Core.Core, probe: Core.Probe): boolean =>
   Members.isActive(core.table, probe.row) && Members.identity(core.table, probe.row).bootId === probe.bootId
 
-/** Judges the failed probes; called once everything received has been processed. */
+/** Suspects the targets of failed probes. Call after processing all received packets. */
 export const judge = (core: Core.Core): void => {
   if (core.judging.length === 0) return
   const judging = core.judging.splice(0)
@@ -162,15 +162,14 @@ export const judge = (core: Core.Core): void => {
     }
     const target = Members.identity(core.table, probe.row)
     const incarnation = Math.max(probe.incarnation, Members.incarnation(core.table, probe.row))
-    // A refutation that came meanwhile is a sign of life: the failed probe says nothing about it.
+    // The target refuted during the probe, so the result is stale.
     if (incarnation > probe.incarnation) continue
     Rumor.claim(core, { id: target.id, bootId: probe.bootId, incarnation }, "suspect", { spread: true })
   }
 }
 
-/** Silence of all relays that should have answered speaks against us; without relays the failure itself does. One nack in
- * time shows that we hear and are heard: then missing ones are the fault of their relays, of which several may have died
- * together. */
+/** How much a failed probe raises our health score. If every relay is silent, the problem is probably local. A
+ * single nack proves that our network works, so there is no penalty. */
 const penalty = (core: Core.Core, probe: Core.Probe): number => {
   if (!core.params.nacks || probe.relays.length === 0) return 1
   let expected = 0
@@ -178,13 +177,12 @@ const penalty = (core: Core.Core, probe: Core.Probe): number => {
   return probe.nacks > 0 ? 0 : expected
 }
 
-/** The probe whose relays were given this number. */
 const relayedProbe = (core: Core.Core, seq: number): Core.Probe | undefined => {
   for (const probe of core.probes.values()) if (probe.relaySeq === seq && seq !== 0) return probe
   return undefined
 }
 
-/** An answer to a ping of this member, by datagram or over a stream, or to one made for another member. */
+/** Handles an ack for one of our probes, or for a ping we are relaying. */
 export const onAck = (core: Core.Core, seq: number, by: "datagram" | "stream"): void => {
   const relay = core.relays.get(seq)
   if (relay !== undefined) {
@@ -203,7 +201,7 @@ export const onAck = (core: Core.Core, seq: number, by: "datagram" | "stream"): 
   probe.direct = core.now - probe.sentAt <= probe.timeout
 }
 
-/** A late wake-up is not the peers' fault. */
+/** Discounts time that this process spent paused. */
 export const shift = (core: Core.Core, by: number): void => {
   for (const probe of core.probes.values()) probe.sentAt += by
 }
@@ -213,14 +211,13 @@ export const onNack = (core: Core.Core, seq: number): void => {
   if (probe !== undefined && probe.nacks < probe.relays.length) probe.nacks++
 }
 
-/** A member asks this one to ping for it. */
 export const onPingReq = (core: Core.Core, message: Message.PingReq, from: Member.Address): void => {
   if (core.relays.size >= maxRelays) return Core.reject(core, "too-many-relays", from)
   const seq = Core.nextSeq(core)
   core.relays.set(seq, { origin: from, originSeq: message.seq, acked: false })
   const row = Members.find(core.table, message.target)
   Core.send(core, message.address, withAccusation(core, row, ping(core, seq, message.target)))
-  // Nobody has longer than the slowest prober: a lie must not keep the place of others.
+  // Cap the lifetime so that a forged request cannot tie up a relay slot.
   const left = Math.min(message.left, core.params.probeInterval * (core.params.awarenessMax + 1))
   if (core.params.nacks) Core.timer(core, left * nackAt, Core.Kind.nack, seq)
   Core.timer(core, left * 2, Core.Kind.relayEnd, seq)
@@ -233,7 +230,7 @@ export const onNackTimer = (core: Core.Core, seq: number): void => {
 
 const asked: Array<number> = []
 
-/** One interval before a suspicion ends: asks the suspect once more, and a few members that may have newer states. */
+/** Shortly before a suspicion expires, pings the suspect again and asks a few peers for newer state. */
 export const ask = (core: Core.Core, suspicion: Core.Suspicion): void => {
   const { row } = suspicion
   const suspect = Members.identity(core.table, row)
@@ -252,7 +249,7 @@ export const ask = (core: Core.Core, suspicion: Core.Suspicion): void => {
   }
 }
 
-/** On first hearing of a suspicion about K + 1 of the members check it themselves. */
+/** Probes a new suspect with a probability chosen so that about `needed + 1` members do so. */
 export const maybeConfirm = (core: Core.Core, row: number): void => {
   if (!core.params.confirmProbes || core.status !== "alive") return
   const suspicion = core.suspicions.get(row)

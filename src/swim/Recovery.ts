@@ -1,7 +1,5 @@
-/** Finding the others: seeds for ever, the dead for `rejoinFor`, and an exchange with whoever came back.
- *
- * PURE. Boundary: whom to contact and when; exchanges themselves are `Sync`.
- * Rules: MEMBERSHIP 7 and 9. All retries back off with jitter, capped at one push-pull interval, and never stop. */
+/** Joins the cluster and heals partitions by scheduling contact with seeds, failed members and random peers. Retries
+ * use jittered backoff, capped at the push-pull interval. PURE. */
 import * as Core from "./Core.ts"
 import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
@@ -14,18 +12,16 @@ import * as Sync from "./Sync.ts"
 import * as WallClock from "./WallClock.ts"
 
 export const maxSeeds = 64
-/** A seed that failed so often in a row, for a quarter of an hour at least with the preset `lan`, makes room for a new one. */
+/** Consecutive failures after which a seed may be evicted (about 15 minutes with the `lan` preset). */
 const hopeless = 40
-/** First exchanges at once while joining. */
 const parallel = 3
-/** The dead tried per round. */
+/** Failed members to contact per round. */
 const perRound = 3
 const firstRetry = 200
-/** Pace of exchanges while tables differ: soon in a small cluster, every 2 s in a large one. */
+/** The delay between exchanges while tables differ: 200 ms to 2 s, depending on cluster size. */
 const hurry = (core: Core.Core): number => Math.min(2000, Math.max(200, 10 * Core.living(core)))
 
-/** Contacts `addresses` now and, while they cannot be reached, again until `limit` ms have passed. Refused as a whole, with
- * nothing changed, when there is no room for all of them. */
+/** Contacts `addresses`, retrying for up to `limit` ms. Rejects the whole list if it would exceed the seed limit. */
 export const join = (core: Core.Core, addresses: ReadonlyArray<Member.Address>, limit = Infinity): void => {
   const seeds = withSeeds(core, addresses, core.now + limit)
   if (seeds === undefined) return Core.reject(core, "too-many-seeds")
@@ -44,7 +40,7 @@ export const join = (core: Core.Core, addresses: ReadonlyArray<Member.Address>, 
   contact(core)
 }
 
-/** Our seeds with `addresses` among them; undefined when there are too many. */
+/** Merges `addresses` into a copy of the seed list. Returns `undefined` if they do not fit. */
 const withSeeds = (
   core: Core.Core,
   addresses: ReadonlyArray<Member.Address>,
@@ -66,8 +62,8 @@ const withSeeds = (
   return seeds
 }
 
-/** The place of a seed that may go: one whose time is over, else the one that failed most often. Others keep theirs, since
- * exchanges under way know their seed by its place. */
+/** Picks a seed slot to reuse: an expired seed, or else the one with the most failures. Seeds cannot move, because
+ * open exchanges refer to them by index. */
 const spare = (core: Core.Core, seeds: ReadonlyArray<Core.Seed>, named: ReadonlySet<number>): number => {
   let place = -1
   let most = hopeless
@@ -81,8 +77,8 @@ const spare = (core: Core.Core, seeds: ReadonlyArray<Core.Seed>, named: Readonly
   return place
 }
 
-/** A seed that is a living member at its place needs nothing. A name may lead to somebody else next time, whom nobody here
- * knows: it is tried again for ever. */
+/** Whether the seed's address belongs to an active member. Never true for a host name, which may later resolve to an
+ * unknown member. */
 const isSatisfied = (core: Core.Core, seed: Core.Seed): boolean => {
   if (seed.member === undefined) return false
   const row = Members.find(core.table, seed.member)
@@ -90,7 +86,7 @@ const isSatisfied = (core: Core.Core, seed: Core.Seed): boolean => {
     Member.sameAddress(Members.identity(core.table, row).address, seed.address)
 }
 
-/** Contacts the seeds whose time has come and sets the timer for the next one. */
+/** Contacts the seeds that are due and schedules the next attempt. */
 const contact = (core: Core.Core): void => {
   if (core.status === "left") return
   let busy = 0
@@ -125,7 +121,7 @@ export const onJoinTimer = (core: Core.Core, timer: number): void => {
 const backoff = (core: Core.Core, attempts: number): number =>
   Prng.jitter(core.random, Math.min(core.params.pushPullInterval, firstRetry * 2 ** Math.min(20, attempts)), 0.5)
 
-/** The outcome of an exchange that this side began. */
+/** Handles the result of an exchange that we initiated. */
 export const onOutcome = (core: Core.Core, stream: Core.Stream, error: string | undefined): void => {
   if (stream.purpose === "join" || stream.purpose === "seed") {
     const seed = core.seeds[stream.argument]
@@ -139,26 +135,26 @@ export const onOutcome = (core: Core.Core, stream: Core.Stream, error: string | 
     contact(core)
   }
   if (core.params.settleInterval === 0) return
-  // Newcomers are introduced to all, and `settle` looks again in any case.
+  // The seed announces joiners to everyone, and `settle` schedules another exchange anyway.
   if (stream.purpose === "join" && Newcomers.areIntroduced(core)) return
   if (error === undefined && !stream.equal && stream.changed > 0) schedulePushPull(core, hurry(core))
 }
 
 const answered = (core: Core.Core, seed: Core.Seed, stream: Core.Stream): void => {
   if (stream.ourselves) {
-    // Others may be behind the same name.
+    // The host name may also resolve to other members, so keep trying.
     seed.member = core.self.id
     seed.nextAt = core.now + backoff(core, seed.attempts++)
     return
   }
   seed.attempts = 0
-  // Another run of our name is nobody to rely upon.
+  // Another process with our name does not count as a contact.
   seed.member = stream.peer === core.self.id ? undefined : stream.peer
   if (seed.member !== undefined) firstContact(core)
   seed.nextAt = core.now + Prng.jitter(core.random, Params.pushPullEvery(core.params, Core.living(core)), 0.25)
 }
 
-/** Nobody else can be asked, since all seeds are ourselves or their time is over: we are the first. */
+/** Starts a new cluster if every seed has expired or points to this member. */
 const firstOfAll = (core: Core.Core): void => {
   if (core.joined || core.alone) return
   if (core.seeds.some(({ member, until }) => core.now < until && member !== core.self.id)) return
@@ -173,7 +169,7 @@ const firstContact = (core: Core.Core): void => {
   Core.notify(core, { _tag: "JoinDone", contacted: core.contacted })
 }
 
-/** A joining member has read a whole table: it takes a start time after all others and announces itself. */
+/** Completes a join after receiving the seed's table: takes the latest start time in the cluster and announces us. */
 export const onJoinPulled = (core: Core.Core, stream: Core.Stream): void => {
   if (core.conflicted) return Sync.close(core, stream)
   if (!core.announced) {
@@ -181,7 +177,7 @@ export const onJoinPulled = (core: Core.Core, stream: Core.Stream): void => {
     const newest = newestStart(core)
     if (newest >= core.self.startedAt) {
       core.self = { ...core.self, startedAt: newest + 1 }
-      // Somebody may have pulled the earlier start from us.
+      // A peer may already have seen the old start time.
       core.incarnation++
     }
     Rumor.announce(core, Newcomers.areIntroduced(core))
@@ -197,8 +193,8 @@ const newestStart = (core: Core.Core): number => {
   return newest
 }
 
-/** A peer does not know us. If that does not end, our clock may be ahead of the cluster's, which believes no start in its future: then
- * we started right after the last of the others. */
+/** Responds to `Who`. Repeated requests suggest that peers reject our start time because our clock is ahead, so we
+ * move it to just after the newest member's. */
 export const onAsked = (core: Core.Core): void => {
   const { startedAt: own } = core.self
   const newest = newestStart(core)
@@ -219,7 +215,7 @@ export const schedulePushPull = (core: Core.Core, within?: number): void => {
   Core.timer(core, delay, Core.Kind.pushPull, ++core.pushPullTimer)
 }
 
-/** Without `settleInterval` nothing else compares tables soon after the start: the first time is anywhere in the interval. */
+/** Schedules the first exchange. If `settleInterval` is 0, it falls at a random point in the first interval. */
 export const beginPushPull = (core: Core.Core): void => {
   const { pushPullInterval, settleInterval } = core.params
   schedulePushPull(core, settleInterval > 0 ? undefined : Prng.float(core.random) * pushPullInterval)
@@ -244,7 +240,7 @@ export const onPushPull = (core: Core.Core, timer: number): void => {
   schedulePushPull(core)
 }
 
-/** A last exchange, so that at least one whole table knows of a leave. */
+/** Runs a final exchange so that at least one peer reliably learns that we left. */
 export const farewell = (core: Core.Core): void => {
   one.length = 0
   Members.sample(core.table, core.random, { count: 1, into: one })
@@ -253,13 +249,13 @@ export const farewell = (core: Core.Core): void => {
   }
 }
 
-/** Soon after a member joined or left, each member compares tables once more. */
+/** Schedules an early exchange after a membership change. */
 export const settle = (core: Core.Core): void => {
   core.settle = false
   if (core.params.settleInterval > 0) schedulePushPull(core, Math.max(core.params.settleInterval, hurry(core)))
 }
 
-/** Tables are compared at once with a member that was held dead; at most once a second. */
+/** Exchanges state with a member that just recovered, at most once per second. */
 export const heal = (core: Core.Core): void => {
   const address = core.healed
   core.healed = undefined
@@ -268,11 +264,11 @@ export const heal = (core: Core.Core): void => {
   Sync.open(core, { purpose: "heal", address, argument: 0 })
 }
 
-/** How long news may be under way before a difference is one. */
+/** Milliseconds to let gossip propagate before acting on a digest mismatch. */
 const quiet = 1000
 const repairEvery = 5000
 
-/** A peer's table differs from ours though nothing has changed here lately: one of us has missed something. */
+/** Starts a rate-limited exchange if a peer's digest differs from ours, since one of us has missed an update. */
 export const compare = (core: Core.Core, digest: number, row: number): void => {
   if (core.table.version !== core.changedTo) {
     core.changedTo = core.table.version
@@ -287,7 +283,7 @@ export const compare = (core: Core.Core, digest: number, row: number): void => {
   Sync.open(core, { purpose: "heal", address: Members.identity(core.table, row).address, argument: 0 })
 }
 
-/** After a death the dead are tried soon, then at growing intervals. */
+/** Schedules the next attempt to contact failed members. `fresh` resets the backoff. */
 export const scheduleDead = (core: Core.Core, fresh: boolean): void => {
   if (fresh) core.recoveryRound = 0
   const cap = core.params.pushPullInterval
@@ -295,7 +291,7 @@ export const scheduleDead = (core: Core.Core, fresh: boolean): void => {
   Core.timer(core, Prng.jitter(core.random, delay, 0.25), Core.Kind.recovery, ++core.recoveryTimer)
 }
 
-/** Sends a few failed members their state as it is known here: those that live refute it. */
+/** Tells a few failed members that we consider them dead, so that any still running can refute it. */
 export const onDead = (core: Core.Core, timer: number): void => {
   if (timer !== core.recoveryTimer) return
   if (core.status === "alive" && core.table.counts[2] > 0) {
@@ -323,7 +319,7 @@ export const onDead = (core: Core.Core, timer: number): void => {
   scheduleDead(core, false)
 }
 
-/** Forgets tombstones after their retention, and the oldest ones above the bound. */
+/** Removes expired tombstones, then the oldest ones beyond `maxTombstones`. */
 export const reap = (core: Core.Core): void => {
   const { params, table } = core
   const tombstones: Array<number> = []

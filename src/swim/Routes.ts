@@ -1,21 +1,21 @@
-/** Which ways to each peer work: only peers that did not answer a direct ping themselves have an entry.
+/** Tracks peers that miss direct pings, and whether relays or streams still reach them. Used only for diagnostics.
+ * PURE.
  *
- * PURE. Boundary: seen by our own regular probes, for people to read; no rule of the protocol looks at it. An entry ends
- * with the next direct answer. Invariants: M5 (at most one entry per known member). */
+ * Invariants: M5 (at most one entry per member). */
 import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 
-/** A living peer that did not answer the last direct ping. */
+/** An active peer that did not respond to the last direct ping. */
 export interface Route {
   readonly id: Member.MemberId
-  /** Consecutive probes without a direct answer. */
+  /** Consecutive probes without a direct ack. */
   readonly failed: number
-  /** A relay reached it. */
+  /** Whether a relay reached the peer. */
   readonly relayed: boolean
-  /** A stream reached it, so only datagrams are lost. */
+  /** Whether a stream reached the peer, which means only datagrams are being lost. */
   readonly stream: boolean
-  /** Since the first of these probes, milliseconds. */
+  /** Milliseconds since the first failed probe. */
   readonly lasted: number
 }
 
@@ -24,17 +24,17 @@ export interface Entry {
   relayed: boolean
   stream: boolean
   readonly since: number
-  /** The outside knows that datagrams are lost. */
+  /** Whether `DatagramsLost` has been emitted. */
   told: boolean
 }
 
-/** So many probes in a row make a blocked way of a lossy one. */
+/** Consecutive failures after which a route counts as blocked rather than lossy. */
 const blocked = 6
 
 const tell = (core: Core.Core, row: number, back: boolean): void =>
   Core.notify(core, { _tag: "DatagramsLost", member: Members.member(core.table, row), back })
 
-/** Takes the outcome of a regular probe that has ended. */
+/** Records the result of a regular probe. */
 export const note = (core: Core.Core, probe: Core.Probe): void => {
   if (probe.direct && core.routes.size === 0) return
   if (!Members.has(core.table, probe.row)) return
@@ -55,7 +55,7 @@ export const note = (core: Core.Core, probe: Core.Probe): void => {
   tell(core, probe.row, false)
 }
 
-/** The peers in trouble, those that are suspect or alive. */
+/** Lists the active peers that are missing direct pings. */
 export const all = (core: Core.Core): ReadonlyArray<Route> => {
   const routes: Array<Route> = []
   for (const [id, { failed, relayed, since, stream }] of core.routes) {
@@ -67,7 +67,7 @@ export const all = (core: Core.Core): ReadonlyArray<Route> => {
   return routes
 }
 
-/** Forgets members that are gone. */
+/** Removes the entries of inactive members. */
 export const reap = (core: Core.Core): void => {
   for (const id of core.routes.keys()) {
     const row = Members.find(core.table, id)

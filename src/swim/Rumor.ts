@@ -1,9 +1,7 @@
-/** What a claim about a member does: the only place where entries change.
+/** Applies claims about members, whether from packets, state exchanges or local probes. An accepted claim updates
+ * the table, is gossiped, emits an event and may start or end a suspicion. PURE.
  *
- * PURE. Boundary: takes claims from packets, exchanges and our own verdicts alike. Applying one updates the table,
- * queues it as gossip, tells the outside and starts or ends a suspicion.
- * Invariants: M1 (a claim at or below the known state changes nothing), M2 (only claims about others are taken as they
- * are; those about ourselves are refuted). */
+ * Invariants: M1 (stale claims are ignored), M2 (accusations against the local member are refuted). */
 import * as Awareness from "./Awareness.ts"
 import * as Core from "./Core.ts"
 import * as Flaps from "./Flaps.ts"
@@ -16,16 +14,16 @@ import * as Spread from "./Spread.ts"
 import * as Suspicion from "./Suspicion.ts"
 import * as WallClock from "./WallClock.ts"
 
-/** Where a claim comes from: the sender's address when it can be answered, and how it is passed on. */
+/** Where a claim came from and how to forward it. */
 export interface Source {
   readonly from?: Member.Address | undefined
-  /** False while a joiner takes in a whole table: its peer has told everybody already. */
+  /** Whether to gossip the claim. False while joining, because the cluster already knows the seed's table. */
   readonly spread: boolean
-  /** When the member took this status; only exchanges know. */
+  /** When the status changed. Only `State` messages provide this. */
   readonly since?: number | undefined
   /** Who first suspected the member, when the claim is a suspicion. */
   readonly accuser?: Member.MemberId | undefined
-  /** What introduced a living member is passed on as it came. */
+  /** The original message, forwarded as is to avoid encoding it again. */
   readonly message?: Message.Alive | undefined
 }
 
@@ -35,7 +33,7 @@ export interface Claim {
   readonly incarnation: number
 }
 
-/** An accusation of ourselves is answered to the accuser at once; a new one raises our incarnation. */
+/** Refutes an accusation against us, raising our incarnation unless the accusation is stale. */
 const refute = (core: Core.Core, accused: number, from: Member.Address | undefined): void => {
   if (core.status === "left") return
   if (accused >= core.incarnation) {
@@ -56,12 +54,12 @@ const onAccused = (core: Core.Core, incarnation: number, status: Member.Status, 
   refute(core, incarnation, source.from)
 }
 
-/** Gossips this member's own state; the caller has raised the incarnation if the identity changed. */
+/** Gossips our own state. If our identity changed, increment the incarnation first. */
 export const announce = (core: Core.Core, toldAll = false): void => {
   Spread.update(core, core.self.id, Core.selfAlive(core), toldAll)
 }
 
-/** Our start moves behind that of a run of our name that is over. */
+/** Moves our start time past that of a previous process with our name, so that we supersede it. */
 const outrank = (core: Core.Core, other: Member.Member): void => {
   if (isFuture(core, other.startedAt)) return Core.reject(core, "start-in-the-future")
   core.self = { ...core.self, startedAt: other.startedAt + 1 }
@@ -69,18 +67,18 @@ const outrank = (core: Core.Core, other: Member.Member): void => {
   if (core.announced) announce(core)
 }
 
-/** Our name under another run: an older living one elsewhere wins; a younger one is told about us. */
+/** Handles a claim about another process with our name. If both are running, the older one keeps the name. */
 const otherSelf = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
   const older = Member.compareRun(other, core.self) < 0
   if (!Member.isActive(other.status)) {
-    // A later run of our name has died: we are passed by until our start is above its.
+    // A dead process has a later start time than ours. Peers will ignore us until we supersede it.
     if (older || core.status === "left") return
     outrank(core, other)
     if (from !== undefined) Core.reply(core, Core.selfAlive(core))
     return
   }
   if (Member.sameAddress(other.address, core.self.address)) {
-    // Our own earlier run, not yet known to be over. Dated later than ours (a clock was set back) it would stay for ever.
+    // This is our previous process. If the clock was set back, it looks newer and would never be replaced.
     if (!older && core.status !== "left") outrank(core, other)
     if (from !== undefined) Core.reply(core, Core.selfAlive(core))
     return
@@ -89,9 +87,9 @@ const otherSelf = (core: Core.Core, other: Member.Member, from: Member.Address |
   Core.send(core, other.address, [Core.selfAlive(core)])
 }
 
-/** An older run of our name is said to live elsewhere. Others may not know yet that it is over, so its own word counts:
- * it answers when told of us. Where its packets bear another address than its own it may never speak for itself; then
- * what the others say counts, once they have had the time to notice its death. */
+/** Handles a report of an older process with our name. The report may be stale, so we contact the process and
+ * declare a conflict if it responds. Behind NAT its response is unrecognizable, so we also declare one if the
+ * reports outlast failure detection. */
 const onRival = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
   if (other.status !== "alive" || core.conflicted) return
   if (core.rival?.bootId !== other.bootId) core.rival = { bootId: other.bootId, since: core.now }
@@ -104,7 +102,7 @@ const onRival = (core: Core.Core, other: Member.Member, from: Member.Address | u
   Core.notify(core, { _tag: "NameConflict", other })
 }
 
-/** Milliseconds within which a member's death is known to all. */
+/** An upper bound on the time for all members to detect a failure, in milliseconds. */
 const noticed = (params: Params.Params, n: number): number =>
   10 * params.probeInterval + Params.suspicionMin(params, n) * params.suspicionBeta
 
@@ -112,7 +110,7 @@ const isFuture = (core: Core.Core, startedAt: number): boolean => WallClock.isFu
 
 const isForged = (core: Core.Core, incarnation: number): boolean => WallClock.isForged(core.wall, core.now, incarnation)
 
-/** The message that brings another node up to date about a member. */
+/** Builds the gossip message for a member's current state. */
 export const stateOf = (core: Core.Core, row: number): Message.Message => {
   const status = Members.status(core.table, row)
   if (status === "alive") return Members.introduction(core.table, row)
@@ -130,14 +128,14 @@ export const stateOf = (core: Core.Core, row: number): Message.Message => {
 
 const isFull = (core: Core.Core): boolean => core.table.size + 1 >= core.params.maxMembers
 
-/** A run that is not the one in the table. True when it takes the name over. */
+/** Whether a process with a different boot ID should take over the name. */
 const replaces = (core: Core.Core, row: number, claim: Member.Member, source: Source): boolean => {
   const current = Members.member(core.table, row)
   const newer = Member.compareRun(claim, current) > 0
   if (!Member.isActive(claim.status)) return newer && !Member.isActive(current.status)
   const over = !Member.isActive(current.status) || Member.sameAddress(current.address, claim.address)
   if (newer && over) return true
-  // The older run lives elsewhere, or the claim is about a run that is over: whoever lives there is told.
+  // The name is taken or the claim is stale. Send the claimant our current entry.
   if (current.status !== "suspect" && source.from !== undefined && Core.mayAnswer(core, claim.address)) {
     const known: Message.Message = current.status === "alive" ? stateOf(core, row) : state(core, row)
     Core.send(core, claim.address, [known])
@@ -145,7 +143,7 @@ const replaces = (core: Core.Core, row: number, claim: Member.Member, source: So
   return false
 }
 
-/** The whole entry as an exchange carries it. */
+/** Builds a member's entry for a state exchange. */
 export const state = (core: Core.Core, row: number): Message.State => {
   const { address, bootId, id, incarnation, meta, startedAt, status } = Members.member(core.table, row)
   const age = Math.round(Members.age(core.table, row, core.now))
@@ -162,7 +160,7 @@ const put = (core: Core.Core, member: Member.Member, since: number | undefined, 
     row
   }, core.random)
 
-/** A claim with the member's whole identity: it can introduce and replace. */
+/** Applies a claim that includes a full identity, and can therefore add or replace a member. */
 export const introduce = (
   core: Core.Core,
   member: Member.Member,
@@ -184,21 +182,21 @@ export const introduce = (
     core.healed = member.address
     Core.notify(core, { _tag: "Joined", member })
   } else if (status === "suspect") Core.notify(core, { _tag: "Refuted", member })
-  // An identity that says the same is still the one that was stored.
+  // Identities are interned, so a different object means that something changed.
   if (Member.isActive(status) && Members.identity(core.table, row) !== known) {
     Core.notify(core, { _tag: "Updated", member })
   }
   pass(core, row, source)
 }
 
-/** Another run of a known name. */
+/** Handles a known name with a different boot ID. */
 const run = (core: Core.Core, row: number, member: Member.Member, source: Source): void => {
   if (isFuture(core, member.startedAt)) return Core.reject(core, "start-in-the-future", source.from)
   if (!replaces(core, row, member, source)) return
   const previous = Members.member(core.table, row)
   Suspicion.end(core, row)
   put(core, member, source.since, row)
-  if (Member.isActive(previous.status)) Flaps.died(core, member.id) // nobody noticed: it was back too soon
+  if (Member.isActive(previous.status)) Flaps.died(core, member.id) // it restarted before the failure was detected
   if (Member.isActive(member.status)) Core.notify(core, { _tag: "Replaced", member, previous })
   return pass(core, row, source)
 }
@@ -225,7 +223,7 @@ const insert = (core: Core.Core, member: Member.Member, source: Source): void =>
 const aboutSelf = (core: Core.Core, member: Member.Member, source: Source): void => {
   if (member.bootId !== core.self.bootId) return otherSelf(core, member, source.from)
   if (member.status !== "alive") return onAccused(core, member.incarnation, member.status, source)
-  // Nobody but us raises our incarnation; if somebody seems to have, go above it.
+  // Only we may raise our incarnation, so override any higher value.
   if (member.incarnation > core.incarnation) refute(core, member.incarnation, source.from)
 }
 
@@ -274,8 +272,7 @@ export const claim = (
   }
 }
 
-/** An operator knows that a failed member does not return: nobody tries it any more. One that lives after all refutes this like any
- * other accusation. */
+/** Marks a failed member as left so that peers stop contacting it. If it is still running, it refutes this. */
 export const forget = (core: Core.Core, id: Member.MemberId): void => {
   const row = Members.find(core.table, id)
   if (row < 0) return Core.reject(core, id === core.self.id ? "living-member" : "unknown-member")
@@ -284,7 +281,7 @@ export const forget = (core: Core.Core, id: Member.MemberId): void => {
   claim(core, { id, bootId, incarnation: Members.incarnation(core.table, row) }, "left", { spread: true })
 }
 
-/** Whoever passes on what is long superseded has missed the news: it is told, once a second per peer. */
+/** Sends the current state to a peer that gossiped a stale claim, at most once per second. */
 const correct = (core: Core.Core, row: number, order: number, source: Source): void => {
   if (order === 0 || source.from === undefined || !core.params.corrections) return
   if (Core.mayAnswer(core, source.from)) Core.reply(core, stateOf(core, row))

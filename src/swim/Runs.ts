@@ -1,13 +1,11 @@
-/** Finds members by their run: the number of a run is read from a packet more cheaply than a name is compared, and most of
- * what a packet says is about runs that are known.
- *
- * PURE. Boundary: numbers only, in two arrays that stay in the caches; whether the name fits is the caller's to compare. */
+/** A hash table from boot ID to member row, which is faster than a lookup by name. Callers must verify the name.
+ * PURE. */
 import type * as Member from "./Member.ts"
 
 export interface Runs {
   /** Open addressing, at most half full. */
   boots: Float64Array
-  /** The row of each, plus one; 0 = free. */
+  /** Row numbers plus one, so that 0 marks an empty slot. */
   rows: Uint32Array
   size: number
 }
@@ -21,7 +19,7 @@ const home = (bootId: Member.BootId, mask: number): number => {
   return (h ^ (h >>> 15)) & mask
 }
 
-/** Its place, or the free one where it would be. */
+/** Finds the boot ID's slot, or the empty slot where it belongs. */
 const place = (self: Runs, bootId: Member.BootId): number => {
   const mask = self.rows.length - 1
   let at = home(bootId, mask)
@@ -29,7 +27,7 @@ const place = (self: Runs, bootId: Member.BootId): number => {
   return at
 }
 
-/** The row of the run's member, or -1. */
+/** Returns the row for a boot ID, or -1. */
 export const find = (self: Runs, bootId: Member.BootId): number => (self.rows[place(self, bootId)] ?? 0) - 1
 
 export const set = (self: Runs, bootId: Member.BootId, row: number): void => {
@@ -50,7 +48,7 @@ export const remove = (self: Runs, bootId: Member.BootId): void => {
   let gap = place(self, bootId)
   if (self.rows[gap] === 0) return
   self.size--
-  // Whoever had to go further because of it moves up.
+  // Shift displaced entries back to fill the gap.
   for (let at = (gap + 1) & mask; self.rows[at] !== 0; at = (at + 1) & mask) {
     const own = home(self.boots[at] ?? 0, mask)
     if (((at - own) & mask) < ((at - gap) & mask)) continue

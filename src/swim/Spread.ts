@@ -1,7 +1,6 @@
-/** Dissemination: what becomes gossip, the tick, and eager forwarding of fresh news.
+/** Decides when to gossip and to whom, in periodic rounds and by eagerly forwarding new updates. PURE.
  *
- * PURE. Boundary: `Gossip` orders the queue, `Core` builds packets; here is when and to whom.
- * Invariants: M5 (an update is sent at most its transmit budget, eagerly or not). */
+ * Invariants: M5 (eager sends count toward an update's transmit limit). */
 import * as Awareness from "./Awareness.ts"
 import * as Core from "./Core.ts"
 import * as Gossip from "./Gossip.ts"
@@ -11,22 +10,22 @@ import * as Prng from "./Prng.ts"
 
 const targets: Array<number> = []
 
-/** Sends below which an entry is forwarded eagerly: up to four rounds (after three, one rumour in forty misses somebody
- * among a thousand and waits for the tick), at least two sends kept for the tick. */
+/** The transmit count below which an entry is forwarded eagerly. Allows four rounds, since with three, one update in
+ * 40 misses a member in a cluster of 1,000. Reserves two sends for periodic gossip. */
 const eagerBelow = (core: Core.Core): number => {
   const fanout = core.params.gossipFanout
   const limit = Core.transmitLimit(core)
   return Math.max(1, Math.min(4 * fanout, limit - 2) - fanout + 1)
 }
 
-/** The tick runs only while there is something to say, and someone to say it to; its first moment is random, so that members do not beat as one. */
+/** Starts the gossip timer at a random offset, so that members do not gossip in lockstep. */
 const wakeTick = (core: Core.Core): void => {
   if (core.tickSet) return
   core.tickSet = true
   Core.timer(core, Prng.float(core.random) * core.params.gossipInterval, Core.Kind.gossip)
 }
 
-/** A member has come: what was queued while there was none is sent. */
+/** Resumes gossiping anything that was queued while we had no peers. */
 export const welcome = (core: Core.Core): void => {
   if (Gossip.length(core.updates) > 0 || Core.broadcastsQueued(core) > 0) wakeTick(core)
 }
@@ -37,8 +36,8 @@ const wakeEager = (core: Core.Core): void => {
   Core.timer(core, core.params.eagerDelay * (Awareness.isLossy(core.awareness) ? 5 : 1), Core.Kind.eager)
 }
 
-/** Queues an update about a member, in place of an older one about the same member. With `toldAll`, a member is sending it to all
- * others already: it is left to the regular rounds, as if it had been forwarded eagerly. */
+/** Queues an update, replacing any with the same subject. `sentToAll` skips eager forwarding for an update that is
+ * already being sent directly to every member. */
 export const update = (core: Core.Core, subject: string, message: Message.Message, toldAll = false): void => {
   const size = core.sizeOf(message)
   const limit = core.params.datagramBudget - core.overhead
@@ -50,10 +49,9 @@ export const update = (core: Core.Core, subject: string, message: Message.Messag
   if (!toldAll) wakeEager(core)
 }
 
-/** One that fills a packet on its own would never find room beside a ping. */
+/** The size limit for user messages, which must fit in a packet with a ping. */
 const userLimit = (core: Core.Core): number => core.params.datagramBudget - core.overhead - 256
 
-/** Whether a user's message is small enough to be carried. */
 export const isSendable = (core: Core.Core, message: Message.Message): boolean =>
   core.sizeOf(message) <= userLimit(core)
 
@@ -71,7 +69,7 @@ export const broadcast = (
   wakeEager(core)
 }
 
-/** Whom the last rounds told comes last: in a small cluster one member's sends then reach everybody. */
+/** Records a target so that the next rounds prefer other members. */
 const remember = (core: Core.Core, row: number): void => {
   core.told.push(row)
   if (core.told.length > 24) core.told.shift()
@@ -87,7 +85,7 @@ const round = (core: Core.Core, below: number): number => {
   for (const row of targets) remember(core, row)
   let sent = 0
   for (const row of targets) {
-    // What was fresh when the round began is fresh for all of it.
+    // Raise the threshold with each send so that every target gets the same entries.
     if (Core.sendGossip(core, Members.identity(core.table, row).address, below + sent)) sent++
   }
   return sent
@@ -95,7 +93,7 @@ const round = (core: Core.Core, below: number): number => {
 
 export const onTick = (core: Core.Core): void => {
   const isQuiet = Gossip.length(core.updates) === 0 && Core.broadcastsQueued(core) === 0
-  // Alone there is no one to tell: the next one to come sets the tick again.
+  // Stop the timer until there is a new update or peer.
   if (isQuiet || core.table.active === 0) {
     core.tickSet = false
     return

@@ -1,8 +1,6 @@
-/** Suspicions: everyone who hears of one runs its own timer; confirmations shorten it, a refutation ends it.
+/** Suspicion timers. Each member runs its own; confirmations shorten it and a refutation cancels it. PURE.
  *
- * PURE. Boundary: what a claim means for the table is `Rumor`'s; here are the deadlines.
- * Rules (MEMBERSHIP 2 to 4): timeout = max(min, max - (max - min) * log(c + 1) / log(k + 1)) (Lifeguard, section IV);
- * nothing fires before `Drained`; one probe interval before it fires others are asked. */
+ * The timeout is `max(min, max - (max - min) * log(c + 1) / log(k + 1))` (Lifeguard, section IV). */
 import * as Awareness from "./Awareness.ts"
 import * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
@@ -22,7 +20,7 @@ const fireAt = (core: Core.Core, self: Core.Suspicion): number =>
     ? Math.max(self.deadline, self.asked + core.params.probeInterval)
     : self.deadline
 
-/** Ours alone, while we are not well ourselves: nobody may have heard of it, and of our questions most may be lost. */
+/** Whether we are the only accuser and are unhealthy ourselves, so our messages may not be getting through. */
 const isDoubtful = ({ awareness, self: { id } }: Core.Core, self: Core.Suspicion): boolean =>
   self.accusers.length === 1 && self.accusers[0] === id && (awareness.score > 0 || Awareness.isLossy(awareness))
 
@@ -35,7 +33,7 @@ const schedule = (core: Core.Core, self: Core.Suspicion): void => {
   Core.timer(core, Math.max(0, at - core.now), Core.Kind.suspicion, self.row, self.timer)
 }
 
-/** The member that first suspected this one. Forwarding an accusation is not a second one. */
+/** Returns the original accuser, so that forwarding a suspicion does not count as confirming it. */
 export const accuser = (core: Core.Core, row: number): Member.MemberId =>
   core.suspicions.get(row)?.accusers[0] ?? core.self.id
 
@@ -47,7 +45,7 @@ export const message = (core: Core.Core, self: Core.Suspicion): Message.Suspect 
   from: self.accusers[0] ?? core.self.id
 })
 
-/** Begins a suspicion in place of an older one of the same member. */
+/** Starts a suspicion, replacing any existing one for the member. */
 export const start = (core: Core.Core, row: number, accuser: Member.MemberId): void => {
   end(core, row)
   const n = Core.living(core)
@@ -72,7 +70,7 @@ export const start = (core: Core.Core, row: number, accuser: Member.MemberId): v
   schedule(core, self)
 }
 
-/** True when the accuser is new and still counts, so that its accusation is forwarded. */
+/** Records a confirmation. Returns true if it counted and should be gossiped. */
 export const confirm = (core: Core.Core, row: number, accuser: Member.MemberId): boolean => {
   const self = core.suspicions.get(row)
   if (self === undefined || self.accusers.length > self.needed || self.accusers.includes(accuser)) return false
@@ -86,7 +84,7 @@ export const end = (core: Core.Core, row: number): void => {
   core.suspicions.delete(row)
 }
 
-/** Those that ran out while we were gone were not judged: others are asked again first. */
+/** Restarts suspicions that expired while we were out of the cluster. */
 export const resume = (core: Core.Core): void => {
   for (const self of core.suspicions.values()) {
     if (!self.due) continue
@@ -97,11 +95,11 @@ export const resume = (core: Core.Core): void => {
 }
 
 export interface Due {
-  /** Asks the suspect and others before judging. */
+  /** Checks with the suspect and a few peers before the suspect is declared dead. */
   readonly ask: (self: Core.Suspicion) => void
 }
 
-/** A suspicion's timer: first ask, then judge once drained. */
+/** Checks with peers as the deadline nears, and queues a verdict once it has passed. */
 export const onTimer = (core: Core.Core, row: number, timer: number, options: Due): void => {
   const self = core.suspicions.get(row)
   if (self === undefined || self.timer !== timer || self.due) return
@@ -114,7 +112,7 @@ export const onTimer = (core: Core.Core, row: number, timer: number, options: Du
   core.verdicts.push(self)
 }
 
-/** Moves every deadline of ours with the heap after a late wake-up. */
+/** Postpones all suspicion deadlines after a process pause. */
 export const shift = (core: Core.Core, by: number): void => {
   for (const self of core.suspicions.values()) {
     self.start += by

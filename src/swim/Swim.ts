@@ -1,10 +1,8 @@
-/** The membership protocol as one deterministic machine: `step(state, input)` appends outputs.
+/** The membership protocol as a deterministic state machine, with no clock or I/O of its own. PURE.
  *
- * PURE. Boundary: no clock, no sockets, no randomness but its own seeded generator. It asks for one wake-up
- * (`SetTimer`) and keeps its own heap. Timers run on `TimerFired` and `Drained` only, so that received packets are
- * always processed before a deadline; verdicts (a failed probe, a suspicion that ran out) wait for `Drained`, at most
- * 250 ms. The shell gives `Drained` after a poll turn without a datagram, in particular after each `TimerFired`.
- * Invariants: M1, M2, M3, M5, M6, M7. */
+ * Pass inputs to `step` and perform the outputs it appends. Send `Drained` when no more datagrams are waiting, and
+ * after each `TimerFired`. Failure verdicts wait up to 250 ms for it, so that an unread ack is not mistaken for a
+ * timeout. Invariants: M1, M2, M3, M5, M6, M7. */
 import * as Broadcasts from "./Broadcasts.ts"
 import * as Core from "./Core.ts"
 import * as Direct from "./Direct.ts"
@@ -31,47 +29,48 @@ import * as Timers from "./Timers.ts"
 export type { Quarantined } from "./Flaps.ts"
 export type { Route } from "./Routes.ts"
 
-/** The state of one machine. Read it with the functions below, change it with `step` only. */
+/** One member's protocol state. Read it with this module's functions and modify it only through `step`. */
 export type Swim = Core.Core
-/** What `step` is given: messages, streams, the passing of time, commands. */
+/** An input to `step`: a datagram, stream event, timer or command. */
 export type Input = Signal.Input
-/** What the machine wants done: datagrams, streams, one timer, events to report. */
+/** An action for the caller to perform, such as sending a datagram or setting the timer. */
 export type Output = Signal.Output
-/** What happened to a member, an item or a message. */
+/** A notification about a member, item or message. */
 export type Event = Signal.Event
-/** What a program can ask of the machine. */
+/** A request from the application, such as joining or broadcasting. */
 export type Command = Signal.Command
 
-/** How well a member and its connections to its peers work. */
+/** Diagnostics for the local member and its connectivity. */
 export interface Health extends Core.Health {
-  /** Peers that direct datagrams do not reach now, and the ways that do. */
+  /** Peers that are missing direct pings, and how they can still be reached. */
   readonly routes: ReadonlyArray<Routes.Route>
-  /** Members that failed and returned repeatedly; better not relied upon for a while. */
+  /** Members that have failed repeatedly and are best avoided for now. */
   readonly quarantined: ReadonlyArray<Flaps.Quarantined>
 }
 
-/** What a machine starts with. */
+/** Options for `make`. */
 export interface Options {
-  /** The member itself; two runs of one name must differ in `bootId`. */
+  /** The local member. Use a new `bootId` on every start. */
   readonly self: Member.Identity
   readonly params: Params.Params
-  /** For the machine's random numbers: the same seed and the same inputs give the same outputs (M7). */
+  /** The random seed. The same seed and inputs always produce the same outputs (M7). */
   readonly seed: number
-  /** Monotonic milliseconds at the start. */
+  /** The current monotonic time, in milliseconds. */
   readonly now: number
-  /** Encoded size of one message in a datagram, bytes (`Packet.sizeOf`). */
+  /** Returns a message's encoded size in bytes. See `Packet.sizeOf`. */
   readonly sizeOf: (message: Message.Message) => number
-  /** Bytes of a datagram beside its messages: `Packet.overhead`, and those of an envelope if there is one. */
+  /** Overhead per datagram in bytes: `Packet.overhead` plus any envelope. */
   readonly packetOverhead: number
-  /** @internal shared by several machines of one process (the simulator), so that identities are stored once */
+  /** Lets simulated members share one identity store.
+   * @internal */
   readonly identities?: Identities.Identities | undefined
-  /** Expected number of members; only saves memory. */
+  /** The expected number of members, used to preallocate the table. */
   readonly capacity?: number | undefined
 }
 
 const judgeAfter = 250
 
-/** A new machine. Give it the input `TimerFired` once to start it. */
+/** Creates a state machine. Send it `TimerFired` to start it. */
 export const make = (options: Options): Swim => {
   const core = Core.make(options)
   const { params, random } = core
@@ -82,20 +81,20 @@ export const make = (options: Options): Swim => {
   return core
 }
 
-/** All known members, the machine's own first, including those that failed or left. */
+/** Lists all known members, including those that failed or left. The local member comes first. */
 export const members = (self: Swim): Array<Member.Member> => {
   const all = [Core.selfMember(self)]
   Members.forEach(self.table, (row) => all.push(Members.member(self.table, row)))
   return all
 }
 
-/** The machine's own member. */
+/** Returns the local member. */
 export const self = (core: Swim): Member.Member => Core.selfMember(core)
 
 /** The settings in use. */
 export const params = (core: Swim): Params.Params => core.params
 
-/** One known member; undefined for an unknown name. */
+/** Looks up a member by name. */
 export const member = (core: Swim, id: Member.MemberId): Member.Member | undefined => {
   if (id === core.self.id) return Core.selfMember(core)
   const row = Members.find(core.table, id)
@@ -110,21 +109,21 @@ export const items = (core: Swim): ReadonlyArray<{ readonly key: string; readonl
   ...core.items.values()
 ]
 
-/** How well the member and its connections to its peers work. */
+/** Returns diagnostics for the local member and its connectivity. */
 export const health = (core: Swim): Health => ({
   ...Core.health(core),
   routes: Routes.all(core),
   quarantined: Flaps.quarantined(core)
 })
 
-/** The known members, for the command `Restore` of a later run. */
+/** Returns a snapshot of all peers, to pass to `Restore` after a restart. */
 export const saved = (core: Swim): Array<Message.State> => {
   const states: Array<Message.State> = []
   Members.forEach(core.table, (row) => states.push(Rumor.state(core, row)))
   return states
 }
 
-/** Gives the machine one input and appends what it wants done to `out`. */
+/** Processes one input and appends the resulting actions to `out`. */
 export const step = (core: Swim, input: Input, out: Array<Output>): void => {
   core.out = out
   if (input.now > core.now) core.now = input.now
@@ -153,7 +152,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
       const stream = core.streams.get(input.stream)
       if (stream === undefined) break
       for (const message of input.messages) onStream(core, stream, message)
-      // Answers to what a stream said go to the stream's peer by datagram only when it is a member's address.
+      // Discard datagram responses, since a stream's remote address may not accept datagrams.
       core.reply.length = 0
       break
     }
@@ -177,7 +176,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
   }
 }
 
-/** Nobody is woken for the timeout of a ping that was answered, nor for a suspicion's deadline that has moved. */
+/** Drops the timers of acked pings and rescheduled suspicions, to avoid needless wake-ups. */
 const dropPointless = (core: Core.Core): void => {
   const { timers } = core
   while (timers.size > 0) {
@@ -191,9 +190,9 @@ const dropPointless = (core: Core.Core): void => {
   }
 }
 
-/** We were stopped or starved: nobody else's silence during that time counts. Comes before anything sets new timers. */
+/** Postpones deadlines after a process pause so that peers are not blamed for it. Must run before any timer is set. */
 const shiftWhenLate = (core: Core.Core): void => {
-  // Nothing has set a timer since the last step told of the first one.
+  // `wake` is still the earliest deadline, because no timer has been set since the last step.
   const late = core.now - core.wake
   if (late <= core.params.lateness) return
   Timers.shift(core.timers, late)
@@ -262,12 +261,12 @@ const fire = (core: Core.Core, timer: Timers.Timer): void => {
   }
 }
 
-/** Everything received has been processed: now silence means something. */
+/** Acts on failed probes and expired suspicions once all received packets have been processed. */
 const judge = (core: Core.Core): void => {
   Probe.judge(core)
   if (core.verdicts.length === 0) return
   for (const suspicion of core.verdicts.splice(0)) {
-    // Refuted, replaced or removed meanwhile; or it is to be asked about again after we had left.
+    // Skip suspicions that have since ended or restarted. If we have left, defer them until we rejoin.
     if (core.suspicions.get(suspicion.row) !== suspicion || !suspicion.due || core.status === "left") continue
     const { id } = Members.identity(core.table, suspicion.row)
     const { bootId, incarnation } = suspicion
@@ -282,7 +281,6 @@ const streamPing = (core: Core.Core, probe: Core.Probe): void => {
   probe.stream = Sync.open(core, { purpose: "ping", address, argument: probe.seq })?.id ?? 0
 }
 
-/** One part of a datagram. */
 const receive = (core: Core.Core, message: Message.Message, from: Member.Address): void => {
   switch (message._tag) {
     case "Ping":
@@ -348,7 +346,7 @@ const receive = (core: Core.Core, message: Message.Message, from: Member.Address
   }
 }
 
-/** A ping shows who pings: the dead are told, strangers are asked who they are. */
+/** Acks a ping. Also tells a suspect or dead sender its status, and asks an unknown sender to identify itself. */
 const onPing = (core: Core.Core, message: Message.Ping, from: Member.Address): void => {
   if (message.target !== core.self.id) return Core.reject(core, "ping-for-another", from)
   Core.reply(core, { _tag: "Ack", seq: message.seq, digest: Core.digest(core) })
@@ -375,12 +373,11 @@ const onLeft = (core: Core.Core, message: Message.Left, from: Member.Address): v
   const row = Members.find(core.table, message.id)
   if (!message.own || row < 0 || Members.status(core.table, row) !== "left") return
   const { bootId } = Members.identity(core.table, row)
-  // The leaver waits for our word, at whatever address its packets bear here.
+  // Reply to the packet's source address, which may differ from the advertised one.
   if (bootId === message.bootId) Core.reply(core, { _tag: "LeftAck", bootId, from: core.self.id })
 }
 
-/** Somebody is about to declare a member dead: what is higher here saves it. Whoever has not heard of the accusation
- * passes it on, so that the accused itself can answer. */
+/** Responds with newer state for the suspect if we have any. Otherwise gossips the suspicion so it can be refuted. */
 const onAsk = (core: Core.Core, message: Message.Ask, from: Member.Address): void => {
   if (message.id === core.self.id) return Rumor.claim(core, message, "suspect", { from, spread: true })
   const row = Members.find(core.table, message.id)
@@ -437,7 +434,7 @@ const command = (core: Core.Core, input: Command): void => {
     case "SetMeta": {
       if (input.meta.length > Member.maxMeta) return Core.reject(core, "oversized-metadata")
       core.self = { ...core.self, meta: input.meta.slice() }
-      // An announcement would bring back a member that has said goodbye.
+      // Announcing now would undo the leave.
       if (core.status === "left") return
       core.incarnation++
       return Rumor.announce(core)
@@ -454,11 +451,11 @@ const command = (core: Core.Core, input: Command): void => {
       return Rumor.forget(core, input.id)
     case "Configure": {
       core.params = input.params
-      return Recovery.schedulePushPull(core, input.params.pushPullInterval) // the next one may be due much earlier
+      return Recovery.schedulePushPull(core, input.params.pushPullInterval) // the interval may have been shortened
     }
     case "Restore": {
       for (const state of input.states) {
-        // Restored lives are hearsay: they have to show themselves, and never stand above a known death.
+        // Saved state may be stale, so it never overrides an existing entry.
         const row = Members.find(core.table, state.id)
         if (row >= 0 || state.id === core.self.id) continue
         Rumor.introduce(core, state, { spread: false, since: core.now - state.age })

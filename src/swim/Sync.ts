@@ -1,13 +1,10 @@
-/** Push-pull: two tables compared over a stream, digest first, states only where they differ.
+/** Push-pull state exchange over a stream, transferring only the parts of the tables that differ. PURE.
  *
- * PURE. Boundary: one exchange; when and with whom is decided in `Recovery` and by the periodic timer in `Swim`.
- * The exchange (initiator > acceptor):
- *   > SyncDigest                     hash of the whole table; `join` = I have nothing, tell me all
- *   < SyncBuckets                    no hashes: equal (or a joiner's answer); otherwise one per bucket
- *   > SyncWant, State*, Item*, SyncEnd
- *   < State*, Item*, SyncEnd
- * A joiner reads all states first and then tells who it is (the newest start is known by then).
- * Invariants: M5 (streams, chunks and buckets are bounded), M1 (through `Rumor`). */
+ * The initiator sends `SyncDigest` and receives `SyncBuckets`. If any buckets differ, it sends `SyncWant`, and both
+ * sides send those buckets' states and items, followed by `SyncEnd`. A joining member instead receives the full
+ * table and then announces itself.
+ *
+ * Invariants: M1 (enforced by `Rumor`), M5 (streams, chunks and buckets are bounded). */
 import * as Broadcasts from "./Broadcasts.ts"
 import * as Core from "./Core.ts"
 import * as Identities from "./Identities.ts"
@@ -19,12 +16,12 @@ import * as Newcomers from "./Newcomers.ts"
 import * as Rumor from "./Rumor.ts"
 import * as WallClock from "./WallClock.ts"
 
-/** Frames stay well below the stream's frame limit. What an entry takes is estimated: to know it, it would be encoded twice. */
+/** Well below the frame limit, because entry sizes are estimated to avoid encoding them twice. */
 const chunkBytes = 32 * 1024
 const otherBytes = 192
 const maxBuckets = 1024
 
-/** Tombstones near their end are not spoken of: peers forget at slightly different times. */
+/** Excludes tombstones that are about to expire, since peers remove them at slightly different times. */
 const isSpoken = (core: Core.Core, row: number): boolean =>
   Members.isActive(core.table, row) ||
   Members.age(core.table, row, core.now) < core.params.tombstoneRetention * 0.9
@@ -34,7 +31,7 @@ interface Each {
   readonly item: (name: number, hash: number, item: Message.Item) => void
 }
 
-/** Every entry of ours with the hash of its name; row -1 is ourselves. */
+/** Visits every entry included in an exchange. Row -1 is the local member. */
 const forEach = (core: Core.Core, each: Each): void => {
   const { identities } = core.table
   Members.forEach(core.table, (row) => {
@@ -52,7 +49,7 @@ const forEach = (core: Core.Core, each: Each): void => {
   }
 }
 
-/** Of all that is spoken of: the table keeps its own part up to date, only tombstones near their end are taken out. */
+/** Computes the exchange digest from the table's running hash, minus tombstones that are about to expire. */
 const wholeDigest = (core: Core.Core): { readonly count: number; readonly hash: number } => {
   const { table } = core
   let low = table.sum
@@ -104,7 +101,7 @@ const stateOfSelf = (core: Core.Core): Message.State => {
   }
 }
 
-/** Sends `head`, the entries of the wanted buckets, the broadcast positions and the end, in bounded chunks. */
+/** Sends `head`, the requested buckets, the broadcast positions and `SyncEnd`, in bounded chunks. */
 const sendStates = (
   core: Core.Core,
   stream: Core.Stream,
@@ -161,7 +158,7 @@ const make = (
     sent: false,
     received: false,
     equal: false,
-    // As memberlist has it (plain settings) a joiner passes on all it was told: that repairs rumours that died.
+    // Without settling exchanges, a joiner gossips everything it receives, which revives lost updates.
     quiet: options.purpose === "join" && core.params.settleInterval > 0,
     opened: false,
     joiner: undefined,
@@ -177,7 +174,7 @@ const make = (
   return stream
 }
 
-/** Begins an exchange (or a ping over a stream); false when too many are open. */
+/** Opens a stream for an exchange or a ping. Returns `undefined` if too many are open. */
 export const open = (
   core: Core.Core,
   options: Pick<Core.Stream, "purpose" | "address" | "argument">
@@ -222,7 +219,6 @@ export const close = (core: Core.Core, stream: Core.Stream): void => {
   core.out.push({ _tag: "CloseStream", stream: stream.id })
 }
 
-/** The acceptor's first answer. */
 const onDigest = (core: Core.Core, stream: Core.Stream, message: Message.SyncDigest): void => {
   const { bootId, id: from } = core.self
   const head = (hashes: Uint8Array): Message.Message => ({ _tag: "SyncBuckets", from, bootId, hashes })
@@ -248,7 +244,7 @@ const isWanted = (bits: Uint8Array, count: number) => (name: number): boolean =>
   return ((bits[at >> 3] ?? 0) & (1 << (at & 7))) !== 0
 }
 
-/** The initiator learns where the tables differ. */
+/** Compares bucket hashes, then sends and requests the buckets that differ. */
 const onBuckets = (core: Core.Core, stream: Core.Stream, hashes: Uint8Array): void => {
   const count = hashes.length / 4
   if (count === 0) {
@@ -275,7 +271,7 @@ const refuse = (core: Core.Core, stream: Core.Stream, reason: string): void => {
   close(core, stream)
 }
 
-/** One message of an exchange. True when this side has received everything. */
+/** Handles one message in an exchange. Returns true once the peer has sent everything. */
 export const receive = (core: Core.Core, stream: Core.Stream, message: Message.Message): boolean => {
   switch (message._tag) {
     case "SyncDigest":
@@ -336,10 +332,10 @@ export const introduceSelf = (core: Core.Core, stream: Core.Stream): void => {
   say(core, stream, [stateOfSelf(core), { _tag: "SyncEnd" }], true)
 }
 
-/** Whoever takes part for longer than this is known to every member of its cluster. */
+/** Milliseconds after which a new member should be known to its whole cluster. */
 const newcomerFor = 60_000
 
-/** Once we have read a whole table, a living member that is missing there and did not start just now belongs to another cluster. */
+/** Whether an unknown live member has been running so long that it must come from another cluster. */
 const isStranger = (core: Core.Core, { id, startedAt, status }: Message.State): boolean =>
   (core.joined || core.alone) && id !== core.self.id && (status === "alive" || status === "suspect") &&
   core.now + core.wall.offset - startedAt > newcomerFor
@@ -351,8 +347,7 @@ const compareClocks = (core: Core.Core, startedAt: number): void => {
   }
 }
 
-/** Applies the state of one member from an exchange. A failure that was not observed here is only a suspicion at first: the
- * member may refute it. */
+/** Applies a state from an exchange. If we consider the member active, `dead` becomes `suspect` so it can refute. */
 export const onState = (core: Core.Core, stream: Core.Stream, message: Message.State): void => {
   const since = core.now - message.age
   if (stream.purpose === "join" || stream.purpose === "seed") compareClocks(core, message.startedAt)

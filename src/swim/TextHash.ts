@@ -1,15 +1,13 @@
-/** A 32-bit hash of a text: FNV-1a with a final mix, because short names differ in few bits.
- *
- * PURE. Boundary: not for secrets. Its values travel between nodes: they never change. */
+/** A non-cryptographic 32-bit string hash: FNV-1a with a final mix to spread short names. Nodes exchange these
+ * hashes, so the values must never change. PURE. */
 
 const offset = 0x811c9dc5
 const prime = 0x01000193
 const squared = Math.imul(prime, prime)
 
-/** A 32-bit hash of a text, well mixed. */
 export const hash = (text: string, seed = offset): number => finish(absorb(text, seed))
 
-/** FNV-1a goes on with a text, two bytes for each character; the high one is nearly always 0, which is one multiplication. */
+/** Feeds a string into FNV-1a, two bytes per code unit. A zero high byte is folded into a single multiplication. */
 export const absorb = (text: string, state = offset): number => {
   let h = state
   for (let i = 0; i < text.length; i++) {
@@ -19,7 +17,7 @@ export const absorb = (text: string, state = offset): number => {
   return h
 }
 
-/** The hash of all that was absorbed. */
+/** Turns the state returned by `absorb` into a hash. */
 export const finish = (state: number): number => {
   let h = state
   h = Math.imul(h ^ (h >>> 16), 0x85ebca6b)

@@ -1,8 +1,7 @@
-/** The machine's own heap of deadlines: it needs one wake-up from outside.
+/** A min-heap of timers, packed into one typed array. Timers cannot be canceled, so handlers must ignore stale ones.
+ * PURE.
  *
- * PURE. Boundary: knows kinds and arguments, not meanings. Entries are not cancelled; their handler checks
- * whether it still stands, and may drop the first when it does not. Equal deadlines fire in the order in which they were set (M7).
- * One array of numbers holds them all: thousands of machines in one process make many, and look at the first in every step. */
+ * Invariants: M7 (timers with equal deadlines fire in insertion order). */
 export interface Timer {
   readonly at: number
   readonly order: number
@@ -24,7 +23,6 @@ export const make = (): Timers => ({ heap: new Float64Array(8 * width), size: 0,
 
 const get = (heap: Float64Array, place: number): number => heap[place] ?? 0
 
-/** Whether a timer at that place comes before one with this deadline and order. */
 const isBefore = (heap: Float64Array, place: number, at: number, order: number): boolean => {
   const own = get(heap, place)
   return own < at || (own === at && get(heap, place + 1) < order)
@@ -64,12 +62,12 @@ export const set = (self: Timers, at: number, kind: number, a = 0, b = 0): void 
 /** The next deadline, `Infinity` when there is none. */
 export const first = (self: Timers): number => self.size === 0 ? Infinity : get(self.heap, 0)
 
-/** Kind and arguments of the first timer, which stays; only when there is one. */
+/** These accessors peek at the earliest timer. The heap must not be empty. */
 export const firstKind = (self: Timers): number => get(self.heap, 2)
 export const firstA = (self: Timers): number => get(self.heap, 3)
 export const firstB = (self: Timers): number => get(self.heap, 4)
 
-/** Removes the first timer; only when there is one. */
+/** Removes the earliest timer. The heap must not be empty. */
 export const drop = (self: Timers): void => {
   const { heap } = self
   const size = --self.size * width
@@ -97,7 +95,7 @@ export const due = (self: Timers, now: number): Timer | undefined => {
   return timer
 }
 
-/** Moves every deadline; the order stays. */
+/** Postpones every timer by the same amount. */
 export const shift = (self: Timers, by: number): void => {
   for (let place = 0; place < self.size * width; place += width) self.heap[place] = get(self.heap, place) + by
 }

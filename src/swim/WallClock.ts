@@ -1,11 +1,8 @@
-/** What this member's wall clock says, and whether it may judge others by it.
- *
- * Job: a start time or an incarnation far in the future comes from a mistake or a forger and is not passed on. A machine whose own clock
- * is behind finds that out from the first table it is sent, which its peer has judged, and refuses nothing for its time from then on.
- * PURE. Boundary: the time comes in as monotonic milliseconds; only the start was read from a wall clock. */
+/** Uses the wall clock to reject implausible start times and incarnations. If a seed's table shows that the local
+ * clock is behind, the start time check is disabled. PURE. */
 
 const day = 86_400_000
-/** Peers that ask who we are again and again have refused what we told them. */
+/** This many `Who` requests within a minute suggest that peers are rejecting our announcement. */
 const asksNeeded = 5
 const asksWithin = 60_000
 
@@ -24,17 +21,16 @@ export const make = (startedAt: number, now: number): WallClock => ({
   askedAt: -Infinity
 })
 
-/** A start time that no peer with a right clock has. */
+/** Whether a start time is more than a day in the future. */
 export const isFuture = (self: WallClock, now: number, startedAt: number): boolean =>
   !self.isBehind && startedAt > now + self.offset + day
 
-/** Incarnations count from 0, one at a time: none of a real member comes near the milliseconds since the epoch. A forged one
- * is believed up to there and no further, also by its subject, whose refutation one above it is then believed as well: the
- * limit has moved on by that time. */
+/** Whether an incarnation is implausibly high. The limit follows Unix time in milliseconds, so it keeps rising and a
+ * member can always refute a forged value that was accepted. */
 export const isForged = (self: WallClock, now: number, incarnation: number): boolean =>
   incarnation > now + self.offset + day
 
-/** A peer's table has this start time. True when that shows, for the first time, that our clock is behind. */
+/** Checks a start time from a seed's table. Returns true the first time one shows that our clock is behind. */
 export const learn = (self: WallClock, now: number, startedAt: number): boolean => {
   if (!isFuture(self, now, startedAt)) return false
   self.offset = startedAt - now
@@ -42,8 +38,7 @@ export const learn = (self: WallClock, now: number, startedAt: number): boolean 
   return true
 }
 
-/** A peer asks who we are although we told it, and `newest` started last of all that we know. True when the reason may be
- * that our start lies in its future. */
+/** Counts a `Who` request. Returns true when repeated requests suggest that our clock is ahead of the cluster's. */
 export const onAsked = (
   self: WallClock,
   now: number,

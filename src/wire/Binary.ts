@@ -1,7 +1,5 @@
-/** Values as compact bytes and back.
- *
- * PURE. Boundary: no framing, no checks but the schema's. The only file that touches `SchemaBinary`. The evolvable layout is
- * used: what a newer release adds is skipped by an older one. */
+/** Compact binary serialization. Uses the evolvable `SchemaBinary` layout, so older releases skip unknown fields.
+ * PURE. */
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -16,7 +14,7 @@ export const of = <A, I>(schema: Schema.Codec<A, I>): Binary<A> => {
   const encode = Schema.encodeUnknownResult(codec)
   const decode = Schema.decodeUnknownResult(codec)
   return {
-    // copied out of the encoder's arena: the bytes are kept
+    // Copy the bytes out of the encoder's arena, since callers retain them.
     encode: (value) => Result.getOrThrow(encode(value)).slice(),
     decode: (bytes) => decode(bytes)
   }

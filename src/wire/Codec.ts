@@ -1,9 +1,5 @@
-/** One message to bytes and back. Codecs are interchangeable; all members of a cluster use the same one.
- *
- * PURE. Boundary: no framing (`Packet`, `StreamFrame`) and no meaning.
- * Schemas are check-free, which keeps the codec on its fast path; ranges are checked here after decoding. Decoding is
- * total: any bytes give a message or a text. The evolvable layout is used: a field or message that a newer release
- * adds is skipped by an older one. */
+/** Encodes and decodes individual protocol messages. Ranges are validated after decoding, which is faster than using
+ * schema checks. PURE. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Member from "../swim/Member.ts"
@@ -11,17 +7,17 @@ import * as Message from "../swim/Message.ts"
 import * as Binary from "./Binary.ts"
 import * as FastCodec from "./FastCodec.ts"
 
-/** Turns a message into bytes and back. All members of a cluster use the same codec. */
+/** A message encoding. All members of a cluster must use the same codec. */
 export interface Codec {
   readonly name: string
   readonly encode: (message: Message.Message) => Uint8Array
-  /** Never throws: bytes that are not a message fail with the reason. */
+  /** Fails with a reason if the bytes are not a valid message. Never throws. */
   readonly decode: (bytes: Uint8Array) => Result.Result<Message.Message, string>
 }
 
 const maxText = 255
 const maxPayload = 65_535
-/** Accusations end well below the largest safe integer, so that a refutation can always go above them. */
+/** Caps the incarnation in accusations, leaving room for a refutation to exceed it. */
 const maxAccused = 2 ** 52
 const maxStart = 2 ** 47
 
@@ -34,7 +30,6 @@ const isAddress = (address: Member.Address): boolean =>
   isText(address.host, Member.maxHostBytes) && isWhole(address.port, 65_535) && address.port > 0
 const isMeta = (meta: Uint8Array): boolean => meta.length <= Member.maxMeta
 
-/** A number in a lane of broadcasts. */
 const isNumber = (value: number): boolean => isWhole(value, 2 ** 48)
 const isLane = (message: { readonly origin: string; readonly bootId: number; readonly lane: number }): boolean =>
   isId(message.origin) && isBoot(message.bootId) && isWhole(message.lane, 1)
@@ -43,7 +38,7 @@ const isIdentity = (message: Message.Alive | Message.State): boolean =>
   isId(message.id) && isBoot(message.bootId) && isWhole(message.startedAt, maxStart) && isAddress(message.address) &&
   isMeta(message.meta)
 
-/** What the schemas leave open: lengths and ranges. */
+/** Validates the lengths and ranges that the schemas do not check. */
 const isValid = (message: Message.Message): boolean => {
   switch (message._tag) {
     case "Ping":
@@ -115,7 +110,7 @@ const fromSchema = (options: {
   name: options.name,
   encode: options.encode,
   decode: (bytes) => {
-    // The parsers report junk as values; this keeps "total" true even where one of them has a defect.
+    // The parsers should not throw, but a parser bug must not let a packet crash the member.
     try {
       return checked(options.decode(bytes))
     } catch {
@@ -127,7 +122,7 @@ const fromSchema = (options: {
 const { decode, encode } = Binary.of(Message.Message)
 const [read, write] = [FastCodec.reader(encode), FastCodec.writer(encode)]
 
-/** Compact binary, the default of the membership. */
+/** A compact binary encoding. This is the default. */
 export const binary: Codec = fromSchema({
   name: "binary",
   encode: (message) => write(message) ?? encode(message),
@@ -143,7 +138,7 @@ const decodeJson = Schema.decodeUnknownResult(jsonSchema)
 const toText = new TextDecoder("utf-8", { fatal: true })
 const toBytes = new TextEncoder()
 
-/** JSON, readable in a packet capture; several times larger. */
+/** A JSON encoding. Several times larger than `binary`, but readable in a packet capture. */
 export const json: Codec = fromSchema({
   name: "json",
   encode: (message) => toBytes.encode(Result.getOrThrow(encodeJson(message))),

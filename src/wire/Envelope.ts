@@ -10,7 +10,7 @@
  * and, without a key, no protection. Parsing is total and allocates nothing but views. Invariants: M6. */
 import * as Result from "effect/Result"
 
-/** The protocol versions that this release reads; it writes `min`. Each is 1 to 15. */
+/** The protocol versions this release can read, from 1 to 15. It writes version `min`. */
 export const protocol: Range = { min: 1, max: 1 }
 
 export interface Range {
@@ -22,26 +22,26 @@ export const nonceBytes = 12
 export const tagBytes = 16
 const headerBytes = 8
 const sealedHeaderBytes = headerBytes + 2
-/** Bytes around a payload in clear. */
+/** The overhead of an unencrypted envelope, in bytes. */
 export const clearOverhead = headerBytes
-/** Bytes around a sealed payload. */
+/** The overhead of an encrypted envelope, in bytes. */
 export const sealedOverhead = sealedHeaderBytes + nonceBytes + tagBytes
 const maxLabelBytes = 255
 
-/** A cluster's name as envelopes use it. */
+/** A cluster name with its encoded form and hash. */
 export interface Label {
   readonly text: string
   readonly bytes: Uint8Array
   readonly hint: number
 }
 
-/** `text` is cut at 255 bytes of UTF-8. */
+/** Creates a label, truncated to 255 bytes of UTF-8. */
 export const label = (text: string): Label => {
   const bytes = new TextEncoder().encode(text).slice(0, maxLabelBytes)
   return { text, bytes, hint: fnv(bytes) }
 }
 
-/** FNV-1a, 32 bits: spreads labels, protects nothing. */
+/** 32-bit FNV-1a. Not cryptographically secure. */
 const fnv = (bytes: Uint8Array): number => {
   let hash = 0x811c9dc5
   for (const byte of bytes) hash = Math.imul(hash ^ byte, 0x01000193)
@@ -58,7 +58,7 @@ export interface Clear {
 /** All parts are views into the received bytes. */
 export interface Sealed {
   readonly _tag: "Sealed"
-  /** which key of a ring to try first */
+  /** A hint for which key in the keyring to try first. */
   readonly key: number
   readonly header: Uint8Array
   readonly nonce: Uint8Array
@@ -66,12 +66,12 @@ export interface Sealed {
   readonly tag: Uint8Array
 }
 
-/** Why bytes are no envelope for us. */
+/** The reason an envelope was rejected. */
 export type Refusal = "not-ours" | "unknown-version" | "unknown-envelope" | "other-label" | "truncated" | "too-large"
 
 const maxBytes = 65_535
 
-/** Looks at the clear part only: nothing is decrypted or copied. */
+/** Parses an envelope without decrypting or copying it. */
 export const parse = (bytes: Uint8Array, own: Label): Result.Result<Envelope, Refusal> => {
   if (bytes.length > maxBytes) return Result.fail("too-large")
   if (bytes.length < headerBytes || bytes[0] !== 0x53 || bytes[1] !== 0x45) return Result.fail("not-ours")
@@ -98,7 +98,7 @@ export const parse = (bytes: Uint8Array, own: Label): Result.Result<Envelope, Re
 const read32 = (bytes: Uint8Array, at: number): number =>
   (((bytes[at] ?? 0) << 24) | ((bytes[at + 1] ?? 0) << 16) | ((bytes[at + 2] ?? 0) << 8) | (bytes[at + 3] ?? 0)) >>> 0
 
-/** Whether a payload begins like an envelope: the sender put one into another. */
+/** Whether the payload itself starts with an envelope header. */
 export const isNested = (payload: Uint8Array): boolean => payload[0] === 0x53 && payload[1] === 0x45
 
 const header = (own: Label, kind: number, length: number): Uint8Array => {
@@ -111,20 +111,18 @@ const header = (own: Label, kind: number, length: number): Uint8Array => {
   return bytes
 }
 
-/** An envelope without protection. */
+/** Wraps a payload in an unencrypted envelope. */
 export const clear = (own: Label, payload: Uint8Array): Uint8Array => {
   const bytes = header(own, 0, headerBytes + payload.length)
   bytes.set(payload, headerBytes)
   return bytes
 }
 
-/** The first bytes on a stream, from both sides: an envelope around nothing. */
+/** The empty envelope that each side sends at the start of a stream. */
 export const greeting = (own: Label): Uint8Array => header(own, 0, headerBytes)
 
-/** Bytes of a greeting. */
 export const greetingBytes = headerBytes
 
-/** The first bytes of everything that is sealed with the key `key`. */
 export const sealedHeader = (own: Label, key: number): Uint8Array => {
   const bytes = header(own, 1, sealedHeaderBytes)
   bytes[headerBytes] = key >> 8
@@ -132,7 +130,7 @@ export const sealedHeader = (own: Label, key: number): Uint8Array => {
   return bytes
 }
 
-/** What is authenticated beside the payload: the header as sent, then the label in full. */
+/** Builds the additional authenticated data: the header followed by the full label. */
 export const additional = (own: Label, head: Uint8Array): Uint8Array => {
   const bytes = new Uint8Array(head.length + own.bytes.length)
   bytes.set(head)
@@ -140,7 +138,7 @@ export const additional = (own: Label, head: Uint8Array): Uint8Array => {
   return bytes
 }
 
-/** Puts the parts of a sealed envelope one after the other. */
+/** Assembles an encrypted envelope. */
 export const sealed = (parts: Omit<Sealed, "_tag" | "key">): Uint8Array => {
   const { ciphertext, header, nonce, tag } = parts
   const bytes = new Uint8Array(header.length + nonce.length + ciphertext.length + tag.length)

@@ -1,22 +1,19 @@
-/** Reads and writes what fills most packets, introductions of members, pings and their answers, several times as fast as the
- * schema does.
+/** A fast path for the most common messages: `Alive`, `Ping` and `Ack`. It matches the binary codec byte for byte,
+ * and returns `undefined` to fall back to the schema. PURE.
  *
- * PURE. Boundary: bytes exactly as the binary codec writes them, and nothing else; `undefined` for all the rest, which the
- * schema then reads, writes or refuses. What lies between the values is taken from messages that the codec itself has
- * encoded, so that it is written down in one place; where that looks different from what is expected here, the schema does
- * everything. */
+ * Field headers are extracted from samples encoded by the schema. If their layout is unexpected, the fast path is
+ * disabled. */
 import * as Member from "../swim/Member.ts"
 import type * as Message from "../swim/Message.ts"
 
-/** The bytes before a value: a hash of its field's name, and how it is written. The first four as one number. */
+/** A five-byte field header that holds the field name's hash and the wire type. */
 interface Mark {
   readonly word: number
   readonly last: number
 }
 
-/** Of an introduction, in the order in which the fields are written. */
+/** The field headers of `Alive`, in wire order. */
 interface AliveMarks {
-  /** Of the layout and the kind of message. */
   readonly kind: Mark
   readonly bootId: Mark
   readonly address: Mark
@@ -28,7 +25,7 @@ interface AliveMarks {
   readonly incarnation: Mark
 }
 
-/** Each value is one byte long, or two with its length, and bears a number of its own. */
+/** Every field has a distinct one-byte value, so its position can be verified. */
 const sample: Message.Alive = {
   _tag: "Alive",
   id: Member.id("\u0001"),
@@ -39,13 +36,13 @@ const sample: Message.Alive = {
   meta: Uint8Array.of(7)
 }
 const markBytes = 5
-/** The byte with which fields begin that may be added to. */
+/** The byte that identifies the evolvable layout. */
 const layout = 0x20
 
 const wordAt = (bytes: Uint8Array, at: number): number =>
   (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8) | ((bytes[at + 2] ?? 0) << 16) | ((bytes[at + 3] ?? 0) << 24)
 
-/** Takes the marks out of an encoded sample; undefined when its values are not where `read` expects them. */
+/** Extracts field headers from an encoded sample. Returns `undefined` if the layout does not match `read`. */
 const marksOf = <Marks>(
   bytes: Uint8Array,
   read: (mark: (...value: ReadonlyArray<number>) => Mark) => Marks
@@ -97,7 +94,7 @@ type Encode = (message: Message.Message) => Uint8Array
 
 // --- reading
 
-/** Where it reads; far below zero from the first thing on that is not as expected. */
+/** The read offset. Becomes a large negative number on the first mismatch. */
 let at = 0
 const wrong = -(2 ** 29)
 
@@ -106,7 +103,7 @@ const pass = (bytes: Uint8Array, { last, word }: Mark): void => {
   else at = wrong
 }
 
-/** A length below 2^14. */
+/** Reads a varint length below 2^14. */
 const length = (bytes: Uint8Array): number => {
   const low = bytes[at++] ?? 0
   if (low < 128) return low
@@ -115,7 +112,7 @@ const length = (bytes: Uint8Array): number => {
   return (low & 127) + high * 128
 }
 
-/** A whole number from 0 to 2^48 - 1: twice its value, seven bits a byte. */
+/** Reads a zigzag varint from 0 to 2^48 - 1. */
 const number = (bytes: Uint8Array): number => {
   let low = 0
   let high = 0
@@ -129,13 +126,13 @@ const number = (bytes: Uint8Array): number => {
     byte = bytes[at + read] ?? 0
     high |= (byte & 127) << (7 * (read - 4))
   }
-  // negative, longer, or longer than it need be
+  // Fall back if the value is negative, too large or not minimally encoded.
   const isOther = (low & 1) === 1 || byte > 127 || (byte === 0 && read > 1)
   at = isOther ? wrong : at + read
   return high * 2 ** 27 + (low >>> 1)
 }
 
-/** A short text is put together sooner than a decoder is called; one that is not plain ASCII is the schema's. */
+/** Reads an ASCII string. For short strings this is faster than `TextDecoder`. */
 const text = (bytes: Uint8Array): string => {
   const end = length(bytes) + at
   if (end > bytes.length) at = wrong
@@ -217,7 +214,7 @@ const readAck = (bytes: Uint8Array, marks: NonNullable<ReturnType<typeof ackMark
   return at === bytes.length ? { _tag: "Ack", seq, digest } : undefined
 }
 
-/** The reader for a codec's bytes, or one that reads nothing. */
+/** Creates a decoder that returns `undefined` for messages it cannot handle. */
 export const reader = (encode: Encode): (bytes: Uint8Array) => Message.Message | undefined => {
   const [alive, ping, ack] = [aliveMarks(encode), pingMarks(encode), ackMarks(encode)]
   return (bytes) => {
@@ -233,10 +230,9 @@ export const reader = (encode: Encode): (bytes: Uint8Array) => Message.Message |
 
 // --- writing
 
-/** What is written here is shorter. */
 const longest = 1024
 const written = new Uint8Array(longest)
-/** Where it writes. */
+/** The write offset. */
 let end = 0
 
 const isWritable = (value: number): boolean =>
@@ -254,7 +250,7 @@ const put = ({ last, word }: Mark, value: number): void => {
   written[end++] = rest
 }
 
-/** False for a text that is long or not plain ASCII. */
+/** Writes a string field. Returns false if it is too long or not ASCII. */
 const putText = (mark: Mark, value: string): boolean => {
   if (value.length > 127) return false
   put(mark, 0)
@@ -268,7 +264,7 @@ const putText = (mark: Mark, value: string): boolean => {
   return all < 128
 }
 
-/** What was written from the kind on, behind its length and the layout. */
+/** Returns a copy of the written message with its length prefix. */
 const finish = (): Uint8Array => {
   const size = end - 1
   if (size > 127) {
@@ -286,10 +282,10 @@ const begin = ({ last, word }: Mark): void => {
   written[1] = layout
   end = 2
   put({ last, word }, 0)
-  end-- // a kind has no value
+  end-- // the tag header has no value
 }
 
-/** The writer of a codec's bytes, or one that writes nothing. */
+/** Creates an encoder that returns `undefined` for messages it cannot handle. */
 export const writer = (encode: Encode): (message: Message.Message) => Uint8Array | undefined => {
   const [ping, ack] = [pingMarks(encode), ackMarks(encode)]
   return (message) => {

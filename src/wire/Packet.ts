@@ -1,35 +1,28 @@
-/** One datagram: a header and length-prefixed parts, each encoded on its own.
+/** The datagram format: `"SH" | version u8 | flags u8 | (length u16be | message)*`. No flags are defined yet. PURE.
  *
- *   "SH" | version u8 | flags u8 | (length u16be | message)*
- *
- * PURE. Boundary: envelopes (label, checksum, encryption) go around a packet and are announced in `flags`; none is
- * defined yet, so any flag is refused. Because parts are encoded on their own, sizes add up exactly (M6) and an encoded
- * message is kept with its immutable object: passing an update on costs a copy.
- * Decoding is total and bounded: junk is a reason, never an exception. A part that does not decode is skipped: a newer
- * release may say what this one does not know. */
+ * Messages are encoded separately, so their sizes add up exactly (M6) and their bytes can be cached. Decoding never
+ * throws. It skips unreadable messages, which may come from a newer release. */
 import * as Result from "effect/Result"
 import type * as Message from "../swim/Message.ts"
 import type * as Codec from "./Codec.ts"
 
 /** The version byte of a packet. */
 export const version = 1
-/** Bytes of a packet beside its messages. */
+/** The size of the packet header, in bytes. */
 export const overhead = 4
 const prefix = 2
-/** More parts than this are not looked at. */
 const maxParts = 1024
-/** More parts that do not decode end the packet: each costs some ten times as much as one that does. */
+/** Limits unreadable messages per packet, since each costs about ten times as much as a valid one. */
 const maxSkipped = 64
 
-/** Turns the messages of one datagram into bytes and back. */
+/** Encodes and decodes datagrams. */
 export interface Packet {
-  /** Bytes of a packet beside its messages. */
+  /** The size of the packet header, in bytes. */
   readonly overhead: number
-  /** Bytes that one message takes in a packet. */
+  /** Returns a message's size in bytes, including its length prefix. */
   readonly sizeOf: (message: Message.Message) => number
   readonly encode: (messages: ReadonlyArray<Message.Message>) => Uint8Array
-  /** Appends the messages to `out`, without those that do not decode. Never throws; returns the first mistake, undefined if there
-   * is none. */
+  /** Appends the valid messages to `out` and returns the first error, if any. Never throws. */
   readonly decode: (bytes: Uint8Array, out: Array<Message.Message>) => string | undefined
 }
 
@@ -40,8 +33,8 @@ class Carrier {
   }
 }
 
-/** The encoded form that a message carries, as a private field: nobody else sees it. A `WeakMap` from messages to bytes
- * costs the collector as much as all the rest of handling a packet. `owner` is the packet codec whose bytes they are. */
+/** Caches a message's bytes in a private field on the message. A `WeakMap` would double the cost of handling a
+ * packet through garbage collection. `owner` is the codec that produced the bytes. */
 class Encoded extends Carrier {
   #owner: Packet
   #bytes: Uint8Array
@@ -66,9 +59,9 @@ class Encoded extends Carrier {
   }
 }
 
-/** Packets whose messages are encoded with `codec`. */
+/** Creates a packet encoder and decoder that uses `codec` for each message. */
 export const make = (codec: Codec.Codec): Packet => {
-  // What is passed on is passed on while its packet is handled: then it goes out in the bytes in which it came.
+  // Keep the current packet's bytes so that forwarded messages need not be encoded again.
   const received: Received = { messages: [], parts: [] }
   const part = (message: Message.Message): Uint8Array => {
     const known = Encoded.of(message, self)
@@ -130,13 +123,13 @@ interface Parts {
   readonly out: Array<Message.Message>
   readonly max?: number
   readonly received?: Received
-  /** Parts that may be skipped because they do not decode. Default: none. */
+  /** How many unreadable messages to tolerate. Defaults to 0. */
   readonly maxSkipped?: number
-  /** Hears why a part is skipped. */
+  /** Called with the reason for each skipped message. */
   readonly skipped?: (reason: string) => void
 }
 
-/** The messages of the packet in hand that may be passed on, and their bytes. */
+/** The forwardable messages in the current packet, with their bytes. */
 interface Received {
   readonly messages: Array<Message.Message>
   readonly parts: Array<Uint8Array>
@@ -144,10 +137,11 @@ interface Received {
 
 const receivedKept = 64
 
-/** What a member passes on as it came. */
+/** Whether members forward this type of message unchanged. */
 const isPassedOn = ({ _tag }: Message.Message): boolean => _tag === "Alive" || _tag === "Broadcast"
 
-/** @internal Reads the parts from `at` to the end, also of stream frames; returns why the rest cannot be read. */
+/** Decodes length-prefixed messages starting at `at`. Returns an error if it has to stop early.
+ * @internal */
 export const parts = (
   codec: Codec.Codec,
   bytes: Uint8Array,

@@ -1,9 +1,6 @@
-/** Members on disk: what one run of a member leaves to the next.
+/** The format of the member list that is saved across restarts: PURE.
  *
- *   "SHM" | version u8 | wall clock at the time, ms, f64be | (length u16be | State)*
- *
- * PURE. Boundary: checksums and files are the owner's. Decoding is total and bounded. Ages grow by the time that has
- * passed, so that a tombstone is forgotten when its time is over. */
+ * `"SHM" | version u8 | Unix time in ms f64be | (length u16be | State)*` */
 import * as Result from "effect/Result"
 import type * as Member from "../swim/Member.ts"
 import type * as Message from "../swim/Message.ts"
@@ -12,17 +9,16 @@ import * as Packet from "./Packet.ts"
 
 const head = 12
 const version = 1
-/** More members than this are not looked at. */
 const maxMembers = 1_000_000
 
-/** The members that one run knew, for a later run. */
+/** A snapshot of the member list. */
 export interface Saved {
-  /** When they were saved: wall clock, milliseconds since the Unix epoch. */
+  /** When the snapshot was taken, in Unix milliseconds. */
   readonly savedAt: number
   readonly states: ReadonlyArray<Message.State>
 }
 
-/** Always in the binary codec, whatever the wire uses. */
+/** Always uses the binary codec, regardless of the cluster's wire codec. */
 export const encode = (saved: Saved): Uint8Array => {
   const parts = saved.states.map(Codec.binary.encode)
   const bytes = new Uint8Array(parts.reduce((sum, part) => sum + 2 + part.length, head))
@@ -51,16 +47,14 @@ export const decode = (bytes: Uint8Array): Result.Result<Saved, string> => {
   return Result.succeed({ savedAt, states: out.filter((message) => message._tag === "State") })
 }
 
-/** What a later run makes of it. */
 export interface Restored {
-  /** The dead and the left that are still to be remembered, with their ages by now. */
+  /** Unexpired tombstones, aged by the time since the snapshot. */
   readonly tombstones: ReadonlyArray<Message.State>
-  /** Where members lived that were not known to be gone, those with the newest news first. */
+  /** The addresses of members that were active, most recently updated first. */
   readonly contacts: ReadonlyArray<Member.Address>
 }
 
-/** Lives are only contacted and shown when they have shown themselves: a death that others know of, or have forgotten by
- * now, is never undone by what was true once. */
+/** Restores active members only as addresses to contact, so that a stale snapshot cannot resurrect a dead member. */
 export const restore = (
   saved: Saved,
   options: { readonly now: number; readonly retention: number; readonly maxContacts: number }

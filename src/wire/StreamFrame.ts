@@ -1,15 +1,14 @@
-/** Messages over a stream of bytes: frames of `length u32be | kind u8 | (length u16be | message)*`.
+/** Stream framing: `length u32be | kind u8 | (length u16be | message)*`. Kind 0 carries messages. Kind 1 marks the
+ * end of the sender's data, so transports do not need half-close. PURE.
  *
- * Kind 0 holds messages, kind 1 says that nothing follows from this side (transports need no half-close).
- *
- * PURE. Boundary: incremental and bounded: a frame above `maxFrame` breaks the stream before it is buffered, a broken
- * stream stays broken. A message that does not decode is skipped, as in packets. Decoding never throws. */
+ * Decoding is incremental and never throws. Unreadable messages are skipped. A frame larger than `maxFrame`
+ * permanently fails the stream before it is buffered. */
 import type * as Message from "../swim/Message.ts"
 import type * as Codec from "./Codec.ts"
 import * as Packet from "./Packet.ts"
 
 export const maxFrame = 256 * 1024
-/** Messages skipped in one stream: a new kind may come once per member. */
+/** Unreadable messages allowed per stream. A newer release may send one for every member. */
 const maxSkipped = 65_536
 const head = 5
 const kindMessages = 0
@@ -18,12 +17,12 @@ const kindEnd = 1
 export interface StreamFrame {
   readonly encode: (messages: ReadonlyArray<Message.Message>) => Uint8Array
   readonly end: Uint8Array
-  /** `skipped` hears why a message does not decode. */
+  /** Creates a decoder that calls `skipped` for each unreadable message. */
   readonly decoder: (skipped?: (reason: string) => void) => Decoder
 }
 
 export interface Decoder {
-  /** Appends the messages of all complete frames to `out`; a text says why the stream is broken. */
+  /** Appends the messages from all complete frames to `out`. Returns an error if the stream is corrupt. */
   readonly push: (chunk: Uint8Array, out: Array<Message.Message>) => string | undefined
   /** The end frame has arrived. */
   readonly ended: boolean
@@ -51,7 +50,7 @@ const frame = (kind: number, parts: ReadonlyArray<Uint8Array>): Uint8Array => {
   return bytes
 }
 
-/** One frame; more messages than fit become several frames in a row. */
+/** Encodes messages into as many frames as needed. */
 const encode = (codec: Codec.Codec, messages: ReadonlyArray<Message.Message>): Uint8Array => {
   const frames: Array<Uint8Array> = []
   let parts: Array<Uint8Array> = []
@@ -84,7 +83,7 @@ class StreamDecoder implements Decoder {
   ended = false
   private broken: string | undefined
   private readonly codec: Codec.Codec
-  /** What has arrived of the frame in hand, head included; grows only with received bytes. */
+  /** The current partial frame. Grows with the bytes received, never with the declared length. */
   private buffer = new Uint8Array(256)
   private filled = 0
   private maxSkipped = maxSkipped
