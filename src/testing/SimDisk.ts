@@ -1,56 +1,51 @@
-/** A simulated disk under real layers: a `Store` on a `World`, with what a crash leaves of it.
+/** A simulated disk that provides a `Store` in virtual time.
  *
- * Job: takes the steps of the real store (temporary file, sync, rename, sync of the folder) one after another in virtual
- * time. A killed process leaves what the kernel has; a power loss leaves what was synced, and of the rest the old bytes,
- * the new ones or, where a file was not synced before its rename or is appended to, a torn part. A full disk refuses.
- * Every decision comes from the world's seeded generator (M7).
- * Boundary: `Store` says what is promised; `lies` breaks the promise (it acknowledges before anything is synced), to
- * prove what notices. */
+ * Unsynced writes survive a process crash, but a power loss may revert or truncate them. All randomness comes from
+ * the world's seed (M7). */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { check, Store, StoreError } from "../cluster/Store.ts"
 import type { World } from "./World.ts"
 
-/** How the disk behaves; every field may change while it runs. */
+/** Disk behavior. Any field can be changed during a simulation. */
 export interface Conditions {
-  /** of each step of a write: uniform between the two, milliseconds */
+  /** The latency range for each step of a write, in milliseconds. Defaults to 0.1 to 1. */
   latency: readonly [min: number, max: number]
-  /** refuses to write */
+  /** Makes writes fail with a `Full` error. Defaults to false. */
   full: boolean
-  /** for which files a write is acknowledged that is not synced */
+  /** Selects paths whose writes are acknowledged before they are synced. Defaults to none. */
   lies: (path: string) => boolean
 }
 
-/** What the disk has counted since it was made. */
+/** Cumulative disk statistics. */
 export interface Counters {
-  /** Steps of writes that were made, and writes that a full disk refused. */
+  /** Accepted writes. `refused` counts those rejected because the disk was full. */
   writes: number
   refused: number
-  /** Files that a power loss set back to older bytes, and those that it left torn. */
+  /** Files reverted by a power loss. `torn` counts those it truncated. */
   lost: number
   torn: number
 }
 
-/** What the kernel has and the platter has not. */
+/** A change that has reached the page cache but not the disk. */
 interface Unsynced {
-  /** the bytes themselves are not synced: a power loss may leave a part of them */
+  /** Whether the contents are unsynced, and so could be truncated. */
   readonly data: boolean
-  /** the name it had before: a power loss leaves it under one of the two */
+  /** The path before a rename. After a power loss, the file may be at either path. */
   readonly from?: string
 }
 
-/** A change of the files as programs see them. */
 interface Change {
   readonly operation: "replace" | "append" | "move" | "remove"
   readonly path: string
-  /** `synced`: the bytes were synced before they got this name */
+  /** Makes the change visible to readers. `synced` means the contents are already durable. */
   readonly show: (synced: boolean) => void
 }
 
-/** Runs a step of the program that uses the disk, or drops it when that program has ended. */
+/** Runs a callback on behalf of a process, or drops it if the process has exited. */
 export type Gate = (run: () => void) => void
 
-/** When the kernel writes back by itself what nobody synced, milliseconds. */
+/** The approximate delay before the kernel flushes unsynced data, in milliseconds. */
 const writeBack = 5000
 
 /** A simulated disk, which outlives the processes that use it through `store`. */
@@ -58,9 +53,9 @@ export class SimDisk {
   readonly conditions: Conditions
   readonly counters: Counters = { writes: 0, refused: 0, lost: 0, torn: 0 }
   private readonly world: World
-  /** what programs read */
+  /** The contents visible to readers. */
   private readonly files = new Map<string, Uint8Array>()
-  /** what a power loss leaves */
+  /** The contents that survive a power loss. */
   private readonly platter = new Map<string, Uint8Array>()
   private readonly unsynced = new Map<string, Unsynced>()
 
@@ -69,7 +64,7 @@ export class SimDisk {
     this.conditions = { latency: [0.1, 1], full: false, lies: () => false, ...conditions }
   }
 
-  /** The store of one process; `gate` drops its steps after the process has ended. */
+  /** Creates a `Store` for one process. Use `gate` to abandon its pending writes when it exits. */
   store(gate: Gate = (run) => run()): Store["Service"] {
     return Store.of({
       read: (path) =>
@@ -98,12 +93,12 @@ export class SimDisk {
     })
   }
 
-  /** The files whose path starts with `prefix`, as running programs see them, sorted. */
+  /** Lists the paths that start with `prefix`, in sorted order. */
   paths(prefix = ""): ReadonlyArray<string> {
     return [...this.files.keys()].filter((path) => path.startsWith(prefix)).sort()
   }
 
-  /** The machine loses its power: what was not synced is lost, kept or torn. */
+  /** Simulates a power loss. Each unsynced write is randomly lost, kept or truncated. */
   powerLoss(): void {
     for (const [path, { data, from }] of this.unsynced) {
       const roll = this.world.random()
@@ -123,7 +118,7 @@ export class SimDisk {
     for (const [path, bytes] of this.platter) this.files.set(path, bytes)
   }
 
-  /** A new, empty disk in its place. */
+  /** Erases the disk. */
   wipe(): void {
     this.unsynced.clear()
     this.files.clear()
@@ -173,7 +168,7 @@ export class SimDisk {
         world.after(writeBack * (0.2 + world.random()), () => this.sync(path))
         return void world.after(this.step(), done)
       }
-      // the bytes of a temporary file are synced before anybody can see them under this name
+      // Like the real store, sync the temporary file before renaming it.
       world.after(this.step(), () =>
         gate(() => {
           show(true)
@@ -185,7 +180,7 @@ export class SimDisk {
     }))
   }
 
-  /** What has this name now is on the platter, whether or not the process that wrote it lives. */
+  /** Makes a file durable, even if the process that wrote it has exited. */
   private sync(path: string): void {
     const unsynced = this.unsynced.get(path)
     if (unsynced === undefined) return

@@ -1,9 +1,7 @@
-/** A simulated network under real layers: datagrams and streams between hosts, as `Transport`s on a `World`.
+/** A simulated network that provides a `Transport` in virtual time.
  *
- * Job: delivers what real code sends, with latency, loss, duplication, reordering, an MTU, cuts (also one-way), paused
- * hosts and hosts that die; every decision comes from the world's seeded generator (M7).
- * Boundary: bytes only. Datagrams go through Effect's own datagram socket (below its `BackingSocket` seam), streams
- * through `SimStream`; nothing here knows a protocol. */
+ * It models latency, loss, duplication, reordering, MTU limits, partitions, and paused or crashed hosts. All
+ * randomness comes from the world's seed (M7). */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -18,21 +16,21 @@ import type { Address } from "../swim/Member.ts"
 import * as SimStream from "./SimStream.ts"
 import type { World } from "./World.ts"
 
-/** How the network behaves; every field may change while it runs. */
+/** Network behavior. Any field can be changed during a simulation. */
 export interface Conditions {
-  /** one-way latency of a datagram or stream segment: uniform between the two, milliseconds */
+  /** The one-way latency range, in milliseconds. Defaults to 0.2 to 1. */
   latency: readonly [min: number, max: number]
-  /** share of datagrams lost, 0 to 1; a lost stream segment arrives 200 ms later instead */
+  /** The loss rate, from 0 (the default) to 1. Lost stream segments are retransmitted after 200 ms. */
   loss: number
-  /** share of datagrams delivered twice */
+  /** The fraction of datagrams delivered twice. Defaults to 0. */
   duplication: number
-  /** largest datagram carried, bytes; a larger one is dropped and counted */
+  /** Datagrams larger than this many bytes are dropped. Defaults to 1,500. */
   mtu: number
 }
 
-/** What the network has counted since it was made. */
+/** Cumulative network statistics. */
 export interface Counters {
-  /** Datagrams sent, delivered, lost by chance, dropped by a cut, and dropped because they exceed the MTU. */
+  /** Datagrams sent. The next four fields count them by outcome. */
   sent: number
   delivered: number
   lost: number
@@ -40,14 +38,14 @@ export interface Counters {
   tooLarge: number
   /** Stream segments sent. */
   segments: number
-  /** Payload of datagrams and segments. */
+  /** Total payload bytes in datagrams and stream segments. */
   bytes: number
 }
 
 /** @internal One process on the network. */
 export class Host {
   readonly ip: string
-  /** alive hosts send and receive; a paused one receives what arrived meanwhile when it resumes */
+  /** A paused host buffers incoming traffic until it resumes. */
   state: "up" | "paused" | "down" = "up"
   readonly datagrams = new Map<number, DatagramSocket.BackingEvents>()
   readonly listeners = new Map<number, (stream: SimStream.Pipe, remote: Address) => void>()
@@ -59,7 +57,7 @@ export class Host {
   }
 }
 
-/** A simulated network. Every process takes a `layer` (or `transport`) of its own IP address; the methods below cause trouble. */
+/** A simulated network with fault injection. Give each process a `layer` or `transport` with its own IP address. */
 export class SimNet {
   readonly world: World
   readonly conditions: Conditions
@@ -72,7 +70,7 @@ export class SimNet {
     this.conditions = { latency: [0.2, 1], loss: 0, duplication: 0, mtu: 1500, ...conditions }
   }
 
-  /** The transport of a new process on the host `ip`; a process that ran there before ends as by `kill`. */
+  /** Creates the transport for a new process at `ip`, killing any previous process there. */
   transport(ip: string): Transport.Transport["Service"] {
     this.kill(ip)
     const host = new Host(ip)
@@ -84,7 +82,7 @@ export class SimNet {
     })
   }
 
-  /** The same as a layer, built anew for each process. */
+  /** Like `transport`, but as a layer. Each build starts a new process. */
   layer(ip: string): Layer.Layer<Transport.Transport> {
     return Layer.sync(Transport.Transport, () => this.transport(ip))
   }
@@ -109,12 +107,12 @@ export class SimNet {
     this.cuts.clear()
   }
 
-  /** Whether a cut or a partition drops what `from` sends to `to`. */
+  /** Whether traffic between two hosts is blocked in the given direction. */
   isCut(from: string, to: string): boolean {
     return this.cuts.has(`${from}>${to}`)
   }
 
-  /** Ends the process on `ip` like `kill -9`: its kernel closes the sockets, peers see resets and refused connections. */
+  /** Kills the process at `ip`, like `kill -9`. Peers see connections reset or refused. */
   kill(ip: string): void {
     const host = this.hosts.get(ip)
     if (host === undefined || host.state === "down") return
@@ -125,7 +123,7 @@ export class SimNet {
     host.held = []
   }
 
-  /** Removes the machine `ip` from the network; its peers see only silence. */
+  /** Unplugs the host at `ip`. Peers get no errors and have to time out. */
   vanish(ip: string): void {
     const host = this.hosts.get(ip)
     if (host === undefined) return
@@ -137,13 +135,13 @@ export class SimNet {
     this.hosts.delete(ip)
   }
 
-  /** Holds back everything that arrives at `ip` until `resume` (its own timers run on: pause its program too). */
+  /** Buffers traffic to `ip` until `resume`. Does not pause the program's timers. */
   pause(ip: string): void {
     const host = this.hosts.get(ip)
     if (host?.state === "up") host.state = "paused"
   }
 
-  /** Delivers what a paused host has missed. */
+  /** Resumes a paused host and delivers its buffered traffic. */
   resume(ip: string): void {
     const host = this.hosts.get(ip)
     if (host?.state !== "paused") return
@@ -153,24 +151,28 @@ export class SimNet {
     for (const run of held) run()
   }
 
-  /** @internal the host that answers for `ip`, if a machine is there */
+  /** Looks up a host by IP address.
+   * @internal */
   hostOf(ip: string): Host | undefined {
     return this.hosts.get(ip)
   }
 
-  /** @internal one sample of the one-way latency */
+  /** Samples a one-way latency.
+   * @internal */
   latency(): number {
     const [min, max] = this.conditions.latency
     return min + this.world.random() * (max - min)
   }
 
-  /** @internal runs `run` at the host as soon as it takes part again; never if it is down */
+  /** Runs a callback on a host, deferring it if the host is paused and dropping it if the host is down.
+   * @internal */
   at(host: Host, run: () => void): void {
     if (host.state === "up") run()
     else if (host.state === "paused" && host.held.length < heldLimit) host.held.push(run)
   }
 
-  /** @internal carries one datagram */
+  /** Sends one datagram.
+   * @internal */
   send(from: Host, port: number, payload: Uint8Array, to: Address): void {
     const { conditions, counters, world } = this
     if (from.state === "down") return
@@ -201,7 +203,8 @@ export class SimNet {
     }
   }
 
-  /** @internal a port that nothing uses yet */
+  /** Returns `wanted` if it is free, or an ephemeral port if `wanted` is 0.
+   * @internal */
   freePort(host: Host, wanted: number, used: ReadonlyMap<number, unknown>): number | undefined {
     if (wanted !== 0) return used.has(wanted) ? undefined : wanted
     while (used.has(host.nextPort)) host.nextPort++
@@ -209,7 +212,7 @@ export class SimNet {
   }
 }
 
-/** A paused host's queue of arrivals; what comes beyond is lost. */
+/** The maximum number of deliveries buffered for a paused host. */
 const heldLimit = 100_000
 
 const inUse = (bind: Address) =>
@@ -281,7 +284,7 @@ const openListener = Effect.fnUntraced(function*(net: SimNet, host: Host, bind: 
   }
 })
 
-/** Connections that wait for `run`; more are reset. */
+/** How many connections can wait to be accepted before new ones are reset. */
 const backlog = 128
 
 const dial = (net: SimNet, host: Host, to: Address, openTimeoutMs: number): Socket.Socket =>
@@ -299,7 +302,7 @@ const dial = (net: SimNet, host: Host, to: Address, openTimeoutMs: number): Sock
     net.world.after(net.latency(), () => {
       if (host.state === "down" || net.isCut(host.ip, to.host)) return
       const remote = net.hostOf(to.host)
-      if (remote === undefined) return // no such machine: nobody answers
+      if (remote === undefined) return // an unknown host never responds
       if (remote.state === "down") return void refuse()
       const listener = remote.listeners.get(to.port)
       if (listener === undefined) return void refuse()

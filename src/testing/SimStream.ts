@@ -1,8 +1,5 @@
-/** One simulated stream connection: two pipes of ordered, reliable bytes with backpressure.
- *
- * Job: what TCP promises and no more. Bytes arrive in order after the network's latency; a lost segment arrives late;
- * a cut holds bytes back until it heals; a reset reaches the other side unless the way is cut.
- * Boundary: opening and refusing belong to `SimNet`. */
+/** A simulated TCP connection: ordered and reliable, with backpressure. Packet loss delays data, and a partition
+ * holds it until the network heals. */
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Socket from "effect/socket/Socket"
@@ -10,9 +7,8 @@ import type { Host, SimNet } from "./SimNet.ts"
 
 export type OpenFailure = "Refused" | "Timeout"
 
-/** Bytes that may be under way or unread before a writer waits. */
+/** Writers block once this many bytes are in flight or unread. */
 const windowBytes = 256 * 1024
-/** How long a segment that was lost or held back by a cut waits before it is sent again, milliseconds. */
 const retransmitMs = 200
 
 /** One end of a connection. */
@@ -20,11 +16,11 @@ export class Pipe {
   readonly net: SimNet
   readonly host: Host
   peer: Pipe | undefined = undefined
-  /** bytes that arrived and were not read */
+  /** Received data that has not been read yet. */
   readonly inbox: Array<Uint8Array> = []
-  /** why reading ends after the inbox is empty */
+  /** The error that reads fail with once the inbox is drained. */
   ended: Socket.SocketError | undefined = undefined
-  /** bytes sent that the other end has not read */
+  /** Bytes sent that the peer has not read yet. */
   unread = 0
   private readonly outgoing: Array<
     { readonly at: number; readonly arrive: (peer: Pipe) => void; readonly urgent: boolean }
@@ -43,7 +39,6 @@ export class Pipe {
     return this.ended !== undefined
   }
 
-  /** Sends bytes; they arrive in order. */
   send(bytes: Uint8Array): void {
     this.unread += bytes.length
     this.net.counters.segments++
@@ -54,14 +49,14 @@ export class Pipe {
     })
   }
 
-  /** Ends the connection from this side: the other reads what is under way, then `code`. */
+  /** Closes gracefully. The peer receives any data in flight, then the close code. */
   close(code: number): void {
     if (this.closed) return
     this.carry((peer) => peer.end(closeError(code)))
     this.end(closeError(code))
   }
 
-  /** The connection is gone at once; the other side hears of it unless the way is cut. */
+  /** Aborts the connection. The peer is notified unless the link is cut. */
   reset(reason: string): void {
     if (this.closed) return
     this.inbox.length = 0
@@ -89,7 +84,7 @@ export class Pipe {
     }
     if (take()) return
     const wait = () => {
-      this.waiter = undefined // first: the reader may pull again before `take` returns
+      this.waiter = undefined // clear first, since the reader may pull again before `take` returns
       if (!take()) this.waiter = wait
     }
     this.waiter = wait
@@ -136,7 +131,7 @@ export class Pipe {
     this.waiter?.()
   }
 
-  /** Queues `arrive` to run at the other end after the network's latency and after everything queued before. */
+  /** Schedules `arrive` to run at the peer, in order and after the network latency. */
   private carry(arrive: (peer: Pipe) => void, urgent = false): void {
     if (this.peer === undefined) return
     if (urgent) this.outgoing.length = 0
@@ -146,14 +141,14 @@ export class Pipe {
     if (!this.pumping) this.pump(0)
   }
 
-  /** Delivers the head of the queue when it is due; behind a cut it is tried again until the way is free. */
+  /** Delivers the next segment when it is due, retrying while the link is cut. */
   private pump(delay: number): void {
     const { net, peer } = this
     const head = this.outgoing[0]
     this.pumping = head !== undefined
     if (head === undefined || peer === undefined) return
     net.world.after(Math.max(delay, head.at - net.world.now), () => {
-      if (this.outgoing[0] !== head) return this.pump(0) // a reset overtook it
+      if (this.outgoing[0] !== head) return this.pump(0) // discarded by a reset
       if (net.isCut(this.host.ip, peer.host.ip) && !head.urgent) return this.pump(retransmitMs)
       this.outgoing.shift()
       if (!net.isCut(this.host.ip, peer.host.ip)) {
@@ -166,7 +161,6 @@ export class Pipe {
   }
 }
 
-/** Two connected ends. */
 export const pair = (net: SimNet, near: Host, far: Host): readonly [Pipe, Pipe] => {
   const a = new Pipe(net, near)
   const b = new Pipe(net, far)
@@ -197,7 +191,7 @@ const noUpgrade = () =>
     })
   )
 
-/** The socket of a connection that a listener accepted. */
+/** Wraps an accepted connection as a `Socket`. */
 export const accepted = (pipe: Pipe): Socket.Socket =>
   Socket.make({
     reader: Effect.acquireRelease(
@@ -210,7 +204,7 @@ export const accepted = (pipe: Pipe): Socket.Socket =>
     })
   })
 
-/** The socket of a connection that is opened by `open` whenever its reader is acquired. */
+/** Creates a `Socket` that connects each time its reader is acquired. */
 export const dialed = (
   open: (resolve: (result: Pipe | OpenFailure) => void) => () => void
 ): Socket.Socket => {

@@ -1,8 +1,7 @@
-/** A simulated cluster inside `it.effect`: members run the layers of a program, and `TestClock` moves their time.
+/** Runs your layers on a simulated cluster inside `it.effect`, driven by `TestClock`.
  *
- * Job: every member is a process of its own on one `World`, with its own address on one `SimNet`. A test starts, kills and
- * pauses members, cuts the network between them, and sees what each of them sees. The same seed gives the same run (M7).
- * Boundary: no socket, no real time. What needs them inside a member is told from the test by `MemberStalled`. */
+ * Tests can start, kill, pause and partition members, and inspect each member's view. Runs are deterministic for a
+ * given seed (M7). A member that waits on real I/O or timers fails with `MemberStalled`. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
@@ -27,53 +26,53 @@ export { type Limit, MemberNotRunning, MemberStalled, type Self, type Services, 
 export type { Services as NodeServices } from "./TestNode.ts"
 
 interface Common {
-  /** The same seed gives the same run. Default: 1. */
+  /** The random seed. Defaults to 1. */
   readonly seed?: number | undefined
-  /** Latency, loss, duplication and MTU of the network; they may change later in `net.conditions`. */
+  /** Initial latency, loss, duplication and MTU. Change them later through `net.conditions`. */
   readonly network?: Partial<Conditions> | undefined
-  /** Settings of the membership: of all members, or of each. */
+  /** Membership settings, or a function that returns them for each member. */
   readonly membership?: Partial<Config.Options> | ((self: Self) => Partial<Config.Options>) | undefined
 }
 
 /** The settings of a simulated cluster. */
 export interface Options<R, E, RIn> extends Common {
-  /** What every member runs, built anew for each start: the same on all, or chosen for each. What it needs beyond `Services`
-   * comes from the test, and all members share it. */
+  /** The layer each member runs, or a function that returns it. It is rebuilt on every start. Requirements other
+   * than `Services` come from the test and are shared by all members. */
   readonly layer: Layer.Layer<R, E, RIn> | ((self: Self) => Layer.Layer<R, E, RIn>)
 }
 
-/** What each running member holds of every member it knows, by their names. */
+/** Member statuses as seen by each running member, indexed as `views[observer][subject]`. */
 export type Views = Readonly<Record<string, Readonly<Record<string, Status>>>>
 
 /** A simulated cluster. */
 export interface TestCluster<R, E> {
-  /** Starts a member; completes when its layer is built. The first one is the seed of the others. A member that has ended
-   * starts again on its machine; one that runs is killed before. */
+  /** Starts a member and waits for its layer to build. Reusing a name restarts that member, killing it first if
+   * needed. */
   readonly start: (name: string, options?: Limit) => Effect.Effect<TestMember<R>, E | MemberStalled>
-  /** Starts several members, one after the other. */
+  /** Starts several members in sequence. */
   readonly startAll: <const Names extends ReadonlyArray<string>>(
     names: Names
   ) => Effect.Effect<{ readonly [K in keyof Names]: TestMember<R> }, E | MemberStalled>
-  /** What each running member holds of the others. */
+  /** Each running member's view of the cluster. */
   readonly views: Effect.Effect<Views>
-  /** Drops what `from` sends to `to`, in this direction only. */
+  /** Blocks traffic between two members in one direction only. */
   readonly cut: (from: Self, to: Self) => Effect.Effect<void>
   /** Splits the members into groups that cannot reach each other. */
   readonly partition: (...groups: ReadonlyArray<ReadonlyArray<Self>>) => Effect.Effect<void>
   /** Ends all cuts and partitions. */
   readonly heal: Effect.Effect<void>
-  /** The network, for other conditions. */
+  /** The underlying network, for finer control. */
   readonly net: SimNet
 }
 
-/** A cluster without members yet. When its scope closes, the layers of the members that still run are closed. */
+/** Creates an empty cluster. Closing the scope shuts down any members that are still running. */
 export const make = <R, E, RIn>(
   options: Options<R, E, RIn>
 ): Effect.Effect<TestCluster<R, E>, never, Scope.Scope | Exclude<RIn, Services>> =>
   assemble(options, (start) => Layer.provideMerge(layerOf(options, start), memberOf(options, start)))
 
-/** The same with nodes for members: they elect a master, and have `ClusterManager`, `Roles`, `Handover` and `PeerNetwork` too. Functions do
- * not run there: gateway, catalog and workers need threads and processes. What a node writes survives its end. */
+/** Like `make`, but members also elect a master and provide `ClusterManager`, `Roles`, `Handover` and `PeerNetwork`.
+ * Their stored state survives restarts. They cannot run functions, which need real threads and processes. */
 export const makeNodes = <R, E, RIn>(
   options: Options<R, E, RIn>
 ): Effect.Effect<
@@ -104,7 +103,7 @@ const memberOf = (
     ...own,
     ...(typeof membership === "function" ? membership({ name, ip }) : membership)
   })
-  return Layer.provideMerge(Layer.orDie(member), transport) // it fails by a mistake in the settings of the test
+  return Layer.provideMerge(Layer.orDie(member), transport) // only fails on invalid test settings
 }
 
 const assemble = Effect.fnUntraced(function*<R, E, Outside>(
@@ -140,7 +139,6 @@ const assemble = Effect.fnUntraced(function*<R, E, Outside>(
   }
 })
 
-/** Others that a member contacts first. */
 const maxSeeds = 3
 
 const addressOf = (host: number): string => `10.${host >> 16}.${(host >> 8) & 255}.${host & 255}`

@@ -1,8 +1,4 @@
-/** One member of a simulated cluster: a machine with an address, and the process that runs on it.
- *
- * Job: builds the layer of a test on a membership of its own, runs effects in that process, and ends it in the ways a
- * process ends.
- * Boundary: `TestCluster` decides who is there and how the network is; `TestTime` moves the time. */
+/** A member of a `TestCluster`: a simulated host and the process running on it. */
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -23,9 +19,8 @@ import type { SimNet } from "./SimNet.ts"
 import { TestProcess } from "./TestProcess.ts"
 import type { TestTime } from "./TestTime.ts"
 
-/** A member did not finish what the test asked of it within `seconds` of virtual time. Fault: it waits for something that virtual
- * time does not bring, such as a file, a socket or a promise, or it needs more time (`limit`). State: the effect was
- * interrupted; a member that was starting has ended. Retry: gives the same. */
+/** A member did not finish a task within `seconds` of virtual time. It is either waiting on real I/O or needs a
+ * higher `limit`. The task is interrupted, and a starting member is killed. Retrying gives the same result. */
 export class MemberStalled extends Schema.TaggedError<MemberStalled>()("MemberStalled", {
   member: Schema.String,
   task: Schema.Literals(["start", "run", "stop"]),
@@ -40,7 +35,7 @@ export class MemberStalled extends Schema.TaggedError<MemberStalled>()("MemberSt
   }
 }
 
-/** The member was killed, stopped or paused. Fault: the test. State: unchanged. Retry: after `start` or `resume`. */
+/** The member is killed, stopped or paused, so nothing was run. Retry after `start` or `resume`. */
 export class MemberNotRunning extends Schema.TaggedError<MemberNotRunning>()("MemberNotRunning", {
   member: Schema.String,
   state: Schema.Literals(["paused", "ended"])
@@ -52,77 +47,74 @@ export class MemberNotRunning extends Schema.TaggedError<MemberNotRunning>()("Me
   }
 }
 
-/** The services that every member has, below the layer of the test. */
+/** The services provided to every member's layer. */
 export type Services = Membership.Membership | Transport
 
-/** The name of a member and the address of its machine. */
+/** A member's name and IP address. */
 export interface Self {
   readonly name: string
   readonly ip: string
 }
 
-/** How long something may take, in virtual time. */
+/** A timeout in virtual time. */
 export interface Limit {
-  /** Default: a minute. */
+  /** Defaults to one minute. */
   readonly limit?: Duration.Input | undefined
 }
 
-/** A member of a simulated cluster, as the test handles it. It stays the same when the member starts again. */
+/** A handle to a simulated member. It remains valid across restarts. */
 export interface TestMember<R> extends Self {
-  /** Runs an effect in the process of this member. The clock of the test moves as far as the effect needs. */
+  /** Runs an effect on this member, advancing the test clock until it completes. */
   readonly run: <A, E>(
     effect: Effect.Effect<A, E, R | Services>,
     options?: Limit
   ) => Effect.Effect<A, E | MemberStalled | MemberNotRunning>
-  /** Starts an effect in the process of this member; it proceeds while the test adjusts the clock. */
+  /** Forks an effect on this member. It makes progress as the test advances the clock. */
   readonly fork: <A, E>(effect: Effect.Effect<A, E, R | Services>) => Effect.Effect<Fiber.Fiber<A, E>, MemberNotRunning>
-  /** All members that this one knows, itself first. */
+  /** This member's view of the cluster, starting with itself. */
   readonly members: Effect.Effect<ReadonlyArray<Member>, MemberNotRunning>
-  /** Ends the process like `kill -9`: nothing is released, and the other members have to find out. */
+  /** Kills the process like `kill -9`, without running finalizers or notifying peers. */
   readonly kill: Effect.Effect<void>
-  /** Removes the machine from the network: the other members see only silence. */
+  /** Kills the process and unplugs its host, so peers get no errors and have to time out. */
   readonly vanish: Effect.Effect<void>
-  /** Ends the process like SIGTERM: it leaves the cluster, then closes its layers. */
+  /** Shuts down gracefully, as on SIGTERM: leaves the cluster, then releases the layers. */
   readonly stop: Effect.Effect<void, MemberStalled | MemberNotRunning>
-  /** Stops the process like SIGSTOP; what is due happens at `resume`. */
+  /** Suspends the process like SIGSTOP. Timers and messages are held until `resume`. */
   readonly pause: Effect.Effect<void>
   readonly resume: Effect.Effect<void>
 }
 
-/** One start of a member. */
+/** The inputs for building a member's layer. */
 export interface Start extends Self {
-  /** The members it contacts first. */
   readonly seeds: ReadonlyArray<Self>
-  /** The network and the disk of its machine, for this process. */
   readonly transport: Layer.Layer<Transport>
   readonly store: Store["Service"]
 }
 
-/** Where members live and what they run. */
+/** The environment shared by all members. */
 export interface Stage<R, E, Outside> {
   readonly time: TestTime
   readonly net: SimNet
   readonly layer: (start: Start) => Layer.Layer<R | Services, E, Outside>
-  /** The services of the test, for what the layer needs from outside. */
+  /** The test's services, which satisfy the layer's remaining requirements. */
   readonly context: Context.Context<Outside>
 }
 
 const defaultLimit = "1 minute"
 
-/** A node makes another one master first. */
+/** Leaves the cluster, handing over first if this node is the master. */
 const leave = Effect.gen(function*() {
   const manager = yield* Effect.serviceOption(ClusterManager)
   if (Option.isSome(manager)) yield* manager.value.retire
   yield* (yield* Membership.Membership).leave
 })
 
-/** The machine of a member. */
 export class Machine<R, E, Outside> implements TestMember<R> {
   readonly name: string
   readonly ip: string
   private readonly stage: Stage<R, E, Outside>
   private process: TestProcess
-  /** The services of the process, once its layer is built, and the scope that closes them. */
+  /** Undefined until the layer has been built. */
   private services: Context.Context<R | Services> | undefined
   private scope = Scope.makeUnsafe()
   private launches = 0
@@ -141,7 +133,6 @@ export class Machine<R, E, Outside> implements TestMember<R> {
     return this.process.state === "running" && this.services !== undefined
   }
 
-  /** Starts a process that contacts `seeds` first. */
   start(seeds: ReadonlyArray<Self>, limit: Limit["limit"]): Effect.Effect<void, E | MemberStalled> {
     return Effect.suspend(() => {
       this.end("kill")
@@ -190,7 +181,7 @@ export class Machine<R, E, Outside> implements TestMember<R> {
     Effect.andThen(Effect.suspend(() => this.close))
   )
 
-  /** Closes the layers; the membership says no goodbye. */
+  /** Releases the layers without announcing a leave. */
   readonly close = Effect.suspend(() =>
     this.settle("stop", this.launch(Scope.close(this.scope, Exit.void)), defaultLimit)
   ).pipe(
@@ -216,20 +207,20 @@ export class Machine<R, E, Outside> implements TestMember<R> {
     this.stage.net[how](this.ip)
   }
 
-  /** Starts a fiber in the process, with the references of the test, such as its logger. */
+  /** Forks a fiber in the process. It inherits the test's context, including its logger. */
   private launch<A, E2>(effect: Effect.Effect<A, E2, Outside>): Fiber.Fiber<A, E2> {
     const { context, scheduler } = this.process
     return Effect.runForkWith(Context.merge(this.stage.context, context))(
       effect.pipe(
         Random.withSeed(`${this.stage.time.world.seed} ${this.name} ${this.launches++}`),
-        // not "member": that is whom a line of the membership is about
+        // Membership logs already use "member" for the subject of an event.
         Effect.annotateLogs("on", this.name)
       ),
       { scheduler }
     )
   }
 
-  /** Lets time pass until `fiber` is done. */
+  /** Advances time until `fiber` completes. */
   private settle<A, E2>(
     task: MemberStalled["task"],
     fiber: Fiber.Fiber<A, E2>,

@@ -1,6 +1,4 @@
-/** What a node of a simulated cluster runs beside its membership: the control plane and its connections, on a disk of its own.
- *
- * Boundary: no function runs here. Gateway, catalog and workers need threads and processes, which virtual time does not move. */
+/** The control plane of a simulated node. Omits the gateway, catalog and workers, which cannot run in virtual time. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as RpcServer from "effect/rpc/RpcServer"
@@ -21,7 +19,7 @@ import * as PeerServer from "../peers/PeerServer.ts"
 
 const port = 7000
 
-/** What a node announces of itself from its first message. */
+/** A node's initial gossip metadata. */
 export const metadata = (ip: string): Uint8Array | undefined =>
   NodeMeta.encode({
     http: `${ip}:8080`,
@@ -32,10 +30,10 @@ export const metadata = (ip: string): Uint8Array | undefined =>
     tags: {}
   })
 
-/** The services that every node has beside those of a member. */
+/** The services a node provides in addition to those of a plain member. */
 export type Services = ClusterManager.ClusterManager | Handover | Roles | PeerNetwork.PeerNetwork
 
-/** `joining`: others may know a cluster that this node has to find first. */
+/** Set `joining` if the node should look for an existing cluster first. */
 export const layer = (
   joining: boolean
 ): Layer.Layer<Services | Membership, never, Membership | Transport | Store> =>
@@ -54,7 +52,7 @@ export const layer = (
     return Layer.merge(serve, PeerNetwork.layerNode).pipe(
       Layer.provideMerge(manager),
       Layer.provide(connections),
-      Layer.orDie, // port and disk are free and whole
+      Layer.orDie, // the simulated port and disk cannot fail here
       Layer.merge(Layer.succeed(Membership, NodeMetadata.guarded(membership)))
     )
   }))

@@ -1,8 +1,5 @@
-/** One simulated process on a `World`: its fibers and timers, which stop with it.
- *
- * Job: runs what is due while the process runs, keeps it while the process is paused, and drops it once the process was
- * killed, so that no finalizer runs, as after `kill -9`. Its fibers run only while the world does, whoever wakes them.
- * Boundary: sockets belong to `SimNet`. */
+/** A simulated process. Its fibers and timers are deferred while it is paused, and dropped without running
+ * finalizers when it is killed. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import type * as Fiber from "effect/Fiber"
@@ -13,7 +10,7 @@ export class TestProcess {
   state: "running" | "paused" | "ended" = "running"
   private held: Array<() => void> = []
   private readonly world: World
-  /** The clock and the scheduler of its fibers. */
+  /** Provides the process's clock and scheduler. */
   readonly context: Context.Context<never>
   readonly scheduler: Scheduler.Scheduler
 
@@ -25,7 +22,7 @@ export class TestProcess {
     )
   }
 
-  /** Runs what is due, now or when the process resumes, or never. */
+  /** Runs, defers or drops a callback, depending on the process state. */
   readonly gate = (run: () => void): void => {
     if (this.state === "running") run()
     else if (this.state === "paused") this.held.push(run)
@@ -35,7 +32,7 @@ export class TestProcess {
     if (this.state === "running") this.state = "paused"
   }
 
-  /** Lets a paused process run on: what was due meanwhile happens now. */
+  /** Resumes the process and runs its deferred callbacks. */
   resume(): void {
     if (this.state !== "paused") return
     this.state = "running"
@@ -58,7 +55,7 @@ class ProcessScheduler extends Scheduler.MixedScheduler {
     this.process = process
   }
 
-  /** A fiber that the test or a promise wakes goes on when the world runs again. */
+  /** Makes a fiber woken from outside the simulation wait until the world runs again. */
   override shouldYield(fiber: Fiber.Fiber<unknown, unknown>): boolean {
     return !this.world.running || this.process.state !== "running" || super.shouldYield(fiber)
   }

@@ -1,9 +1,8 @@
-/** Lets a simulated world follow the `TestClock` of a test, and the clock follow the world.
+/** Keeps a `World` in sync with `TestClock`.
  *
- * Job: whoever adjusts the clock also runs the world, as far as the clock has come. `TestClock` has no event for this, so
- * its `adjust` and `setTime` are wrapped until the last world has left. The other way round, a test that waits for a fiber
- * of the world runs that at once, with no turn of the event loop in which real IO could end, and moves the clock afterwards.
- * Boundary: the clock takes steps of at most `stepMs`. In each the fibers of the test run first, then the world. */
+ * `TestClock` has no change event, so `adjust` and `setTime` are wrapped to run the world too. When a test waits
+ * for a simulated fiber, the world runs first and the clock catches up. The event loop does not turn in between, so
+ * real I/O cannot affect the result. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -15,19 +14,18 @@ import type * as TestClock from "effect/testing/TestClock"
 import { monotonicMillis } from "../membership/Alarm.ts"
 import { World } from "./World.ts"
 
-/** A fiber of the test that a member wakes sees a clock that is behind by at most this. */
+/** The clock's step size, and so the most it can lag when a member wakes a test fiber. */
 const stepMs = 50
 
 export interface TestTime {
   readonly world: World
-  /** Runs the world up to the time of the clock. */
+  /** Advances the world to the clock's current time. */
   readonly turn: () => void
-  /** Runs the world until `fiber` is done and moves the clock as far. After `limit` milliseconds it interrupts the fiber instead
-   * and gives `undefined`. */
+  /** Advances time until `fiber` completes. After `limit` milliseconds, interrupts it and returns `undefined`. */
   readonly settle: <A, E>(fiber: Fiber.Fiber<A, E>, limit: number) => Effect.Effect<Exit.Exit<A, E> | undefined>
 }
 
-/** A world that follows the clock of the test until the scope closes. */
+/** Creates a world that follows the test clock until the scope closes. */
 export const make = Effect.fnUntraced(function*(seed: number): Effect.fn.Return<TestTime, never, Scope.Scope> {
   const clock = yield* Clock.Clock
   if (!isTestClock(clock)) {
@@ -65,12 +63,12 @@ export const make = Effect.fnUntraced(function*(seed: number): Effect.fn.Return<
   }
 })
 
-/** Of floating-point numbers, in milliseconds. */
+/** Tolerance for floating-point error, in milliseconds. */
 const rounding = 1e-6
 
 const isTestClock = (clock: Clock.Clock): clock is TestClock.TestClock => "adjust" in clock
 
-/** Between two events only what promises bring without IO can come in. */
+/** Yields only to microtasks between events, so promises can resolve but I/O cannot complete. */
 const runUntilDone = <A, E>(world: World, fiber: Fiber.Fiber<A, E>, limit: number) =>
   Effect.callback<Exit.Exit<A, E> | undefined>((resume) => {
     const end = world.now + limit
@@ -85,7 +83,7 @@ const runUntilDone = <A, E>(world: World, fiber: Fiber.Fiber<A, E>, limit: numbe
       resume(Effect.succeed(exit))
     }
     step()
-    return Effect.sync(() => fiber.interruptUnsafe()) // then it is done at the next step
+    return Effect.sync(() => fiber.interruptUnsafe()) // the next step sees the exit and stops
   })
 
 type Turn = TestTime["turn"]
@@ -124,7 +122,7 @@ const wrap = (clock: TestClock.TestClock) => {
       for (const turn of turns) turn()
       left -= step
     } while (left > 0)
-    yield* Effect.yieldNow // fibers of the test that the last step woke
+    yield* Effect.yieldNow // run any test fibers woken by the last step
   })
   Object.assign(clock, {
     adjust: (duration: Duration.Input) => advance(Duration.toMillis(Duration.fromInputUnsafe(duration))),

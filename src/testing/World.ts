@@ -1,10 +1,7 @@
-/** A world with its own time: a virtual clock and a scheduler that run real Effect programs synchronously.
+/** A virtual clock and scheduler that run Effect programs synchronously and as fast as possible.
  *
- * Job: fibers, sleeps, timeouts and schedules of any number of simulated nodes run on one heap of events, with no turn
- * of the real event loop between them, so that the same seed gives the same run, event by event (M7), and an hour
- * passes as fast as its events can be computed.
- * Boundary: knows nothing of networks or disks (`SimNet`, `SimDisk`). Programs inside must not use promises, real
- * timers, real IO or unseeded randomness. */
+ * Runs are deterministic for a given seed (M7), provided that programs avoid promises, real timers, real I/O and
+ * unseeded randomness. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
@@ -14,7 +11,7 @@ import type * as Fiber from "effect/Fiber"
 import * as Random from "effect/Random"
 import * as Scheduler from "effect/Scheduler"
 
-/** An event that is due at `at`; cancelled events stay in the heap and do nothing. */
+/** A scheduled callback. Canceled events stay in the heap with `run` unset. */
 interface Event {
   readonly at: number
   readonly order: number
@@ -23,20 +20,20 @@ interface Event {
 
 const before = (a: Event, b: Event): boolean => a.at < b.at || (a.at === b.at && a.order < b.order)
 
-/** How a node's own clock differs from the world's time: `rate` 1 and `offset` 0 is a perfect clock. */
+/** A node's clock error. An accurate clock has `rate` 1 and `offset` 0. */
 export interface Skew {
   rate: number
-  /** milliseconds added to wall-clock time only */
+  /** Milliseconds added to the wall clock. Does not affect monotonic time. */
   offset: number
 }
 
-/** Virtual time for real Effect programs. `fork` starts one, `runFor` lets time pass. */
+/** Runs Effect programs in virtual time. Start one with `fork` and advance time with `runFor`. */
 export class World {
-  /** virtual milliseconds since the world began */
+  /** Elapsed virtual time, in milliseconds. */
   now = 0
-  /** events run so far */
+  /** The number of events processed so far. */
   events = 0
-  /** what wall clocks show at `now` 0, in milliseconds since the Unix epoch */
+  /** The initial wall-clock time, in Unix milliseconds. */
   readonly epoch: number
   private order = 0
   private readonly heap: Array<Event> = []
@@ -48,7 +45,8 @@ export class World {
   private second = 0
   private inSecond = 0
 
-  /** `mostEvents` within one virtual second: beyond it a run fails, where programs keep each other so busy that it would never end. */
+  /** To catch livelocks, a run throws if it exceeds `mostEvents` in one virtual second. There is no limit by
+   * default. */
   constructor(options: { readonly seed: number; readonly epoch?: number; readonly mostEvents?: number }) {
     this.seed = options.seed
     this.mostEvents = options.mostEvents ?? Infinity
@@ -57,10 +55,10 @@ export class World {
     this.scheduler = new Scheduler.MixedScheduler("async", (task) => this.soon(task))
   }
 
-  /** A random number in [0, 1) of the world's own seeded generator. */
+  /** Returns a seeded random number in [0, 1). */
   random = (): number => this.prng()
 
-  /** Runs `run` after `delay` virtual milliseconds; the result cancels it. */
+  /** Schedules a callback after `delay` virtual milliseconds. Returns a function that cancels it. */
   after(delay: number, run: () => void): () => void {
     const event: Event = { at: this.now + Math.max(0, delay), order: this.order++, run }
     this.push(event)
@@ -69,12 +67,15 @@ export class World {
     }
   }
 
-  /** @internal Whether its events run now; between two runs time stands still. */
+  /** Whether events are currently being processed.
+   * @internal */
   running = false
-  /** @internal Called when a task arrives while time stands still, as when a test completes what a node waits for. */
+  /** Called when a task is queued while the world is not running.
+   * @internal */
   onTask: (() => void) | undefined = undefined
 
-  /** @internal Runs `task` with the tasks of this moment; the result cancels it. */
+  /** Queues a task at the current time. Returns a function that cancels it.
+   * @internal */
   soon(task: () => void): () => void {
     const queue = this.tasks
     const index = queue.push(task) - 1
@@ -93,7 +94,7 @@ export class World {
     return Infinity
   }
 
-  /** A clock for one node, by default a perfect one. `gate` runs what is due, or holds it back while its process is stopped. */
+  /** Creates a clock for one node, with optional skew. `gate` can defer its timers while the process is paused. */
   clock(skew: Skew = { rate: 1, offset: 0 }, gate: (run: () => void) => void = (run) => run()): Clock.Clock {
     const monotonic = () => this.now * skew.rate
     const wall = () => Math.floor(this.epoch + this.now * skew.rate + skew.offset)
@@ -115,7 +116,7 @@ export class World {
     }
   }
 
-  /** Starts a program in this world; it begins to run with the next `runFor` or `runUntil`. */
+  /** Forks a program in this world. Drive it with `runFor` or `runUntil`. */
   fork<A, E>(
     effect: Effect.Effect<A, E>,
     options: { readonly seed?: string; readonly skew?: Skew } = {}
@@ -136,7 +137,7 @@ export class World {
 
   /** Runs everything that is due up to the virtual time `end`. */
   runUntil(end: number): void {
-    if (this.running) return // called by one of its own events
+    if (this.running) return // reentrant call
     this.running = true
     try {
       this.run(end)
@@ -166,7 +167,7 @@ export class World {
     if (++this.inSecond > this.mostEvents) throw new Error(`more than ${this.mostEvents} events in second ${second}`)
   }
 
-  /** Runs until `fiber` is done, at most `millis` virtual milliseconds (default 60,000); `undefined` if it is not done by then. */
+  /** Runs until `fiber` completes. Returns `undefined` after `millis` virtual milliseconds (60,000 by default). */
   join<A, E>(fiber: Fiber.Fiber<A, E>, millis = 60_000): Exit.Exit<A, E> | undefined {
     const end = this.now + millis
     this.runUntil(this.now)

@@ -1,5 +1,5 @@
-/** What tests of programs on Shoal can use (`shoal/testing`): the protocol alone in a simulator, and real layers in a
- * simulated world. */
+/** The `shoal/testing` entry point: a protocol simulator, and a simulated cluster, network and disk for testing your
+ * own layers. */
 export * as SimDisk from "./SimDisk.ts"
 export * as SimNet from "./SimNet.ts"
 export * as Latency from "./simulator/Latency.ts"

@@ -1,13 +1,10 @@
-/** What goes around every datagram: protocol range, cluster label and, with a key, what is needed to open it.
+/** The envelope around every datagram: protocol range, cluster label and optional encryption. PURE.
  *
  *   "SE" | kind u8 | min u4, max u4 | label hint u32be                                          kind 0: payload follows
  *   ... | key hint u16be | nonce 12 | ciphertext | tag 16                                       kind 1: AES-GCM
  *
- * PURE. Job: frames and recognises; the first 8 (kind 1: 10) bytes and the full label are authenticated with a sealed
- * payload, so neither can be exchanged. The payload is written in version `min` of its sender's range.
- * Boundary: no keys and no ciphers here (`membership/Sealing`). An envelope holds a payload, never another envelope, so
- * there is nothing to recurse into. The label hint tells clusters apart that share a network by mistake; it is no secret
- * and, without a key, no protection. Parsing is total and allocates nothing but views. Invariants: M6. */
+ * Encryption (see `membership/Sealing`) also authenticates the header and the full label. The label hint only keeps
+ * clusters from mixing by accident and provides no security. Envelopes never nest. Invariants: M6. */
 import * as Result from "effect/Result"
 
 /** The protocol versions this release can read, from 1 to 15. It writes version `min`. */

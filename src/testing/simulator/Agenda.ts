@@ -1,7 +1,5 @@
-/** A heap of times over typed arrays, each with one whole number for the work that is due then.
- *
- * PURE. Boundary: knows no meaning of the numbers. Equal times come out in an order that depends on nothing but the
- * order in which they went in (M7); who needs first in, first out gives strictly growing times. */
+/** The simulator's event queue: a 4-ary min-heap of times and integer work IDs. Ties break deterministically (M7),
+ * but not in FIFO order. PURE. */
 export interface Agenda {
   times: Float64Array
   works: Int32Array
@@ -35,10 +33,10 @@ export const add = (self: Agenda, at: number, work: number): void => {
   works[place] = work
 }
 
-/** The time of the next work, `Infinity` when there is none. */
+/** The time of the next event, or `Infinity` if there is none. */
 export const next = (self: Agenda): number => self.size === 0 ? Infinity : self.times[0] ?? Infinity
 
-/** Removes the next work and returns its number; only when there is one. */
+/** Removes the next event and returns its work ID. The queue must not be empty. */
 export const take = (self: Agenda): number => {
   const { times, works } = self
   const work = works[0] ?? 0

@@ -1,6 +1,4 @@
-/** Random faults for looking for defects: any fault may come at any time, all of them end before the run does.
- *
- * PURE. Boundary: writes actions; members 0 to 2 are everybody's seeds and always come back. */
+/** Generates random fault schedules. Every fault is repaired before the run ends. Members 0 to 2 act as seeds. PURE. */
 import * as Prng from "../../swim/Prng.ts"
 import type * as Latency from "./Latency.ts"
 import * as Plan from "./Plan.ts"
@@ -111,7 +109,7 @@ const kinds: ReadonlyArray<Kind> = [
   ]
 ]
 
-/** Network, faults and what undoes them. */
+/** Generates network conditions, faults and their repairs. */
 export const body = (
   random: Prng.Prng,
   nodes: number,
@@ -129,7 +127,7 @@ export const body = (
   return { network: network(random), actions, duration: last, converges: true }
 }
 
-/** Whatever is still wrong is put right, and everybody runs. */
+/** Repairs any remaining faults and restarts crashed members. */
 const calm = (nodes: number, at: number): ReadonlyArray<Plan.Action> => {
   const all = Array.from({ length: nodes }, (_, node) => node)
   return [

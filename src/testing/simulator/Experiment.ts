@@ -1,7 +1,6 @@
-/** A number of runs, driven in small portions: whoever drives it shows progress, can stop it, and reads the series.
+/** Runs a series of trials incrementally, so that the caller can show progress or stop early. PURE.
  *
- * PURE. Boundary: knows no terminal and no clock; a portion is a number of steps of machines.
- * Invariants: M7 when asked for: a run is repeated and has to end in the same trace. */
+ * Invariants: M7 (selected runs are repeated and must produce the same trace). */
 import type { Point } from "./Measures.ts"
 import type * as Plan from "./Plan.ts"
 import * as Regression from "./Regression.ts"
@@ -10,20 +9,19 @@ import * as Shrink from "./Shrink.ts"
 import * as Trial from "./Trial.ts"
 
 export interface Options extends Omit<Trial.Options, "plan"> {
-  /** The plan of each seed. */
   readonly plan: (seed: number) => Plan.Plan
-  /** The first seed; the others follow. */
+  /** The first of `runs` consecutive seeds. */
   readonly seed: number
   readonly runs: number
-  /** Every so many runs one is repeated (M7); 0 = none. Default: 16, or none without checks. */
+  /** Repeats every nth run to check determinism; 0 disables this. Defaults to 16, or 0 if `check` is false. */
   readonly repeatEvery?: number | undefined
 }
 
 export interface Progress {
-  /** Runs done. */
+  /** The number of completed runs. */
   readonly done: number
   readonly runs: number
-  /** The run under way: its time, in ms of virtual time, and how far its views agree. */
+  /** The current run's virtual time, in milliseconds. */
   readonly at: number
   readonly point: Point
   readonly failures: number
@@ -51,12 +49,12 @@ export class Experiment {
     return { done: this.done, runs, at: point.at, point, failures: failures.length }
   }
 
-  /** Does about so many steps; true when all runs are done. */
+  /** Runs roughly `steps` protocol steps. Returns true when all runs are complete. */
   advance(steps = 20_000): boolean {
     for (let spent = 0; spent < steps && !this.finished;) {
       const trial = this.trial ?? this.begin()
       const before = trial.simulation.steps
-      // Many members take many steps in little time.
+      // Use shorter slices for larger clusters, which take more steps per millisecond.
       if (trial.advance(Math.max(100, 100_000 / trial.simulation.nodes.length))) this.end(trial)
       spent += trial.simulation.steps - before + 100
     }
@@ -86,7 +84,7 @@ export class Experiment {
     )
   }
 
-  /** The first failing run made small; undefined when none failed. */
+  /** Shrinks the first failing run. Returns `undefined` if none failed. */
   shrunk(budget?: number): { readonly regression: Regression.Regression; readonly tries: number } | undefined {
     const [failure] = this.series.failures
     const [violation] = failure?.violations ?? []

@@ -1,7 +1,5 @@
-/** What each action of a plan does to the members and the network.
- *
- * PURE. Boundary: one action at its time; order and time are `Simulation`'s. Actions that no longer apply (a crash of
- * a member that is down) do nothing, so that shrinking may leave any out. */
+/** Applies plan actions to a simulation. An action that does not apply, such as crashing a stopped member, is
+ * ignored so that shrinking can remove any action safely. PURE. */
 import { maxSeeds } from "../../swim/Recovery.ts"
 import * as Pipes from "./Pipes.ts"
 import type * as Plan from "./Plan.ts"
@@ -15,7 +13,6 @@ const each = (sim: Simulation, nodes: ReadonlyArray<number>, use: (node: SimNode
   }
 }
 
-/** As many as a member takes. */
 const addresses = (sim: Simulation, seeds: ReadonlyArray<number>) =>
   seeds.slice(0, maxSeeds).flatMap((seed) => sim.nodes[seed]?.address ?? [])
 
@@ -52,7 +49,6 @@ const meta = (bytes: number, at: number): Uint8Array => {
   return value
 }
 
-/** Lets an action happen. */
 export const apply = (sim: Simulation, action: Plan.Action): void => {
   switch (action._tag) {
     case "Start":
@@ -103,7 +99,7 @@ export const apply = (sim: Simulation, action: Plan.Action): void => {
   }
 }
 
-/** Actions that change a number, or say something. */
+/** Handles the actions that adjust loss rates or clocks, or publish data. */
 const change = (
   sim: Simulation,
   action: Extract<

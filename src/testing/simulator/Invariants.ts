@@ -1,39 +1,37 @@
-/** M1, M2, M3, M5 and M6, looked at after every step; only what changed is looked at.
- *
- * PURE. Boundary: reads the machines' tables, changes nothing. M4 and M7 concern whole runs: `Trial` checks them.
- * Each of these is proven by a variant of the machine that breaks it (`Mutant`). */
+/** Checks invariants M1, M2, M3, M5 and M6 as a simulation runs. M4 and M7 apply to whole runs, so `Trial` and
+ * `Experiment` check those. PURE. */
 import * as Member from "../../swim/Member.ts"
 import * as Members from "../../swim/Members.ts"
 import type * as Swim from "../../swim/Swim.ts"
 import type * as SimNode from "./SimNode.ts"
 import type { Observer } from "./Simulation.ts"
 
-/** The invariants of the membership (docs/invariants.md). */
+/** Identifies a membership invariant. */
 export type Id = "M1" | "M2" | "M3" | "M4" | "M5" | "M6" | "M7"
 
-/** A broken invariant: when, in virtual ms, and what was seen. */
+/** An invariant violation. `at` is in virtual milliseconds. */
 export interface Violation {
   readonly invariant: Id
   readonly at: number
   readonly what: string
 }
 
-/** The highest state of one run of a member that an observer has held. */
+/** The highest state that an observer has recorded for a process. */
 interface Held {
   readonly bootId: number
   readonly incarnation: number
   readonly rank: number
-  /** when the observer may forget it, by its own clock */
+  /** When the observer may forget this state, in its local time. */
   readonly until: number
 }
 
-/** What is remembered of one run of an observer. */
+/** The checker's state for one process. */
 interface Watch {
   readonly node: SimNode.SimNode
   readonly swim: Swim.Swim
   readonly held: Map<Member.MemberId, Held>
   own: number
-  /** Its probing, when it is followed: when in its own periods each active row was last probed, oldest first. */
+  /** The period in which each active row was last probed, oldest first. Only tracked for some members. */
   readonly probed: Map<number, { period: number; readonly bootId: number }> | undefined
   period: number
   most: number
@@ -42,7 +40,7 @@ interface Watch {
 }
 
 const mostViolations = 20
-/** Probing is followed at so many members. */
+/** The number of members whose probe order is checked. */
 const mostProbers = 64
 const relays = 1024
 const probes = 64
@@ -50,7 +48,7 @@ const answered = 4096
 const items = 32
 const pairs = 4096
 
-/** Checks the invariants at every step, as an observer of a simulation. */
+/** A simulation observer that records invariant violations. */
 export class Invariants implements Observer {
   readonly violations: Array<Violation> = []
   private readonly watches: Array<Watch | undefined> = []
@@ -58,7 +56,7 @@ export class Invariants implements Observer {
   private readonly budget: number
   private world: { readonly now: number } | undefined
 
-  /** With the size that no datagram may exceed. */
+  /** `budget` is the maximum datagram size, in bytes. */
   constructor(budget: number) {
     this.budget = budget
   }
@@ -131,7 +129,7 @@ export class Invariants implements Observer {
     }
   }
 
-  /** Members join the end of the line, and leave it when they are not active any more. */
+  /** Starts or stops tracking a row when it becomes active or inactive. */
   private onActivity(watch: Watch, row: number): void {
     const { probed, swim } = watch
     if (probed === undefined) return
@@ -146,13 +144,13 @@ export class Invariants implements Observer {
     watch.most = Math.max(watch.most, swim.table.active)
   }
 
-  /** A probing period began. Whoever has waited longest is first in line. */
+  /** At the start of a probe period, checks M3 for the member that has waited longest. */
   private onPeriod(watch: Watch): void {
     const { probed, swim } = watch
     const { current } = swim
     watch.current = current
     if (current === undefined || probed === undefined) return
-    // Members known from the start are in no journal.
+    // The initial members never appear in the journal.
     if (watch.period === 0) Members.forEach(swim.table, (row) => this.onActivity(watch, row))
     watch.period++
     probed.delete(current.row)

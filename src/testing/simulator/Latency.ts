@@ -1,31 +1,29 @@
-/** How long a datagram is under way, as data.
- *
- * PURE. Boundary: a distribution and a draw from it; what else may happen to a datagram is `Network`'s. */
+/** Network latency distributions. All times are in milliseconds. PURE. */
 import * as Schema from "effect/Schema"
 import * as Prng from "../../swim/Prng.ts"
 
-/** Between two bounds, all equally likely. Unit ms. */
 const Uniform = Schema.TaggedStruct("Uniform", { from: Schema.Finite, to: Schema.Finite })
-/** A least time plus an exponential one of this mean. Unit ms. */
+/** A fixed minimum plus an exponentially distributed delay. */
 const Exponential = Schema.TaggedStruct("Exponential", { least: Schema.Finite, mean: Schema.Finite })
-/** Its logarithm is normal: `sigma` 0.3 is a calm network, 1 a wild one. Unit ms. */
+/** A `sigma` of 0.3 models a stable network, and 1 a very jittery one. */
 const Lognormal = Schema.TaggedStruct("Lognormal", { median: Schema.Finite, sigma: Schema.Finite })
-/** Measured quantiles, ascending and evenly spaced, read with interpolation. Unit ms. */
+/** Interpolates between evenly spaced, ascending quantiles. */
 const Table = Schema.TaggedStruct("Table", { quantiles: Schema.Array(Schema.Finite) })
 
 /** A distribution of one-way latencies, in milliseconds. */
 export const Latency = Schema.Union([Uniform, Exponential, Lognormal, Table])
 export type Latency = typeof Latency.Type
 
-/** A local network: 0.2 ms and an exponential 0.3 ms. */
+/** A local network: 0.2 ms plus an exponential delay averaging 0.3 ms. */
 export const lan: Latency = { _tag: "Exponential", least: 0.2, mean: 0.3 }
-/** Between data centres. */
+/** A link between data centers, with a median of 40 ms. */
 export const wan: Latency = { _tag: "Lognormal", median: 40, sigma: 0.4 }
 
 const normal = (random: Prng.Prng): number =>
   Math.sqrt(-2 * Math.log(1 - Prng.float(random))) * Math.cos(2 * Math.PI * Prng.float(random))
 
-/** @internal One latency in ms, never negative. */
+/** Samples a latency in milliseconds.
+ * @internal */
 export const draw = (self: Latency, random: Prng.Prng): number => {
   switch (self._tag) {
     case "Uniform":
@@ -44,7 +42,7 @@ export const draw = (self: Latency, random: Prng.Prng): number => {
   }
 }
 
-/** Why a distribution is impossible; undefined if it is possible. */
+/** Returns an error message if the distribution is invalid. */
 export const problem = (self: Latency): string | undefined => {
   switch (self._tag) {
     case "Uniform":

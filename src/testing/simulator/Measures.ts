@@ -1,73 +1,71 @@
-/** What a run is measured by: who learned of what when, deaths that were none, traffic.
- *
- * PURE. Boundary: looks on as an observer and gathers samples; percentiles are `Statistics`'. Times are in ms.
- * A change (crash, join, leave, metadata, broadcast) is followed until every running member knows of it. */
+/** Measures false positives, and how long each change takes to reach every running member. Times are in
+ * milliseconds. PURE. */
 import type * as Swim from "../../swim/Swim.ts"
 import type * as Plan from "./Plan.ts"
 import type * as SimNode from "./SimNode.ts"
 import type { Observer, Simulation } from "./Simulation.ts"
 
-/** The changes whose spread is measured. */
+/** The kinds of change whose propagation is measured. */
 export type Kind = "crash" | "join" | "leave" | "update" | "broadcast"
 
-/** One change on its way. */
+/** A change that is still propagating. */
 interface Change {
   readonly kind: Kind
   readonly subject: SimNode.SimNode
   readonly since: number
-  /** Nobody was told before: for a join the time of its first contact. */
+  /** When propagation began. For a join, this is the first contact with a seed. */
   begun: number
   firstSuspected: number
   firstKnown: number
   lastKnown: number
-  /** A bit for each member that knows. */
+  /** A bit set of the members that have seen the change. */
   readonly knowing: Uint32Array
   known: number
   readonly times: Array<number>
-  /** So many have to know before it is worth a look who does not. */
+  /** Skips the completion check until this many members have seen the change. */
   readonly expected: number
 }
 
-/** How far the members agree at one moment. */
+/** A snapshot of how well the members' views agree. */
 export interface Point {
   /** Virtual ms since the start. */
   readonly at: number
-  /** Share of the running members that hold the most frequent view. */
+  /** The fraction of running members that share the most common view. */
   readonly agreed: number
-  /** Different views. */
+  /** The number of distinct views. */
   readonly views: number
-  /** How many members a running member sees alive, on average. */
+  /** The average number of active peers per running member. */
   readonly alive: number
 }
 
-/** Actions that change who reaches whom. */
+/** Actions that change connectivity. */
 const paths: ReadonlySet<Plan.Action["_tag"]> = new Set(["Partition", "Cut", "Isolate", "Heal"])
 
-/** Samples by name. Unit ms unless the name says otherwise. */
+/** Samples by measurement name, in milliseconds. */
 export type Samples = Record<string, Array<number>>
 
 const knows = ({ knowing }: Change, index: number): boolean => ((knowing[index >> 5] ?? 0) & (1 << (index & 31))) !== 0
 
-/** Collects the measures of one run, as an observer of its simulation. */
+/** A simulation observer that collects one run's measurements. */
 export class Measures implements Observer {
   readonly samples: Samples = {}
-  /** Deaths of members that were well: distinct ones, and in all views together. */
+  /** How often a healthy member was declared dead. `falseDeathViews` counts each case once per observer. */
   falseDeaths = 0
   falseDeathViews = 0
-  /** Deaths that a member outside `anomalous` declared of one outside. */
+  /** The number of `Suspected` events across all members. */
   suspicions = 0
   readonly points: Array<Point> = []
-  /** When somebody last learned of a change. */
+  /** The last time any member learned of a change. */
   lastKnown = 0
   private sim: Simulation | undefined
   private readonly byBoot = new Map<number, Change>()
   private readonly open = new Set<Change>()
   private readonly broadcasts = new Map<string, Change>()
   private readonly anomalous: Set<number>
-  /** When somebody was last cut off or reached again. */
+  /** When connectivity last changed. */
   private pathsChanged = -Infinity
   private readonly nodesByBoot = new Map<number, SimNode.SimNode>()
-  /** Deaths by run and incarnation, and whether they were false when first declared. */
+  /** Whether each declared failure was a false positive, keyed by boot ID and incarnation. */
   private readonly deaths = new Map<string, boolean>()
 
   constructor(plan: Plan.Plan) {
@@ -78,7 +76,7 @@ export class Measures implements Observer {
     this.sim = sim
   }
 
-  /** Everybody knows of everything that has happened so far. */
+  /** Whether every change so far has reached all members. */
   get settled(): boolean {
     return this.open.size === 0
   }
@@ -93,7 +91,7 @@ export class Measures implements Observer {
     else if (action._tag === "Leave") { for (const index of action.nodes) this.follow("leave", this.node(index)) }
     else if (action._tag === "SetMeta") this.follow("update", this.node(action.node))
     else if (paths.has(action._tag)) this.pathsChanged = this.now
-    // Those who have gone need not know any more.
+    // A change may now be complete if the members it had not reached are gone.
     if (action._tag === "Start") return
     for (const change of this.open) this.check(change)
   }
@@ -187,7 +185,7 @@ export class Measures implements Observer {
     if (isFalse) this.falseDeathViews++
   }
 
-  /** That run of it goes on, undisturbed, and the two reach each other since the last questions before the verdict. */
+  /** Whether the process is healthy and has been reachable in both directions for the last probe interval. */
   private isWell(observer: SimNode.SimNode, subject: SimNode.SimNode, bootId: number): boolean {
     if (!subject.up || subject.paused || subject.swim?.self.bootId !== bootId) return false
     if (this.sim !== undefined && this.now - this.pathsChanged < this.sim.params.probeInterval) return false
@@ -199,7 +197,7 @@ export class Measures implements Observer {
     const { swim } = node
     const change = swim === undefined ? undefined : this.byBoot.get(swim.self.bootId)
     if (change === undefined || change.kind !== "join") return
-    // Nobody was told before: the contact comes first.
+    // Measure propagation from the first contact, not from process start.
     if (change.known === 0) change.begun = this.now
     this.sample("join.contact", this.now - change.since)
   }
@@ -224,10 +222,10 @@ export class Measures implements Observer {
     if (change.known >= change.expected) this.check(change)
   }
 
-  /** Whether all that run now know of it. */
+  /** Completes a change if every running member has seen it. */
   private check(change: Change): void {
     if (this.sim === undefined || !this.open.has(change)) return
-    // Whoever began later heard of it as a matter of course.
+    // Ignore members that started after the change.
     for (const { bootedAt, index, left, up } of this.sim.nodes) {
       if (up && !left && index !== change.subject.index && bootedAt <= change.since && !knows(change, index)) {
         return
@@ -240,7 +238,7 @@ export class Measures implements Observer {
     for (const time of change.times) this.sample(`${change.kind}.member`, time)
   }
 
-  /** Overtaken by a later change of the same member. */
+  /** Stops tracking a change that a later one has superseded. */
   private close(change: Change): void {
     if (this.open.delete(change)) this.sample(`${change.kind}.overtaken`, this.now - change.begun)
   }
@@ -269,12 +267,12 @@ export class Measures implements Observer {
     this.open.add(fresh)
   }
 
-  /** Broadcasts that some running member has not got. */
+  /** The number of changes that have not yet reached every running member. */
   get unfinished(): number {
     return this.open.size
   }
 
-  /** Looks at all views; cheap enough for every few ms of virtual time. */
+  /** Compares all members' views. Cheap enough to call every few virtual milliseconds. */
   look(): Point {
     const views = new Map<number, number>()
     let most = 0

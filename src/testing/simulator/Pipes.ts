@@ -1,26 +1,24 @@
-/** Streams between members: ordered, reliable while both ends reach each other, slower when datagrams get lost.
- *
- * PURE. Boundary: numbers of ends and what arrives at them; when it arrives is asked of the simulation.
- * A stream whose path is cut goes silent: the machines give up by their own timeouts. */
+/** Ordered, reliable streams for the simulator. Packet loss delays a stream, and a partition stalls it until the
+ * protocol times out. PURE. */
 import type * as Member from "../../swim/Member.ts"
 import type * as Swim from "../../swim/Swim.ts"
 import type { End, SimNode } from "./SimNode.ts"
 
-/** What streams need of the world. */
+/** The parts of the simulation that streams depend on. */
 export interface World {
   readonly now: number
   readonly find: (address: Member.Address) => SimNode | undefined
   readonly reaches: (from: SimNode, to: SimNode) => boolean
-  /** One-way delay of so many bytes in ms, with lost segments sent again. */
+  /** Returns the one-way delay in milliseconds, including retransmissions. */
   readonly carry: (from: SimNode, to: SimNode, bytes: number) => number
-  /** Gives the input to the end at that time. */
+  /** Schedules an input for delivery to one end of a stream. */
   readonly later: (at: number, from: SimNode, end: End, input: Swim.Input) => void
 }
 
 const dialTimeout = 3000
-/** Handshake and headers of a segment, roughly. */
+/** The approximate size of a control segment, in bytes. */
 const segment = 40
-/** Keeps what arrives "at once" in order. */
+/** A tiny delay that keeps simultaneous deliveries in order. */
 const tick = 1e-6
 
 const end = (node: SimNode, swim: Swim.Swim, stream: number): End => ({
@@ -40,7 +38,7 @@ const deliver = (world: World, from: End, input: Swim.Input, bytes: number): voi
   world.later(to.last, from.node, to, input)
 }
 
-/** `OpenStream`: asks for a connection; its answer is `StreamOpened` or `StreamClosed` with an error. */
+/** Handles `OpenStream`, responding with `StreamOpened` or, on failure, `StreamClosed`. */
 export const dial = (world: World, node: SimNode, swim: Swim.Swim, stream: number, to: Member.Address): void => {
   const near = end(node, swim, stream)
   const target = world.find(to)
@@ -67,7 +65,7 @@ const forget = (self: End): void => {
   self.node.pipes.delete(self.stream)
 }
 
-/** `StreamSend`: when both sides have ended the stream is over. */
+/** Handles `StreamSend`, closing the stream once both sides have finished. */
 export const send = (
   world: World,
   node: SimNode,
@@ -91,7 +89,7 @@ export const send = (
   forget(far)
 }
 
-/** `CloseStream`: ends both directions. */
+/** Handles `CloseStream` by closing both directions. */
 export const close = (world: World, node: SimNode, stream: number): void => {
   const near = node.pipes.get(stream)
   if (near === undefined) return
@@ -102,7 +100,7 @@ export const close = (world: World, node: SimNode, stream: number): void => {
   deliver(world, near, { _tag: "StreamClosed", now: 0, stream: far.stream }, segment)
 }
 
-/** The process is gone: its peers see a reset where they can be reached. */
+/** Resets all streams of a crashed process. */
 export const abort = (world: World, node: SimNode): void => {
   for (const near of node.pipes.values()) {
     const { other: far } = near

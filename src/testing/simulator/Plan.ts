@@ -1,7 +1,5 @@
-/** One run as data: members, network, what happens when, and how long. Readable and writable as JSON.
- *
- * PURE. Boundary: says what shall happen; `Simulation` lets it happen, `Scenarios` writes plans, a user may too.
- * Times are in milliseconds of virtual time after the start, members are numbers from 0. */
+/** A JSON-serializable description of a simulation: its members, network and scheduled actions. Times are in virtual
+ * milliseconds, and members are numbered from 0. PURE. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Params from "../../swim/Params.ts"
@@ -9,29 +7,29 @@ import * as Latency from "./Latency.ts"
 
 const Nodes = Schema.Array(Schema.Int)
 
-/** What may happen to datagrams (and, as delay, to streams) anywhere. */
+/** Conditions that apply to the whole network. */
 export const Network = Schema.Struct({
   latency: Latency.Latency,
-  /** Share of datagrams lost, 0 to 1; a lost segment of a stream is sent again 200 ms later, then 400 ... */
+  /** The loss rate, from 0 to 1. Lost stream segments are retransmitted with backoff, starting at 200 ms. */
   loss: Schema.Finite,
-  /** Share of datagrams that arrive twice. */
+  /** The fraction of datagrams delivered twice. */
   duplicate: Schema.Finite,
-  /** Share of datagrams that are held back ... */
+  /** The fraction of datagrams given an extra delay. */
   reorder: Schema.Finite,
-  /** ... for up to so many ms. */
+  /** The maximum extra delay, in milliseconds. */
   reorderBy: Schema.Finite,
-  /** A datagram under way for longer is dropped; 0 = never. Unit ms. */
+  /** Drops datagrams that are in flight for longer than this many milliseconds. 0 means no limit. */
   ttl: Schema.Finite,
-  /** What one member can send; the rest waits in its queue. Unit bytes per second, 0 = unlimited. */
+  /** Each member's outbound bandwidth, in bytes per second. 0 means no limit. */
   bandwidth: Schema.Finite,
-  /** A datagram with headers above this is dropped; 0 = never. Unit bytes. */
+  /** Drops datagrams larger than this many bytes, including headers. 0 means no limit. */
   mtu: Schema.Int,
-  /** Datagrams that wait at a member that is stopped or busy; more are dropped. */
+  /** How many datagrams a paused or busy member can buffer. */
   buffer: Schema.Int
 })
 export type Network = typeof Network.Type
 
-/** A local network where nothing goes wrong. */
+/** A fault-free local network. */
 export const calm: Network = {
   latency: Latency.lan,
   loss: 0,
@@ -46,77 +44,77 @@ export const calm: Network = {
 
 const at = { at: Schema.Finite }
 
-/** One event of a plan, at a time in milliseconds after the start. */
+/** An action scheduled `at` milliseconds into the run. */
 export const Action = Schema.Union([
-  /** Begin for the first time and join through `seeds`. */
+  /** Start new members and join through `seeds`. */
   Schema.TaggedStruct("Start", { ...at, nodes: Nodes, seeds: Nodes }),
-  /** End without notice. */
+  /** Kill the process without notifying peers. */
   Schema.TaggedStruct("Crash", { ...at, nodes: Nodes }),
-  /** A new run under the old name and address. */
+  /** Start a new process with the same name and address. */
   Schema.TaggedStruct("Restart", { ...at, nodes: Nodes, seeds: Nodes }),
   Schema.TaggedStruct("Leave", { ...at, nodes: Nodes }),
   /** Join again after a leave. */
   Schema.TaggedStruct("Rejoin", { ...at, nodes: Nodes, seeds: Nodes }),
-  /** Pause the process: it receives nothing and no timer runs. */
+  /** Suspend the process, including its timers. */
   Schema.TaggedStruct("Pause", { ...at, nodes: Nodes }),
   Schema.TaggedStruct("Resume", { ...at, nodes: Nodes }),
-  /** Each datagram takes `perPacket` ms to process; 0 = none. */
+  /** Spend `perPacket` milliseconds processing each datagram. */
   Schema.TaggedStruct("Slow", { ...at, nodes: Nodes, perPacket: Schema.Finite }),
-  /** Members of different groups do not reach each other; members in no group form one more. */
+  /** Block traffic between groups. Unlisted members form one additional group. */
   Schema.TaggedStruct("Partition", { ...at, groups: Schema.Array(Nodes) }),
-  /** Members in `from` do not reach those in `to`. */
+  /** Block traffic in one direction. */
   Schema.TaggedStruct("Cut", { ...at, from: Nodes, to: Nodes }),
   /** Cut these members off from all others. */
   Schema.TaggedStruct("Isolate", { ...at, nodes: Nodes }),
-  /** All members reach each other again. */
+  /** Restore full connectivity. */
   Schema.TaggedStruct("Heal", { ...at }),
-  /** Lose a further share of what these members send (`egress`) and receive (`ingress`). */
+  /** Add outbound (`egress`) and inbound (`ingress`) packet loss to these members. */
   Schema.TaggedStruct("Lossy", { ...at, nodes: Nodes, egress: Schema.Finite, ingress: Schema.Finite }),
-  /** Share of all datagrams lost from now on. */
+  /** Set the network-wide loss rate. */
   Schema.TaggedStruct("Loss", { ...at, loss: Schema.Finite }),
   Schema.TaggedStruct("Broadcast", { ...at, node: Schema.Int, bytes: Schema.Int, count: Schema.Int }),
   Schema.TaggedStruct("SetMeta", { ...at, node: Schema.Int, bytes: Schema.Int }),
-  /** The monotonic clock leaps ahead (a suspended machine), or the wall clock by which a later start is dated is wrong. */
+  /** `Jump` advances the monotonic clock, as after a suspend. `Skew` offsets the wall clock for later starts. */
   Schema.TaggedStruct("Jump", { ...at, nodes: Nodes, by: Schema.Finite }),
   Schema.TaggedStruct("Skew", { ...at, nodes: Nodes, by: Schema.Finite }),
-  /** The clock runs at this rate, 1 = right. */
+  /** Set the clock's speed, where 1 is accurate. */
   Schema.TaggedStruct("Drift", { ...at, nodes: Nodes, rate: Schema.Finite })
 ])
 export type Action = typeof Action.Type
 
-/** A preset of the protocol (`Params`). */
+/** The name of a `Params` preset. */
 export const Profile = Schema.Literals(["lan", "wan", "local"])
 export type Profile = typeof Profile.Type
 
-/** Which extensions of the protocol are on: all of them, only Lifeguard as in memberlist, or none (SWIM with suspicion). */
+/** The protocol variant: all of Shoal's extensions, Lifeguard only, or plain SWIM with suspicion. */
 export const Settings = Schema.Literals(["shoal", "lifeguard", "swim"])
 export type Settings = typeof Settings.Type
 
-/** A run as data; `shoal simulate --plan FILE` reads it as JSON. Check one with `problem`. */
+/** A simulation plan, as read by `shoal simulate --plan FILE`. Validate one with `problem`. */
 export const Plan = Schema.Struct({
   /** The name of the scenario, for reports. */
   name: Schema.String,
   seed: Schema.Int,
-  /** Members that exist at the start and know each other. */
+  /** The initial cluster size. These members already know each other. */
   nodes: Schema.Int,
   profile: Profile,
   settings: Settings,
-  /** Settings of the protocol that differ from the profile's, by field. */
+  /** Overrides for the profile's protocol settings. */
   params: Schema.Record(Schema.String, Schema.Union([Schema.Finite, Schema.Boolean])),
   network: Network,
   actions: Schema.Array(Action),
-  /** Unit ms. */
+  /** The length of the run, in milliseconds. */
   duration: Schema.Finite,
-  /** The run ends as soon as every member knows of everything that happened. */
+  /** Ends the run early once every change has reached all members. */
   untilKnown: Schema.Boolean,
-  /** After `duration` faults are over and all views have to become equal (M4). */
+  /** Requires all views to converge after `duration` (M4). */
   converges: Schema.Boolean,
-  /** Members whose failures are not counted, neither as false nor as right. */
+  /** Deliberately faulty members, which are excluded from the false positive count. */
   anomalous: Nodes
 })
 export type Plan = typeof Plan.Type
 
-/** Lifeguard as memberlist has it: without what is ours alone. */
+/** Disables Shoal's extensions to match memberlist's behavior. */
 const lifeguard: Partial<Params.Params> = {
   eagerDelay: 0,
   askFirst: false,
@@ -128,11 +126,10 @@ const lifeguard: Partial<Params.Params> = {
   readFirst: false,
   settleInterval: 0,
   relaysUnderLoss: 3,
-  // Nothing is made up for after a late wake-up.
+  // Never compensate for process pauses.
   lateness: 1e12
 }
 
-/** What each of them sets otherwise. */
 const plain: Record<Settings, Partial<Params.Params>> = {
   shoal: {},
   lifeguard,
@@ -141,7 +138,7 @@ const plain: Record<Settings, Partial<Params.Params>> = {
 
 const profiles: Record<Profile, Params.Params> = { lan: Params.lan, wan: Params.wan, local: Params.local }
 
-/** The protocol's settings of a plan, or which of them is wrong. */
+/** Resolves a plan's protocol settings, or fails with a message naming the invalid one. */
 export const params = (self: Plan): Result.Result<Params.Params, string> => {
   const base = { ...profiles[self.profile], ...plain[self.settings] }
   if (base.relaysUnderLoss < base.relays) return Result.fail("relaysUnderLoss: at least relays")
@@ -157,7 +154,7 @@ export const params = (self: Plan): Result.Result<Params.Params, string> => {
     : Result.succeed(merged)
 }
 
-/** The number of members of a plan, including those that start later. */
+/** The total number of members in a plan, including those that start later. */
 export const size = (self: Plan): number => {
   let most = self.nodes
   for (const action of self.actions) if (action._tag === "Start") most = Math.max(most, 1 + Math.max(...action.nodes))
@@ -187,7 +184,7 @@ const named = (action: Action): ReadonlyArray<number> => {
   }
 }
 
-/** Why a plan is impossible, with the place in it; undefined if it is possible. */
+/** Validates a plan. Returns a message naming the first invalid field, if any. */
 export const problem = (self: Plan): string | undefined => {
   if (!(self.nodes >= 0)) return "nodes: at least 0"
   if (!(self.duration > 0)) return "duration: above 0"

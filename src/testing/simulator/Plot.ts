@@ -1,6 +1,4 @@
-/** A series as a picture: how each measure is distributed, and how the views of the first run came together.
- *
- * PURE. Boundary: SVG text, or an HTML page around it; writing the file is the caller's. */
+/** Renders a series as SVG or HTML, charting each measurement's distribution and the first run's convergence. PURE. */
 import * as Report from "./Report.ts"
 import type * as Series from "./Series.ts"
 
@@ -31,7 +29,7 @@ const tickStep = (most: number): number => {
   return (raw / unit > 5 ? 10 : raw / unit > 2 ? 5 : raw / unit > 1 ? 2 : 1) * unit
 }
 
-/** One chart of lines over milliseconds, its values from 0 to 1. */
+/** Draws a line chart with milliseconds on the x-axis and 0 to 1 on the y-axis. */
 const chart = (heading: string, lines: ReadonlyArray<Line>, offset: number): string => {
   const most = Math.max(1e-6, ...lines.flatMap(({ points }) => points.map(([x]) => x)))
   const x = (value: number): string => (left + (width - left - right) * value / most).toFixed(1)
@@ -62,7 +60,7 @@ const chart = (heading: string, lines: ReadonlyArray<Line>, offset: number): str
   return parts.join("\n")
 }
 
-/** The share of samples at or below each value. */
+/** Computes the cumulative distribution of the samples. */
 const distribution = (name: string, runs: ReadonlyArray<ArrayLike<number>>): Line => {
   const sorted = new Float64Array(runs.reduce((sum, { length }) => sum + length, 0))
   let at = 0

@@ -1,14 +1,12 @@
-/** A failing run kept for ever: the shrunk plan, and what was wrong with it.
- *
- * PURE. Boundary: the shape of the file and its name; reading and writing files is the caller's. */
+/** The format of a regression file: a shrunk plan and the violation it caused. PURE. */
 import * as Schema from "effect/Schema"
 import type { Violation } from "./Invariants.ts"
 import * as Plan from "./Plan.ts"
 
 export const Regression = Schema.Struct({
-  /** The invariant that was broken, such as "M4". */
+  /** The violated invariant, such as "M4". */
   invariant: Schema.String,
-  /** What was seen then. */
+  /** A description of the violation. */
   what: Schema.String,
   plan: Plan.Plan
 })

@@ -1,6 +1,4 @@
-/** A series as text for people and as plain data for machines.
- *
- * PURE. Boundary: no colours, no terminal; `cli` prints it. */
+/** Formats a series as plain text or JSON data. PURE. */
 import type * as Plan from "./Plan.ts"
 import * as Series from "./Series.ts"
 import type * as Statistics from "./Statistics.ts"
@@ -14,7 +12,7 @@ const number = (value: number): string =>
     ? value.toFixed(0)
     : String(Number(value.toPrecision(3)))
 
-/** Milliseconds as text: `850 ms`, `14.2 s`. */
+/** Formats milliseconds, for example as `850 ms` or `14.2 s`. */
 export const time = (ms: number): string => ms < 1000 ? `${number(ms)} ms` : `${number(ms / 1000)} s`
 
 const format = (value: number, unit: Series.Row["unit"]): string =>
@@ -25,10 +23,10 @@ const interval = ({ high, low, value }: Statistics.Percentile, unit: Series.Row[
     ? format(value, unit)
     : `${format(value, unit)} [${format(low, unit)}, ${format(high, unit)}]`
 
-/** The columns of `cells`. */
+/** The column headings for `cells`. */
 export const head = ["measure", "n", "p50 [95 %]", "p90", "p99 [95 %]", "max"] as const
 
-/** One row per measure, with the columns of `head`. */
+/** The report table, with one row per measurement. */
 export const cells = (series: Series.Series): Array<Array<string>> =>
   Series.rows(series).map(({ name, summary, unit }) => [
     name,
@@ -41,12 +39,12 @@ export const cells = (series: Series.Series): Array<Array<string>> =>
 
 const plural = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? "" : "s"}`
 
-/** The scenario in one line: runs, members, settings, loss, seeds. */
+/** A one-line summary of the scenario and its settings. */
 export const title = ({ plan, runs }: Series.Series): string =>
   `${plan.name}: ${plural(runs, "run")}, ${plural(plan.nodes, "member")} at the start, ${plan.profile}, ` +
   `${plan.settings}, loss ${number(plan.network.loss * 100)} %, seeds from ${plan.seed}`
 
-/** Further lines of a report: false failures, virtual time, refused messages. */
+/** The report's footer: false positives, virtual time and rejected messages. */
 export const notes = (series: Series.Series): Array<string> => {
   const rate = Series.falseDeathRate(series)
   const lines = [
@@ -61,13 +59,13 @@ export const notes = (series: Series.Series): Array<string> => {
   return lines
 }
 
-/** The first violations of each failed run, one line each. */
+/** Lists up to three violations for each failed run. */
 export const failures = (series: Series.Series): Array<string> =>
   series.failures.flatMap(({ seed, violations }) =>
     violations.slice(0, 3).map(({ at, invariant, what }) => `seed ${seed}: ${invariant} at ${time(at)}: ${what}`)
   )
 
-/** The actions of a plan, one line each. */
+/** Describes a plan with one line per action. */
 export const story = (plan: Plan.Plan): Array<string> => [
   `${plural(plan.nodes, "member")}, ${time(plan.duration)}`,
   ...plan.actions.map(({ _tag, at, ...rest }) =>

@@ -1,6 +1,4 @@
-/** The scenarios that come with the simulator: each writes a plan from a seed and a few numbers.
- *
- * PURE. Boundary: only plans; a plan written by hand or by another program is as good. */
+/** The built-in scenarios. Each generates a plan from a seed and a few options. PURE. */
 import * as Prng from "../../swim/Prng.ts"
 import * as Chaos from "./Chaos.ts"
 import * as Latency from "./Latency.ts"
@@ -13,9 +11,9 @@ export interface Request {
   readonly settings?: Plan.Settings | undefined
   readonly params?: Plan.Plan["params"] | undefined
   readonly network?: Partial<Plan.Network> | undefined
-  /** Unit ms; what it means depends on the scenario. */
+  /** A scenario-specific duration, in milliseconds. */
   readonly duration?: number | undefined
-  /** How many members or messages; what it means depends on the scenario. */
+  /** A scenario-specific number of members or messages. */
   readonly count?: number | undefined
 }
 
@@ -23,13 +21,13 @@ export interface Scenario {
   readonly name: string
   readonly summary: string
   readonly nodes: number
-  /** What `count` and `duration` mean, where they mean something. */
+  /** Help text for the `count` and `duration` options, if the scenario uses them. */
   readonly count?: string | undefined
   readonly duration?: string | undefined
   readonly plan: (request: Request) => Plan.Plan
 }
 
-/** A request with everything filled in. */
+/** A request with defaults applied. */
 interface Filled extends Request {
   readonly nodes: number
   readonly random: Prng.Prng
@@ -70,7 +68,7 @@ const minute = 60 * second
 
 export const range = (from: number, to: number): Array<number> => Array.from({ length: to - from }, (_, i) => from + i)
 
-/** A time in the second after the first. */
+/** A random time between one and two seconds into the run. */
 const soon = ({ random }: Filled): number => second + Math.floor(Prng.float(random) * second)
 
 const pick = ({ nodes, random }: Filled): number => Prng.below(random, nodes)
@@ -171,7 +169,7 @@ const massRestart = define(
   })
 )
 
-/** Both halves hold each other dead, then they reach each other again. */
+/** By default, the partition lasts long enough for each half to declare the other dead. */
 const partition = define(
   {
     name: "partition",
@@ -235,7 +233,8 @@ const blockedFor = [128, 512, 2048, 8192, 16_384, 32_768]
 const blockedEvery = [1, 4, 16, 64, 256, 1024, 4096, 16_384]
 export const sweepSize = blockedCounts.length * blockedFor.length * blockedEvery.length
 
-/** Some members stand still for D ms, then run for I ms, again and again. The seed chooses C, D and I in turn. */
+/** Repeatedly pauses some members. Consecutive seeds sweep their number, the pause length and the time between
+ * pauses. */
 const slow = define(
   {
     name: "slow",

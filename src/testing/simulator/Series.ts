@@ -1,23 +1,21 @@
-/** Many runs of one scenario put together: percentiles over runs, deaths per member-hour, traffic, violations.
- *
- * PURE. Boundary: adds outcomes up; `Report` and `Plot` show them. */
+/** Aggregates many runs of a scenario into percentiles, false positive rates, traffic and violations. PURE. */
 import type { Violation } from "./Invariants.ts"
 import type { Point } from "./Measures.ts"
 import type * as Plan from "./Plan.ts"
 import * as Statistics from "./Statistics.ts"
 import type { Outcome } from "./Trial.ts"
 
-/** A run with broken invariants. */
+/** A run that violated an invariant. */
 export interface Failure {
   readonly seed: number
   readonly violations: ReadonlyArray<Violation>
 }
 
-/** The runs of one scenario put together; `add` adds one. */
+/** The accumulated results of a scenario. Add runs with `add`. */
 export interface Series {
-  /** The first run's plan stands for all of them. */
+  /** The first run's plan, used to describe the series. */
   readonly plan: Plan.Plan
-  /** By name and run, at most `mostOfRun` of each. */
+  /** Samples by measurement and run, capped at 10,000 per run. */
   readonly samples: Map<string, Array<ArrayLike<number>>>
   readonly failures: Array<Failure>
   readonly packets: Array<number>
@@ -32,13 +30,13 @@ export interface Series {
   memberHours: number
   lasted: number
   steps: number
-  /** How the views of the first run went. */
+  /** The first run's convergence over time. */
   points: ReadonlyArray<Point>
-  /** All runs' traces mixed: equal for equal series (M7). */
+  /** A combined hash of every run's trace (M7). */
   trace: number
 }
 
-/** A series without runs. */
+/** Creates an empty series. */
 export const make = (plan: Plan.Plan): Series => ({
   plan,
   samples: new Map(),
@@ -92,19 +90,19 @@ export const add = (self: Series, outcome: Outcome): void => {
   self.trace = (Math.imul(self.trace, 31) + outcome.trace) >>> 0
 }
 
-/** One measure of a report. */
+/** One measurement in a report. */
 export interface Row {
   readonly name: string
   readonly unit: "ms" | "1/s" | "B/s"
   readonly summary: Statistics.Summary
 }
 
-/** Order in a report: as things happen. */
+/** Reports list measurements in the order the events occur. */
 const order = ["join", "leave", "crash", "update", "broadcast"].flatMap((kind) =>
   ["contact", "suspected", "first", "member", "all", "spread", "overtaken"].map((part) => `${kind}.${part}`)
 ).concat("known", "converged")
 
-/** All measures, in the order of a report. */
+/** Summarizes all measurements, in report order. */
 export const rows = (self: Series): Array<Row> => {
   const found: Array<Row> = []
   const push = (name: string, unit: Row["unit"], runs: ReadonlyArray<ArrayLike<number>>): void => {
@@ -121,19 +119,19 @@ export const rows = (self: Series): Array<Row> => {
   return found
 }
 
-/** How often members that were well were declared failed. */
+/** How often healthy members were declared dead. */
 export interface Rate {
   readonly deaths: number
   readonly memberHours: number
   readonly perMemberHour: number
-  /** With 95 % confidence the true rate is below this (the rule of three for none). */
+  /** The upper bound of the rate, at 95% confidence. */
   readonly below: number
 }
 
-/** The rate of false failures, per member and hour. */
+/** Computes the false positive rate per member-hour. */
 export const falseDeathRate = (self: Series): Rate => {
   const { falseDeaths: deaths, memberHours } = self
-  // Upper bound of a Poisson mean: exact for none, Wilson and Hilferty otherwise.
+  // Poisson upper bound: the rule of three for zero events, otherwise the Wilson-Hilferty approximation.
   const k = deaths + 1
   const most = deaths === 0 ? 3 : k * (1 - 1 / (9 * k) + 1.645 / (3 * Math.sqrt(k))) ** 3
   const per = (value: number): number => memberHours === 0 ? 0 : value / memberHours

@@ -1,6 +1,5 @@
-/** Makes a failing plan small: fewer actions, fewer members, a shorter run, a simpler network, and still failing.
- *
- * PURE. Boundary: tries plans in a fixed order with a budget of runs; whether one fails is asked of the caller. */
+/** Minimizes a failing plan by removing actions, members, time and network faults for as long as it still fails.
+ * PURE. */
 import * as Plan from "./Plan.ts"
 
 export interface Shrunk {
@@ -10,7 +9,7 @@ export interface Shrunk {
 
 const keep = (nodes: ReadonlyArray<number>, below: number): Array<number> => nodes.filter((node) => node < below)
 
-/** The action among the members below a number; undefined when nothing is left of it. */
+/** Restricts an action to members numbered under `below`. Returns `undefined` if none remain. */
 const among = (action: Plan.Action, below: number): Plan.Action | undefined => {
   switch (action._tag) {
     case "Heal":
@@ -43,7 +42,7 @@ const withMembers = (plan: Plan.Plan, most: number): Plan.Plan => ({
   actions: plan.actions.flatMap((action) => among(action, most) ?? [])
 })
 
-/** Plans one step smaller, the largest steps first. */
+/** Yields smaller variants of a plan, biggest reductions first. */
 const smaller = function*(plan: Plan.Plan): Generator<Plan.Plan> {
   const { actions, network } = plan
   for (let size = actions.length; size >= 1; size = Math.floor(size / 2)) {
@@ -72,7 +71,7 @@ const smaller = function*(plan: Plan.Plan): Generator<Plan.Plan> {
   }
 }
 
-/** Takes every step that still fails, until none does or the budget is spent. */
+/** Shrinks greedily until no smaller plan fails or `budget` runs (300 by default) have been tried. */
 export const shrink = (
   plan: Plan.Plan,
   options: { readonly fails: (plan: Plan.Plan) => boolean; readonly budget?: number | undefined }

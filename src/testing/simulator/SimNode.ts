@@ -1,34 +1,32 @@
-/** One member as the simulation sees it: its machine, its clock, its place in the network, what waits for it.
- *
- * PURE. Boundary: data and the clock's arithmetic; `Simulation` moves it. */
+/** A simulated member's protocol state, clock, network conditions and input queue. PURE. */
 import type * as Member from "../../swim/Member.ts"
 import type * as Swim from "../../swim/Swim.ts"
 
 /** A simulated member. Observers read it; only the simulation changes it. */
 export interface SimNode {
-  /** Its number in the plan. */
+  /** The member's number in the plan. */
   readonly index: number
   readonly id: Member.MemberId
   readonly address: Member.Address
   meta: Uint8Array
-  /** The machine of the present or last run; `undefined` before the first. */
+  /** The protocol state of the latest process, or `undefined` if the member has never started. */
   swim: Swim.Swim | undefined
-  /** Whether its process runs. */
+  /** Whether the process is running. */
   up: boolean
   paused: boolean
-  /** Ms of processing per datagram. */
+  /** Processing time per datagram, in milliseconds. */
   perPacket: number
-  /** What arrived while it was stopped or busy, from `queueHead` on. */
+  /** Inputs buffered while paused or busy, starting at `queueHead`. */
   queue: Array<Swim.Input>
   queueHead: number
   busy: boolean
   dropped: number
-  /** When it wants to be woken, and the earliest wake-up on the agenda; both in the world's time. */
+  /** The requested wake-up, in simulation time. `pushed` is the earliest one already scheduled. */
   wake: number
-  /** The same wake-up by its own clock. */
+  /** The requested wake-up, in local time. */
   due: number
   pushed: number
-  /** Numbers for accepted streams. */
+  /** The next inbound stream ID. */
   streams: number
   /** @internal */
   readonly pipes: Map<number, End>
@@ -36,18 +34,18 @@ export interface SimNode {
   isolated: boolean
   egress: number
   ingress: number
-  /** When its uplink is free again. */
+  /** When the uplink finishes sending its queued data. */
   freeAt: number
-  /** Its clock: `local = base + (t - since) * rate`. */
+  /** The local clock reads `base + (t - since) * rate`. */
   since: number
   base: number
   rate: number
-  /** How wrong its wall clock is. */
+  /** The wall clock's offset, in milliseconds. */
   skew: number
-  /** It has left the cluster. */
+  /** Whether the member has left the cluster. */
   left: boolean
   bootedAt: number
-  // counted
+  // traffic counters
   packets: number
   bytes: number
   streamBytes: number
@@ -58,7 +56,7 @@ export interface End {
   readonly node: SimNode
   readonly swim: Swim.Swim
   readonly stream: number
-  /** When the last thing for this end arrives: streams keep their order. */
+  /** The latest scheduled delivery time, used to preserve ordering. */
   last: number
   ended: boolean
   broken: boolean
@@ -99,13 +97,13 @@ export const make = (index: number, id: Member.MemberId, address: Member.Address
   streamBytes: 0
 })
 
-/** What the member's own clock shows. */
+/** Converts simulation time to the member's local time. */
 export const local = (self: SimNode, now: number): number => self.base + (now - self.since) * self.rate
 
-/** When the world's clock shows that time of the member's. */
+/** Converts the member's local time to simulation time. */
 export const world = (self: SimNode, at: number): number => self.since + (at - self.base) / self.rate
 
-/** From now on the clock runs at another rate, after a leap. */
+/** Steps the clock or changes its rate. */
 export const adjust = (self: SimNode, now: number, change: { readonly rate?: number; readonly by?: number }): void => {
   self.base = local(self, now) + (change.by ?? 0)
   self.since = now

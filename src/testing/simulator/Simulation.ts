@@ -1,8 +1,7 @@
-/** Many protocol machines on one virtual clock: the pure core, a network that misbehaves as the plan says, and faults.
+/** A discrete-event simulator that runs many protocol state machines according to a plan. `Invariants` and
+ * `Measures` attach to it as observers. PURE.
  *
- * PURE. Boundary: lets a plan happen and counts; what is right is told by `Invariants`, what is measured by `Measures`,
- * both as observers. Messages travel as objects with exact sizes, or encoded and decoded for real.
- * Invariants: M6 (sizes of all datagrams), M7 (`trace` is a hash of everything that happened). */
+ * Invariants: M6 (datagram sizes are exact), M7 (`trace` hashes every step). */
 import * as Core from "../../swim/Core.ts"
 import * as Identities from "../../swim/Identities.ts"
 import * as Member from "../../swim/Member.ts"
@@ -24,7 +23,7 @@ import * as Warm from "./Warm.ts"
 
 export type { SimNode } from "./SimNode.ts"
 
-/** Advances one machine, like `Swim.step`. */
+/** A function with the signature of `Swim.step`. */
 export type Step = (self: Swim.Swim, input: Swim.Input, out: Array<Swim.Output>) => void
 
 /** Name, address and metadata of a simulated member. Names and addresses must be unique. */
@@ -34,7 +33,7 @@ export interface Identity {
   readonly meta?: Uint8Array | undefined
 }
 
-/** Observes a simulation; each function is called after the step that it reports. */
+/** Callbacks invoked after each simulation event. */
 export interface Observer {
   readonly onBoot?: (node: SimNode.SimNode, swim: Swim.Swim) => void
   readonly onStep?: (node: SimNode.SimNode, swim: Swim.Swim, input: Swim.Input) => void
@@ -43,20 +42,20 @@ export interface Observer {
   readonly onAction?: (action: Plan.Action) => void
 }
 
-/** What a simulation starts with. */
+/** Options for a `Simulation`. */
 export interface Options {
   readonly plan: Plan.Plan
-  /** The settings of the protocol (`Plan.params`). */
+  /** The protocol settings, usually from `Plan.params`. */
   readonly params: Params.Params
-  /** By the member's number. Default: names n0, n1 ... and addresses below 10.0.0.0. */
+  /** Returns each member's identity. Defaults to the names n0, n1, ... with addresses in 10.0.0.0/8. */
   readonly identity?: ((index: number) => Identity) | undefined
   /** Default: `Codec.binary`. */
   readonly codec?: Codec.Codec | undefined
-  /** Encode and decode every datagram. Default: false, only its size is computed. */
+  /** Encodes and decodes every datagram instead of only computing its size. Defaults to false. */
   readonly bytes?: boolean | undefined
-  /** Bytes of the envelope around a packet. Default: that of an unencrypted one. */
+  /** The envelope overhead in bytes. Defaults to that of an unencrypted envelope. */
   readonly envelope?: number | undefined
-  /** Used in place of `Swim.step`, to prove that a checker notices a broken protocol. */
+  /** Replaces `Swim.step`, for example to verify that a checker catches a protocol bug. */
   readonly step?: Step | undefined
   readonly observers?: ReadonlyArray<Observer> | undefined
 }
@@ -68,14 +67,13 @@ interface Datagram {
   readonly messages: ReadonlyArray<Message.Message>
 }
 
-/** Kinds of work; the rest of the number says which. */
+/** A work ID holds its kind in the low three bits and an index in the rest. */
 const Work = { wake: 0, datagram: 1, pipe: 2, action: 3, process: 4 } as const
 const kinds = 8
 
-/** IP and UDP headers. */
+/** The combined size of the IP and UDP headers. */
 export const headerBytes = 28
-/** A lost segment is sent again after so many ms, then after twice that, and so on; long before the last of them whoever
- * waits has given up. */
+/** Retransmission backoff bounds, in milliseconds. Streams time out well before the upper bound. */
 const firstRetransmission = 200
 const lastRetransmission = 60_000
 const segmentBytes = 1400
@@ -94,14 +92,14 @@ export class Simulation implements Pipes.World {
   /** A running hash of everything that happened (M7). */
   trace = 0
   steps = 0
-  /** How many members' processes run and have not left. */
+  /** The number of running members that have not left. */
   running = 0
   readonly nodes: ReadonlyArray<SimNode.SimNode>
   readonly plan: Plan.Plan
   readonly params: Params.Params
   readonly network: { -readonly [K in keyof Plan.Network]: Plan.Network[K] }
   readonly rejected = new Map<string, number>()
-  /** What the network did not deliver, by reason. */
+  /** Counts of dropped datagrams, by reason. */
   readonly undelivered = new Map<string, number>()
   readonly cuts = new Set<number>()
   readonly sizes: (message: Message.Message) => number
@@ -117,7 +115,7 @@ export class Simulation implements Pipes.World {
   private readonly flights: Array<Datagram | undefined> = []
   private readonly targets: Array<SimNode.SimNode | undefined> = []
   private readonly sources: Array<SimNode.SimNode | undefined> = []
-  /** Who sent the datagram in hand: most of what is sent meanwhile answers it. */
+  /** The current datagram's sender, cached to save an address lookup for responses. */
   private peer: SimNode.SimNode | undefined
   private readonly freeFlights: Array<number> = []
   private readonly arrivals: Array<{ readonly from: SimNode.SimNode; readonly end: SimNode.End; input: Swim.Input }> =
@@ -148,7 +146,7 @@ export class Simulation implements Pipes.World {
       return node
     })
     this.warm()
-    // Actions of one moment happen in the plan's order.
+    // A tiny offset keeps simultaneous actions in plan order.
     for (const [index, action] of plan.actions.entries()) this.add(action.at + index * 1e-7, Work.action, index)
   }
 
@@ -160,7 +158,8 @@ export class Simulation implements Pipes.World {
     for (const node of early) this.step(node, { _tag: "TimerFired", now: SimNode.local(node, 0) })
   }
 
-  /** @internal Starts a new run of a member's process; it knows no other member yet. */
+  /** Starts a new process for a member, with an empty table.
+   * @internal */
   boot(node: SimNode.SimNode): Swim.Swim {
     const bootId = Prng.next(this.boots) * 65_536 + (Prng.next(this.boots) & 0xffff)
     const { address, id, meta } = node
@@ -185,7 +184,7 @@ export class Simulation implements Pipes.World {
     return swim
   }
 
-  /** Runs until that virtual time. */
+  /** Advances the simulation to the given virtual time. */
   run(until: number): void {
     for (let at = Agenda.next(this.agenda); at <= until; at = Agenda.next(this.agenda)) {
       const work = Agenda.take(this.agenda)
@@ -195,22 +194,23 @@ export class Simulation implements Pipes.World {
     if (until > this.now) this.now = until
   }
 
-  /** Gives a command to a running member. */
+  /** Sends a command to a running member. */
   command(node: SimNode.SimNode, command: Swim.Command): void {
     if (node.up) this.arrive(node, { _tag: "Command", now: this.now, command })
   }
 
-  /** @internal To be called when a process started, ended or left. */
+  /** Updates `running`. Call after a member starts, crashes or leaves.
+   * @internal */
   recount(): void {
     this.running = this.nodes.reduce((sum, node) => sum + (node.up && !node.left ? 1 : 0), 0)
   }
 
-  /** A hash of all that a member knows: equal for members with the same view. */
+  /** Hashes a member's state. Members with the same view have the same hash. */
   viewOf(node: SimNode.SimNode): number {
     return node.swim === undefined ? 0 : Core.view(node.swim)
   }
 
-  /** Whether all running members see each other alive in their present runs and have the same view of all others. */
+  /** Whether all running members see each other as active and share the same view. */
   isConverged(): boolean {
     const { running } = this
     let view = -1
@@ -224,7 +224,7 @@ export class Simulation implements Pipes.World {
     return true
   }
 
-  /** The member at an address. */
+  /** Looks up a member by address. */
   find(address: Member.Address): SimNode.SimNode | undefined {
     const node = this.byHost.get(address.host)
     return node === undefined || node.address.port === address.port
@@ -232,7 +232,7 @@ export class Simulation implements Pipes.World {
       : this.byHost.get(`${address.host}:${address.port}`)
   }
 
-  /** Whether datagrams of `from` can reach `to` now. */
+  /** Whether `from` can currently reach `to`. */
   reaches(from: SimNode.SimNode, to: SimNode.SimNode): boolean {
     if (from.group !== to.group || from.isolated || to.isolated) return from === to
     return this.cuts.size === 0 || !this.cuts.has(from.index * 65_536 + to.index)
@@ -256,7 +256,8 @@ export class Simulation implements Pipes.World {
     this.add(at, Work.pipe, slot)
   }
 
-  /** @internal A paused process continues: its timers first, then the inputs that waited. */
+  /** Resumes a paused process, firing its timers before delivering buffered inputs.
+   * @internal */
   resume(node: SimNode.SimNode): void {
     node.paused = false
     this.fire(node)
@@ -314,7 +315,7 @@ export class Simulation implements Pipes.World {
     this.add(node.pushed, Work.wake, node.index)
   }
 
-  /** `due` is what its own clock shows at least: converting times back and forth may lose the last bit. */
+  /** Fires a member's timer. Clamps local time to `due`, because converting between clocks can round down. */
   private fire(node: SimNode.SimNode, due = 0): void {
     const { swim } = node
     if (swim === undefined || !node.up) return
@@ -346,7 +347,7 @@ export class Simulation implements Pipes.World {
     this.arrive(node, input)
   }
 
-  /** At the member's socket. */
+  /** Delivers an input, or buffers it if the member is paused or slow. */
   private arrive(node: SimNode.SimNode, input: Swim.Input): void {
     if (node.paused || node.busy || node.perPacket > 0) {
       SimNode.enqueue(node, input, this.network.buffer)
@@ -362,7 +363,7 @@ export class Simulation implements Pipes.World {
     this.step(node, input._tag === "Received" ? input : { ...input, now })
   }
 
-  /** Goes on with what waits: all of it at once, or one after the other when each takes time. */
+  /** Processes buffered inputs, one at a time if the member is slow. */
   private work(node: SimNode.SimNode): void {
     if (node.busy || node.paused) return
     if (node.perPacket === 0) {
@@ -433,7 +434,7 @@ export class Simulation implements Pipes.World {
     }
   }
 
-  /** Waits for the uplink; the time until the last byte is out. */
+  /** Queues bytes on the uplink and returns the delay until they have all been sent. */
   private uplink(node: SimNode.SimNode, bytes: number): number {
     const { bandwidth } = this.network
     if (bandwidth === 0) return 0

@@ -1,15 +1,14 @@
-/** Exact sizes of encoded messages without encoding them.
+/** Computes exact binary message sizes without encoding. The fixed overhead of each message type is measured once.
+ * Other codecs fall back to encoding. PURE.
  *
- * PURE. Boundary: knows how the binary codec lays out numbers and texts, not which fields a message has: the constant
- * part of each kind is measured once with the codec itself. Sizes of other codecs are always measured.
- * Invariants: M6 (the numbers must be exact: a run with real bytes compares each datagram). */
+ * Invariants: M6 (the `bytes` option checks these sizes against real datagrams). */
 import type * as Message from "../../swim/Message.ts"
 import * as Codec from "../../wire/Codec.ts"
 import type * as Packet from "../../wire/Packet.ts"
 
 type SizeOf = (message: Message.Message) => number
 
-/** Bytes of a number that is not negative: a varint of twice the value, or a double. */
+/** The size of a non-negative number, encoded as a zigzag varint or a double. */
 const number = (value: number): number =>
   value < 64
     ? 1
@@ -38,7 +37,7 @@ const isAscii = (text: string): boolean => {
 
 const ascii = new Map<string, boolean>()
 
-/** Bytes of a text, or NaN where it is not one byte per character. */
+/** The size of an ASCII string, or NaN for any other string. */
 const text = (value: string): number => {
   if (value.length <= 16) return isAscii(value) ? value.length + 1 : Number.NaN
   let plain = ascii.get(value)
@@ -50,11 +49,11 @@ const text = (value: string): number => {
   return plain ? bytes(value) : Number.NaN
 }
 
-/** An address is a part with a length of its own; a long one would need a longer length. */
+/** The size of an address, or NaN if it might need a longer length prefix. */
 const address = (value: { readonly host: string; readonly port: number }): number =>
   value.host.length > 64 ? Number.NaN : text(value.host) + number(value.port)
 
-/** The part of a message's size that depends on its values; NaN when only the codec knows. */
+/** The variable part of a message's size, or NaN if it must be measured by encoding. */
 const variable = (message: Message.Message): number => {
   switch (message._tag) {
     case "Ping":
@@ -89,11 +88,11 @@ const variable = (message: Message.Message): number => {
   }
 }
 
-/** Sizes as the binary codec has them, prefix of the part included. */
+/** Computes binary sizes, including the length prefix. */
 const computed = (packet: Packet.Packet): SizeOf => {
-  /** By kind. */
+  /** Fixed overhead by message type. */
   const constants = new Map<string, number>()
-  /** Of introductions, which are passed on as they came: one object goes through every queue and packet. */
+  /** `Alive` objects are forwarded unchanged, so their sizes are worth caching. */
   const introductions = new WeakMap<Message.Message, number>()
   const partPrefix = packet.sizeOf({ _tag: "Who" }) - Codec.binary.encode({ _tag: "Who" }).length
   const compute: SizeOf = (message) => {

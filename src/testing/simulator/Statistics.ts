@@ -1,19 +1,17 @@
-/** Percentiles of samples that come in runs, with confidence intervals.
- *
- * PURE. Boundary: numbers only. Samples of one run depend on each other, so the bootstrap draws whole runs; it is
- * seeded, so a report is the same every time. */
+/** Percentiles with bootstrap confidence intervals. Samples within a run are correlated, so whole runs are
+ * resampled. The bootstrap is seeded, which makes reports reproducible. PURE. */
 import * as Prng from "../../swim/Prng.ts"
 
-/** A percentile with its 95 % confidence interval, `low` to `high`. */
+/** A percentile and its 95% confidence interval. */
 export interface Percentile {
   readonly value: number
   readonly low: number
   readonly high: number
 }
 
-/** One measure over several runs, in the unit of its samples. */
+/** Summary statistics for one measurement, in the same unit as its samples. */
 export interface Summary {
-  /** The number of samples, and of the runs that they come from. */
+  /** The total number of samples across all runs. */
   readonly n: number
   readonly runs: number
   readonly mean: number
@@ -36,7 +34,7 @@ interface Sorted {
   readonly run: Uint32Array
 }
 
-/** Of too many samples a random part: samples of a run come in their order in time, so every k-th would not do. */
+/** Sorts a random fraction of the samples. Taking every kth would be biased, since they are ordered by time. */
 const sort = (runs: ReadonlyArray<ArrayLike<number>>, part: number): Sorted => {
   const random = Prng.make(runs.length)
   const values: Array<number> = []
@@ -55,8 +53,7 @@ const sort = (runs: ReadonlyArray<ArrayLike<number>>, part: number): Sorted => {
   }
 }
 
-/** At most `most` of the samples, drawn at random and always with the greatest: a thousand runs in which a thousand members
- * learn of each other would not fit into memory. */
+/** Randomly keeps up to `most` samples, always including the maximum, to bound memory use. */
 export const thin = (samples: ReadonlyArray<number>, most: number): ArrayLike<number> => {
   if (samples.length <= most) return samples
   const random = Prng.make(samples.length)
@@ -72,7 +69,7 @@ export const thin = (samples: ReadonlyArray<number>, most: number): ArrayLike<nu
   return kept
 }
 
-/** The quantiles when run r counts `weights[r]` times. */
+/** Computes quantiles with run `r` weighted by `weights[r]`. */
 const weighted = ({ run, values }: Sorted, weights: Uint32Array): Array<number> => {
   let total = 0
   for (const index of run) total += weights[index] ?? 0
@@ -92,7 +89,7 @@ const percentile = (value: number, redrawn: Array<number>): Percentile => {
   return { value, low: quantile(redrawn, 0.025), high: quantile(redrawn, 0.975) }
 }
 
-/** Undefined without samples. */
+/** Summarizes samples grouped by run. Returns `undefined` if there are none. */
 export const summary = (runs: ReadonlyArray<ArrayLike<number>>): Summary | undefined => {
   const filled = runs.filter((samples) => samples.length > 0)
   const n = filled.reduce((sum, samples) => sum + samples.length, 0)

@@ -1,7 +1,6 @@
-/** One run of a plan from its start to its end: what happened, what was measured, what was wrong.
+/** Runs one plan and collects its measurements and invariant violations. PURE.
  *
- * PURE. Boundary: a run can go slice by slice, so that whoever drives it can show it live and stop it.
- * Invariants: M4 (after the last fault all views become equal in time, and every queue becomes empty: M5). */
+ * Invariants: M4 (views converge after the last fault), M5 (queues drain). */
 import * as Result from "effect/Result"
 import * as Params from "../../swim/Params.ts"
 import type * as Codec from "../../wire/Codec.ts"
@@ -12,72 +11,71 @@ import { type Identity, Simulation, type Step } from "./Simulation.ts"
 
 export type { Id, Invariants, Violation } from "./Invariants.ts"
 
-/** How a plan is run. */
+/** Options for a `Trial`. */
 export interface Options {
   readonly plan: Plan.Plan
-  /** Default: names n0, n1 ... and addresses below 10.0.0.0. */
+  /** Returns each member's identity. Defaults to the names n0, n1, ... with addresses in 10.0.0.0/8. */
   readonly identity?: ((index: number) => Identity) | undefined
   /** Default: `Codec.binary`. */
   readonly codec?: Codec.Codec | undefined
-  /** Encode and decode every datagram. Default: false, only its size is computed. */
+  /** Encodes and decodes every datagram instead of only computing its size. Defaults to false. */
   readonly bytes?: boolean | undefined
-  /** Bytes of the envelope around a packet. Default: that of an unencrypted one. */
+  /** The envelope overhead in bytes. Defaults to that of an unencrypted envelope. */
   readonly envelope?: number | undefined
-  /** Check the invariants at every step, and at the end that all queues become empty; without, a run that waits for equal
-   * views is over when they are. Default: true. */
+  /** Checks invariants at every step, and waits for queues to drain after views converge. Defaults to true. */
   readonly check?: boolean | undefined
-  /** Used in place of `Swim.step`, to prove that a checker notices a broken protocol. */
+  /** Replaces `Swim.step`, for example to verify that a checker catches a protocol bug. */
   readonly step?: Step | undefined
-  /** The run ends with the first violation. */
+  /** Stops at the first violation. Defaults to false. */
   readonly stopAtViolation?: boolean | undefined
-  /** How often views are compared. Unit ms, default 100. */
+  /** Milliseconds between view comparisons. Defaults to 100. */
   readonly every?: number | undefined
 }
 
-/** What one run has shown. */
+/** The results of one run. */
 export interface Outcome {
   readonly plan: Plan.Plan
-  /** How long changes took, in virtual ms, by kind and part (`join.all`, `crash.first` ...). */
+  /** Propagation times in virtual milliseconds, keyed by names such as `join.all` and `crash.first`. */
   readonly samples: Samples
-  /** Failures declared of members that were well, and in how many views together. */
+  /** How often a healthy member was declared dead. `falseDeathViews` counts each case once per observer. */
   readonly falseDeaths: number
   readonly falseDeathViews: number
   readonly suspicions: number
-  /** Virtual hours that members ran, added up. */
+  /** The total uptime of all members, in virtual hours. */
   readonly memberHours: number
-  /** Sent by one member on average: datagrams, their bytes with headers, and bytes of streams. */
+  /** The average send rate per member, like the two byte rates below. Datagram bytes include headers. */
   readonly packetsPerSecond: number
   readonly bytesPerSecond: number
   readonly streamBytesPerSecond: number
-  /** Virtual ms. */
+  /** The length of the run, in virtual milliseconds. */
   readonly lasted: number
-  /** How far the members agreed over time. */
+  /** Convergence over time. */
   readonly points: ReadonlyArray<Point>
-  /** Broken invariants; none in a good run. */
+  /** Empty if every invariant held. */
   readonly violations: ReadonlyArray<Violation>
-  /** Messages that members refused, and datagrams that the network lost, by reason. */
+  /** Counts of rejected messages, by reason. `undelivered` does the same for dropped datagrams. */
   readonly rejected: ReadonlyArray<readonly [string, number]>
   readonly undelivered: ReadonlyArray<readonly [string, number]>
-  /** Steps of all machines. */
+  /** The total number of protocol steps. */
   readonly steps: number
-  /** A hash of everything that happened: equal for equal runs (M7). */
+  /** A hash of every step. Identical runs have the same trace (M7). */
   readonly trace: number
 }
 
-/** Most points kept of the way the views went. */
+/** The convergence history is downsampled at this length. */
 const mostPoints = 2000
 
-/** A run that can be advanced step by step; `run` does a whole one. */
+/** A run that can be advanced incrementally. Use `run` to complete one in a single call. */
 export class Trial {
   readonly simulation: Simulation
   readonly measures: Measures
   readonly invariants: Invariants
-  /** Virtual ms after which M4 is broken. */
+  /** The deadline for convergence (M4), in virtual milliseconds. */
   readonly bound: number
   private readonly plan: Plan.Plan
   private readonly every: number
   private readonly lastFault: number
-  /** When the plan is over: only convergence is waited for. */
+  /** When the plan ends and the wait for convergence begins. */
   private readonly over: number
   private readonly stopAtViolation: boolean
   private readonly drains: boolean
@@ -89,7 +87,7 @@ export class Trial {
   private keep = 1
   private looks = 0
 
-  /** Throws when the plan is impossible: check it with `Plan.problem` first. */
+  /** Throws if the plan is invalid. Validate it first with `Plan.problem`. */
   constructor(options: Options) {
     const { plan } = options
     const params = Result.getOrThrow(Plan.params(plan))
@@ -124,15 +122,15 @@ export class Trial {
     return this.finished
   }
 
-  /** How far the members agree now. */
+  /** Measures how well the members' views currently agree. */
   look(): Point {
     return this.measures.look()
   }
 
-  /** Advances the run by up to `slice` virtual ms; true when it is over. */
+  /** Advances by about `slice` virtual milliseconds. Returns true when the run is complete. */
   advance(slice: number): boolean {
     const until = this.simulation.now + slice
-    // Views are compared at the same times, however the run is cut into slices (M7).
+    // Compare views at fixed times, so that slice size cannot affect the result (M7).
     while (!this.finished && this.simulation.now < until) this.turn(++this.turns * this.every)
     return this.finished
   }
@@ -144,7 +142,7 @@ export class Trial {
     try {
       simulation.run(until)
     } catch (defect) {
-      // The machine itself refuses what would break an invariant.
+      // The protocol throws when it detects an invariant violation itself.
       const what = defect instanceof Error ? defect.message : "defect"
       this.invariants.violate(idOf(what), what)
       this.finished = true
@@ -218,7 +216,7 @@ export class Trial {
     this.finished = true
   }
 
-  /** What the run has shown so far. */
+  /** Returns the results so far. */
   outcome(): Outcome {
     const { measures, memberMs, simulation } = this
     const total = (of: (node: Simulation["nodes"][number]) => number): number =>
@@ -250,7 +248,7 @@ const idOf = (what: string): Violation["invariant"] => {
   return id === "M1" || id === "M2" || id === "M3" || id === "M4" || id === "M5" || id === "M6" ? id : "M5"
 }
 
-/** Runs a plan to its end. Throws when the plan is impossible: check it with `Plan.problem` first. */
+/** Runs a plan to completion. Throws if the plan is invalid, so validate it first with `Plan.problem`. */
 export const run = (options: Options): Outcome => {
   const trial = new Trial(options)
   while (!trial.advance(60_000)) continue

@@ -1,6 +1,4 @@
-/** Members that all know each other from the start: tables are copied instead of by messages.
- *
- * PURE. Boundary: writes the numbers of `Members` as `put` would have left them. */
+/** Builds an already converged cluster by copying member tables instead of simulating joins. PURE. */
 import * as Identities from "../../swim/Identities.ts"
 import * as Members from "../../swim/Members.ts"
 import * as Params from "../../swim/Params.ts"
@@ -8,13 +6,13 @@ import * as Prng from "../../swim/Prng.ts"
 import * as Recovery from "../../swim/Recovery.ts"
 import type * as Swim from "../../swim/Swim.ts"
 
-/** Makes every machine hold all the others alive; they share one store of identities and have not run yet. */
+/** Marks every member alive in every table. The members must share an identity store and must not have run yet. */
 export const fill = (machines: ReadonlyArray<Swim.Swim>): void => {
   const [first] = machines
   if (first === undefined) return
   const { identities } = first.table
   const random = Prng.make(1)
-  // As old as the machines' own tables: `since` is copied.
+  // Use the same time base as the members' tables, since timestamps are copied verbatim.
   const { tombstoneRetention: history } = first.params
   const all = Members.make({ now: first.now, identities, capacity: machines.length, history })
   const rows = machines.map(({ self: identity }) =>
@@ -35,7 +33,7 @@ export const fill = (machines: ReadonlyArray<Swim.Swim>): void => {
   }
 }
 
-/** As after a long calm time, with exchanges spread over their interval. */
+/** Puts a member in steady state, with its next exchange at a random point in the interval. */
 const settle = (machine: Swim.Swim): void => {
   machine.joined = true
   machine.changedTo = machine.table.version
