@@ -232,7 +232,7 @@ export const put = (self: Members, entry: Entry, random: Prng.Prng): number => {
     if (
       Identities.identity(self.identities, previous).bootId === entry.identity.bootId &&
       (entry.incarnation < i || (entry.incarnation === i && status < before))
-    ) throw new Error(`M1: ${entry.identity.id} would fall from ${before}(${i}) to ${status}(${entry.incarnation})`)
+    ) throw new Error(`M1: ${entry.identity.id} would regress from ${before}(${i}) to ${status}(${entry.incarnation})`)
     self.counts[before & 3] = (self.counts[before & 3] ?? 0) - 1
     count(self, row, -1)
     if (!unchanged) Identities.release(self.identities, previous)

@@ -187,7 +187,7 @@ const rules: ReadonlyArray<readonly [keyof Params, string, (p: Params) => boolea
   ["pushPullInterval", "at least probeInterval", (p) => p.pushPullInterval >= p.probeInterval],
   [
     "tombstoneRetention",
-    "at least two pushPullInterval, at most a year",
+    "between twice pushPullInterval and one year",
     (p) => p.tombstoneRetention >= 2 * p.pushPullInterval && p.tombstoneRetention <= maxRetention
   ],
   ["rejoinFor", "0 (off) or more", (p) => p.rejoinFor >= 0],

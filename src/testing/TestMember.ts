@@ -28,9 +28,9 @@ export class MemberStalled extends Schema.TaggedError<MemberStalled>()("MemberSt
 }) {
   override get message(): string {
     const what = { start: "did not start", run: "did not finish an effect", stop: "did not stop" }[this.task]
-    return `member "${this.member}" ${what} within ${this.seconds} s of virtual time. It waits for the real world: a file, a ` +
-      "socket, a timer or a promise of Node, which a simulated member never sees end. Give the test a layer without it, such " +
-      "as one that keeps its data in memory, and without NodeMember or Node: the cluster provides the membership. If the member " +
+    return `member "${this.member}" ${what} within ${this.seconds} s of virtual time. It may be waiting on real I/O ` +
+      "or a Node.js timer, which never completes in a simulation. Use in-memory layers, " +
+      "and omit NodeMember and Node because the cluster already provides membership. If the member " +
       "only needs more virtual time, raise `limit`"
   }
 }
@@ -43,7 +43,7 @@ export class MemberNotRunning extends Schema.TaggedError<MemberNotRunning>()("Me
   override get message(): string {
     return this.state === "paused"
       ? `member "${this.member}" is paused: resume it first`
-      : `member "${this.member}" has ended: start it again with cluster.start("${this.member}")`
+      : `member "${this.member}" is not running: restart it with cluster.start("${this.member}")`
   }
 }
 

@@ -113,7 +113,7 @@ const wrap = (clock: TestClock.TestClock) => {
   const turns = new Set<Turn>()
   const advance = Effect.fnUntraced(function*(millis: number) {
     if (millis === Infinity) {
-      return yield* Effect.die(new Error("the time of a running cluster has no end: adjust it by a finite duration"))
+      return yield* Effect.die(new Error("cannot advance a simulated cluster forever: use a finite duration"))
     }
     let left = millis
     do {

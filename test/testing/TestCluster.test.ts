@@ -94,7 +94,7 @@ describe("A simulated cluster", () => {
       const view = { a: "alive", b: "dead", c: "alive", d: "left" } as const
       assert.deepStrictEqual(yield* cluster.views, { a: view, c: view })
       const error = yield* Effect.flip(b.run(Effect.void))
-      assert.match(error.message, /member "b" has ended: start it again/)
+      assert.match(error.message, /member "b" is not running: restart it/)
       yield* cluster.start("b")
       yield* TestClock.adjust("5 seconds")
       assert.strictEqual((yield* cluster.views)["a"]?.["b"], "alive")
@@ -218,7 +218,7 @@ describe("A simulated cluster", () => {
       assert.strictEqual(error._tag, "MemberStalled")
       assert.match(
         error.message,
-        /"b" did not start .* waits for the real world: a file, .* data in memory, and without NodeMember/
+        /"b" did not start .* waiting on real I\/O .* in-memory layers, and omit NodeMember/
       )
       assert.deepStrictEqual(Object.keys(yield* cluster.views), ["a"])
     }))

@@ -80,7 +80,7 @@ export class Experiment {
     if (again.trace === trace) return
     trial.invariants.violate(
       "M7",
-      `the same plan ended in trace ${again.trace.toString(16)}, not ${trace.toString(16)}`
+      `repeating the plan produced trace ${again.trace.toString(16)}, not ${trace.toString(16)}`
     )
   }
 

@@ -115,7 +115,7 @@ export class Invariants implements Observer {
     if (held !== undefined && held.bootId === bootId && swim.now < held.until) {
       if (incarnation < held.incarnation || (incarnation === held.incarnation && rank < held.rank)) {
         const before = `${Member.statusOf(held.rank)}(${held.incarnation})`
-        this.violate("M1", `${node.id} holds ${id} ${status}(${incarnation}) after ${before}`)
+        this.violate("M1", `${node.id} sees ${id} as ${status}(${incarnation}) after ${before}`)
       }
     }
     const until = Members.isActive(swim.table, row)
@@ -124,8 +124,8 @@ export class Invariants implements Observer {
     watch.held.set(id, { bootId, incarnation, rank, until })
     const own = this.boots.get(bootId)
     if (own === undefined || incarnation > own.incarnation) {
-      const truth = own === undefined ? "never ran" : `is at ${own.incarnation} itself`
-      this.violate("M2", `${node.id} holds ${id} at incarnation ${incarnation}, which ${truth}`)
+      const truth = own === undefined ? "never ran" : `is only at ${own.incarnation}`
+      this.violate("M2", `${node.id} sees ${id} at incarnation ${incarnation}, but that process ${truth}`)
     }
   }
 
@@ -159,7 +159,7 @@ export class Invariants implements Observer {
       const waited = watch.period - period
       if (waited > 2 * watch.most - 1) {
         const { id } = Members.identity(swim.table, row)
-        this.violate("M3", `${watch.node.id} has not probed ${id} for ${waited} periods, ${watch.most} members at most`)
+        this.violate("M3", `${watch.node.id} has not probed ${id} for ${waited} periods with up to ${watch.most} peers`)
         probed.delete(row)
       }
       return
@@ -184,10 +184,10 @@ export class Invariants implements Observer {
       ["inboxes", swim.inboxes.size, pairs]
     ]
     for (const { entries, keys, origin } of swim.log.recent) {
-      if (keys.size > entries.size) this.violate("M5", `${node.id} keeps keys of broadcasts of ${origin} that are gone`)
+      if (keys.size > entries.size) this.violate("M5", `${node.id} leaked the keys of evicted broadcasts from ${origin}`)
     }
     for (const [what, size, most] of bounds) {
-      if (size > most) this.violate("M5", `${node.id} keeps ${size} ${what}, ${most} is the most`)
+      if (size > most) this.violate("M5", `${node.id} has ${size} ${what}, over the limit of ${most}`)
     }
   }
 }

@@ -141,7 +141,7 @@ const profiles: Record<Profile, Params.Params> = { lan: Params.lan, wan: Params.
 /** Resolves a plan's protocol settings, or fails with a message naming the invalid one. */
 export const params = (self: Plan): Result.Result<Params.Params, string> => {
   const base = { ...profiles[self.profile], ...plain[self.settings] }
-  if (base.relaysUnderLoss < base.relays) return Result.fail("relaysUnderLoss: at least relays")
+  if (base.relaysUnderLoss < base.relays) return Result.fail("relaysUnderLoss: must be at least relays")
   for (const [field, value] of Object.entries(self.params)) {
     const known = Object.entries(base).find(([name]) => name === field)
     if (known === undefined) return Result.fail(`params.${field}: no such setting`)
@@ -150,7 +150,7 @@ export const params = (self: Plan): Result.Result<Params.Params, string> => {
   const merged: Params.Params = { ...base, ...self.params }
   const valid = Params.validate(merged)
   return Result.isFailure(valid)
-    ? Result.fail(`params.${valid.failure.field}: ${valid.failure.rule}`)
+    ? Result.fail(`params.${valid.failure.field}: must be ${valid.failure.rule}`)
     : Result.succeed(merged)
 }
 
@@ -186,25 +186,25 @@ const named = (action: Action): ReadonlyArray<number> => {
 
 /** Validates a plan. Returns a message naming the first invalid field, if any. */
 export const problem = (self: Plan): string | undefined => {
-  if (!(self.nodes >= 0)) return "nodes: at least 0"
-  if (!(self.duration > 0)) return "duration: above 0"
+  if (!(self.nodes >= 0)) return "nodes: must be at least 0"
+  if (!(self.duration > 0)) return "duration: must be greater than 0"
   const bad = Latency.problem(self.network.latency)
   if (bad !== undefined) return `network.latency: ${bad}`
   for (const share of ["loss", "duplicate", "reorder"] as const) {
-    if (!isShare(self.network[share])) return `network.${share}: 0 to 1`
+    if (!isShare(self.network[share])) return `network.${share}: must be between 0 and 1`
   }
   for (const field of ["reorderBy", "ttl", "bandwidth", "mtu"] as const) {
-    if (!(self.network[field] >= 0)) return `network.${field}: at least 0`
+    if (!(self.network[field] >= 0)) return `network.${field}: must be at least 0`
   }
-  if (!(self.network.buffer >= 1)) return "network.buffer: at least 1"
+  if (!(self.network.buffer >= 1)) return "network.buffer: must be at least 1"
   const most = size(self)
   for (const [index, action] of self.actions.entries()) {
-    if (!(action.at >= 0)) return `actions.${index}.at: at least 0`
+    if (!(action.at >= 0)) return `actions.${index}.at: must be at least 0`
     const stranger = named(action).find((node) => !(node >= 0 && node < most))
     if (stranger !== undefined) return `actions.${index}: there is no member ${stranger}`
-    if (action._tag === "Loss" && !isShare(action.loss)) return `actions.${index}.loss: 0 to 1`
+    if (action._tag === "Loss" && !isShare(action.loss)) return `actions.${index}.loss: must be between 0 and 1`
     if (action._tag === "Lossy" && !(isShare(action.egress) && isShare(action.ingress))) {
-      return `actions.${index}: egress and ingress are 0 to 1`
+      return `actions.${index}: egress and ingress must be between 0 and 1`
     }
   }
   const settings = params(self)

@@ -86,10 +86,10 @@ const distributions = (series: Series.Series): Array<Line> =>
 export const svg = (series: Series.Series): string => {
   const charts: Array<string> = []
   const lines = distributions(series)
-  if (lines.length > 0) charts.push(chart(`${Report.title(series)}: share of samples within a time`, lines, 0))
+  if (lines.length > 0) charts.push(chart(`${Report.title(series)}: cumulative distribution`, lines, 0))
   const agreement = series.points.map(({ agreed, at }) => [at, agreed] as const)
   if (agreement.length > 1) {
-    const heading = `Members that hold the same view, run with seed ${series.plan.seed}`
+    const heading = `Members sharing the same view, seed ${series.plan.seed}`
     charts.push(chart(heading, [{ name: "agree", points: agreement }], charts.length * height))
   }
   const size = `width="${width}" height="${charts.length * height}" viewBox="0 0 ${width} ${charts.length * height}"`

@@ -54,7 +54,7 @@ export const notes = (series: Series.Series): Array<string> => {
     `virtual time ${time(series.lasted)}, ${plural(series.steps, "step")}, trace ${series.trace.toString(16)}`
   ]
   if (series.rejected.size > 0) {
-    lines.push(`refused by members: ${[...series.rejected].map(([reason, count]) => `${reason} ${count}`).join(", ")}`)
+    lines.push(`rejected by members: ${[...series.rejected].map(([reason, count]) => `${reason} ${count}`).join(", ")}`)
   }
   return lines
 }

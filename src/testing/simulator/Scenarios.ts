@@ -175,8 +175,8 @@ const partition = define(
     name: "partition",
     summary: "The cluster splits into two halves, then heals",
     nodes: 10,
-    count: "seeds of each member, needed after a day because the halves have forgotten each other by then",
-    duration: "of the split"
+    count: "seeds per member, needed to heal a partition that lasts over a day",
+    duration: "length of the partition"
   },
   (r) => {
     const end = second + (r.duration ?? 5 * minute)
@@ -196,9 +196,9 @@ const partition = define(
 const oneWay = define(
   {
     name: "one-way",
-    summary: "Messages of one member reach only half of the others",
+    summary: "One member can send to only half of the cluster",
     nodes: 10,
-    duration: "of the cut"
+    duration: "length of the outage"
   },
   (r) => {
     const from = pick(r)
@@ -210,7 +210,7 @@ const oneWay = define(
 )
 
 const isolate = define(
-  { name: "isolate", summary: "One member is cut off, then reconnected", nodes: 10, duration: "of the isolation" },
+  { name: "isolate", summary: "One member is cut off, then reconnected", nodes: 10, duration: "length of the isolation" },
   (r) => {
     const nodes = [pick(r)]
     const end = second + (r.duration ?? minute)
@@ -224,7 +224,7 @@ const isolate = define(
 )
 
 const steady = define(
-  { name: "steady", summary: "No faults but packet loss (default 20 %)", nodes: 10, duration: "default 2 minutes" },
+  { name: "steady", summary: "Packet loss only (default 20%)", nodes: 10, duration: "default 2 minutes" },
   (r) => ({ duration: r.duration ?? 2 * minute, network: { ...Plan.calm, loss: 0.2 } })
 )
 
@@ -238,9 +238,9 @@ export const sweepSize = blockedCounts.length * blockedFor.length * blockedEvery
 const slow = define(
   {
     name: "slow",
-    summary: `Lifeguard's experiment with slow members: ${sweepSize} seeds make one sweep (alpha 5, beta 6)`,
+    summary: `Lifeguard's slow-member experiment; a full sweep takes ${sweepSize} seeds (alpha 5, beta 6)`,
     nodes: 128,
-    count: "slow members, default by the seed"
+    count: "slow members, default depends on the seed"
   },
   (r) => {
     const turn = (r.seed - 1) % sweepSize
@@ -263,9 +263,9 @@ const slow = define(
 const flipFlop = define(
   {
     name: "flip-flop",
-    summary: "Some members receive nothing for 20 s, then everything for 20 s, repeatedly",
+    summary: "Some members lose all inbound traffic for 20 s out of every 40 s",
     nodes: 100,
-    count: "such members, default one in a hundred",
+    count: "affected members, default 1%",
     duration: "default 5 minutes"
   },
   (r) => {
@@ -283,9 +283,9 @@ const flipFlop = define(
 const asymmetric = define(
   {
     name: "asymmetric",
-    summary: "Some members lose 80 % of what they send",
+    summary: "Some members lose 80% of their outbound packets",
     nodes: 100,
-    count: "such members, default one in a hundred",
+    count: "affected members, default 1%",
     duration: "default 5 minutes"
   },
   (r) => {
@@ -302,7 +302,7 @@ const asymmetric = define(
 const storm = define(
   {
     name: "storm",
-    summary: "One member sends a burst of broadcasts at once",
+    summary: "One member sends a burst of broadcasts",
     nodes: 10,
     count: "broadcasts, default 3000"
   },
@@ -317,7 +317,7 @@ const storm = define(
 const broadcasts = define(
   {
     name: "broadcasts",
-    summary: "Broadcasts from random members, one a second",
+    summary: "Broadcasts from random members, one per second",
     nodes: 6,
     count: "broadcasts, default 20"
   },

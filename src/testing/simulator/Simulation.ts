@@ -489,10 +489,10 @@ export class Simulation implements Pipes.World {
   private recode(messages: ReadonlyArray<Message.Message>, size: number): ReadonlyArray<Message.Message> {
     const bytes = this.packet.encode(messages)
     const sent = bytes.length - this.packet.overhead + this.overhead
-    if (sent !== size) throw new Error(`M6: ${sent} bytes where ${size} were counted`)
+    if (sent !== size) throw new Error(`M6: encoded ${sent} bytes, expected ${size}`)
     const decoded: Array<Message.Message> = []
     const refused = this.packet.decode(bytes, decoded)
-    if (refused !== undefined) throw new Error(`a datagram of ours is refused: ${refused}`)
+    if (refused !== undefined) throw new Error(`failed to decode a simulated datagram: ${refused}`)
     return decoded
   }
 }

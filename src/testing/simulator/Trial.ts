@@ -174,7 +174,7 @@ export class Trial {
     if (!converges) {
       const { unfinished } = this.measures
       if (this.plan.untilKnown && unfinished > 0) {
-        this.invariants.violate("M4", `${unfinished} changes are not known to all members`)
+        this.invariants.violate("M4", `${unfinished} changes did not reach every member`)
       }
       return this.end()
     }
