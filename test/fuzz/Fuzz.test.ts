@@ -4,7 +4,7 @@ import { type Target, targets } from "./Targets.ts"
 
 describe("Fuzzing", () => {
   for (const target of targets) {
-    it(`${target.name}: thousands of mutated inputs are taken or refused with a reason`, () => {
+    it(`${target.name}: accepts or cleanly rejects thousands of mutated inputs`, () => {
       const { cases, failure, outcomes } = fuzz(target, { count: 20_000, seed: 7 })
       assert.isUndefined(failure)
       assert.strictEqual(cases, 20_000 / (target.weight ?? 1))
@@ -12,7 +12,7 @@ describe("Fuzzing", () => {
     })
   }
 
-  it("sees a decoder that throws, and says how to make it throw again", () => {
+  it("detects a decoder that throws and reports how to reproduce it", () => {
     const fragile: Target = {
       name: "fragile",
       make: () => ({
@@ -27,7 +27,7 @@ describe("Fuzzing", () => {
     assert.include(failure, `seed 3, case ${cases - 1}, `)
   })
 
-  it("sees a decoder that computes for long", () => {
+  it("detects a slow decoder", () => {
     const busy: Target = {
       name: "busy",
       make: () => ({
@@ -43,7 +43,7 @@ describe("Fuzzing", () => {
     assert.match(failure ?? "", new RegExp(`^seed 3, case ${cases - 1}, .*computed for \\d+ ms$`))
   })
 
-  it("sees a decoder that keeps what it was given", () => {
+  it("detects a decoder that leaks memory", () => {
     const kept: Array<Uint8Array> = []
     const hoarder: Target = {
       name: "hoarder",

@@ -1,8 +1,5 @@
-/** Gives a target as many mutated inputs as asked, and counts what becomes of them.
- *
- * Boundary: a target throws when something happened that must not; the report then names the seed and the number of the
- * case, which make it again. Memory is looked at every `sampleEvery` cases: what is kept must not grow with the count. No
- * case may compute for long: whoever counts up to a number from the wire is found by that. */
+/** Feeds mutated inputs to a target and counts the outcomes. Fails with the seed and case number if the target
+ * throws, leaks memory or uses too much CPU. */
 import process from "node:process"
 import * as Prng from "../../src/swim/Prng.ts"
 import * as Mutation from "./Mutation.ts"
@@ -12,18 +9,17 @@ export interface Report {
   readonly name: string
   readonly cases: number
   readonly outcomes: Readonly<Record<string, number>>
-  /** most bytes in use above the beginning */
+  /** Peak memory growth. */
   readonly bytes: number
   readonly millis: number
-  /** undefined: nothing wrong */
   readonly failure: string | undefined
 }
 
 const sampleEvery = 2048
-/** The garbage of a few thousand small cases, and no more. */
+/** Allows for the garbage from a few thousand small cases. */
 export const memoryLimit = 400 * 1024 * 1024
 
-/** Of this process, its helpers included, in milliseconds. */
+/** CPU time across all threads, in milliseconds. */
 const computed = (): number => {
   const { system, user } = process.cpuUsage()
   return (system + user) / 1000
@@ -41,8 +37,7 @@ export interface Options {
   /** Inputs for a target of weight 1. */
   readonly count: number
   readonly seed: number
-  /** Milliseconds that one case may compute: most take microseconds, and a collection of garbage may fall into any.
-   * Default: 1000. */
+  /** The CPU limit per case, in milliseconds. Defaults to 1,000 to allow for garbage collection. */
   readonly longest?: number
 }
 
@@ -57,7 +52,7 @@ export const fuzz = (target: Target, options: Options): Report => {
   let bytes = 0
   let failure: string | undefined
   let cases = 0
-  // The processor time is asked for around slow cases only: asking takes longer than most cases do.
+  // Reading CPU time costs more than most cases, so only do it for slow ones.
   let spent = computed()
   let looked = start
   while (cases < count && failure === undefined) {

@@ -1,7 +1,6 @@
-/** Bytes that almost are what a decoder expects: flipped, cut, repeated, spliced, nested, or nothing but noise. */
+/** Mutates valid inputs by flipping, truncating, repeating, splicing or nesting their bytes. */
 import * as Prng from "../../src/swim/Prng.ts"
 
-/** Inputs never grow beyond this by mutation. */
 const maxBytes = 4096
 
 export type Corpus = ReadonlyArray<Uint8Array>
@@ -37,7 +36,7 @@ const flip = (random: Prng.Prng, bytes: Uint8Array): Uint8Array => {
   return copy
 }
 
-/** Numbers that lengths and versions go wrong with. */
+/** Boundary values for length and version fields. */
 const edges = [0, 1, 2, 0x7f, 0x80, 0xfe, 0xff]
 
 const set = (random: Prng.Prng, bytes: Uint8Array): Uint8Array => {
@@ -48,7 +47,7 @@ const set = (random: Prng.Prng, bytes: Uint8Array): Uint8Array => {
   return copy
 }
 
-/** One input made of a corpus, in one of eight ways. */
+/** Applies a random mutation to an input from the corpus. */
 export const mutate = (random: Prng.Prng, corpus: Corpus): Uint8Array => {
   const bytes = pick(random, corpus)
   const at = Prng.below(random, bytes.length + 1)
@@ -65,11 +64,11 @@ export const mutate = (random: Prng.Prng, corpus: Corpus): Uint8Array => {
       return concat(bytes.subarray(0, at), noise(random, 1 + Prng.below(random, 8)), bytes.subarray(at))
     case 6:
       return concat(bytes.subarray(0, at), bytes.subarray(Math.min(bytes.length, at + 1 + Prng.below(random, 8))))
-    case 7: { // one inside another
+    case 7: { // nest two inputs
       const other = pick(random, corpus)
       return concat(bytes.subarray(0, at), other, bytes.subarray(at))
     }
-    case 8: { // the beginning of one, the end of another
+    case 8: { // splice two inputs
       const other = pick(random, corpus)
       return concat(bytes.subarray(0, at), other.subarray(Prng.below(random, other.length + 1)))
     }
@@ -78,7 +77,7 @@ export const mutate = (random: Prng.Prng, corpus: Corpus): Uint8Array => {
   }
 }
 
-/** The same bytes in a few chunks, as a stream delivers them. */
+/** Splits bytes into random chunks, as a stream would. */
 export const chunks = (random: Prng.Prng, bytes: Uint8Array): ReadonlyArray<Uint8Array> => {
   const parts: Array<Uint8Array> = []
   let at = 0

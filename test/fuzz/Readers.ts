@@ -1,6 +1,4 @@
-/** Whether plain requests are understood as `node:http` understands them (F4).
- *
- * What was sent is made by `Requests`; a failure names the seed that makes it again. */
+/** Differential fuzzing of the fast HTTP parser against `node:http` (F4). Failures report their seed. */
 import type * as Http from "node:http"
 import * as FastParser from "../../src/gateway/http/FastParser.ts"
 import * as HttpServer from "../../src/gateway/http/HttpServer.ts"
@@ -11,19 +9,19 @@ import * as Requests from "./Requests.ts"
 import { type Read, Side, Socket } from "./Side.ts"
 
 export interface Options {
-  /** Requests. */
+  /** The number of requests. */
   readonly count: number
   readonly seed: number
-  /** Default: that of the gateway. */
+  /** Defaults to the gateway's parser. */
   readonly read?: Read
 }
 
-/** Connections, or what is sent on them, before anything is forgotten. */
+/** The batch size. */
 const together = 500
-/** After the last bytes, for answers that are late. */
+/** Extra turns to wait for delayed responses. */
 const lastTurns = 12
 
-/** When what the last bytes have set off has happened. */
+/** Waits for pending callbacks to run. */
 const settled = (): Promise<void> => new Promise((done) => void setImmediate(() => setImmediate(done)))
 
 interface Compared {
@@ -43,7 +41,7 @@ const report = ({ began, failure, name, plain, requests }: Compared): Report => 
   failure
 })
 
-/** Gives what is read as one plain request to `node:http` too, which must find the same one and nothing else. */
+/** Checks that `node:http` agrees on every request that the fast parser accepts. */
 export const requests = async ({ count, read = FastParser.read, seed }: Options): Promise<Report> => {
   const began = performance.now()
   const random = Prng.make(seed)
@@ -94,11 +92,10 @@ const isSame = (
 const textOf = (chunks: ReadonlyArray<Buffer>): string =>
   JSON.stringify(chunks.map((chunk) => chunk.toString("latin1")))
 
-/** Without what is never the same. */
+/** Returns the responses without their nondeterministic parts. */
 const answersOf = ({ sent }: Socket): string => sent.replace(/Date: [^\r]*/g, "Date").replace(/\b1-[0-9a-z]+\b/g, "ID")
 
-/** Has two gateways serve the same clients, one of which leaves all to `node:http`. Functions must see the same calls, and clients the
- * same answers and ends. */
+/** Sends the same traffic to gateways with and without the fast path, and compares calls, responses and closes. */
 export const connections = async ({ count, read = FastParser.read, seed }: Options): Promise<Report> => {
   const began = performance.now()
   const random = Prng.make(seed)

@@ -1,10 +1,10 @@
-/** What a client may send on one connection: requests in a good form, in a bad one, cut, doubled, and in pieces of any size. */
+/** Generates a connection's traffic: valid, malformed, truncated and repeated requests in random chunks. */
 import * as Prng from "../../src/swim/Prng.ts"
 
 export interface Sent {
-  /** As they arrive; an empty one is a moment in which nothing comes. */
+  /** An empty chunk represents a pause. */
   readonly chunks: ReadonlyArray<Buffer>
-  /** Its client sends no more and waits for answers. */
+  /** Whether the client half-closes after sending. */
   readonly ends: boolean
   readonly requests: number
 }
@@ -132,7 +132,7 @@ const oddFields = [
   "X-(: a"
 ] as const
 
-/** A request; in `percent` of its places it is odd. */
+/** Generates a request in which each part has a `percent` chance of being unusual. */
 const request = (random: Prng.Prng, percent: number): string => {
   const odd = () => chance(random, percent)
   const lineEnd = () => odd() ? one(random, lineEnds) : "\r\n"
@@ -157,7 +157,7 @@ const request = (random: Prng.Prng, percent: number): string => {
   return text + lineEnd() + body
 }
 
-/** Changes single bytes. */
+/** Corrupts individual bytes. */
 const damage = (random: Prng.Prng, bytes: Buffer): Buffer => {
   for (let times = 1 + Prng.below(random, 3); times > 0 && bytes.length > 0; times--) {
     const at = Prng.below(random, bytes.length)
@@ -172,7 +172,7 @@ const damage = (random: Prng.Prng, bytes: Buffer): Buffer => {
 
 const nothing = Buffer.alloc(0)
 
-/** Mostly in two, at any place; sometimes in pieces of a few bytes. */
+/** Usually splits the bytes in two, and occasionally into many small chunks. */
 const split = (random: Prng.Prng, bytes: Buffer, into: Array<Buffer>): void => {
   const longest = chance(random, 95) ? bytes.length : 8
   for (let at = 0; at < bytes.length;) {
@@ -187,11 +187,11 @@ export const make = (random: Prng.Prng): Sent => {
   const percent = one(random, [0, 0, 2, 5, 20])
   const chunks: Array<Buffer> = []
   let text = request(random, percent)
-  /** Sent, but not yet in a chunk of its own. */
+  /** Text not yet emitted as a chunk. */
   let open = ""
   for (let at = 0; at < requests; at++) {
     open += text
-    // The next one may be the same again.
+    // Sometimes repeat the same request.
     if (!chance(random, 20)) text = request(random, percent)
     if (at + 1 < requests && chance(random, 15)) continue
     let bytes: Buffer = Buffer.from(open, "latin1")

@@ -1,4 +1,4 @@
-/** A gateway's front on sockets without a network, whose functions answer by themselves. */
+/** A gateway router with in-memory sockets and stub functions. */
 import * as Net from "node:net"
 import * as Link from "../../src/functions/protocol/Link.ts"
 import * as Mux from "../../src/functions/protocol/Mux.ts"
@@ -21,9 +21,9 @@ interface Written {
   readonly encoding: BufferEncoding
 }
 
-/** The end of a connection at a server. */
+/** The server side of a connection. */
 export class Socket extends Net.Socket {
-  /** Each byte as one character. */
+  /** The output, as one character per byte. */
   sent = ""
   #received = 0
 
@@ -61,10 +61,10 @@ const head = Fakes.bytesOf(`{"status":200,"headers":[["content-type","text/plain
 const emptyHead = Fakes.bytesOf(`{"status":204,"headers":[]}`)
 const trailer = Fakes.bytesOf("{\"execMs\":1.500}")
 const told = { start: "warm", node: "n1", queue: 0, init: 0, exec: 0 } as const
-/** For what takes longer. */
+/** The delay for slow responses. */
 const lateTurns = 3
 
-/** Gets the body of a call. */
+/** Collects a request body. */
 const streamOf = (onEnd: (body: string) => void): Mux.MuxStream => {
   const chunks: Array<Uint8Array> = []
   return {
@@ -104,7 +104,7 @@ const placementOf = (link: ControlLink, metrics: GatewayMetrics): Dispatcher => 
   })
 }
 
-/** Knows no function beside those above. */
+/** A control link that knows only the stub functions. */
 const linkOf = (): ControlLink => {
   const { control, gateway } = Link.pair()
   control.onMessage((message) => {
@@ -117,16 +117,16 @@ const linkOf = (): ControlLink => {
 }
 
 export class Side {
-  /** Calls by the addresses of their clients, as functions see them. */
+  /** The calls that reached functions, by client address. */
   readonly calls = new Map<string, Array<unknown>>()
-  /** Requests that were read without `node:http`. */
+  /** The number of requests that took the fast path. */
   plain = 0
   readonly #front: Router
   readonly #placement: Dispatcher
   #turns = 0
   readonly #due: Array<{ readonly at: number; readonly what: () => void }> = []
 
-  /** Without `read` all is left to `node:http`. */
+  /** Omit `read` to disable the fast path. */
   constructor(read: Read | undefined) {
     const link = linkOf()
     const metrics = new GatewayMetrics()
@@ -161,7 +161,7 @@ export class Side {
     return socket
   }
 
-  /** What is late is so by turns, which all sides count alike. */
+  /** Advances one turn. Delays are counted in turns so that both gateways stay in step. */
   turn(): void {
     this.#turns++
     while ((this.#due[0]?.at ?? Infinity) <= this.#turns) this.#due.shift()?.what()

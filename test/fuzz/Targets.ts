@@ -1,7 +1,5 @@
-/** Everything that reads bytes of others, with what must hold for any bytes.
- *
- * A target makes a corpus of valid inputs from a seed, then is given one mutated input at a time and says what became of
- * it: "taken", or the reason why it was refused. Whatever must not happen is thrown. */
+/** Fuzz targets for the decoders of untrusted input. Each builds a corpus from a seed, returns "taken" or a
+ * rejection reason for every mutated input, and throws if a property is violated. */
 import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
@@ -38,7 +36,7 @@ import * as Mutation from "./Mutation.ts"
 
 export interface Target {
   readonly name: string
-  /** How many times longer one input takes than with a decoder; it is given fewer. Default: 1. */
+  /** The relative cost per input. Heavier targets get fewer inputs. Defaults to 1. */
   readonly weight?: number
   readonly make: (random: Prng.Prng) => {
     readonly corpus: Mutation.Corpus
@@ -131,7 +129,7 @@ const ringOf = (...fills: ReadonlyArray<number>): Keyring.Keyring["Service"] => 
   return made.keyring
 }
 
-/** With a key nothing that was changed may be opened, not even in part: so no state can change. */
+/** A modified encrypted envelope must never decrypt, even partially. */
 const envelopeSealed: Target = {
   name: "envelope-sealed",
   make: (random) => {
@@ -159,9 +157,8 @@ const self = runOf("self", 1)
 const peers = [runOf("peer-1", 2), runOf("peer-2", 3), runOf("peer-3", 4)]
 const runs = [self, self, self, ...peers]
 
-/** The protocol machine under whatever a codec lets through: it may believe lies here, but never throw, grow or compute
- * for long. Much of what it hears is about itself and its peers, and with every changed packet it hears valid lies: most
- * changes only break a packet. */
+/** The protocol may believe forged messages, but must not throw, leak or hang. Most mutations fail to decode, so
+ * each is accompanied by well-formed forgeries about known members. */
 const machine: Target = {
   name: "machine",
   weight: 5,
@@ -179,7 +176,7 @@ const machine: Target = {
         for (let lies = 3; lies > 0; lies--) received.push(Messages.make(random, runs))
         const out: Array<Swim.Output> = []
         now += 5
-        if (++fed % 500 === 0) { // a liar may name any number of members; another test bounds the table
+        if (++fed % 500 === 0) { // Forged messages keep adding members. Another test covers the table limit.
           swim = fresh(packet)
           now = 0
         }
@@ -197,7 +194,7 @@ const machine: Target = {
   }
 }
 
-/** One codec counts and encodes, as in a real member: what is passed on keeps the bytes in which it came. */
+/** Uses one codec for sizing and encoding, like a real member, because forwarded messages keep their original bytes. */
 const fresh = (packet: Packet.Packet): Swim.Swim => {
   const meta = new Uint8Array(0)
   const swim = Swim.make({
@@ -239,7 +236,7 @@ const hello: Target = {
   })
 }
 
-/** Look-ups between frames of the RPC library. */
+/** Lookup frames interleaved with RPC frames. */
 const calls: Target = {
   name: "calls",
   weight: 4,
@@ -424,7 +421,7 @@ const keyText = fromOptional(
   }
 )
 
-/** A key wrapped for the wire: any change is seen. */
+/** Any change to a wrapped key must be detected. */
 const wrappedKey: Target = {
   name: "wrapped-key",
   make: () => {

@@ -1,7 +1,7 @@
-/** `npm run test:fuzz [-- --count N --seed S --only NAME --json]`: mutated inputs for every decoder.
+/** Fuzzes every decoder: `npm run test:fuzz [-- --count N --seed S --only NAME --json]`.
  *
- * By default 1,000,000 for each decoder and envelope, 200,000 for the protocol machine, 10,000,000 requests for the reader of plain ones and
- * 1,000,000 on whole connections. Prints what became of them; exits 1 with the seed and the case of the first failure. */
+ * Defaults to 1,000,000 inputs per decoder, 200,000 for the protocol, 10,000,000 single HTTP requests and 1,000,000
+ * requests on full connections. On failure, prints the seed and case and exits with code 1. */
 import process from "node:process"
 import { parseArgs } from "node:util"
 import { fuzz } from "./Fuzz.ts"
@@ -16,7 +16,7 @@ const { values } = parseArgs({
     json: { type: "boolean", default: false }
   }
 })
-/** How a client's requests are understood. */
+/** The differential HTTP fuzzers. */
 const readers = [
   { name: "requests", run: Readers.requests, times: 10 },
   { name: "connections", run: Readers.connections, times: 1 }

@@ -1,5 +1,5 @@
-/** The whole control plane under faults: a bounded number of seeds, and a mutant for every checker. `npm run test:sim` runs
- * thousands of seeds. */
+/** Runs the control plane under faults for a few seeds, and tests each checker with a mutant. `npm run test:sim`
+ * runs thousands of seeds. */
 import { assert, describe, it } from "@effect/vitest"
 import * as ControlTrial from "./control/ControlTrial.ts"
 import type { Mutant } from "./control/Doors.ts"
@@ -10,7 +10,7 @@ const again = ({ failures }: Sweep.Summary): ReadonlyArray<string> =>
 
 describe("the control plane", () => {
   for (const from of [1, 11, 21]) {
-    it(`holds R1 to R5 and H1 under faults of networks, processes, disks and clocks (seeds from ${from})`, () => {
+    it(`upholds R1 to R5 and H1 under network, process, disk and clock faults (seeds from ${from})`, () => {
       const summary = Sweep.run({ from, seeds: 10 })
       assert.deepStrictEqual(again(summary), [])
       assert.isAbove(summary.acknowledged, 50)
@@ -18,7 +18,7 @@ describe("the control plane", () => {
     })
   }
 
-  it("is the same run for the same seed", () => {
+  it("is deterministic for a given seed", () => {
     const first = ControlTrial.run({ seed: 4 })
     const second = ControlTrial.run({ seed: 4 })
     assert.strictEqual(second.events, first.events)
@@ -26,7 +26,7 @@ describe("the control plane", () => {
   })
 })
 
-/** By which checker a mutant is caught, and in which seed it is for the first time. */
+/** Each mutant, the checker that catches it, and the first seed that exposes it. */
 const caught: ReadonlyArray<readonly [mutant: Mutant, by: RegExp, seed: number]> = [
   ["no-fence", /^R1/, 9],
   ["no-order", /^R2/, 7],
@@ -42,13 +42,13 @@ const caught: ReadonlyArray<readonly [mutant: Mutant, by: RegExp, seed: number]>
 describe("the checkers", () => {
   for (const [mutant, by, seed] of caught) {
     it(`${by.source.slice(1)} catches ${mutant}`, () => {
-      // a change of the program moves the seed: it is found anew within a few
+      // Code changes can shift the failing seed, so try several.
       const { failures } = Sweep.run({
         from: seed,
         seeds: 60,
         mutant,
         until: by,
-        // what is not synced is lost with the power only
+        // Only a power loss discards unsynced data.
         machines: mutant === "no-fsync" ? ["powerLoss"] : undefined
       })
       assert.isTrue(failures.some(({ violations }) => violations.some((violation) => by.test(violation))))

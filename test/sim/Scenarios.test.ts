@@ -19,13 +19,13 @@ const run = (options: Experiment.Options): Series.Series => {
 const p50 = (series: Series.Series, name: string): number =>
   Series.rows(series).find((row) => row.name === name)?.summary.p50.value ?? Number.NaN
 
-/** Fewer seeds where one run is large; `npm run test:sim` runs thousands. */
+/** Expensive scenarios get fewer seeds. `npm run test:sim` runs thousands. */
 const seeds: Record<string, number> = { chaos: 60, slow: 2, flood: 4, "mass-restart": 4, storm: 2, asymmetric: 3 }
 const nodes: Record<string, number> = { flood: 20, "mass-restart": 20, slow: 16, asymmetric: 20, "flip-flop": 20 }
 
 describe("Scenarios", () => {
   for (const scenario of Scenarios.all) {
-    it(`${scenario.name} holds all invariants in every seed`, () => {
+    it(`${scenario.name} upholds all invariants for every seed`, () => {
       const series = run({
         plan: (seed) => scenario.plan({ seed, nodes: nodes[scenario.name] }),
         seed: 1000,
@@ -36,7 +36,7 @@ describe("Scenarios", () => {
       assert.isAbove(series.steps, 0)
     })
 
-    it(`${scenario.name} is the same plan for the same seed, and possible at every size`, () => {
+    it(`${scenario.name} generates a valid, deterministic plan at every size`, () => {
       for (const size of [2, 3, 50]) {
         const plan = scenario.plan({ seed: 5, nodes: size })
         assert.isUndefined(Plan.problem(plan))
@@ -47,7 +47,7 @@ describe("Scenarios", () => {
     })
   }
 
-  it("the seeds of one sweep try every combination of slow members", () => {
+  it("one sweep covers every slow-member configuration", () => {
     const slow = Scenarios.find("slow")
     const shapes = new Set<string>()
     for (let seed = 1; seed <= Scenarios.sweepSize; seed++) {
@@ -67,14 +67,14 @@ describe("Plain settings", () => {
     return run({ plan: (seed) => scenario.plan({ seed, nodes: 10, settings: "lifeguard" }), seed: 1, runs })
   }
 
-  it("take as long to see a crash as the reference simulation (N = 10: 1.66, 5.68 and 5.81 s)", () => {
+  it("match the reference simulation's crash detection times (N = 10: 1.66, 5.68 and 5.81 s)", () => {
     const series = plain("crash", 300)
     assert.closeTo(p50(series, "crash.suspected"), 1660, 200)
     assert.closeTo(p50(series, "crash.first"), 5680, 300)
     assert.closeTo(p50(series, "crash.all"), 5810, 300)
   })
 
-  it("take as long to spread news as the reference simulation (N = 10: 0.14 and 0.28 s)", () => {
+  it("match the reference simulation's propagation times (N = 10: 0.14 and 0.28 s)", () => {
     const series = plain("update", 300)
     assert.closeTo(p50(series, "update.member"), 140, 20)
     assert.closeTo(p50(series, "update.all"), 280, 40)
@@ -84,7 +84,7 @@ describe("Plain settings", () => {
 describe("Regressions", () => {
   const folder = Path.join(import.meta.dirname, "regressions")
   for (const file of Fs.readdirSync(folder).filter((name) => name.endsWith(".json"))) {
-    it(`${file} holds`, () => {
+    it(`${file} passes`, () => {
       const text = Fs.readFileSync(Path.join(folder, file), "utf8")
       const kept = Schema.decodeSync(Schema.fromJsonString(Regression.Regression))(text)
       assert.strictEqual(Regression.fileName(kept), file)

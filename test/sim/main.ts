@@ -1,10 +1,8 @@
-/** Looks for defects in many simulated runs: `npm run test:sim [-- --seeds N --control N --from S --only NAME]`.
+/** Searches for bugs by simulation: `npm run test:sim [-- --seeds N --control N --from S --only NAME]`.
  *
- * First the control plane (`--only control`): whole nodes under faults of networks, processes, disks and clocks, see
- * `control/ControlTrial`; `--trace` prints what happened. Then the scenarios of the membership.
- * Then releases of the platform (`--only releases`), see `test/upgrade/UpgradeTrial`.
- * Every scenario gets its share of the seeds, at several sizes and under several losses; invariants M1 to M7 are checked
- * at every step. A failing seed is shrunk into `test/sim/regressions/`, which `npm test` replays from then on. */
+ * Covers the control plane (`--only control`, with `--trace` for details), the membership scenarios and upgrades
+ * (`--only releases`). A failing membership seed is shrunk and saved in `test/sim/regressions/`, which `npm test`
+ * replays. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { parseArgs } from "node:util"
@@ -47,7 +45,7 @@ if (values.help) {
 const sizes = [3, 5, 10, 30]
 const losses = [0, 0.02, 0.1]
 
-/** How many seeds a scenario gets for one that `chaos` gets, and what would take too long made shorter. */
+/** Each scenario's seed count relative to `chaos`, with overrides that shorten slow scenarios. */
 const shares: Record<string, { readonly share: number; readonly request?: Partial<Scenarios.Request> }> = {
   chaos: { share: 12 },
   flood: { share: 1, request: { nodes: 30 } },
@@ -58,7 +56,7 @@ const shares: Record<string, { readonly share: number; readonly request?: Partia
   "flip-flop": { share: 1, request: { nodes: 30 } }
 }
 
-/** The plan of one seed: size and loss change with it, and every fourth run has other settings. */
+/** Varies cluster size and loss by seed. Every fourth seed uses different protocol settings. */
 const planOf = (scenario: Scenarios.Scenario, seed: number): Plan.Plan => {
   const request = {
     nodes: sizes[seed % sizes.length],
@@ -86,12 +84,12 @@ const whole = scenarios.reduce((sum, scenario) => sum + shareOf(scenario), 0)
 let total = 0
 let failed = 0
 
-/** One line that is written over, where somebody looks. */
+/** Updates the progress line on a terminal. */
 const progress = (text: string): void => {
   if (process.stderr.isTTY) process.stderr.write(`\r\u001b[K${text}`)
 }
 
-/** The seeds of the control plane, and how to see a failure again. */
+/** Runs the control plane seeds and prints how to reproduce any failures. */
 const sweepControl = async (): Promise<void> => {
   const began = performance.now()
   const line = (sum: Sweep.Summary): string =>

@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Awareness from "../../src/swim/Awareness.ts"
 
 describe("Awareness", () => {
-  it("stays between 0 and its maximum and stretches by score + 1", () => {
+  it("clamps the score and scales timeouts by score + 1", () => {
     const self = Awareness.make({ enabled: true, max: 8 })
     Awareness.apply(self, -1)
     assert.strictEqual(Awareness.factor(self), 1)
@@ -12,13 +12,13 @@ describe("Awareness", () => {
     assert.strictEqual(self.score, 7)
   })
 
-  it("can be switched off", () => {
+  it("can be disabled", () => {
     const self = Awareness.make({ enabled: false, max: 8 })
     Awareness.apply(self, 3)
     assert.strictEqual(Awareness.factor(self), 1)
   })
 
-  it("sees a loss above a tenth of the last fifty probes, and its end", () => {
+  it("reports loss while over 10% of the last 50 probes were lost", () => {
     const self = Awareness.make({ enabled: true, max: 8 })
     for (let i = 0; i < 50; i++) Awareness.record(self, i % 10 === 0)
     assert.isFalse(Awareness.isLossy(self))

@@ -36,7 +36,7 @@ const delivered = (machine: Machine): Array<number> =>
   machine.events.filter(isDelivered).map(({ broadcast }) => broadcast.seq)
 
 describe("Broadcasts", () => {
-  it("delivers each once and in the order of its origin, and passes it on at once", () => {
+  it("delivers each broadcast once, in order, and forwards it immediately", () => {
     const machine = among(5)
     for (const seq of [3, 0, 3, 1, 2, 0, 1, 2, 3]) machine.receive(2, broadcast(seq))
     assert.deepStrictEqual(delivered(machine), [0, 1, 2, 3])
@@ -44,7 +44,7 @@ describe("Broadcasts", () => {
     assert.strictEqual(new Set(machine.sentOf("Broadcast").map(({ message }) => message.seq)).size, 4)
   })
 
-  it("passes on what it does not deliver yet", () => {
+  it("forwards out-of-order broadcasts before delivering them", () => {
     const machine = among(5)
     machine.receive(2, broadcast(7))
     machine.advance(10)
@@ -52,7 +52,7 @@ describe("Broadcasts", () => {
     assert.isAbove(machine.sentOf("Broadcast").length, 0)
   })
 
-  it("counts anew for another run of the origin", () => {
+  it("starts a new sequence when the origin restarts", () => {
     const machine = among(5)
     machine.receive(2, broadcast(0))
     machine.receive(2, broadcast(0, { bootId: 5 }))
@@ -62,7 +62,7 @@ describe("Broadcasts", () => {
     assert.strictEqual(delivered(machine).length, 2)
   })
 
-  it("asks a peer for what is missing, and every second time the origin", () => {
+  it("alternates repair requests between a peer and the origin", () => {
     const machine = among(5)
     machine.answers = true
     machine.receive(2, broadcast(0), broadcast(2))
@@ -79,7 +79,7 @@ describe("Broadcasts", () => {
     assert.strictEqual(machine.sentOf("Want").length, 0)
   })
 
-  it("notices the loss of the last one by the head that an acknowledgement carries", () => {
+  it("detects a lost final broadcast from the head on an ack", () => {
     const a = among(5)
     publish(a, "", new Uint8Array(1))
     a.clear()
@@ -92,7 +92,7 @@ describe("Broadcasts", () => {
     assert.strictEqual(b.until("Want", 500).message.low, 0)
   })
 
-  it("answers a member with what it misses, at the address that it announces, and strangers not at all", () => {
+  it("retransmits only to members, at their advertised address", () => {
     const machine = among(5)
     for (let i = 0; i < 20; i++) publish(machine, "", new Uint8Array(50))
     machine.clear()
@@ -115,7 +115,7 @@ describe("Broadcasts", () => {
     assert.strictEqual(machine.sent.length, 0)
   })
 
-  it("bounds the answers of one interval", () => {
+  it("limits repair responses per interval", () => {
     const machine = among(5)
     for (let i = 0; i < 100; i++) publish(machine, "", new Uint8Array(50))
     machine.clear()
@@ -126,7 +126,7 @@ describe("Broadcasts", () => {
     assert.strictEqual(machine.sentOf("Have").length, 16)
   })
 
-  it("gives up what its origin has no more", () => {
+  it("skips broadcasts that the origin has evicted", () => {
     const machine = among(5)
     machine.receive(2, broadcast(5))
     machine.receive(1, have(6, { low: 4 }))
@@ -136,7 +136,7 @@ describe("Broadcasts", () => {
     assert.deepStrictEqual(machine.rejected, ["broadcasts-missed"])
   })
 
-  it("gives up what nobody has after a while when its origin is gone", () => {
+  it("eventually skips unrecoverable broadcasts from a departed origin", () => {
     const machine = among(5)
     machine.receive(2, accuse("Dead", 1, 0))
     machine.receive(2, broadcast(1))
@@ -148,7 +148,7 @@ describe("Broadcasts", () => {
     assert.strictEqual(machine.swim.log.missed, 1)
   })
 
-  it("remembers a bounded number of bytes, and survives a number from far ahead", () => {
+  it("bounds the log and tolerates a sequence number far ahead", () => {
     const machine = among(5, { broadcastBytes: 65_536 })
     for (let seq = 0; seq < 40_000; seq += 2) machine.receive(2, broadcast(seq))
     assert.isAtMost(machine.swim.log.bytes, 65_536)
@@ -158,7 +158,7 @@ describe("Broadcasts", () => {
     assert.deepStrictEqual(delivered(machine).slice(-2), [2 ** 47, 2 ** 47 + 1])
   })
 
-  it("is not silenced by a forged head: what comes after it is delivered", () => {
+  it("keeps delivering after a forged head", () => {
     const machine = among(5)
     machine.answers = true
     machine.receive(2, broadcast(0), have(2 ** 48, { from: id(3) }), broadcast(1))
@@ -172,7 +172,7 @@ describe("Broadcasts", () => {
     assert.strictEqual(machine.swim.log.missed, 0)
   })
 
-  it("passes on no head that it has only heard of, and believes the origin's own word", () => {
+  it("does not forward unverified heads, and trusts the origin's", () => {
     const machine = among(5)
     machine.receive(2, broadcast(0), have(50, { from: id(3) }))
     machine.clear()
@@ -184,13 +184,13 @@ describe("Broadcasts", () => {
     assert.strictEqual(machine.sentOf("Want").length, 0)
   })
 
-  it("is not moved by one number from far ahead", () => {
+  it("ignores a single sequence number far ahead", () => {
     const machine = among(5)
     machine.receive(2, broadcast(0), broadcast(2 ** 40), broadcast(2 ** 40), broadcast(1))
     assert.deepStrictEqual(delivered(machine), [0, 1])
   })
 
-  it("begins where the others are after a join: the next one comes at once, and earlier ones change nothing", () => {
+  it("starts at the current head after joining and ignores earlier broadcasts", () => {
     const machine = new Machine()
     machine.command({ _tag: "Join", seeds: [address(1)] })
     const dial = machine.outputs.find((output) => output._tag === "OpenStream")
@@ -210,7 +210,7 @@ describe("Broadcasts", () => {
     assert.deepStrictEqual(delivered(machine), [20, 0], "one that had said nothing yet begins with its first")
   })
 
-  it("tells a newcomer how far all living origins are, however long ago they spoke", () => {
+  it("sends a joiner the head of every live origin, however old", () => {
     const machine = among(3)
     machine.answers = true
     machine.receive(2, broadcast(0), broadcast(1), broadcast(0, { origin: id(3), bootId: 1003 }))
@@ -224,7 +224,7 @@ describe("Broadcasts", () => {
     assert.deepStrictEqual(told.filter((message) => message._tag === "Have"), [have(2, { from: id(0), low: 2 })])
   })
 
-  it("refuses what fits into no packet, at once", () => {
+  it("rejects an oversized broadcast immediately", () => {
     const machine = among(5)
     publish(machine, "", new Uint8Array(1300))
     assert.deepStrictEqual(machine.rejected, ["oversized-broadcast"])
@@ -233,7 +233,7 @@ describe("Broadcasts", () => {
     assert.deepStrictEqual(delivered(machine), [0])
   })
 
-  it("refuses more when the queue is full, and takes it again when there is room", () => {
+  it("rejects broadcasts until a full queue has room again", () => {
     const machine = among(5, { broadcastBytes: 65_536 })
     let taken = 0
     while (machine.rejected.length === 0) {
@@ -250,7 +250,7 @@ describe("Broadcasts", () => {
     assert.deepStrictEqual(machine.rejected, [])
   })
 
-  it("a newer one with the same key takes the place of an older one, and the others do not wait for that", () => {
+  it("supersedes a broadcast with the same key without blocking later ones", () => {
     const machine = among(5, { eagerDelay: 0 })
     for (let i = 0; i < 5; i++) publish(machine, "same", new Uint8Array([i]))
     machine.advance(300)
@@ -265,7 +265,7 @@ describe("Broadcasts", () => {
     assert.deepStrictEqual(delivered(other), [4])
   })
 
-  it("does not pass on an older one that arrives after the newer one with its key", () => {
+  it("does not forward a superseded broadcast that arrives late", () => {
     const machine = among(5)
     machine.receive(2, broadcast(1, { key: "same" }))
     machine.advance(20_000)
@@ -276,7 +276,7 @@ describe("Broadcasts", () => {
     assert.strictEqual(machine.sentOf("Want").length, 0)
   })
 
-  it("withdraws older ones of the keys that a newer one invalidates", () => {
+  it("withdraws broadcasts whose keys are invalidated", () => {
     const machine = among(5, { eagerDelay: 0 })
     publish(machine, "a", new Uint8Array(1))
     publish(machine, "b", new Uint8Array(1))
@@ -285,7 +285,7 @@ describe("Broadcasts", () => {
     assert.deepStrictEqual([...new Set(machine.sentOf("Broadcast").map(({ message }) => message.seq))], [2])
   })
 
-  it("forgets the keys of those that were withdrawn", () => {
+  it("removes the keys of withdrawn broadcasts", () => {
     const machine = new Machine({ broadcastBytes: 65_536 })
     for (let i = 0; i < 5000; i++) {
       machine.command({
@@ -300,7 +300,7 @@ describe("Broadcasts", () => {
     assert.deepStrictEqual([...machine.swim.log.lanes.values()].map(({ keys }) => keys.size), [1])
   })
 
-  it("sends urgent ones first, in an order of their own", () => {
+  it("sends urgent broadcasts first, in a separate sequence", () => {
     const machine = among(5, { eagerDelay: 0 })
     for (let i = 0; i < 100; i++) publish(machine, "", new Uint8Array(200))
     publish(machine, "", new Uint8Array(200), { urgent: true })
@@ -311,7 +311,7 @@ describe("Broadcasts", () => {
     assert.deepStrictEqual(delivered(other), [0])
   })
 
-  it("keeps what was said while alone for those who ask", () => {
+  it("retains broadcasts published while alone for later repair", () => {
     const machine = new Machine()
     for (let i = 0; i < 10; i++) publish(machine, "", new Uint8Array(10))
     assert.strictEqual(machine.swim.broadcasts.byKey.size, 0)
@@ -329,7 +329,7 @@ describe("Broadcasts", () => {
     assert.strictEqual(machine.sentOf("Broadcast").length, 10)
   })
 
-  it("keeps a share of each packet while member news abounds, and the backlog ends (M5)", () => {
+  it("reserves packet space so that the backlog drains during churn (M5)", () => {
     const machine = among(200, { eagerDelay: 0 })
     for (let i = 1; i <= 150; i++) machine.receive(200, accuse("Dead", i, 0))
     for (let i = 0; i < 20; i++) publish(machine, "", new Uint8Array(40))
@@ -347,7 +347,7 @@ describe("Broadcasts", () => {
     assert.isAtMost(machine.largest, 1400)
   })
 
-  it("forgets what was said after its age, and then lanes of runs that are over", () => {
+  it("expires old broadcasts, then the lanes of departed processes", () => {
     const machine = among(5)
     machine.answers = true
     machine.receive(2, broadcast(0))

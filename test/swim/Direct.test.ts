@@ -29,7 +29,7 @@ const received = (machine: Machine): Array<number> =>
   machine.events.filter(isReceived).map(({ message }) => message.seq)
 
 describe("Direct", () => {
-  it("repeats a message until it is acknowledged", () => {
+  it("retransmits a message until it is acknowledged", () => {
     const machine = among(3)
     machine.answers = true
     send(machine, 5)
@@ -43,14 +43,14 @@ describe("Direct", () => {
     assert.strictEqual(machine.sentOf("Direct").length, 0)
   })
 
-  it("delivers in order and once, and acknowledges each copy", () => {
+  it("delivers once, in order, and acknowledges duplicates", () => {
     const machine = among(3)
     for (const seq of [1, 0, 0, 2, 1]) machine.receive(1, direct(seq))
     assert.deepStrictEqual(received(machine), [0, 1, 2])
     assert.strictEqual(machine.sentOf("DirectAck").length, 5)
   })
 
-  it("does not wait for what the sender has given up", () => {
+  it("skips messages that the sender has abandoned", () => {
     const machine = among(3)
     machine.receive(1, direct(0))
     machine.receive(1, direct(3, { base: 3 }), direct(5, { base: 3 }))
@@ -59,13 +59,13 @@ describe("Direct", () => {
     assert.deepStrictEqual(received(machine), [0, 3, 5, 6])
   })
 
-  it("jumps to a number of any size, with what it holds below", () => {
+  it("jumps to any base, delivering buffered messages first", () => {
     const machine = among(3)
     machine.receive(1, direct(0), direct(5), direct(3), direct(2 ** 48, { base: 2 ** 48 }))
     assert.deepStrictEqual(received(machine), [0, 3, 5, 2 ** 48])
   })
 
-  it("is refused for strangers and the dead, and ends when its target dies or restarts", () => {
+  it("fails if the recipient is unknown, dies or restarts", () => {
     const machine = among(3)
     machine.answers = true
     send(machine, 1, 9)
@@ -79,7 +79,7 @@ describe("Direct", () => {
     assert.deepStrictEqual(outcomes(machine).at(-1), "4 unknown-member")
   })
 
-  it("bounds what is under way and refuses what fits into no packet", () => {
+  it("limits in-flight messages and rejects oversized ones", () => {
     const machine = among(3)
     for (let token = 0; token < 300; token++) send(machine, token)
     assert.strictEqual(outcomes(machine).filter((outcome) => outcome.endsWith("queue-full")).length, 44)
@@ -87,7 +87,7 @@ describe("Direct", () => {
     assert.strictEqual(outcomes(machine).at(-1), "1000 oversized")
   })
 
-  it("expires when it is never acknowledged", () => {
+  it("expires unacknowledged messages", () => {
     const machine = among(3)
     machine.answers = true
     send(machine, 1)
@@ -95,14 +95,14 @@ describe("Direct", () => {
     assert.deepStrictEqual(outcomes(machine), ["1 expired"])
   })
 
-  it("refuses what is meant for another member or another run of ours", () => {
+  it("rejects messages for another member or boot ID", () => {
     const machine = among(3)
     machine.receive(1, direct(0, { to: id(2) }), direct(0, { toBoot: 5 }), direct(5000))
     assert.deepStrictEqual(machine.rejected, ["message-for-another", "message-for-another", "message-too-far-ahead"])
     assert.deepStrictEqual(received(machine), [])
   })
 
-  it("reaches ourselves", () => {
+  it("delivers to the local member", () => {
     const machine = among(1)
     send(machine, 7, 0)
     assert.deepStrictEqual(outcomes(machine), ["7 ok"])

@@ -4,7 +4,7 @@ import { accuse, alive, among, id, type Machine, start } from "./Machine.ts"
 
 const left = (machine: Machine): Array<number> => Swim.health(machine.swim).quarantined.map((each) => each.left)
 
-/** Dies and is back at once. */
+/** Fails a member and immediately revives it. */
 const flap = (machine: Machine, incarnation: number): void => {
   machine.receive(2, accuse("Dead", 1, incarnation))
   machine.receive(1, alive(1, incarnation + 1))
@@ -17,7 +17,7 @@ const calm = (): Machine => {
 }
 
 describe("Flaps", () => {
-  it("quarantine a member that died twice in two minutes, twice as long each further time", () => {
+  it("quarantines after two failures in two minutes, doubling for each further one", () => {
     const machine = calm()
     flap(machine, 0)
     assert.deepStrictEqual(left(machine), [])
@@ -34,7 +34,7 @@ describe("Flaps", () => {
     assert.strictEqual(machine.status(1), "alive", "for the protocol it is a member like others")
   })
 
-  it("count a restart that was over before anybody noticed the death", () => {
+  it("counts a restart that beats failure detection", () => {
     const machine = calm()
     for (let run = 1; run <= 10; run++) {
       machine.receive(1, alive(1, 0, { bootId: 5000 + run, startedAt: start + 1000 + run }))
@@ -50,7 +50,7 @@ describe("Flaps", () => {
     assert.lengthOf(left(machine), 1, "who says goodbye first did not die")
   })
 
-  it("do not count deaths that are long ago, nor goodbyes", () => {
+  it("ignores old failures and graceful leaves", () => {
     const machine = calm()
     flap(machine, 0)
     machine.advance(130_000)
@@ -62,7 +62,7 @@ describe("Flaps", () => {
     assert.strictEqual(machine.swim.flaps.size, 0)
   })
 
-  it("are remembered in a bounded number", () => {
+  it("tracks a bounded number of members", () => {
     const machine = calm()
     for (let i = 10; i < 5000; i++) machine.receive(2, alive(i), accuse("Dead", i, 0))
     assert.strictEqual(machine.swim.flaps.size, 4096)

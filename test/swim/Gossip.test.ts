@@ -18,7 +18,7 @@ const fill = (self: Gossip.Gossip, room: number, options: Partial<Gossip.Fill> =
 }
 
 describe("Gossip", () => {
-  it("takes what was sent least, and among equals the largest that fits", () => {
+  it("picks the least-sent message, then the largest that fits", () => {
     const self = queue()
     add(self, 1, 100)
     add(self, 2, 400)
@@ -29,7 +29,7 @@ describe("Gossip", () => {
     assert.deepStrictEqual(fill(self, 50), [])
   })
 
-  it("takes the oldest or the newest first among equally large ones, also those it puts back", () => {
+  it("orders equal sizes oldest or newest first, even after requeuing", () => {
     for (
       const { newestFirst, order } of [{ newestFirst: false, order: [1, 2, 3] }, {
         newestFirst: true,
@@ -44,7 +44,7 @@ describe("Gossip", () => {
     }
   })
 
-  it("sends each message its budget and then forgets it", () => {
+  it("drops a message at its transmit limit", () => {
     const self = queue()
     for (let i = 0; i < 10; i++) add(self, i, 100)
     const sent = new Map<number, number>()
@@ -56,7 +56,7 @@ describe("Gossip", () => {
     assert.isTrue([...sent.values()].every((count) => count === 4))
   })
 
-  it("counts what was sent elsewhere", () => {
+  it("honors an initial transmit count", () => {
     const self = queue()
     add(self, 1, 100)
     Gossip.add(self, { key: "2", message: message(2), size: 100, limit: 1396, now: 0, sent: 2 })
@@ -70,7 +70,7 @@ describe("Gossip", () => {
     assert.deepStrictEqual(fill(self, 1000), [1])
   })
 
-  it("replaces what is queued under the same key", () => {
+  it("replaces a queued message with the same key", () => {
     const self = queue()
     add(self, 1, 100)
     fill(self, 1000)
@@ -88,14 +88,14 @@ describe("Gossip", () => {
     assert.sameMembers(fill(self, 1000), [1, 2])
   })
 
-  it("refuses what fits into no packet instead of keeping it for ever", () => {
+  it("rejects a message too large for any packet", () => {
     const self = queue()
     assert.isFalse(add(self, 1, 1397))
     assert.isTrue(add(self, 1, 1396))
     assert.strictEqual(Gossip.length(self), 1)
   })
 
-  it("is bounded in entries and bytes: the most sent go first", () => {
+  it("evicts the most-sent messages at the entry or byte limit", () => {
     const self = queue({ maxEntries: 10, maxBytes: 1500 })
     for (let i = 0; i < 5; i++) add(self, i, 100)
     fill(self, 1000)
@@ -107,14 +107,14 @@ describe("Gossip", () => {
     assert.strictEqual(self.dropped, 7)
   })
 
-  it("drops what is too old", () => {
+  it("drops expired messages", () => {
     const self = queue({ maxAge: 1000 })
     add(self, 1, 100, 0)
     add(self, 2, 100, 900)
     assert.deepStrictEqual(fill(self, 1000, { now: 1500 }), [2])
   })
 
-  it("gives only fresh messages when asked", () => {
+  it("can select only fresh messages", () => {
     const self = queue()
     add(self, 1, 100)
     fill(self, 1000)
@@ -132,7 +132,7 @@ describe("Gossip", () => {
     assert.isAbove(taken, 5000)
   })
 
-  it("forgets what is too old, also when the clock has run for months", () => {
+  it("still expires messages after months of uptime", () => {
     const days = 2 ** 32
     for (const now of [0, days - 500, days * 3 + 7.5]) {
       const self = queue({ maxAge: 1000 })
@@ -143,7 +143,7 @@ describe("Gossip", () => {
     }
   })
 
-  it("gives back the room that a burst took", () => {
+  it("releases memory after a burst", () => {
     const self = queue({ maxEntries: 100_000, maxBytes: 1e9 })
     for (let i = 0; i < 10_000; i++) add(self, i, 100)
     assert.isAtLeast(self.links.length, 40_000)

@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import { accuse, address, among, id, left, Machine } from "./Machine.ts"
 
-/** The last exchange is over. */
+/** Completes the final state exchange. */
 const endExchange = (machine: Machine): void => {
   for (const output of machine.outputs) {
     if (output._tag === "OpenStream") machine.step({ _tag: "StreamClosed", now: machine.now, stream: output.stream })
@@ -13,7 +13,7 @@ const acknowledge = (machine: Machine): void => {
 }
 
 describe("Leaving", () => {
-  it("tells its peers at once and is done when enough of them acknowledged", () => {
+  it("notifies peers immediately and completes after enough acks", () => {
     const machine = among(5)
     machine.command({ _tag: "Leave" })
     endExchange(machine)
@@ -27,7 +27,7 @@ describe("Leaving", () => {
     assert.deepStrictEqual(machine.eventsOf("LeaveDone"), [{ _tag: "LeaveDone", acknowledged: 3 }])
   })
 
-  it("tells everybody at once where those are few, without `tellAll` only twice as many as have to answer", () => {
+  it("notifies all of a small cluster, or two peers per required ack without `tellAll`", () => {
     for (const [members, tellAll, told] of [[20, true, 20], [20, false, 6], [70, true, 6]] as const) {
       const machine = among(members, { tellAll })
       machine.command({ _tag: "Leave" })
@@ -35,7 +35,7 @@ describe("Leaving", () => {
     }
   })
 
-  it("repeats itself and ends at the deadline when nobody answers", () => {
+  it("retries until the deadline if no peer responds", () => {
     const machine = among(5, { leaveTimeout: 1000 })
     machine.command({ _tag: "Leave" })
     machine.advance(999)
@@ -45,7 +45,7 @@ describe("Leaving", () => {
     assert.deepStrictEqual(machine.eventsOf("LeaveDone"), [{ _tag: "LeaveDone", acknowledged: 0 }])
   })
 
-  it("waits for its last exchange, but not for long", () => {
+  it("waits briefly for the final exchange", () => {
     const machine = among(5)
     machine.command({ _tag: "Leave" })
     acknowledge(machine)
@@ -60,13 +60,13 @@ describe("Leaving", () => {
     assert.lengthOf(other.eventsOf("LeaveDone"), 1)
   })
 
-  it("is done at once when there is nobody", () => {
+  it("completes immediately when alone", () => {
     const machine = new Machine()
     machine.command({ _tag: "Leave" })
     assert.strictEqual(machine.eventsOf("LeaveDone").length, 1)
   })
 
-  it("neither probes nor refutes any more, but answers", () => {
+  it("stops probing and refuting but still responds", () => {
     const machine = among(3)
     machine.command({ _tag: "Leave" })
     machine.clear()
@@ -78,7 +78,7 @@ describe("Leaving", () => {
     assert.strictEqual(machine.sentOf("Ack").length, 1)
   })
 
-  it("acknowledges a leave to the leaver itself", () => {
+  it("sends the ack to the leaving member", () => {
     const machine = among(3)
     machine.receive(2, left(1, 0))
     assert.deepStrictEqual(machine.sentOf("LeftAck"), [])
@@ -90,7 +90,7 @@ describe("Leaving", () => {
     )
   })
 
-  it("announces new metadata only when it joins again", () => {
+  it("defers new metadata until it rejoins", () => {
     const machine = among(3)
     machine.command({ _tag: "Leave" })
     machine.clear()
@@ -103,7 +103,7 @@ describe("Leaving", () => {
     assert.deepStrictEqual(own()[0]?.message.meta, Uint8Array.of(1))
   })
 
-  it("joins again as a higher incarnation", () => {
+  it("rejoins with a higher incarnation", () => {
     const machine = among(3)
     machine.command({ _tag: "Leave" })
     machine.clear()
@@ -112,7 +112,7 @@ describe("Leaving", () => {
     assert.isTrue(machine.sentOf("Alive").some(({ message }) => message.id === id(0) && message.incarnation === 1))
   })
 
-  it("tells everybody of a small cluster itself, and a few of a large one", () => {
+  it("notifies every member of a small cluster but only a few of a large one", () => {
     const told = (members: number): number => {
       const machine = among(members, { eagerDelay: 0 })
       machine.command({ _tag: "Leave" })

@@ -1,4 +1,4 @@
-/** One protocol machine driven by hand: its peers are only what the test says they say. */
+/** A harness that drives one protocol state machine with scripted peers. */
 import * as Core from "../../src/swim/Core.ts"
 import * as Member from "../../src/swim/Member.ts"
 import type * as Message from "../../src/swim/Message.ts"
@@ -58,9 +58,9 @@ export class Machine {
   outputs: Array<Swim.Output> = []
   rejected: Array<string> = []
   largest = 0
-  /** Drained is given after each timer; off to play a busy socket. */
+  /** Sends `Drained` after each timer. Disable to simulate a busy socket. */
   drains = true
-  /** Every ping is acknowledged at once (but nothing is ever refuted). */
+  /** Acks every ping automatically, without refuting suspicions. */
   answers = false
   private wake = Infinity
 
@@ -102,12 +102,12 @@ export class Machine {
     }
   }
 
-  /** A datagram from a member. */
+  /** Delivers a datagram from a peer. */
   receive(from: number, ...messages: ReadonlyArray<Message.Message>): void {
     this.step({ _tag: "Received", now: this.now, from: address(from), messages })
   }
 
-  /** Lets time pass, waking the machine whenever it asked for it. */
+  /** Advances time, firing timers as they come due. */
   advance(duration: number): void {
     const until = this.now + duration
     while (this.wake <= until) {
@@ -118,7 +118,7 @@ export class Machine {
     this.now = until
   }
 
-  /** Time passes in which the process does not run. */
+  /** Advances time as if the process were paused. */
   stall(duration: number): void {
     this.now += duration
   }
@@ -142,7 +142,7 @@ export class Machine {
     this.rejected = []
   }
 
-  /** What was sent of one kind, in order. */
+  /** Lists the sent messages of one type, in order. */
   sentOf<Tag extends Message.Message["_tag"]>(
     tag: Tag
   ): Array<Sent & { readonly message: Extract<Message.Message, { readonly _tag: Tag }> }> {
@@ -157,7 +157,7 @@ export class Machine {
     return this.events.filter((event) => event._tag === tag)
   }
 
-  /** The first message of a kind that is sent while time passes, or nothing. */
+  /** Advances time until a message of this type is sent, or `limit` elapses. */
   until<Tag extends Message.Message["_tag"]>(tag: Tag, limit: number): Sent & {
     readonly message: Extract<Message.Message, { readonly _tag: Tag }>
   } {

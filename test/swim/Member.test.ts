@@ -14,14 +14,14 @@ describe("Member", () => {
     }
   })
 
-  it("orders runs by start and then by bootId, so that one always wins", () => {
+  it("orders processes by start time, then boot ID", () => {
     const run = (startedAt: number, bootId: number): { startedAt: number; bootId: number } => ({ startedAt, bootId })
     assert.isBelow(Member.compareRun(run(1, 9), run(2, 1)), 0)
     assert.isAbove(Member.compareRun(run(2, 2), run(2, 1)), 0)
     assert.strictEqual(Member.compareRun(run(2, 2), run(2, 2)), 0)
   })
 
-  it("gives a status back from its rank", () => {
+  it("round-trips a status through its rank", () => {
     for (const status of ["alive", "suspect", "dead", "left"] as const) {
       assert.strictEqual(Member.statusOf(Member.rankOf(status)), status)
     }

@@ -28,7 +28,7 @@ describe("Members", () => {
     assert.isAtMost(Members.bytesPerEntry, 24)
   })
 
-  it("gives back what was put", () => {
+  it("returns stored entries", () => {
     const table = Members.make({ now: 0 })
     const random = Prng.make(1)
     for (let i = 0; i < 100; i++) put(table, random, i, Member.statusOf(i), i)
@@ -41,7 +41,7 @@ describe("Members", () => {
     assert.strictEqual(table.active, 50)
   })
 
-  it("refuses as a defect to lower an entry (M1)", () => {
+  it("throws if an entry would regress (M1)", () => {
     const table = Members.make({ now: 0 })
     const random = Prng.make(1)
     put(table, random, 1, "dead", 3)
@@ -52,7 +52,7 @@ describe("Members", () => {
     Members.put(table, { identity: identity(1, 77), incarnation: 0, status: "alive", since: 0 }, random)
   })
 
-  it("probes every continuously active member at least once in 2N-1 periods, whatever comes and goes (M3)", () => {
+  it("probes every continuously active member within 2N-1 periods despite churn (M3)", () => {
     for (let seed = 1; seed <= 5; seed++) {
       const random = Prng.make(seed)
       const table = Members.make({ now: 0 })
@@ -87,14 +87,14 @@ describe("Members", () => {
     }
   })
 
-  it("never makes a round longer than there were members at once, though the same ones go and come back (M3)", () => {
+  it("limits a round to the peak member count when members flap (M3)", () => {
     for (let seed = 1; seed <= 200; seed++) {
       const random = Prng.make(seed)
       const table = Members.make({ now: 0 })
       for (let i = 0; i < 6; i++) put(table, random, i)
       const waited = new Map<number, number>()
       for (let period = 0; period < 300; period++) {
-        // Number 0 stays, one of the others is away for a moment.
+        // Member 0 stays while another briefly leaves.
         const index = 1 + Prng.below(random, 5)
         put(table, random, index, "dead", 2 * period + 1)
         put(table, random, index, "alive", 2 * period + 2)
@@ -107,7 +107,7 @@ describe("Members", () => {
     }
   })
 
-  it("samples distinct active rows that are accepted", () => {
+  it("samples distinct active rows that match the filter", () => {
     const table = Members.make({ now: 0 })
     const random = Prng.make(3)
     for (let i = 0; i < 40; i++) put(table, random, i, i % 4 === 0 ? "dead" : "alive")
@@ -120,7 +120,7 @@ describe("Members", () => {
     }
   })
 
-  it("keeps a digest that depends on the entries only, suspicions aside", () => {
+  it("keeps a digest that depends only on the entries and ignores suspicions", () => {
     const digest = (order: ReadonlyArray<number>, suspect: boolean): number => {
       const table = Members.make({ now: 0 })
       const random = Prng.make(order[0] ?? 0)
@@ -134,7 +134,7 @@ describe("Members", () => {
     assert.notStrictEqual(digest([1, 2, 3], false), digest([1, 2, 4], false))
   })
 
-  it("shares identities between tables and forgets them with the last entry", () => {
+  it("shares identities between tables and frees them with the last reference", () => {
     const identities = Identities.make()
     const random = Prng.make(1)
     const a = Members.make({ now: 0, identities })
@@ -150,7 +150,7 @@ describe("Members", () => {
     assert.strictEqual(identities.records.length, 1)
   })
 
-  it("keeps the runs of a name apart until the last table has forgotten them, and equal metadata once", () => {
+  it("keeps a record per boot ID until it is released, and deduplicates metadata", () => {
     const self = Identities.make()
     const identity = (bootId: number, name = 1) => ({
       id: id(name),

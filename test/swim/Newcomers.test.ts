@@ -7,7 +7,7 @@ import { address, alive, among } from "./Machine.ts"
 const quiet = { eagerDelay: 0, streamPing: false } as const
 
 describe("Newcomers", () => {
-  it("that join at the same moment know each other at once, for every seed", () => {
+  it("discover each other immediately when joining concurrently", () => {
     for (let seed = 1; seed <= 10; seed++) {
       const scene = new Scene({ seed, network: { latency: { _tag: "Uniform", from: 0.5, to: 15 } } })
       scene.run(500)
@@ -16,7 +16,7 @@ describe("Newcomers", () => {
     }
   })
 
-  it("are news that others pass on by the tick alone, unless there are many members", () => {
+  it("are forwarded eagerly only in large clusters", () => {
     const sends = (size: number, params: Partial<Params.Params> = {}) => {
       const machine = among(size, { streamPing: false, ...params })
       machine.answers = true
@@ -34,7 +34,7 @@ describe("Newcomers", () => {
     assert.isAbove(sends(80).hurried, 0)
   })
 
-  /** A machine that lets members in: their exchanges begin with `ask` and end with `enter`. */
+  /** A seed member. `ask` starts a join and `enter` completes it. */
   const host = (size: number) => {
     const machine = among(size, quiet)
     machine.answers = true
@@ -52,7 +52,7 @@ describe("Newcomers", () => {
         const { _tag: _, ...state } = alive(index)
         step(index, [{ ...state, _tag: "State", status: "alive", age: 0 }, { _tag: "SyncEnd" }])
       },
-      /** Who was told of whom within some time, in order. */
+      /** Lists the announcements sent within the given time. */
       told: (within: number): ReadonlyArray<string> => {
         machine.clear()
         machine.advance(within)
@@ -62,7 +62,7 @@ describe("Newcomers", () => {
     }
   }
 
-  it("are introduced to everybody twice by whoever let them in", () => {
+  it("are announced to every member twice by their seed", () => {
     const { ask, enter, told } = host(2)
     ask(20)
     enter(20)
@@ -74,7 +74,7 @@ describe("Newcomers", () => {
     ])
   })
 
-  it("hear of those that came since they read the table, and are introduced together", () => {
+  it("learn of later joiners and are announced in batches", () => {
     const { ask, enter, machine, told } = host(1)
     for (const index of [20, 21, 22]) ask(index)
     enter(20)

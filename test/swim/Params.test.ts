@@ -9,7 +9,7 @@ describe("Params", () => {
     }
   })
 
-  it("names the field of an impossible setting", () => {
+  it("names the invalid field", () => {
     const wrong: ReadonlyArray<Partial<Params.Params>> = [
       { probeInterval: 0 },
       { probeTimeout: 1000 },
@@ -33,7 +33,7 @@ describe("Params", () => {
     }
   })
 
-  it("derives limits from the number of the living", () => {
+  it("derives limits from the cluster size", () => {
     assert.deepStrictEqual([1, 2, 9, 10, 99, 100, 1000].map((n) => Params.transmitLimit(Params.lan, n)), [
       8,
       8,

@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Prng from "../../src/swim/Prng.ts"
 
 describe("Prng", () => {
-  it("gives the same numbers for the same seed, others for another", () => {
+  it("produces a distinct, repeatable sequence for each seed", () => {
     const numbers = (seed: number): Array<number> => {
       const random = Prng.make(seed)
       return Array.from({ length: 20 }, () => Prng.next(random))
@@ -12,7 +12,7 @@ describe("Prng", () => {
     assert.notDeepEqual(numbers(1), numbers(1 + 2 ** 32))
   })
 
-  it("spreads evenly", () => {
+  it("is uniformly distributed", () => {
     const random = Prng.make(1)
     const counts = Array.from({ length: 10 }, () => 0)
     for (let i = 0; i < 100_000; i++) {

@@ -3,7 +3,7 @@ import { accuse, address, alive, among, id, type Machine } from "./Machine.ts"
 
 const noConfirm = { confirmProbes: false, streamPing: false }
 
-/** Lets everybody answer pings at once except the silent ones. */
+/** Advances time while every peer not in `silent` acks its pings. */
 const answering = (machine: Machine, duration: number, silent: ReadonlySet<string>): void => {
   let seen = machine.sent.length
   for (let passed = 0; passed < duration; passed++) {
@@ -35,7 +35,7 @@ describe("Probe", () => {
     assert.strictEqual(machine.swim.suspicions.size, 0)
   })
 
-  it("asks relays after the timeout, with the time that is left, and judges at the end of the interval", () => {
+  it("tries relays after the timeout and suspects at the end of the interval", () => {
     const machine = among(8, noConfirm)
     const ping = machine.until("Ping", 1100)
     machine.clear()
@@ -56,7 +56,7 @@ describe("Probe", () => {
     assert.strictEqual(machine.eventsOf("Suspected").length, 1)
   })
 
-  it("takes an acknowledgement through a relay", () => {
+  it("accepts a relayed ack", () => {
     const machine = among(8, noConfirm)
     const request = machine.until("PingReq", 1700)
     machine.advance(300)
@@ -66,7 +66,7 @@ describe("Probe", () => {
     assert.strictEqual(machine.swim.awareness.score, 0)
   })
 
-  it("a failure that a relay reports in time costs no health, the silence of all relays does", () => {
+  it("penalizes local health only if every relay is silent", () => {
     for (const nacks of [0, 1, 3]) {
       const machine = among(8, noConfirm)
       machine.until("Ping", 1100)
@@ -79,7 +79,7 @@ describe("Probe", () => {
     }
   })
 
-  it("a missing nack of a relay that is suspect costs no health", () => {
+  it("does not penalize a missing nack from a suspect relay", () => {
     const machine = among(8, noConfirm)
     machine.until("Ping", 1100)
     const first = machine.until("PingReq", 600)
@@ -90,7 +90,7 @@ describe("Probe", () => {
     assert.strictEqual(machine.swim.awareness.score, 0)
   })
 
-  it("stretches interval and timeout by its health score", () => {
+  it("scales the interval and timeout by the health score", () => {
     const machine = among(8, noConfirm)
     machine.swim.awareness.score = 2
     machine.until("Ping", 1100)
@@ -106,7 +106,7 @@ describe("Probe", () => {
     assert.strictEqual(machine.sentOf("Ping").length, 1)
   })
 
-  it("relays a ping, passes the answer on, and nacks at 80 % of the time left", () => {
+  it("relays a ping and its ack, and nacks after 80% of the remaining time", () => {
     const machine = among(8, noConfirm)
     const request = {
       _tag: "PingReq",
@@ -126,12 +126,12 @@ describe("Probe", () => {
       77,
       address(2).host
     ]])
-    // A late answer still counts.
+    // A late ack still counts.
     machine.receive(5, { _tag: "Ack", seq: ping.message.seq, digest: 0 })
     assert.isTrue(machine.sentOf("Ack").some(({ message, to }) => message.seq === 77 && to.host === address(2).host))
   })
 
-  it("tells the suspect of its suspicion with every ping, also as a relay", () => {
+  it("attaches the suspicion to every ping to a suspect, including relayed ones", () => {
     const machine = among(8, noConfirm)
     machine.receive(2, accuse("Suspect", 5, 0))
     machine.clear()
@@ -140,7 +140,7 @@ describe("Probe", () => {
     assert.isTrue(told?._tag === "Send" && told.messages.some((m) => m._tag === "Suspect" && m.id === id(5)))
   })
 
-  it("without `buddy` a suspect hears of its suspicion by gossip only", () => {
+  it("only gossips the suspicion without `buddy`", () => {
     for (const buddy of [true, false]) {
       const machine = among(8, { ...noConfirm, buddy })
       machine.answers = true
@@ -152,7 +152,7 @@ describe("Probe", () => {
     }
   })
 
-  it("answers pings for itself only, and asks strangers who they are", () => {
+  it("acks only pings addressed to it and asks unknown senders to identify themselves", () => {
     const machine = among(2)
     const ping = { _tag: "Ping", seq: 5, target: id(0), from: id(1), bootId: 1001, digest: 0 } as const
     machine.receive(1, ping)
@@ -176,7 +176,7 @@ describe("Probe", () => {
     assert.strictEqual(machine.eventsOf("Suspected").length, 0)
   })
 
-  it("pings over a stream beside the relays, and its answer counts", () => {
+  it("also pings over a stream and accepts its ack", () => {
     const machine = among(1, { confirmProbes: false })
     const ping = machine.until("Ping", 1100)
     machine.advance(500)
@@ -192,7 +192,7 @@ describe("Probe", () => {
     assert.strictEqual(machine.swim.awareness.lost, 1, "but the datagram was lost")
   })
 
-  it("an answer read after a late wake-up is not counted as lost", () => {
+  it("does not count an ack read after a pause as lost", () => {
     const machine = among(3, { confirmProbes: false, streamPing: false })
     const ping = machine.until("Ping", 1100)
     machine.stall(5000)
@@ -204,13 +204,13 @@ describe("Probe", () => {
     assert.strictEqual(machine.swim.awareness.lost, 0)
   })
 
-  it("keeps probing when nobody answers and nothing else is known", () => {
+  it("keeps probing when no peer responds", () => {
     const machine = among(1, noConfirm)
     machine.advance(4000)
     assert.isAtLeast(machine.sentOf("Ping").length, 3)
   })
 
-  it("on a first suspicion some members check the suspect out of turn", () => {
+  it("has some members probe a new suspect out of turn", () => {
     let checks = 0
     for (let seed = 1; seed <= 100; seed++) {
       const machine = among(20, { streamPing: false }, seed)
@@ -222,7 +222,7 @@ describe("Probe", () => {
     assert.isBelow(checks, 35)
   })
 
-  it("a failed check of a suspect confirms the suspicion", () => {
+  it("confirms a suspicion when the extra probe fails", () => {
     const machine = among(3, { streamPing: false })
     machine.receive(3, accuse("Suspect", 2, 0, 3))
     assert.isTrue(machine.sentOf("Ping").some(({ message }) => message.target === id(2)))

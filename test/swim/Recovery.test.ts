@@ -5,7 +5,7 @@ import type * as Message from "../../src/swim/Message.ts"
 import * as Swim from "../../src/swim/Swim.ts"
 import { accuse, address, alive, among, id, left, Machine, start } from "./Machine.ts"
 
-/** Every dial fails, at once. */
+/** Advances time while refusing every connection. */
 const refusing = (machine: Machine, duration: number): Array<number> => {
   const dials: Array<number> = []
   for (let passed = 0; passed < duration; passed += 10) {
@@ -19,11 +19,11 @@ const refusing = (machine: Machine, duration: number): Array<number> => {
   return dials
 }
 
-/** Streams that the machine opened and that are not answered yet. */
+/** Lists pending outbound streams. */
 const dials = (machine: Machine): Array<number> =>
   machine.outputs.splice(0).flatMap((output) => output._tag === "OpenStream" ? [output.stream] : [])
 
-/** Somebody answers on a stream with an empty table. */
+/** Responds on a stream with an empty table. */
 const answer = (machine: Machine, stream: number, from: { readonly id: string; readonly bootId: number }): void => {
   machine.step({ _tag: "StreamOpened", now: machine.now, stream, remote: address(1), initiator: true })
   const buckets = { _tag: "SyncBuckets", from: Member.id(from.id), bootId: from.bootId } as const
@@ -34,7 +34,7 @@ const answer = (machine: Machine, stream: number, from: { readonly id: string; r
 const named = { host: "members.example", port: 7946 }
 
 describe("Recovery", () => {
-  it("tries its seeds for ever, with growing pauses up to one push-pull interval", () => {
+  it("retries seeds forever, backing off to the push-pull interval", () => {
     const machine = new Machine()
     machine.command({ _tag: "Join", seeds: [address(1)] })
     const dials = refusing(machine, 600_000)
@@ -46,7 +46,7 @@ describe("Recovery", () => {
     assert.strictEqual(machine.eventsOf("JoinRetry").length, dials.length)
   })
 
-  it("contacts no failed member that it was told to forget, and forgets no living one", () => {
+  it("stops contacting a forgotten member and refuses to forget a live one", () => {
     const machine = among(3)
     machine.answers = true
     machine.receive(1, accuse("Dead", 2, 0))
@@ -63,7 +63,7 @@ describe("Recovery", () => {
     assert.strictEqual(machine.status(2), "alive")
   })
 
-  it("replaces seeds whose time is over or that have long been silent, and refuses what finds no room", () => {
+  it("evicts expired or unresponsive seeds and rejects new ones when full", () => {
     const machine = new Machine()
     const seeds = (first: number, count: number) => Array.from({ length: count }, (_, i) => address(first + i))
     machine.command({ _tag: "Join", seeds: seeds(1, 10), limit: 60_000 })
@@ -87,13 +87,13 @@ describe("Recovery", () => {
     assert.includeMembers(tried, seeds(301, 5).map(({ host }) => host))
   })
 
-  it("ignores itself as a seed, and takes each seed once", () => {
+  it("ignores its own address and duplicate seeds", () => {
     const machine = new Machine()
     machine.command({ _tag: "Join", seeds: [address(0), address(1), address(1)] })
     assert.strictEqual(machine.outputs.filter(({ _tag }) => _tag === "OpenStream").length, 1)
   })
 
-  it("tries a name again that led to itself, for ever: others may be behind it", () => {
+  it("keeps retrying a host name that resolved to itself", () => {
     const machine = new Machine()
     machine.command({ _tag: "Join", seeds: [named] })
     const times: Array<number> = []
@@ -113,7 +113,7 @@ describe("Recovery", () => {
     assert.deepStrictEqual(machine.eventsOf("JoinDone").at(-1), { _tag: "JoinDone", contacted: 1 })
   })
 
-  it("tries a seed again that answered with nonsense, and the others beside it", () => {
+  it("retries a seed after a malformed response without blocking the others", () => {
     const machine = new Machine()
     machine.command({ _tag: "Join", seeds: [1, 2, 3, 4].map(address) })
     const odd: ReadonlyArray<ReadonlyArray<Message.Message>> = [
@@ -146,7 +146,7 @@ describe("Recovery", () => {
     assert.strictEqual(tried.size, 4)
   })
 
-  it("is not the first while one of its seeds may be another", () => {
+  it("does not start a new cluster while a seed could still be a peer", () => {
     const machine = new Machine()
     machine.command({ _tag: "Join", seeds: [named, address(1)] })
     const [first = 0, second = 0] = dials(machine)
@@ -155,7 +155,7 @@ describe("Recovery", () => {
     assert.deepStrictEqual(machine.eventsOf("JoinDone"), [])
   })
 
-  it("is the first when those that an earlier run had saved were tried long enough", () => {
+  it("starts a new cluster once saved contacts expire", () => {
     const machine = new Machine()
     machine.command({ _tag: "Join", seeds: [address(1), address(2)], limit: 60_000 })
     refusing(machine, 59_000)
@@ -164,7 +164,7 @@ describe("Recovery", () => {
     assert.deepStrictEqual(machine.eventsOf("JoinDone"), [{ _tag: "JoinDone", contacted: 0 }])
   })
 
-  it("contacts a name again although a living member answered there: it may lead to a cluster of its own", () => {
+  it("keeps contacting a host name that may also resolve to another cluster", () => {
     const machine = among(1)
     machine.answers = true
     machine.command({ _tag: "Join", seeds: [named, address(1)] })
@@ -177,7 +177,7 @@ describe("Recovery", () => {
     assert.include(again, named.host)
   })
 
-  it("keeps its place when it is told to join others after others have joined it", () => {
+  it("keeps its seniority if it joins after others have joined it", () => {
     const machine = among(2)
     machine.receive(2, alive(3, 0, { startedAt: start + 500_000 }))
     machine.command({ _tag: "Join", seeds: [address(7)] })
@@ -186,7 +186,7 @@ describe("Recovery", () => {
     assert.strictEqual(Swim.self(machine.swim).startedAt, start)
   })
 
-  it("reads a table before it says who it is; without `readFirst` it says so at once", () => {
+  it("reads the seed's table before announcing itself, unless `readFirst` is off", () => {
     for (const readFirst of [true, false]) {
       const machine = new Machine({ readFirst })
       machine.command({ _tag: "Join", seeds: [address(1)] })
@@ -197,7 +197,7 @@ describe("Recovery", () => {
     }
   })
 
-  it("tells the dead what it holds of them, with growing pauses, for as long as they may rejoin", () => {
+  it("contacts failed members with backoff until `rejoinFor` elapses", () => {
     const machine = among(2, { rejoinFor: 300_000 })
     machine.answers = true
     machine.receive(2, accuse("Dead", 1, 0))
@@ -209,12 +209,12 @@ describe("Recovery", () => {
     assert.isBelow(told.at(-1)?.at ?? Infinity, 340_000)
   })
 
-  it("answers a packet of a member it holds dead or left with that state, once a second", () => {
+  it("tells a dead or departed sender its status at most once per second", () => {
     for (const [claim, tag] of [[accuse("Dead", 1, 0), "Dead"], [left(1, 0), "Left"]] as const) {
       const machine = among(2)
       machine.answers = true
       machine.receive(2, claim)
-      machine.advance(10_000) // no gossip about it is left
+      machine.advance(10_000) // let the gossip queue drain
       machine.clear()
       const ping = { _tag: "Ping", seq: 1, target: id(0), from: id(1), bootId: 1001, digest: 0 } as const
       const answers = (): number =>
@@ -230,7 +230,7 @@ describe("Recovery", () => {
     }
   })
 
-  it("compares tables with whoever comes back from the dead", () => {
+  it("exchanges state with a recovered member", () => {
     const machine = among(2)
     machine.advance(2000)
     machine.receive(2, accuse("Dead", 1, 0))
@@ -240,7 +240,7 @@ describe("Recovery", () => {
     assert.deepInclude(dial, { _tag: "OpenStream", to: address(1) })
   })
 
-  it("compares tables when a peer's digest differs though nothing is under way", () => {
+  it("exchanges state when digests differ in a quiet cluster", () => {
     const machine = among(2, { streamPing: false })
     machine.answers = true
     machine.advance(10_000)
@@ -251,7 +251,7 @@ describe("Recovery", () => {
     assert.strictEqual(machine.outputs.filter(({ _tag }) => _tag === "OpenStream").length, 1)
   })
 
-  it("finds a death that one of two members missed, and no difference in what only one remembers of the dead", () => {
+  it("detects a missed failure but ignores differences in tombstones", () => {
     const ping = { _tag: "Ping", seq: 1, target: id(0), from: id(2), bootId: 1002 } as const
     const comparesWith = (peer: Machine): boolean => {
       const machine = among(3, { streamPing: false })
@@ -268,7 +268,7 @@ describe("Recovery", () => {
     assert.isFalse(comparesWith(late), "it came after the death")
   })
 
-  it("remembers the dead for a month where it is told so, also those that died before its start", () => {
+  it("can retain tombstones for a month, including ones that predate its start", () => {
     const day = 86_400_000
     const machine = new Machine({ tombstoneRetention: 30 * day })
     const old = (index: number, days: number) =>
@@ -279,7 +279,7 @@ describe("Recovery", () => {
     assert.deepStrictEqual([machine.status(1), machine.status(2)], ["dead", undefined])
   })
 
-  it("forgets tombstones after their retention and above their bound, the oldest first", () => {
+  it("evicts expired and excess tombstones, oldest first", () => {
     const machine = among(30, {
       tombstoneRetention: 120_000,
       rejoinFor: 0,
@@ -303,7 +303,7 @@ describe("Recovery", () => {
     assert.strictEqual(new Set(forgotten).size, 20)
   })
 
-  it("restores saved members with their ages, and a restored life never overrides a newer death", () => {
+  it("restores saved members and their ages without overriding newer failures", () => {
     const machine = among(1)
     machine.receive(1, accuse("Dead", 1, 3))
     const { _tag, ...saved } = alive(1, 2)

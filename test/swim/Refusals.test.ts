@@ -4,7 +4,7 @@ import * as Message from "../../src/swim/Message.ts"
 import type * as Swim from "../../src/swim/Swim.ts"
 import { address, among, id, type Machine } from "./Machine.ts"
 
-/** All that a machine remembers, as text. */
+/** Serializes the full protocol state. */
 const stateOf = ({ swim }: Machine): string =>
   inspect({ ...swim, out: [] }, { depth: Infinity, maxArrayLength: Infinity, maxStringLength: Infinity })
 
@@ -15,7 +15,7 @@ const spoken = { kind: "news", key: "k", payload: bytes(8) }
 const nothing = () => {}
 const leave = (machine: Machine) => machine.command({ _tag: "Leave" })
 
-/** What comes before, the command that is refused, and the reason that the caller gets. */
+/** Each case has a setup, a command and the expected rejection reason. */
 const refusals: ReadonlyArray<readonly [string, (machine: Machine) => void, Swim.Command]> = [
   ["too-many-seeds", nothing, { _tag: "Join", seeds: seeds(1, 65) }],
   [
@@ -62,7 +62,7 @@ const refusals: ReadonlyArray<readonly [string, (machine: Machine) => void, Swim
   ]
 ]
 
-describe("a command that is refused", () => {
+describe("a rejected command", () => {
   it.each(refusals)("changes nothing (%s)", (reason, before, command) => {
     const machine = among(3, { broadcastBytes: 8192, eagerDelay: 0 })
     before(machine)

@@ -4,7 +4,7 @@ import { accuse, alive, among, id, type Machine } from "./Machine.ts"
 
 const quiet = { confirmProbes: false, streamPing: false } as const
 
-/** A probe that its target does not answer within the timeout. */
+/** Advances until a direct ping times out. */
 const unanswered = (machine: Machine) => {
   const ping = machine.until("Ping", 2100)
   machine.advance(510)
@@ -14,7 +14,7 @@ const unanswered = (machine: Machine) => {
 const routes = (machine: Machine) => Swim.health(machine.swim).routes.map(({ lasted: _, ...route }) => route)
 
 describe("Routes", () => {
-  it("tell when only relays reach a peer, and when it answers itself again", () => {
+  it("reports a peer reachable only through relays, until it recovers", () => {
     const machine = among(3, quiet)
     const first = unanswered(machine)
     const relay = machine.sentOf("PingReq")[0]
@@ -29,7 +29,7 @@ describe("Routes", () => {
     assert.deepStrictEqual(routes(machine), [])
   })
 
-  it("tell when streams reach a peer and datagrams are lost", () => {
+  it("reports a peer reachable only over streams", () => {
     const machine = among(1, { confirmProbes: false })
     const { seq, target } = unanswered(machine)
     const dial = machine.outputs.find((output) => output._tag === "OpenStream")
@@ -41,7 +41,7 @@ describe("Routes", () => {
     assert.deepStrictEqual(routes(machine), [{ id: target, failed: 1, relayed: false, stream: true }])
   })
 
-  it("are reported once when a peer answers over streams only, and when its datagrams arrive again", () => {
+  it("emits one event when datagrams are blocked and one when they recover", () => {
     const machine = among(1, { confirmProbes: false })
     const lost = () => machine.events.flatMap((event) => event._tag === "DatagramsLost" ? [event.back] : [])
     const probe = () => {
@@ -63,15 +63,15 @@ describe("Routes", () => {
     assert.deepStrictEqual(lost(), [false, true])
   })
 
-  it("count a late answer of the peer itself as a direct one", () => {
+  it("treats a late ack from the target as direct", () => {
     const machine = among(1, quiet)
     const { seq } = unanswered(machine)
-    machine.receive(7, { _tag: "Ack", seq, digest: 0 }) // behind a translation of addresses
+    machine.receive(7, { _tag: "Ack", seq, digest: 0 }) // behind NAT
     machine.advance(600)
     assert.deepStrictEqual(routes(machine), [])
   })
 
-  it("are forgotten with the peer", () => {
+  it("removes the entry when the peer is gone", () => {
     const machine = among(1, quiet)
     unanswered(machine)
     machine.advance(600)

@@ -8,7 +8,7 @@ import { accuse, address, alive, among, id, left, Machine, start } from "./Machi
 const self = (incarnation: number, extra: Partial<Message.Alive> = {}): Message.Alive => alive(0, incarnation, extra)
 
 describe("Rumor", () => {
-  it("ends at the highest claim, whatever the order and however often claims arrive (M1)", () => {
+  it("converges on the highest claim despite reordering and duplicates (M1)", () => {
     const random = Prng.make(1)
     for (let run = 0; run < 200; run++) {
       const machine = among(2, { confirmProbes: false })
@@ -29,7 +29,7 @@ describe("Rumor", () => {
     }
   })
 
-  it("shows a leave as a leave even when it comes after a failure verdict", () => {
+  it("reports a leave that arrives after a failure", () => {
     const machine = among(2)
     machine.receive(2, accuse("Dead", 1, 0))
     machine.receive(2, left(1, 0))
@@ -39,7 +39,7 @@ describe("Rumor", () => {
     assert.strictEqual(machine.status(1), "left")
   })
 
-  it("tells news, failure, return and change apart", () => {
+  it("distinguishes joins, failures, recoveries and updates", () => {
     const machine = new Machine()
     machine.receive(1, alive(1))
     machine.receive(1, alive(1, 1, { meta: new Uint8Array([1]) }))
@@ -57,7 +57,7 @@ describe("Rumor", () => {
     ])
   })
 
-  it("refutes every accusation of itself straight to the accuser, raising its incarnation once (M2)", () => {
+  it("refutes directly to every accuser but raises its incarnation once (M2)", () => {
     const machine = among(2)
     for (const message of [accuse("Suspect", 0, 0), accuse("Dead", 0, 0), left(0, 0)]) {
       machine.clear()
@@ -69,7 +69,7 @@ describe("Rumor", () => {
     assert.strictEqual(machine.swim.incarnation, 42)
   })
 
-  it("a forged accusation at the highest incarnation can still be refuted: it never wraps", () => {
+  it("refutes a forged maximum incarnation without overflowing", () => {
     const machine = among(2)
     const highest = start + 86_400_000
     machine.receive(2, accuse("Dead", 0, highest + 1), self(Number.MAX_SAFE_INTEGER))
@@ -79,7 +79,7 @@ describe("Rumor", () => {
     assert.strictEqual(machine.swim.incarnation, highest + 1)
   })
 
-  it("no forged incarnation of a member keeps others from believing its refutation", () => {
+  it("accepts a refutation after any forged incarnation", () => {
     const machine = among(2)
     const highest = start + 86_400_000
     for (const forged of [alive(1, Number.MAX_SAFE_INTEGER), alive(1, highest + 1), accuse("Dead", 1, 2 ** 52)]) {
@@ -93,7 +93,7 @@ describe("Rumor", () => {
     assert.strictEqual(machine.status(1), "alive")
   })
 
-  it("corrects whoever passes on a superseded accusation", () => {
+  it("corrects a peer that forwards a stale accusation", () => {
     const machine = among(3)
     machine.receive(1, alive(1, 5))
     machine.clear()
@@ -104,20 +104,20 @@ describe("Rumor", () => {
     assert.deepStrictEqual(machine.sentOf("Alive"), [], "once a second")
   })
 
-  it("does not invent members from accusations", () => {
+  it("ignores accusations against unknown members", () => {
     const machine = new Machine()
     machine.receive(2, accuse("Dead", 5, 0), accuse("Suspect", 5, 0), left(5, 0))
     assert.strictEqual(machine.status(5), undefined)
     assert.deepStrictEqual(machine.events, [])
   })
 
-  it("ignores what is said about another run of a member", () => {
+  it("ignores claims with a different boot ID", () => {
     const machine = among(2)
     machine.receive(2, { ...accuse("Dead", 1, 9), bootId: 5 })
     assert.strictEqual(machine.status(1), "alive")
   })
 
-  it("a newer run at the same address replaces the older one at once, a stale one never returns", () => {
+  it("permanently replaces a process with a newer one at the same address", () => {
     const machine = among(2)
     const fresh = alive(1, 0, { bootId: 5, startedAt: start + 100 })
     machine.receive(1, fresh)
@@ -127,7 +127,7 @@ describe("Rumor", () => {
     assert.strictEqual(Swim.member(machine.swim, id(1))?.bootId, 5)
   })
 
-  it("keeps the older run that lives elsewhere and tells the younger, until the older is dead", () => {
+  it("keeps the older of two processes with one name until it dies, and notifies the newer", () => {
     const machine = among(2)
     const elsewhere = alive(1, 0, { bootId: 5, startedAt: start + 100, address: address(7) })
     machine.receive(7, elsewhere)
@@ -138,7 +138,7 @@ describe("Rumor", () => {
     assert.strictEqual(Swim.member(machine.swim, id(1))?.bootId, 5)
   })
 
-  it("takes over from its own earlier run, also when a clock set back has dated that one later", () => {
+  it("supersedes its previous process even if the clock was set back", () => {
     for (const startedAt of [start - 5, start, start + 5]) {
       const machine = among(1)
       machine.receive(1, self(3, { bootId: 7, startedAt }))
@@ -152,7 +152,7 @@ describe("Rumor", () => {
     assert.strictEqual(machine.swim.self.startedAt, start)
   })
 
-  it("hears of a name conflict when an older node elsewhere bears its name, and not otherwise", () => {
+  it("reports a name conflict only for an older member at another address", () => {
     const other = { bootId: 7, address: address(9) }
     const conflicts = (message: Message.Alive): number => {
       const machine = among(1)
@@ -164,7 +164,7 @@ describe("Rumor", () => {
     assert.strictEqual(conflicts(self(0, { bootId: 7, startedAt: start - 5 })), 0)
   })
 
-  it("asks the older node itself before it believes in a conflict: it may have died just now", () => {
+  it("checks that the older member is alive before reporting a conflict", () => {
     const rival = self(0, { bootId: 7, startedAt: start - 5, address: address(9) })
     const machine = among(1)
     machine.receive(1, rival)
@@ -183,7 +183,7 @@ describe("Rumor", () => {
     assert.lengthOf(machine.eventsOf("NameConflict"), 1, "all say so for longer than a death stays unknown")
   })
 
-  it("rises above a later run of its name that has died meanwhile", () => {
+  it("supersedes a newer process with its name that has died", () => {
     const machine = among(1)
     const { bootId: _bootId, ...later } = self(0)
     machine.receive(1, {
@@ -198,14 +198,14 @@ describe("Rumor", () => {
     assert.strictEqual(machine.swim.incarnation, 1)
   })
 
-  it("refuses starts more than a day ahead", () => {
+  it("rejects start times more than a day ahead", () => {
     const machine = new Machine()
     machine.receive(1, alive(1, 0, { startedAt: start + 25 * 3_600_000 }))
     assert.strictEqual(machine.status(1), undefined)
     assert.deepStrictEqual(machine.rejected, ["start-in-the-future"])
   })
 
-  it("holds a bounded number of members", () => {
+  it("limits the number of members", () => {
     const machine = new Machine({ maxMembers: 16 })
     for (let i = 1; i <= 30; i++) machine.receive(i, alive(i))
     assert.strictEqual(Swim.members(machine.swim).length, 16)

@@ -5,12 +5,12 @@ import * as Prng from "../../src/swim/Prng.ts"
 import * as Runs from "../../src/swim/Runs.ts"
 
 describe("Runs", () => {
-  it("finds what was set last, whatever came and went", () => {
+  it("returns the latest value after random insertions and removals", () => {
     for (let seed = 1; seed <= 20; seed++) {
       const random = Prng.make(seed)
       const runs = Runs.make()
       const model = new Map<number, number>()
-      // Few numbers far apart: many share a place.
+      // Use a few widely spaced keys to force collisions.
       const boot = (): number => Prng.below(random, 200) * 4_294_967_296 + Prng.below(random, 3)
       for (let i = 0; i < 3000; i++) {
         const bootId = boot()
@@ -40,7 +40,7 @@ describe("Identities", () => {
     meta: new Uint8Array(0)
   })
 
-  it("finds a name's row by its run, also when two names claim one run or the run has gone", () => {
+  it("finds the right row even if the boot ID is shared or removed", () => {
     const self = Identities.make()
     const a = Identities.retain(self, identity("a", 7))
     const moved = Identities.retain(self, identity("a", 7, 2))

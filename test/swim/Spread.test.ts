@@ -5,7 +5,7 @@ const about = (machine: ReturnType<typeof among>, index: number): Array<number> 
   machine.sentOf("Alive").filter(({ message }) => message.id === id(index)).map(({ at }) => at)
 
 describe("Spread", () => {
-  it("puts nothing into a packet twice, and news of members before what they say", () => {
+  it("packs membership updates before broadcasts, without duplicates", () => {
     const machine = among(20, { eagerDelay: 0 })
     machine.command({ _tag: "Broadcast", kind: "k", key: "", payload: new Uint8Array(10) })
     machine.clear()
@@ -17,7 +17,7 @@ describe("Spread", () => {
     for (const packet of packets) assert.strictEqual(packet.indexOf("Broadcast"), packet.length - 1)
   })
 
-  it("a death is told to everybody in a small cluster by whoever declares it, not without `tellAll`", () => {
+  it("sends a failure to all of a small cluster only with `tellAll`", () => {
     for (const tellAll of [true, false]) {
       const machine = among(20, { tellAll, askFirst: false, suspicionBeta: 1, streamPing: false })
       machine.answers = true
@@ -30,7 +30,7 @@ describe("Spread", () => {
     }
   })
 
-  it("forwards fresh news after 2 ms, then by the tick, all within the transmit budget", () => {
+  it("forwards updates after 2 ms, then periodically, within the transmit limit", () => {
     const machine = among(50, { streamPing: false })
     machine.answers = true
     machine.advance(10_000)
@@ -44,7 +44,7 @@ describe("Spread", () => {
     assert.closeTo(sends[0] ?? 0, 2, 0.01)
   })
 
-  it("without eager forwarding only the tick and pings carry news", () => {
+  it("uses only gossip rounds and pings when eager forwarding is off", () => {
     const machine = among(50, { eagerDelay: 0, streamPing: false })
     machine.answers = true
     machine.advance(10_000)
@@ -56,7 +56,7 @@ describe("Spread", () => {
     assert.isAbove((about(machine, 1).at(-1) ?? 0) - began, 200)
   })
 
-  it("tells everybody in a small cluster before it tells anybody twice", () => {
+  it("gossips to every member of a small cluster before repeating a target", () => {
     const machine = among(8, { streamPing: false, probeInterval: 60_000, pushPullInterval: 60_000 })
     machine.advance(10_000)
     machine.clear()
@@ -67,7 +67,7 @@ describe("Spread", () => {
     assert.isAtLeast(new Set(targets).size, 7)
   })
 
-  it("sends no more eager packets per interval than allowed", () => {
+  it("limits eager packets per interval", () => {
     const machine = among(100, { eagerBudget: 12, streamPing: false })
     machine.answers = true
     machine.advance(30_000)
@@ -80,7 +80,7 @@ describe("Spread", () => {
     assert.isBelow(packets, 12 * 2 + 30)
   })
 
-  it("does not tick while it is alone, and sends what it has queued to who comes", () => {
+  it("stays idle while alone and sends its queue when a peer joins", () => {
     const machine = new Machine({ streamPing: false })
     machine.command({ _tag: "SetMeta", meta: new Uint8Array([1]) })
     machine.advance(1000)

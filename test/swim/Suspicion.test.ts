@@ -5,7 +5,7 @@ const quiet = { confirmProbes: false, streamPing: false }
 
 const suspected = (n: number, params: Parameters<typeof among>[1] = {}): Machine => {
   const machine = among(n, { ...quiet, ...params })
-  // Pings are answered, so that no accusation of our own comes in between.
+  // Ack all pings so that we raise no suspicions of our own.
   machine.answers = true
   machine.receive(2, accuse("Suspect", 1, 0, 2))
   return machine
@@ -18,10 +18,10 @@ const deadAfter = (machine: Machine, limit: number): number => {
 }
 
 describe("Suspicion", () => {
-  it("everyone who hears of it runs its own timer: it does not die with the accuser", () => {
+  it("runs on every member, so it outlives the accuser", () => {
     const machine = suspected(2)
     const took = deadAfter(machine, 30_000)
-    // Three living members: one confirmation is possible, none comes.
+    // With three members, one confirmation is possible, but none arrives.
     assert.isAtLeast(took, 24_000)
     assert.isAtMost(took, 24_100)
     assert.strictEqual(machine.eventsOf("Failed").length, 1)
@@ -44,7 +44,7 @@ describe("Suspicion", () => {
     assert.isAtMost(took, 4050)
   })
 
-  it("passes new confirmations on", () => {
+  it("gossips new confirmations", () => {
     const machine = suspected(9)
     machine.advance(3000)
     machine.clear()
@@ -53,7 +53,7 @@ describe("Suspicion", () => {
     assert.isTrue(machine.sentOf("Suspect").some(({ message }) => message.from === id(3)))
   })
 
-  it("ends with a refutation and tells the refuted nothing", () => {
+  it("ends silently when refuted", () => {
     const machine = suspected(9)
     machine.receive(1, alive(1, 1))
     assert.strictEqual(machine.status(1), "alive")
@@ -63,7 +63,7 @@ describe("Suspicion", () => {
     assert.deepStrictEqual(machine.sentOf("Dead").filter(({ message }) => message.id === id(1)), [])
   })
 
-  it("tells everybody of a death of its own finding in a small cluster", () => {
+  it("announces its verdict to every member of a small cluster", () => {
     const machine = suspected(9)
     machine.clear()
     assert.isAtLeast(deadAfter(machine, 30_000), 0)
@@ -71,7 +71,7 @@ describe("Suspicion", () => {
     for (let other = 2; other <= 8; other++) assert.include(told, address(other).host)
   })
 
-  it("that ran out while we were gone is judged after we have come back, once others were asked again", () => {
+  it("is rechecked with peers after a rejoin if it expired in the meantime", () => {
     const machine = suspected(9)
     machine.command({ _tag: "Leave" })
     machine.advance(60_000)
@@ -114,7 +114,7 @@ describe("Suspicion", () => {
     assert.strictEqual(machine.status(1), "dead")
   })
 
-  it("a late wake-up shifts the deadline by its lateness, a small lateness shifts nothing", () => {
+  it("is postponed by a process pause but not by minor timer lag", () => {
     const machine = suspected(2)
     machine.advance(1000)
     machine.stall(10_000)
@@ -143,7 +143,7 @@ describe("Suspicion", () => {
     assert.strictEqual(deadAfter(machine, 20_000), -1)
   })
 
-  it("asks again and again when it is alone with its accusation and not well itself", () => {
+  it("checks with peers repeatedly if the only accuser is unhealthy", () => {
     const asked = (score: number): number => {
       const machine = among(9, quiet)
       machine.receive(3, accuse("Suspect", 1, 0, 0))
@@ -162,7 +162,7 @@ describe("Suspicion", () => {
     assert.strictEqual(asked(4), 12)
   })
 
-  it("is passed on by those who are asked and had not heard of it, so that the accused can answer", () => {
+  it("is gossiped by peers that first learn of it from an Ask", () => {
     const machine = among(9, quiet)
     machine.receive(2, { _tag: "Ask", id: id(1), bootId: 1001, incarnation: 0, from: id(2) })
     assert.strictEqual(machine.status(1), "suspect")
@@ -180,7 +180,7 @@ describe("Suspicion", () => {
     assert.isAtMost(took, 1100)
   })
 
-  it("answers those who ask about a member with what it knows better", () => {
+  it("responds to an Ask with newer state", () => {
     const machine = among(3, quiet)
     const ask = { _tag: "Ask", id: id(1), bootId: 1001, incarnation: 0, from: id(2) } as const
     machine.receive(2, ask)

@@ -21,7 +21,7 @@ describe("Swim", () => {
     assert.notStrictEqual(run(1), run(2))
   })
 
-  it("survives any messages on any channel in bounded state, and no datagram exceeds the budget (M5, M6)", () => {
+  it("keeps state and datagram size bounded under arbitrary messages (M5, M6)", () => {
     for (let seed = 1; seed <= 5; seed++) {
       const machine = among(5, { maxMembers: 64, maxTombstones: 16 }, seed)
       const random = Prng.make(seed)
@@ -57,7 +57,7 @@ describe("Swim", () => {
     assert.isAtMost(machine.largest, 1200)
   })
 
-  it("asks for one wake-up at a time and never for the past", () => {
+  it("requests one timer at a time, never in the past", () => {
     const machine = among(5)
     machine.advance(5000)
     machine.clear()
@@ -70,7 +70,7 @@ describe("Swim", () => {
     }
   })
 
-  it("what is set by the first packet after a stall is not shifted with the rest", () => {
+  it("does not postpone timers set by the first packet after a pause", () => {
     const machine = among(3, { streamPing: false })
     machine.answers = true
     machine.advance(5000)
@@ -81,7 +81,7 @@ describe("Swim", () => {
     assert.isTrue(machine.sentOf("Alive").some(({ message }) => message.id === id(1)))
   })
 
-  it("shows itself first, then everybody, the dead included", () => {
+  it("lists itself first, then all peers, including dead ones", () => {
     const machine = among(2)
     machine.receive(2, { _tag: "Dead", id: id(1), bootId: 1001, incarnation: 0, from: id(2) })
     assert.deepStrictEqual(Swim.members(machine.swim).map(({ status }) => status), ["alive", "dead", "alive"])
@@ -89,14 +89,14 @@ describe("Swim", () => {
     assert.deepInclude(Swim.health(machine.swim), { alive: 1, suspect: 0, dead: 1, left: 0, score: 0 })
   })
 
-  it("refuses metadata above 512 bytes and keeps the old", () => {
+  it("rejects metadata over 512 bytes and keeps the old value", () => {
     const machine = among(2)
     machine.command({ _tag: "SetMeta", meta: new Uint8Array(513) })
     assert.deepStrictEqual(machine.rejected, ["oversized-metadata"])
     assert.strictEqual(Swim.self(machine.swim).meta.length, 0)
   })
 
-  it("plain SWIM, Lifeguard and the extensions are the same code with switches", () => {
+  it("runs as plain SWIM, Lifeguard or the full protocol depending on settings", () => {
     const off = {
       awareness: false,
       nacks: false,

@@ -5,7 +5,7 @@ import * as Prng from "../../src/swim/Prng.ts"
 import * as Swim from "../../src/swim/Swim.ts"
 import { accuse, address, alive, among, id, left, Machine } from "./Machine.ts"
 
-/** Carries everything that two machines say to each other on one stream; returns the messages by side. */
+/** Runs an exchange between two members and returns the messages each one sent. */
 const connect = (
   from: Machine,
   to: Machine,
@@ -53,12 +53,12 @@ const view = (machine: Machine): Array<string> =>
 const settled = { probeInterval: 60_000, pushPullInterval: 60_000, streamPing: false, settleInterval: 0 }
 
 describe("Sync", () => {
-  it("makes two tables equal in one exchange, with states only where they differ", () => {
+  it("converges in one exchange, sending only the buckets that differ", () => {
     const random = Prng.make(1)
     for (let run = 0; run < 20; run++) {
       const a = new Machine(settled, run)
       const b = new Machine(settled, run + 100)
-      // Same name and run on both sides: what counts are the others.
+      // Both sides have the same identity, so only their peers differ.
       for (let i = 1; i <= 300; i++) {
         const incarnation = Prng.below(random, 3)
         if (i < 290 || i % 2 === 0) a.receive(i, alive(i, incarnation))
@@ -73,7 +73,7 @@ describe("Sync", () => {
     }
   })
 
-  it("says nothing but a digest when both tables are equal", () => {
+  it("sends only a digest when the tables match", () => {
     const a = among(50, settled)
     const b = among(50, settled, 2)
     a.answers = true
@@ -82,7 +82,7 @@ describe("Sync", () => {
     assert.deepStrictEqual(got.map(({ _tag }) => _tag), ["SyncBuckets", "SyncEnd"])
   })
 
-  it("a joiner pulls everything first, then starts after all it has seen and says who it is", () => {
+  it("has a joiner fetch the table, then announce itself as the newest member", () => {
     const joiner = new Machine({}, 5)
     const seed = among(10, settled)
     seed.receive(11, alive(11, 0, { startedAt: 1_700_000_500_000 }))
@@ -100,7 +100,7 @@ describe("Sync", () => {
     assert.strictEqual(joiner.eventsOf("JoinDone").length, 1)
   })
 
-  it("a death that a peer reports is a suspicion first, so that its subject may refute", () => {
+  it("downgrades a reported failure to a suspicion", () => {
     const a = among(10, settled)
     const b = among(10, settled, 2)
     b.receive(2, accuse("Dead", 1, 0))
@@ -109,7 +109,7 @@ describe("Sync", () => {
     assert.strictEqual(a.status(1), "suspect")
   })
 
-  it("a suspicion that a peer reports is its first accuser's, not ours or the peer's", () => {
+  it("attributes a reported suspicion to its original accuser", () => {
     const machine = among(10, { ...settled, confirmProbes: false })
     machine.answers = true
     machine.receive(2, accuse("Suspect", 1, 0, 2))
@@ -154,7 +154,7 @@ describe("Sync", () => {
     assert.isTrue(chunks.every((chunk) => chunk._tag === "StreamSend" && chunk.messages.length < 1000))
   })
 
-  it("refuses what does not belong into an exchange, and too many streams", () => {
+  it("rejects unexpected messages and excess streams", () => {
     const machine = among(3, { maxStreams: 2 })
     const accept = (stream: number, ...messages: ReadonlyArray<Message.Message>): void => {
       machine.step({ _tag: "StreamOpened", now: 0, stream, remote: address(1), initiator: false })
@@ -173,7 +173,7 @@ describe("Sync", () => {
     ])
   })
 
-  it("gives up an exchange that takes too long", () => {
+  it("times out a slow exchange", () => {
     const machine = among(1, { streamTimeout: 5000 })
     machine.step({ _tag: "StreamOpened", now: 0, stream: 1, remote: address(1), initiator: false })
     machine.clear()
@@ -181,7 +181,7 @@ describe("Sync", () => {
     assert.isTrue(machine.outputs.some((output) => output._tag === "CloseStream" && output.stream === 1))
   })
 
-  it("does not learn tombstones that are about to be forgotten", () => {
+  it("ignores expiring tombstones", () => {
     const machine = among(1)
     machine.step({ _tag: "StreamOpened", now: 0, stream: 1, remote: address(1), initiator: false })
     const { _tag, ...identity } = alive(5)

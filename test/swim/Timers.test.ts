@@ -9,7 +9,7 @@ const drain = (timers: Timers.Timers, now: number): Array<Timers.Timer> => {
 }
 
 describe("Timers", () => {
-  it("fires in order of time, and of setting where times are equal", () => {
+  it("fires by deadline, then in insertion order", () => {
     const random = Prng.make(1)
     const timers = Timers.make()
     for (let i = 0; i < 2000; i++) Timers.set(timers, Prng.below(random, 100), 0, i)
@@ -22,7 +22,7 @@ describe("Timers", () => {
     }
   })
 
-  it("fires nothing before its time", () => {
+  it("never fires early", () => {
     const timers = Timers.make()
     Timers.set(timers, 10, 1)
     Timers.set(timers, 20, 2)

@@ -1,4 +1,4 @@
-/** An Effect RPC call between two nodes of real layers over a simulated stream, in virtual time. */
+/** Effect RPC between two nodes over a simulated stream. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -87,19 +87,19 @@ const scenario = (seed: number) => {
 }
 
 describe("RPC over a simulated stream", () => {
-  it("answers calls between two nodes of real layers in virtual time", () => {
+  it("serves calls between two nodes in virtual time", () => {
     const { exit } = scenario(1)
     assert.deepStrictEqual(exit, Exit.succeed([{ by: "b", total: 1 }, { by: "b", total: 3 }, { by: "b", total: 6 }]))
   })
 
-  it("gives the same trace for the same seed and another for another seed", () => {
+  it("produces a distinct, repeatable trace for each seed", () => {
     const first = scenario(7).trace
     assert.deepStrictEqual(scenario(7).trace, first)
     assert.notDeepEqual(scenario(8).trace, first)
     assert.isAbove(first.length, 7)
   })
 
-  it("tells the caller at once when the peer's process is killed, and that nobody listens there", () => {
+  it("fails fast when the peer is killed or not listening", () => {
     const world = new World({ seed: 3 })
     const net = new SimNet(world, { latency: [1, 1] })
     world.fork(
@@ -133,7 +133,7 @@ describe("RPC over a simulated stream", () => {
     assert.isBelow(times.refused ?? Infinity, 110)
   })
 
-  it("refuses a peer of another cluster with the reason", () => {
+  it("rejects a peer from another cluster and says why", () => {
     const world = new World({ seed: 4 })
     const net = new SimNet(world)
     world.fork(

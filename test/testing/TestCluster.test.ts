@@ -1,5 +1,4 @@
-/** A simulated cluster as a test uses it: its members under `TestClock`, what happens to them, and what it says when a test
- * asks for what virtual time cannot bring. */
+/** Tests `TestCluster` through its public API. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -30,10 +29,10 @@ const Evict = Broadcast.define({ name: "evict", schema: Schema.String })
 
 class Names extends RpcGroup.make(Rpc.make("name", { success: Schema.String })) {}
 
-/** The database of the test, which all members share. */
+/** A database shared by all members. */
 class Database extends Context.Service<Database, Map<string, string>>()("test/Database") {}
 
-/** A cache that all members empty together. */
+/** A cache with cluster-wide invalidation. */
 class Users extends Context.Service<Users, {
   readonly get: (id: string) => Effect.Effect<string | undefined>
   readonly rename: (id: string, name: string) => Effect.Effect<void>
@@ -57,7 +56,7 @@ class Users extends Context.Service<Users, {
   )
 }
 
-/** Notes every change that a member sees, with the time at which it sees it. */
+/** Records each change a member sees, with a timestamp. */
 const watch = (lines: Array<string>) =>
   Layer.effectDiscard(Effect.gen(function*() {
     const membership = yield* Membership.Membership
@@ -71,7 +70,7 @@ const watch = (lines: Array<string>) =>
   }))
 
 describe("A simulated cluster", () => {
-  it.effect("runs the layer of the test on every member", () =>
+  it.effect("runs the given layer on every member", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: Users.layer })
       const [a, , c] = yield* cluster.startAll(["a", "b", "c"])
@@ -83,7 +82,7 @@ describe("A simulated cluster", () => {
       assert.strictEqual(yield* c.run(name), "Grace")
     }).pipe(Effect.provideService(Database, new Map([["7", "Ada"]]))))
 
-  it.effect("shows what each member sees of a killed, a stopped and a restarted one", () =>
+  it.effect("shows each member's view after a kill, stop and restart", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: Layer.empty })
       const [a, b, c, d] = yield* cluster.startAll(["a", "b", "c", "d"])
@@ -103,7 +102,7 @@ describe("A simulated cluster", () => {
       yield* b.run(Effect.void)
     }))
 
-  it.effect("names in each line of its log the member that wrote it", () => {
+  it.effect("annotates log lines with the member's name", () => {
     const lines: Array<string> = []
     const logger = Logger.make(({ fiber, message }) => {
       const { member, on } = fiber.getRef(References.CurrentLogAnnotations)
@@ -122,7 +121,7 @@ describe("A simulated cluster", () => {
     }).pipe(Effect.provide(Logger.layer([logger])))
   })
 
-  it.effect("shows each side of a partition, and both together after it", () =>
+  it.effect("shows views diverging in a partition and converging afterward", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: Layer.empty })
       const [a, b, c] = yield* cluster.startAll(["a", "b", "c"])
@@ -152,10 +151,10 @@ describe("A simulated cluster", () => {
       assert.match((yield* Effect.flip(a.run(Effect.void))).message, /member "a" is paused: resume it first/)
       yield* a.resume
       yield* TestClock.adjust("10 seconds")
-      assert.strictEqual(yield* Ref.get(beats), 21) // one was due all the time
+      assert.strictEqual(yield* Ref.get(beats), 21) // one timer came due during the pause
     }))
 
-  it.effect("releases nothing when a member is killed, and everything when it stops or the test ends", () =>
+  it.effect("runs finalizers on stop and at the end of the test, but not on kill", () =>
     Effect.gen(function*() {
       const released: Array<string> = []
       const layer = ({ name }: TestCluster.Self) =>
@@ -172,7 +171,7 @@ describe("A simulated cluster", () => {
       assert.deepStrictEqual(released, ["b", "c"])
     }))
 
-  it.effect("moves the clock of the test as far as an effect needs", () =>
+  it.effect("advances the test clock until an effect completes", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: Layer.empty })
       const a = yield* cluster.start("a")
@@ -184,7 +183,7 @@ describe("A simulated cluster", () => {
       assert.match(error.message, /did not finish an effect within 120 s of virtual time/)
     }))
 
-  it.effect("lets fibers of the test act at their time", () =>
+  it.effect("runs test fibers at their scheduled times", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: Layer.empty })
       const a = yield* cluster.start("a")
@@ -198,7 +197,7 @@ describe("A simulated cluster", () => {
       assert.strictEqual(yield* Ref.get(last), 1232)
     }))
 
-  it.effect("runs what the test completes for a member", () =>
+  it.effect("resumes a member's fiber when the test unblocks it", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: Layer.empty })
       const a = yield* cluster.start("a")
@@ -209,7 +208,7 @@ describe("A simulated cluster", () => {
       assert.strictEqual(yield* Fiber.join(waiting), 5000)
     }))
 
-  it.effect("refuses a layer that waits for the real world, and says what helps", () =>
+  it.effect("fails with advice when a layer waits on real I/O", () =>
     Effect.gen(function*() {
       const real = Layer.effectDiscard(Effect.promise(() => new Promise((done) => setTimeout(done, 1))))
       const cluster = yield* TestCluster.make({ layer: ({ name }) => name === "b" ? real : Layer.empty })
@@ -223,7 +222,7 @@ describe("A simulated cluster", () => {
       assert.deepStrictEqual(Object.keys(yield* cluster.views), ["a"])
     }))
 
-  it.effect("takes a layer that waits for a promise without IO", () =>
+  it.effect("accepts a layer that awaits a promise without I/O", () =>
     Effect.gen(function*() {
       const layer = Layer.effectDiscard(Effect.promise(async () => {
         for (let i = 0; i < 10; i++) await Promise.resolve()
@@ -232,13 +231,13 @@ describe("A simulated cluster", () => {
       yield* cluster.start("a")
     }))
 
-  it.effect("fails with the error of the layer", () =>
+  it.effect("propagates the layer's error", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.make({ layer: Layer.effectDiscard(Effect.fail("no database" as const)) })
       assert.strictEqual(yield* Effect.flip(cluster.start("a")), "no database")
     }))
 
-  it.effect("gives the same run for the same seed, and another for another", () =>
+  it.effect("produces a distinct, repeatable run for each seed", () =>
     Effect.gen(function*() {
       const trace = (seed: number) =>
         Effect.scoped(Effect.gen(function*() {
@@ -291,7 +290,7 @@ describe("The cost of a simulated cluster", () => {
     yield* TestClock.adjust(`${seconds} seconds`)
   })).pipe(Effect.provide(Logger.layer([])))
 
-  it.effect("is at most three times that of its members on a world of their own", () =>
+  it.effect("is at most three times that of using World directly", () =>
     Effect.gen(function*() {
       const costs: Array<readonly [number, number]> = []
       for (let i = 0; i < 5; i++) costs.push([yield* spent(alone), yield* spent(clustered)])
@@ -309,7 +308,7 @@ describe("A simulated cluster of nodes", () => {
     return nodes.find(({ name }) => masters.has(Member.id(name)))
   })
 
-  it.effect("has one master, and another one after that has ended, which stays when the first returns", () =>
+  it.effect("elects a master, fails over, and keeps the new master when the old one returns", () =>
     Effect.gen(function*() {
       const cluster = yield* TestCluster.makeNodes({ layer: Layer.empty })
       const [a, ...rest] = yield* cluster.startAll(["a", "b", "c", "d"])
@@ -328,7 +327,7 @@ describe("A simulated cluster of nodes", () => {
       assert.isDefined(yield* masterOf(left))
     }))
 
-  it.effect("lets their programs call each other, and set metadata that takes no role away", () =>
+  it.effect("supports calls between nodes and preserves roles when metadata changes", () =>
     Effect.gen(function*() {
       const serving = PeerRpc.layerServer("names", Names)
       const cluster = yield* TestCluster.makeNodes({
@@ -350,7 +349,7 @@ describe("A simulated cluster of nodes", () => {
 })
 
 describe("Without TestClock", () => {
-  it.live("a cluster is refused", () =>
+  it.live("creating a cluster fails", () =>
     Effect.gen(function*() {
       const exit = yield* Effect.exit(Effect.scoped(TestCluster.make({ layer: Layer.empty })))
       assert.match(String(exit), /run the test with it.effect/)

@@ -2,7 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import { World } from "../../src/testing/World.ts"
 
 describe("World", () => {
-  it("fails where programs keep each other so busy that time hardly passes", () => {
+  it("throws on a livelock", () => {
     const world = new World({ seed: 1, mostEvents: 1000 })
     const answer = (): void => void world.after(0.01, answer)
     answer()
@@ -10,7 +10,7 @@ describe("World", () => {
     assert.isBelow(world.now, 11)
   })
 
-  it("lets as much happen in every second", () => {
+  it("resets the event limit every second", () => {
     const world = new World({ seed: 1, mostEvents: 1000 })
     const beat = (): void => void world.after(1, beat)
     beat()

@@ -19,7 +19,7 @@ const alive: Message.Alive = {
 
 for (const codec of [Codec.binary, Codec.json]) {
   describe(`Codec.${codec.name}`, () => {
-    it("gives back every kind of message", () => {
+    it("round-trips every message type", () => {
       const random = Prng.make(1)
       const seen = new Set<string>()
       for (let i = 0; i < 1000; i++) {
@@ -30,11 +30,11 @@ for (const codec of [Codec.binary, Codec.json]) {
       assert.strictEqual(seen.size, 23)
     })
 
-    it.prop("is total on arbitrary bytes", [Schema.Uint8Array], ([bytes]) => {
+    it.prop("never throws on arbitrary bytes", [Schema.Uint8Array], ([bytes]) => {
       codec.decode(bytes)
     })
 
-    it("is total on truncated and mutated messages, and what it accepts is in range", () => {
+    it("never throws or accepts out-of-range values on corrupted messages", () => {
       const random = Prng.make(2)
       for (let i = 0; i < 5000; i++) {
         const decoded = codec.decode(Messages.mutate(random, codec.encode(Messages.make(random))))
@@ -43,7 +43,7 @@ for (const codec of [Codec.binary, Codec.json]) {
       }
     })
 
-    it("refuses values out of range", () => {
+    it("rejects out-of-range values", () => {
       const refused: ReadonlyArray<Message.Message> = [
         { ...alive, bootId: 2 ** 48 },
         { ...alive, bootId: -1 },
@@ -69,7 +69,7 @@ for (const codec of [Codec.binary, Codec.json]) {
 }
 
 describe("Codec.binary", () => {
-  it("keeps what it encoded apart from later encodings", () => {
+  it("does not overwrite earlier output", () => {
     const first = Codec.binary.encode(alive)
     const copy = first.slice()
     for (let i = 0; i < 100; i++) Codec.binary.encode({ ...alive, incarnation: i })
@@ -77,7 +77,7 @@ describe("Codec.binary", () => {
     assert.strictEqual(first.buffer.byteLength, first.length)
   })
 
-  it("is small: a ping below 70 and an alive below 90 bytes", () => {
+  it("encodes Ping in under 70 bytes and Alive in under 90", () => {
     const { bootId, id } = alive
     assert.isBelow(
       Codec.binary.encode({ _tag: "Ping", seq: 2 ** 31, target: id, from: id, bootId, digest: 2 ** 31 }).length,

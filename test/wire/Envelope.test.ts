@@ -22,13 +22,13 @@ const changed = (bytes: Uint8Array, at: number, value: number): Uint8Array => {
 }
 
 describe("Envelope", () => {
-  it("carries a payload in clear, 8 bytes around it", () => {
+  it("adds 8 bytes to an unencrypted payload", () => {
     const bytes = Envelope.clear(label, payload)
     assert.strictEqual(bytes.length, payload.length + Envelope.clearOverhead)
     assert.deepStrictEqual(Envelope.parse(bytes, label), Result.succeed({ _tag: "Clear" as const, payload }))
   })
 
-  it("carries the parts of a sealed payload, 38 bytes around it", () => {
+  it("adds 38 bytes to an encrypted payload", () => {
     const bytes = Envelope.sealed(parts)
     assert.strictEqual(bytes.length, 3 + Envelope.sealedOverhead)
     assert.strictEqual(Envelope.sealedOverhead, 38)
@@ -46,7 +46,7 @@ describe("Envelope", () => {
     assert.deepStrictEqual([...parts.header], [0x53, 0x45, 1, 0x11, 0xaf, 0xfb, 0xf8, 0x3e, 0xab, 0xcd])
   })
 
-  it("tells why bytes are no envelope for this cluster", () => {
+  it("reports why an envelope is rejected", () => {
     const clear = Envelope.clear(label, payload)
     const sealed = Envelope.sealed(parts)
     const refused = (bytes: Uint8Array) => Envelope.parse(bytes, label)
@@ -62,7 +62,7 @@ describe("Envelope", () => {
     assert.deepStrictEqual(refused(new Uint8Array(65_536)), Result.fail("too-large" as const))
   })
 
-  it("reads a newer sender whose range reaches down to ours", () => {
+  it("accepts a newer sender with an overlapping version range", () => {
     assert.isTrue(Result.isSuccess(Envelope.parse(changed(Envelope.clear(label, payload), 3, 0x1f), label)))
   })
 
@@ -75,17 +75,17 @@ describe("Envelope", () => {
     )
   })
 
-  it("sees an envelope inside an envelope", () => {
+  it("detects a nested envelope", () => {
     assert.isTrue(Envelope.isNested(Envelope.clear(label, payload)))
     assert.isTrue(Envelope.isNested(Envelope.sealed(parts)))
     assert.isFalse(Envelope.isNested(payload))
   })
 
-  it.prop("is total on arbitrary bytes", [Schema.Uint8Array], ([bytes]) => {
+  it.prop("never throws on arbitrary bytes", [Schema.Uint8Array], ([bytes]) => {
     Envelope.parse(bytes, label)
   })
 
-  it("is total on mutated envelopes, and views nothing outside its input", () => {
+  it("never throws or reads out of bounds on mutated envelopes", () => {
     const random = Prng.make(11)
     for (let i = 0; i < 20_000; i++) {
       const bytes = Messages.mutate(random, i % 2 === 0 ? Envelope.sealed(parts) : Envelope.clear(label, payload))

@@ -8,7 +8,7 @@ import * as Codec from "../../src/wire/Codec.ts"
 import * as FastCodec from "../../src/wire/FastCodec.ts"
 import * as Messages from "./Messages.ts"
 
-/** What everything has to agree with. */
+/** The reference implementation. */
 const schema = Binary.of(Message.Message)
 const bySchema = schema.decode
 const read = FastCodec.reader(schema.encode)
@@ -37,7 +37,7 @@ const alive = (changes: Partial<Message.Alive> = {}): Message.Alive => ({
 })
 
 describe("FastCodec", () => {
-  it("reads what the codec writes, up to the highest run and the longest metadata", () => {
+  it("decodes Alive up to the maximum boot ID and metadata size", () => {
     const numbers = [0, 63, 64, 8191, 8192, 2 ** 27 - 1, 2 ** 27, 2 ** 28, 2 ** 34, 2 ** 41, Member.maxBootId]
     const messages = [
       ...numbers.map((number) => alive({ bootId: number, startedAt: number, incarnation: number })),
@@ -48,7 +48,7 @@ describe("FastCodec", () => {
     for (const message of messages) assert.deepStrictEqual(read(Codec.binary.encode(message)), message)
   })
 
-  it("writes pings and their answers byte for byte as the schema does, and reads them", () => {
+  it("round-trips pings and acks with the same bytes as the schema", () => {
     const numbers = [0, 1, 63, 64, 8191, 8192, 2 ** 27 - 1, 2 ** 27, 2 ** 31, 2 ** 32 - 1, Member.maxBootId]
     const ids = [1, 2, 5, 40, 127].map((length) => Member.id("n".repeat(length)))
     const messages: ReadonlyArray<Message.Message> = [
@@ -66,7 +66,7 @@ describe("FastCodec", () => {
     }
   })
 
-  it("writes nothing that the schema would write otherwise", () => {
+  it("never encodes differently from the schema", () => {
     const odd = [-1, -0, 0.5, 2 ** 48, 2 ** 53, NaN, Infinity]
     const others: ReadonlyArray<Message.Message> = [
       ...odd.flatMap((number): ReadonlyArray<Message.Message> => [
@@ -86,7 +86,7 @@ describe("FastCodec", () => {
     }
   })
 
-  it("leaves to the schema what is written otherwise", () => {
+  it("falls back to the schema for other encodings", () => {
     const others: ReadonlyArray<Message.Message> = [
       alive({ id: Member.id("größe") }),
       alive({ incarnation: 2 ** 50 }),
@@ -101,7 +101,7 @@ describe("FastCodec", () => {
     }
   })
 
-  it("reads nothing that the schema would read otherwise or refuse", () => {
+  it("never decodes differently from the schema", () => {
     const random = Prng.make(11)
     let taken = 0
     for (let i = 0; i < 40_000; i++) {
@@ -119,7 +119,7 @@ describe("FastCodec", () => {
     assert.isAbove(taken, 2000)
   })
 
-  it("reads and writes nothing where the codec writes in another way", () => {
+  it("disables itself if the layout changes", () => {
     for (const message of [alive(), ping(), { _tag: "Ack", seq: 1, digest: 2 }] as const) {
       assert.isUndefined(FastCodec.reader(Codec.json.encode)(Codec.binary.encode(message)))
       assert.isUndefined(FastCodec.writer(Codec.json.encode)(message))

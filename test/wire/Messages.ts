@@ -1,4 +1,4 @@
-/** Random valid messages from a seed, for round trips and as the start of mutations. */
+/** Generates seeded, valid messages for round-trip and mutation tests. */
 import * as Member from "../../src/swim/Member.ts"
 import type * as Message from "../../src/swim/Message.ts"
 import * as Prng from "../../src/swim/Prng.ts"
@@ -31,13 +31,13 @@ const tags: ReadonlyArray<Message.Message["_tag"]> = [
 
 const letters = "abcdefghijklmnopqrstuvwxyz0123456789-.äß漢"
 
-/** A run of a member that messages may be about. */
+/** A process that generated messages can refer to. */
 export interface Run {
   readonly id: Member.MemberId
   readonly bootId: number
 }
 
-/** With `runs`, about one in two names is one of those, with its run. */
+/** If `runs` is given, about half of the names and boot IDs come from it. */
 export const make = (random: Prng.Prng, runs: ReadonlyArray<Run> = []): Message.Message => {
   const whole = (max: number): number => Math.floor(Prng.float(random) * max)
   const text = (max: number): string => {
@@ -47,7 +47,7 @@ export const make = (random: Prng.Prng, runs: ReadonlyArray<Run> = []): Message.
   }
   const bytes = (max: number): Uint8Array => Uint8Array.from({ length: whole(max + 1) }, () => whole(256))
   const run = (): Run => runs[whole(2 * runs.length)] ?? { id: Member.id(text(40)), bootId: whole(2 ** 48) }
-  // Small ones as often as large ones.
+  // Make every magnitude equally likely.
   const number = (): number => whole(2 ** whole(49))
   const { bootId, id } = run()
   const { bootId: fromBoot, id: from } = run()

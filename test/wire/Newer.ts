@@ -1,4 +1,4 @@
-/** The codecs of a later release: one more kind of message in the same union. */
+/** Simulates the codecs of a future release that adds a message type. */
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -15,13 +15,13 @@ type Encode = (message: unknown) => Uint8Array
 const encodeBinary = Schema.encodeUnknownResult(SchemaBinary.toCodec(Union))
 const encodeJson = Schema.encodeUnknownResult(Schema.fromJsonString(Schema.toCodecJson(Union)))
 
-/** Each of our codecs with the encoder of the later release. */
+/** Pairs each current codec with its future encoder. */
 export const codecs: readonly [readonly [Codec.Codec, Encode], readonly [Codec.Codec, Encode]] = [
   [Codec.binary, (value) => Result.getOrThrow(encodeBinary(value)).slice()],
   [Codec.json, (value) => new TextEncoder().encode(Result.getOrThrow(encodeJson(value)))]
 ]
 
-/** One stream frame around one encoded message. */
+/** Wraps an encoded message in a stream frame. */
 export const frame = (part: Uint8Array): Uint8Array => {
   const bytes = new Uint8Array(7 + part.length)
   const view = new DataView(bytes.buffer)

@@ -17,7 +17,7 @@ const decode = (
 }
 
 describe("Packet", () => {
-  it("gives back its messages, and its size is the sum it was counted as", () => {
+  it("round-trips messages at exactly the predicted size", () => {
     const random = Prng.make(3)
     for (let i = 0; i < 300; i++) {
       const messages = Array.from({ length: Prng.below(random, 12) }, () => Messages.make(random))
@@ -28,11 +28,11 @@ describe("Packet", () => {
     }
   })
 
-  it.prop("is total on arbitrary bytes", [Schema.Uint8Array], ([bytes]) => {
+  it.prop("never throws on arbitrary bytes", [Schema.Uint8Array], ([bytes]) => {
     decode(bytes)
   })
 
-  it("is total on mutated packets", () => {
+  it("never throws on mutated packets", () => {
     const random = Prng.make(4)
     for (let i = 0; i < 5000; i++) {
       const bytes = packet.encode([Messages.make(random), Messages.make(random)])
@@ -41,7 +41,7 @@ describe("Packet", () => {
     }
   })
 
-  it("tells what it refuses", () => {
+  it("reports why a packet is rejected", () => {
     const bytes = packet.encode([{ _tag: "Who" }])
     const changed = (at: number, value: number): Uint8Array => {
       const copy = bytes.slice()
@@ -56,7 +56,7 @@ describe("Packet", () => {
     assert.strictEqual(decode(changed(5, 255)).refused, "truncated")
   })
 
-  it("keeps the parts before and after a bad one, and says what was wrong", () => {
+  it("reports a malformed message and keeps the rest", () => {
     const good = packet.encode([{ _tag: "Ack", seq: 7, digest: 1 }])
     const bytes = new Uint8Array([...good, 0, 2, 255, 255, ...good.subarray(packet.overhead)])
     assert.deepStrictEqual(decode(bytes), {
@@ -65,7 +65,7 @@ describe("Packet", () => {
     })
   })
 
-  it("skips a kind of message that only a newer release knows", () => {
+  it("skips a message type from a newer release", () => {
     const messages: ReadonlyArray<Message.Message> = [{ _tag: "Ack", seq: 7, digest: 1 }, { _tag: "Who" }]
     for (const [codec, newer] of Newer.codecs) {
       const parts = [messages[0], Newer.message, messages[1]].map(newer)
@@ -76,7 +76,7 @@ describe("Packet", () => {
     }
   })
 
-  it("skips a bounded number of parts", () => {
+  it("limits the number of skipped messages", () => {
     const who = packet.encode([{ _tag: "Who" }]).subarray(packet.overhead)
     const junk = (count: number) => Array.from({ length: count }, () => [0, 1, 255]).flat()
     const after = (count: number) =>
@@ -85,7 +85,7 @@ describe("Packet", () => {
     assert.strictEqual(after(65), 0)
   })
 
-  it("looks at a bounded number of parts", () => {
+  it("limits the number of messages per packet", () => {
     const bytes = new Uint8Array(60_000)
     bytes.set(packet.encode([]))
     const who = packet.encode([{ _tag: "Who" }]).subarray(packet.overhead)

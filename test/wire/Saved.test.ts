@@ -21,7 +21,7 @@ const saved: Saved.Saved = {
 }
 
 describe("Saved", () => {
-  it("gives back what was saved", () => {
+  it("round-trips a snapshot", () => {
     assert.deepStrictEqual(Saved.decode(Saved.encode(saved)), Result.succeed(saved))
     assert.deepStrictEqual(
       Saved.decode(Saved.encode({ savedAt: 1, states: [] })),
@@ -29,25 +29,25 @@ describe("Saved", () => {
     )
   })
 
-  it("lets tombstones grow older and forgets them in time", () => {
+  it("ages and expires tombstones", () => {
     const options = { now: saved.savedAt + 2 * hour, retention: 24 * hour, maxContacts: 10 }
     const { contacts, tombstones } = Saved.restore(saved, options)
     assert.deepStrictEqual(tombstones, [state(2, "dead", 3 * hour)])
     assert.deepStrictEqual(contacts, [address(4), address(1)])
   })
 
-  it("does not make anybody younger when the clock has gone back", () => {
+  it("does not reduce ages when the clock goes backward", () => {
     const options = { now: saved.savedAt - hour, retention: 24 * hour, maxContacts: 1 }
     const { contacts, tombstones } = Saved.restore(saved, options)
     assert.deepStrictEqual(tombstones.map(({ age }) => age), [hour, 23 * hour])
     assert.strictEqual(contacts.length, 1)
   })
 
-  it.prop("is total on arbitrary bytes", [Schema.Uint8Array], ([bytes]) => {
+  it.prop("never throws on arbitrary bytes", [Schema.Uint8Array], ([bytes]) => {
     Saved.decode(bytes)
   })
 
-  it("is total on mutated bytes", () => {
+  it("never throws on mutated bytes", () => {
     const random = Prng.make(8)
     const bytes = Saved.encode(saved)
     let refused = 0

@@ -14,7 +14,7 @@ const concat = (...chunks: ReadonlyArray<Uint8Array>): Uint8Array =>
   Uint8Array.from(chunks.flatMap((chunk) => Array.from(chunk)))
 
 describe("StreamFrame", () => {
-  it("gives back its messages, whatever the cuts", () => {
+  it("round-trips messages across any chunk boundaries", () => {
     const random = Prng.make(5)
     for (let i = 0; i < 100; i++) {
       const messages = Array.from({ length: Prng.below(random, 20) }, () => Messages.make(random))
@@ -31,7 +31,7 @@ describe("StreamFrame", () => {
     }
   })
 
-  it("splits what is larger than a frame", () => {
+  it("splits large batches into several frames", () => {
     const big: Message.Message = {
       _tag: "Broadcast",
       origin: Member.id("a"),
@@ -47,11 +47,11 @@ describe("StreamFrame", () => {
     assert.strictEqual(out.length, 20)
   })
 
-  it.prop("is total on arbitrary bytes", [Schema.Uint8Array], ([bytes]) => {
+  it.prop("never throws on arbitrary bytes", [Schema.Uint8Array], ([bytes]) => {
     frames.decoder().push(bytes, [])
   })
 
-  it("is total on mutated streams, and a broken stream stays broken", () => {
+  it("never throws on mutated streams and stays failed after an error", () => {
     const random = Prng.make(6)
     for (let i = 0; i < 3000; i++) {
       const decoder = frames.decoder()
@@ -60,14 +60,14 @@ describe("StreamFrame", () => {
     }
   })
 
-  it("refuses a frame above the limit before buffering it", () => {
+  it("rejects an oversized frame before buffering it", () => {
     const decoder = frames.decoder()
     assert.strictEqual(decoder.push(new Uint8Array([0xff, 0xff, 0xff, 0xff]), []), "frame-too-large")
     assert.strictEqual(frames.decoder().push(new Uint8Array([0, 0, 0, 0]), []), "frame-too-large")
     assert.strictEqual(frames.decoder().push(new Uint8Array([0, 0, 0, 1, 7]), []), "unknown-frame")
   })
 
-  it("skips a kind of message that only a newer release knows, and says why", () => {
+  it("skips and reports a message type from a newer release", () => {
     for (const [codec, newer] of Newer.codecs) {
       const messages: ReadonlyArray<Message.Message> = [{ _tag: "Who" }, { _tag: "SyncEnd" }]
       const both = StreamFrame.make({ ...codec, encode: newer })
@@ -82,7 +82,7 @@ describe("StreamFrame", () => {
     }
   })
 
-  it("refuses frames after the end", () => {
+  it("rejects frames after the end marker", () => {
     const decoder = frames.decoder()
     assert.strictEqual(decoder.push(concat(frames.end, frames.encode([])), []), "frame-after-end")
   })

@@ -1,7 +1,4 @@
-/** Judges a control plane while it runs: R1, R2, R3, H1 and the filter of routes at every door and every change of a
- * reign, R4 and R5 when it was quiet.
- *
- * Boundary: looks, and keeps what was promised to whom; `ControlTrial` says when everything must be well again. */
+/** Checks R1, R2, R3, H1 and route filtering while the control plane runs, and R4 and R5 once it has settled. */
 import type * as ReignStore from "../../../src/cluster/ReignStore.ts"
 import type * as ClusterState from "../../../src/cluster/state/ClusterState.ts"
 import * as Reign from "../../../src/cluster/state/Reign.ts"
@@ -10,31 +7,31 @@ import type { Run } from "../../../src/swim/Member.ts"
 import type { ControlCluster, Process } from "./ControlCluster.ts"
 import type { Watcher } from "./Doors.ts"
 
-/** A deploy, from the moment it was asked for. */
+/** Tracks a deploy from the moment it is requested. */
 export interface Deploy {
   readonly name: string
-  /** what makes it unlike every other */
+  /** Unique to this deploy. */
   readonly code: string
   readonly at: number
-  /** acknowledged: its version */
+  /** Set once the deploy is acknowledged. */
   version: string | undefined
   acknowledgedAt: number | undefined
-  /** the disks that had it then, by how often each was replaced until then */
+  /** The disks that held it when it was acknowledged, each with its replacement count. */
   copies: ReadonlyArray<string>
   removal: "none" | "asked" | "done"
 }
 
-/** What a process has obeyed so far. */
+/** The reigns a process has followed. */
 interface Watch {
   readonly state: ClusterState.ClusterState
   highest: Reign.Reign | undefined
   obeyedAt: number
-  /** the highest reign under which a control message was applied */
+  /** The highest reign in which it applied a control message. */
   applied: Reign.Reign | undefined
 }
 
 const mostViolations = 20
-/** A witness that had a beat of its master in this time holds it for alive. */
+/** A witness considers its master alive for this long after a heartbeat. */
 const recentBeat = 250
 
 export const runKey = (run: Run): string => `${run.id}/${run.bootId}`
@@ -42,20 +39,20 @@ export const runKey = (run: Run): string => `${run.id}/${run.bootId}`
 export class ControlChecks implements Watcher {
   readonly violations: Array<string> = []
   readonly deploys: Array<Deploy> = []
-  /** every reign that was obeyed by its own holder, and when first */
+  /** Every reign that took effect on its master, and when. */
   readonly reigned = new Map<string, { readonly reign: Reign.Reign; readonly at: number }>()
   cluster: ControlCluster | undefined
   readonly counts = { reigns: 0, applied: 0, begun: 0, found: 0, supported: 0, handovers: 0 }
   private readonly watches = new Map<Process, Watch>()
-  /** runs that have made their first contact: all, and those that had when a process began */
+  /** Processes that have joined the cluster. */
   private readonly joined = new Set<string>()
   private readonly joinedBefore = new Map<Process, ReadonlySet<string>>()
-  /** by member: the epoch of its last own reign, and what its disk has */
+  /** The last epoch each member claimed. */
   private readonly claimed = new Map<string, number>()
   private readonly onDisk = new Map<string, Reign.Reign | undefined>()
-  /** who supported which epoch */
+  /** The claim each member supported in each epoch. */
   private readonly support = new Map<string, string>()
-  /** grants that are obeyed by their holders: no write begins under the reign before */
+  /** Completed handovers. No write may start in the previous reign. */
   private readonly granted = new Map<string, Reign.Reign>()
 
   get now(): number {
@@ -69,7 +66,7 @@ export class ControlChecks implements Watcher {
     )
   }
 
-  // ---- what happens
+  // ---- events
 
   born(process: Process, state: ClusterState.ClusterState): void {
     const watch: Watch = { state, highest: state.election.reign, obeyedAt: this.now, applied: undefined }
@@ -114,14 +111,14 @@ export class ControlChecks implements Watcher {
     const self = this.cluster.run(process, services.membership.self, 0)
     if (seen?._tag !== "Success" || self?._tag !== "Success") return
     for (const member of seen.value) {
-      // of those that join at the same time each may have seen the other
+      // Concurrent joiners may each have seen the other.
       if (member.id === process.id || this.joinedBefore.get(process)?.has(runKey(member)) !== true) continue
       if (member.startedAt < self.value.startedAt) continue
       this.violate("R3", process, `is not younger than ${member.id}, which it saw when it joined`)
     }
   }
 
-  /** R2, and what the order of the reigns must be. */
+  /** Checks R2 and the ordering of reigns. */
   private obeyed(process: Process, watch: Watch, reign: Reign.Reign): void {
     this.counts.reigns++
     if (Reign.isLower(reign, watch.highest)) {
@@ -146,7 +143,7 @@ export class ControlChecks implements Watcher {
     this.onDisk.set(process.id, Reign.max(this.onDisk.get(process.id), reign))
   }
 
-  /** R1: no control message of a lower reign than one known or applied before. */
+  /** R1: a control message from a superseded reign is never applied. */
   applied(process: Process, what: string, reign: Reign.Reign, known: Reign.Reign | undefined): void {
     const watch = this.watches.get(process)
     if (watch === undefined) return
@@ -159,7 +156,7 @@ export class ControlChecks implements Watcher {
     } else watch.applied = reign
   }
 
-  /** H1: who handed its reign over writes no more in it. */
+  /** H1: a master stops writing once it has handed over. */
   begun(process: Process, reign: Reign.Reign): void {
     this.counts.begun++
     const grant = this.granted.get(`${reign.epoch}/${reign.bootId}`)
@@ -169,7 +166,7 @@ export class ControlChecks implements Watcher {
     if (!Reign.isHeldBy(reign, process)) this.violate("R1", process, `a write begins in ${show(reign)}`)
   }
 
-  /** One claim is supported per epoch, and none while the own master is heard. */
+  /** A node supports one claim per epoch, and none while it can hear its master. */
   supported(process: Process, claim: Reign.Reign): void {
     this.counts.supported++
     const key = `${process.id}/${process.bootId}/${claim.epoch}`
@@ -186,7 +183,7 @@ export class ControlChecks implements Watcher {
     this.violate("evidence", process, `supports ${show(claim)}, ${silent.toFixed()} ms after a beat of ${show(reign)}`)
   }
 
-  /** Nobody is chosen who is dead, left or another run in the view of the node whose table was read. */
+  /** A lookup never returns a process that the responding node knows to be gone. */
   found(process: Process, version: string, nodes: ReadonlyArray<Run>): void {
     const watch = this.watches.get(process)
     if (watch === undefined) return
@@ -200,18 +197,18 @@ export class ControlChecks implements Watcher {
     }
   }
 
-  // ---- what is so
+  // ---- queries
 
   state(process: Process): ClusterState.ClusterState | undefined {
     return this.watches.get(process)?.state
   }
 
-  /** Since when a process obeys what it obeys. */
+  /** When the process adopted its current reign. */
   since(process: Process): number {
     return this.watches.get(process)?.obeyedAt ?? this.now
   }
 
-  /** The reign that all living processes obey, if it is one of a living process. */
+  /** The reign that all running processes follow, provided that its master is running. */
   common(): Reign.Reign | undefined {
     const running = this.cluster?.running ?? []
     const [first, ...rest] = running.map((process) => this.state(process)?.election.reign)
@@ -219,7 +216,7 @@ export class ControlChecks implements Watcher {
     return running.some((process) => Reign.isHeldBy(first, process)) ? first : undefined
   }
 
-  /** R5: the tables of master and replicas, where they differ. */
+  /** R5: describes any difference between the master's table and its replicas. */
   tables(): string | undefined {
     const digests = (this.cluster?.running ?? []).flatMap((process) => {
       const state = this.state(process)
@@ -230,7 +227,7 @@ export class ControlChecks implements Watcher {
     return new Set(digests.map((text) => text.split(": ")[1])).size <= 1 ? undefined : digests.join(", ")
   }
 
-  /** What the master's table has wrong about who runs what. */
+  /** Lists the incorrect routes in the master's table. */
   wrongRoutes(): ReadonlyArray<string> {
     const master = (this.cluster?.running ?? []).find((process) => this.state(process)?.role === "master")
     const table = master === undefined ? undefined : this.state(master)?.replica.table
@@ -246,7 +243,7 @@ export class ControlChecks implements Watcher {
   }
 }
 
-/** What a node may complain about when its disk is full or its machine was off. */
+/** Log messages expected after a full disk or a power loss. */
 const expected = [
   /could not save the reign/,
   /cannot write the catalog to disk/,

@@ -1,9 +1,5 @@
-/** A whole control plane in virtual time: real membership, manager, replication, RPC and catalog of every node, on a
- * simulated network, disks and clocks. Only the gateway and the executor are missing.
- *
- * Job: starts, kills, pauses and resumes processes; gives each its clock, disk and transport; and shows the checkers
- * what happens at the doors of every node. A mutant breaks a rule at such a door.
- * Boundary: `ControlChecks` judges, `ControlFaults` decides what goes wrong when. */
+/** Runs the real control plane of several nodes on a simulated network, disks and clocks, without the gateway or
+ * executor. `ControlFaults` injects faults and `ControlChecks` checks invariants. */
 import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -48,7 +44,7 @@ export interface Services {
   readonly state: ClusterState.ClusterState
 }
 
-/** One run of one node's program. */
+/** A node's process, from start to exit. */
 export interface Process {
   readonly id: Member.MemberId
   readonly ip: string
@@ -57,13 +53,13 @@ export interface Process {
   readonly skew: Skew
   alive: boolean
   paused: boolean
-  /** what waits for a paused process */
+  /** Callbacks deferred while paused. */
   held: Array<() => void>
   services: Services | undefined
   fiber: Fiber.Fiber<unknown, unknown> | undefined
 }
 
-/** In one second; what works has some 1,400 at most. */
+/** The event limit per virtual second. Healthy runs peak at about 1,400. */
 const mostEvents = 10_000
 
 export const ipOf = (id: string): string => `10.0.0.${id.slice(1)}`
@@ -72,7 +68,7 @@ export class ControlCluster {
   readonly world: World
   readonly net: SimNet
   readonly ids: ReadonlyArray<string>
-  /** the newest process of every node, dead or alive */
+  /** Each node's latest process, running or not. */
   readonly processes = new Map<string, Process>()
   readonly disks = new Map<string, SimDisk.SimDisk>()
   readonly trace: Array<string> = []
@@ -95,7 +91,7 @@ export class ControlCluster {
     }
   }
 
-  /** Processes that live, paused ones too. */
+  /** Includes paused processes. */
   get running(): ReadonlyArray<Process> {
     return [...this.processes.values()].filter(({ alive }) => alive)
   }
@@ -125,7 +121,7 @@ export class ControlCluster {
       services: undefined,
       fiber: undefined
     }
-    // whoever founds the cluster has nobody to join
+    // The first node has no seeds.
     const join = first && this.processes.size === 0 ? [] : this.ids.filter((other) => other !== id)
     this.processes.set(id, process)
     process.fiber = this.world.fork(
@@ -142,7 +138,7 @@ export class ControlCluster {
     return process
   }
 
-  /** As by `kill -9`: nothing of the process runs any more; what its kernel has stays. */
+  /** Kills the process like `kill -9`. Unsynced writes survive. */
   kill(id: string): void {
     const process = this.process(id)
     if (process === undefined) return
@@ -152,7 +148,6 @@ export class ControlCluster {
     this.watcher.died(process)
   }
 
-  /** The machine loses its power. */
   powerLoss(id: string): void {
     const process = this.process(id)
     if (process !== undefined) {
@@ -185,19 +180,19 @@ export class ControlCluster {
     this.net.partition(...groups.map((group) => group.map(ipOf)))
   }
 
-  /** Runs an effect as a part of a process. */
+  /** Forks an effect inside a process. */
   fork<A, E>(process: Process, effect: Effect.Effect<A, E>): Fiber.Fiber<A, E> {
     return this.world.fork(
       effect.pipe(Effect.provide(this.log(process)), Effect.provideService(Clock.Clock, this.clock(process)))
     )
   }
 
-  /** Runs an effect to its end, at most `millis`; `undefined` if it has none by then. */
+  /** Runs an effect to completion, or returns `undefined` after `millis`. */
   run<A, E>(process: Process, effect: Effect.Effect<A, E>, millis = 10_000): Exit.Exit<A, E> | undefined {
     return this.world.join(this.fork(process, effect), millis)
   }
 
-  /** The clock of a process: skewed, and standing still to it while it is paused. */
+  /** A skewed clock whose timers do not fire while the process is paused. */
   private clock(process: Process): Clock.Clock {
     const { world } = this
     const pass = gate(process)
@@ -309,7 +304,7 @@ export class ControlCluster {
   }
 }
 
-/** Lets a process run only while it may. */
+/** Defers callbacks while the process is paused, and drops them once it is dead. */
 export const gate = (process: Process): SimDisk.Gate => (run) => {
   if (!process.alive) return
   if (process.paused) process.held.push(run)

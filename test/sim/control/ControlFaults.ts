@@ -1,6 +1,4 @@
-/** What goes wrong in a run of the control plane: networks, processes, disks and clocks, one fault or several at once.
- *
- * Boundary: a fault begins and ends; how long it lasts and what else happens meanwhile is `ControlTrial`'s. */
+/** Network, process, disk and clock faults for the control plane simulation. `ControlTrial` schedules them. */
 import type { Skew } from "../../../src/testing/World.ts"
 import { type ControlCluster, ipOf, type Process } from "./ControlCluster.ts"
 
@@ -11,9 +9,9 @@ export interface Fault {
 
 export class ControlFaults {
   private readonly cluster: ControlCluster
-  /** how often the disk of a node was replaced by an empty one */
+  /** How many times each node's disk has been wiped. */
   readonly replaced = new Map<string, number>()
-  /** when a fault began or ended last */
+  /** The last time a fault started or ended. */
   disturbedAt = 0
 
   constructor(cluster: ControlCluster) {
@@ -28,7 +26,7 @@ export class ControlFaults {
     return from[Math.floor(this.random() * from.length)]
   }
 
-  /** Half the nodes have a clock of their own. */
+  /** Gives about half the nodes a skewed clock. */
   skew(): Skew {
     const rate = this.random() < 0.5 ? 1 : 2 ** (2 * this.random() - 1)
     return { rate, offset: this.random() < 0.2 ? hour * (2 * this.random() - 1) : 0 }
@@ -52,7 +50,7 @@ export class ControlFaults {
     }
   }
 
-  /** Starts everybody who is down, resumes, heals. */
+  /** Restarts or resumes every node and heals the network. */
   repair(): void {
     const { cluster } = this
     this.disturbedAt = cluster.world.now
@@ -73,7 +71,7 @@ export class ControlFaults {
     return [left, ids.filter((id) => !left.includes(id))]
   }
 
-  /** The node that most obey. */
+  /** The master that most nodes follow. */
   master(): string | undefined {
     const votes = new Map<string, number>()
     for (const { services } of this.cluster.running) {
@@ -92,7 +90,7 @@ export class ControlFaults {
     return this.cutting(() => this.cluster.partition(...this.sides()))
   }
 
-  /** The master and at most one other here, the rest there. */
+  /** Isolates the master with at most one other node. */
   minority(): () => void {
     const { ids } = this.cluster
     const master = this.master() ?? this.pick(ids) ?? ""
@@ -101,14 +99,14 @@ export class ControlFaults {
     return this.cutting(() => this.cluster.partition(few, ids.filter((id) => !few.includes(id))))
   }
 
-  /** Two sides that only one node reaches both of. */
+  /** Splits the cluster, leaving one node connected to both sides. */
   bridge(): () => void {
     const bridge = this.pick(this.cluster.ids)
     const sides = this.sides().map((side) => side.filter((id) => id !== bridge))
     return this.cutting(() => this.cluster.partition(...sides))
   }
 
-  /** Everybody reaches two neighbours. */
+  /** Connects each node only to its two neighbors. */
   ring(): () => void {
     const { ids, net } = this.cluster
     return this.cutting(() => {
@@ -121,7 +119,7 @@ export class ControlFaults {
     })
   }
 
-  /** What some say reaches nobody, or only some. */
+  /** Blocks some nodes' outbound traffic. */
   oneWay(): () => void {
     const { ids, net } = this.cluster
     const mute = this.random() < 0.5 ? this.master() : this.pick(ids)
@@ -157,7 +155,7 @@ export class ControlFaults {
     return this.cutting(() => this.cluster.partition([one], ids.filter((id) => id !== one)))
   }
 
-  /** Loss, duplicates and delays that reorder. */
+  /** Adds loss, duplication and reordering. */
   weather(): () => void {
     const { conditions } = this.cluster.net
     conditions.loss = 0.3 * this.random() ** 2
@@ -199,7 +197,7 @@ export class ControlFaults {
     return this.back(ids)
   }
 
-  /** One machine is replaced by another of its name, with an empty disk. */
+  /** Replaces a node with one that has the same name and an empty disk. */
   replace(): () => void {
     const id = this.pick(this.cluster.running)?.id
     if (id === undefined) return () => undefined
@@ -226,7 +224,7 @@ export class ControlFaults {
     }
   }
 
-  /** A disk that stays full: its node can be well all the same. */
+  /** Fills one disk permanently. Its node must still recover. */
   fillOne(): string | undefined {
     const id = this.random() < 0.5 ? this.master() : this.pick(this.cluster.ids)
     if (id !== undefined) this.cluster.disk(id).conditions.full = true
@@ -242,7 +240,7 @@ export class ControlFaults {
 
 const hour = 3_600_000
 
-/** A network that behaves. */
+/** Healthy network conditions. */
 export const fair = { loss: 0, duplication: 0, latency: [0.2, 2] as readonly [number, number] }
 
 const kinds = {
@@ -262,7 +260,7 @@ const kinds = {
   jump: (faults: ControlFaults) => faults.jump()
 }
 
-/** At most one of these at a time. */
+/** These network faults are mutually exclusive. */
 export const networks = [
   "halves",
   "minority",

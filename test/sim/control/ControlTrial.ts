@@ -1,8 +1,5 @@
-/** One seed of the control plane: a cluster under work and faults, then quiet, and what was wrong.
- *
- * Job: deploys, removals, registrations, look-ups and handovers at random nodes all the time; rounds of faults; the
- * return of an isolated node; then repair, and everything must become well by itself.
- * Boundary: the same seed is the same run. `ControlChecks` judges what happens at the doors, this file what is left. */
+/** Runs one deterministic control plane trial: random deploys, removals, lookups and handovers under rounds of
+ * faults. Once the faults are repaired, the cluster must recover on its own. */
 import * as Effect from "effect/Effect"
 import * as CatalogState from "../../../src/catalog/CatalogState.ts"
 import * as Reign from "../../../src/cluster/state/Reign.ts"
@@ -15,7 +12,7 @@ import type { Mutant } from "./Doors.ts"
 export interface Options {
   readonly seed: number
   readonly mutant?: Mutant | undefined
-  /** what may happen to machines; by default everything */
+  /** The machine faults to inject. Defaults to all of them. */
   readonly machines?: ReadonlyArray<(typeof machines)[number]> | undefined
 }
 
@@ -25,15 +22,15 @@ export interface Outcome {
   readonly faults: ReadonlyArray<string>
   readonly acknowledged: number
   readonly counts: ControlChecks["counts"]
-  /** virtual milliseconds until everything was well after the last fault, and of the whole run */
+  /** The recovery time after the last fault, in virtual milliseconds. */
   readonly healedAfter: number
   readonly lasted: number
   readonly events: number
 }
 
-/** Everything must be well this long after the last fault, for clocks that run right. */
+/** The recovery deadline after the last fault, assuming accurate clocks. */
 const healWithin = 60_000
-/** A new master knows what was acknowledged. */
+/** The deadline for a new master to learn of all acknowledged writes. */
 const knownWithin = 5000
 const tablesWithin = 1000
 const rounds = 4
@@ -65,7 +62,7 @@ class ControlTrial {
     try {
       this.live()
     } catch (error) {
-      // what no checker saw because time did not pass: nodes that keep each other busy for ever
+      // A livelock stops virtual time, so no checker would see it.
       this.checks.violate("busy", undefined, error instanceof Error ? error.message : String(error))
     }
   }
@@ -90,7 +87,7 @@ class ControlTrial {
     if (this.checks.violations.length === 0) this.quiet()
   }
 
-  /** Time passes, as long as nothing is wrong. */
+  /** Advances time, stopping at the first violation. */
   private advance(millis: number): void {
     const { world } = this.cluster
     const end = world.now + millis
@@ -113,7 +110,7 @@ class ControlTrial {
     if (this.draw() < 0.4) this.faults.repair()
   }
 
-  /** A node that was cut off and returns deposes nobody. */
+  /** Checks that a node returning from isolation does not depose the master. */
   private isolatedReturn(): void {
     const { checks, cluster, faults } = this
     faults.repair()
@@ -126,7 +123,7 @@ class ControlTrial {
     const others = cluster.ids.filter((id) => id !== one)
     cluster.partition([one], others)
     this.advance(15_000)
-    // an order to hand over that was under way may still be obeyed: whoever grants its reign is not deposed
+    // A pending handover may still complete, which does not count as deposing the master.
     const isKept = (reign: Reign.Reign | undefined) =>
       reign?.id === master.id || (reign?.kind === "granted" && reign.predecessor?.epoch === master.epoch)
     const same = (ids: ReadonlyArray<string>) =>
@@ -158,7 +155,7 @@ class ControlTrial {
     return true
   }
 
-  // ---- work
+  // ---- workload
 
   private ready(): ReadonlyArray<Process> {
     return this.cluster.running.filter(({ services }) => services !== undefined)
@@ -183,7 +180,7 @@ class ControlTrial {
     if (services === undefined) return
     const { checks, cluster } = this
     const number = checks.deploys.length
-    // some names are deployed again and again, at the same time too
+    // Reuse some names to cause repeated and concurrent deploys.
     const name = this.draw() < 0.25
       ? `shared-${Math.floor(number / 30)}-${Math.floor(this.draw() * 4)}`
       : `fn-${number}`
@@ -217,13 +214,13 @@ class ControlTrial {
     return record === undefined ? undefined : CatalogState.current(record, "live")?.version
   }
 
-  /** The version of a function that every running node has as the live one. */
+  /** The function's live version, if all running nodes agree on it. */
   private liveEverywhere(name: string): string | undefined {
     const [first, ...rest] = this.cluster.running.map((process) => this.liveIn(process, name))
     return rest.every((version) => version === first) ? first : undefined
   }
 
-  /** What was acknowledged takes the place of what everybody had before it was asked for. */
+  /** Checks that an acknowledged deploy supersedes the version that was live when it was requested. */
   private replaces(deploy: Deploy, before: string): void {
     const hidden = this.cluster.running.find((process) =>
       this.has(process, deploy) && this.liveIn(process, deploy.name) === before
@@ -233,7 +230,7 @@ class ControlTrial {
     }
   }
 
-  /** Disks that have the bundle, and the record or the change prepared. */
+  /** Lists the disks that hold the bundle and its committed or prepared record. */
   private copiesOf(name: string, bundle: string): ReadonlyArray<string> {
     return this.cluster.ids.filter((id) => {
       const paths = this.cluster.disk(id).paths()
@@ -246,7 +243,7 @@ class ControlTrial {
     return `${id}:${this.faults.replaced.get(id) ?? 0}`
   }
 
-  /** A disk that had it when it was acknowledged was never replaced. */
+  /** Whether any disk that held the acknowledged deploy is still intact. */
   private survives(deploy: Deploy): boolean {
     return deploy.copies.some((copy) => this.cluster.ids.some((id) => this.generation(id) === copy))
   }
@@ -288,9 +285,9 @@ class ControlTrial {
     this.cluster.fork(at, Effect.ignore(at.services.manager.handover(Member.id(to))))
   }
 
-  // ---- R4 while it runs
+  // ---- R4 during the run
 
-  /** Every new master knows within 5 s what was acknowledged before its claim, if nothing disturbed it meanwhile. */
+  /** Checks that an undisturbed new master learns of all acknowledged writes within 5 s. */
   private watchClaims(): void {
     const { checks, cluster } = this
     for (const { at, reign } of [...checks.reigned.values()].slice(this.claims)) {
@@ -336,7 +333,7 @@ class ControlTrial {
     return record !== undefined && version !== undefined && CatalogState.manifestOf(record, version) !== undefined
   }
 
-  // ---- what is left
+  // ---- final checks
 
   private heal(): void {
     const { checks, cluster, faults } = this
@@ -349,7 +346,7 @@ class ControlTrial {
     if (!well) checks.violate("quiet", undefined, `${this.notWell()} (${this.reigns()})`)
   }
 
-  /** What is not as it must be when nothing is wrong any more. */
+  /** Describes what has not recovered yet, if anything. */
   private notWell(): string | undefined {
     const { checks, cluster } = this
     if (this.ready().length < cluster.ids.length) return "not all have started"

@@ -1,7 +1,5 @@
-/** The doors of a node's control plane, where a simulation looks and where a mutant breaks a rule: what is asked of its
- * actor, what the catalog asks of its manager, what it writes to its disk, what it hears from gossip.
- *
- * Boundary: a door changes nothing without a mutant; what is seen is judged by the `Watcher`. */
+/** Intercepts a node's actor, manager, disk and membership. The wrappers report to the `Watcher`, and change
+ * behavior only when a mutant is active. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
@@ -22,42 +20,42 @@ import type { Process } from "./ControlCluster.ts"
 
 /** The rule that a mutant breaks. */
 export type Mutant =
-  /** control messages of lower reigns are applied */
+  /** Applies control messages from older reigns. */
   | "no-fence"
-  /** whichever reign is heard last is obeyed */
+  /** Follows whichever reign it heard of last. */
   | "no-order"
-  /** every claim is supported, and obeyed as if a majority of witnesses supported it */
+  /** Supports every claim and follows it without a majority of witnesses. */
   | "no-evidence"
-  /** nothing of a reign survives a restart */
+  /** Forgets the reign on restart. */
   | "no-floor"
-  /** entries of the dead count */
+  /** Keeps routing to dead nodes. */
   | "no-filter"
-  /** what the catalog writes is acknowledged before it is synced */
+  /** Acknowledges catalog writes before syncing them. */
   | "no-fsync"
-  /** a closed master goes on writing */
+  /** Keeps writing after a handover. */
   | "no-seal"
-  /** a member's age is what its own clock says */
+  /** Trusts each member's own clock for its age. */
   | "no-age"
-  /** a later write has a lower stamp */
+  /** Gives later writes lower stamps. */
   | "no-stamp"
 
 export interface Watcher {
   readonly born: (process: Process, state: ClusterState.ClusterState) => void
   readonly died: (process: Process) => void
-  /** the machine of this name has an empty disk from now on */
+  /** The node's disk was wiped. */
   readonly replaced: (id: string) => void
-  /** the first contact was made */
+  /** The process joined the cluster. */
   readonly ready: (process: Process) => void
   readonly ended: (process: Process, cause: string) => void
   readonly complained: (process: Process, line: string) => void
-  /** a control message under this reign was applied; `known` was obeyed when it came */
+  /** A control message from `reign` was applied while the node was following `known`. */
   readonly applied: (process: Process, what: string, reign: Reign.Reign, known: Reign.Reign | undefined) => void
-  /** a write may begin */
+  /** A write was allowed to start. */
   readonly begun: (process: Process, reign: Reign.Reign) => void
   readonly supported: (process: Process, claim: Reign.Reign) => void
-  /** a look-up was answered from this node's table */
+  /** A lookup was served from this node's table. */
   readonly found: (process: Process, version: string, nodes: ReadonlyArray<Run>) => void
-  /** the reign is on the disk */
+  /** A reign was persisted. */
   readonly saved: (process: Process, saved: ReignStore.Saved) => void
 }
 
@@ -80,10 +78,9 @@ type Posted = Parameters<Actor["post"]>[0]
 const asWitnessed = (reign: Reign.Reign, process: Process): Reign.Reign =>
   reign.kind === "plain" && !Reign.isHeldBy(reign, process) ? { ...reign, kind: "witnessed" } : reign
 
-/** The actor as the rest of the node has it. */
 export const actor = (doors: Doors): Actor => {
   const { actor, mutant, process, state } = doors
-  /** What a node makes of a reign that it hears of. */
+  /** Applies the mutant to an incoming reign. */
   const hear = (reign: Reign.Reign): Effect.Effect<Reign.Reign> => {
     if (process.paused) return Effect.succeed(reign)
     if (mutant === "no-evidence") return Effect.succeed(asWitnessed(reign, process))
@@ -121,7 +118,7 @@ const heard = (doors: Doors, question: Question, answer: Answer, known: Reign.Re
       const { reign } = question
       const done = answer._tag === "Registered" || answer._tag === "Subscribed"
       if (!done || reign === undefined) return answer
-      // what was meant for the master after that reign is applied in the reign of that one
+      // Apply a stale message as if it belonged to the current reign.
       const obeyed = state.election.reign
       const inherited = "next" in question && question.next === true && Reign.isSuccessor(obeyed, reign)
       if (inherited && obeyed !== undefined) watcher.applied(process, question._tag, obeyed, obeyed)
@@ -156,7 +153,7 @@ const heard = (doors: Doors, question: Question, answer: Answer, known: Reign.Re
   }
 }
 
-/** The manager as the catalog has it. */
+/** Wraps the manager that the catalog uses. */
 export const manager = (
   given: ClusterManager["Service"],
   { mutant, process, state, watcher }: Doors
@@ -175,18 +172,17 @@ export const manager = (
   observeEpoch: mutant === "no-floor" ? () => Effect.void : given.observeEpoch
 })
 
-/** How its catalog orders what it writes. */
+/** Injects the `no-stamp` mutant. */
 export const stamps = (ledger: RecordStore, mutant: Mutant | undefined): void => {
   if (mutant !== "no-stamp") return
   let sequence = 1_000_000
   ledger.nextStamp = (epoch, master) => ({ epoch, sequence: --sequence, master })
 }
 
-/** How the disk of a node is broken. */
+/** Injects the `no-fsync` mutant. */
 export const diskOf = (mutant: Mutant | undefined): Partial<SimDisk.Conditions> =>
   mutant === "no-fsync" ? { lies: (path) => path !== ReignStore.path } : {}
 
-/** The disk as a process has it. */
 export const storeOf = (store: Store.Store["Service"], { mutant, process, watcher }: Base): Store.Store["Service"] => ({
   ...store,
   read: (path) => mutant === "no-floor" && path === ReignStore.path ? store.read("cluster/nothing") : store.read(path),
@@ -200,7 +196,6 @@ export const storeOf = (store: Store.Store["Service"], { mutant, process, watche
         }))
 })
 
-/** What gossip tells a node. */
 export const membership = <E, R>(
   layer: Layer.Layer<Membership.Membership, E, R>,
   { mutant, process }: Base

@@ -1,4 +1,4 @@
-/** The seeds of the control plane on all cores: one process per core, a small share at a time. */
+/** Runs control plane seeds in small batches, with one process per core. */
 import { spawn } from "node:child_process"
 import { once } from "node:events"
 import * as Os from "node:os"

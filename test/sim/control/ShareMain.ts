@@ -1,4 +1,4 @@
-/** A share of the seeds in a process of its own, for `Sweep` on several cores: `node ShareMain.ts FROM SEEDS`; prints JSON. */
+/** Runs one batch of seeds and prints the result as JSON: `node ShareMain.ts FROM SEEDS`. */
 import * as Sweep from "./Sweep.ts"
 
 const [from, seeds] = process.argv.slice(2).map(Number)

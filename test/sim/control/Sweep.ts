@@ -1,6 +1,4 @@
-/** Many seeds of the control plane, and what they came to.
- *
- * Boundary: one seed is `ControlTrial`'s. */
+/** Runs `ControlTrial` over a range of seeds and summarizes the results. */
 import * as ControlTrial from "./ControlTrial.ts"
 import type { Mutant } from "./Doors.ts"
 
@@ -9,7 +7,7 @@ export interface Options {
   readonly seeds: number
   readonly mutant?: Mutant | undefined
   readonly machines?: ControlTrial.Options["machines"]
-  /** stops at the first violation of this kind */
+  /** Stops at the first matching violation. */
   readonly until?: RegExp | undefined
 }
 
@@ -20,7 +18,7 @@ export interface Summary {
   readonly acknowledged: number
   readonly reigns: number
   readonly handovers: number
-  /** the longest time from the last fault until everything was well, virtual milliseconds */
+  /** The longest recovery time, in virtual milliseconds. */
   readonly healedAfter: number
 }
 
@@ -62,5 +60,5 @@ export const run = ({ from, machines, mutant, seeds, until }: Options): Summary 
   return summary
 }
 
-/** What to type to see a seed again. */
+/** The command that reproduces a seed. */
 export const again = (seed: number): string => `npm run test:sim -- --only control --from ${seed} --trace`

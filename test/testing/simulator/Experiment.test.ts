@@ -23,13 +23,13 @@ const run = (options: Partial<Experiment.Options> & Pick<Experiment.Options, "pl
 }
 
 describe("Experiment", () => {
-  it("ends the same, in whatever portions it is driven (M7)", () => {
+  it("gives the same result for any step size (M7)", () => {
     const plan = planOf("chaos")
     const traces = [100, 5000, 1_000_000].map((portion) => run({ plan }, portion).series.trace)
     assert.strictEqual(new Set(traces).size, 1)
   })
 
-  it("tells how far it is and how far the views agree", () => {
+  it("reports progress and convergence", () => {
     const experiment = new Experiment.Experiment({ plan: planOf("partition"), seed: 1, runs: 1 })
     while (!experiment.advance(100) && experiment.progress.at < 60_000) continue
     const { at, done, point } = experiment.progress
@@ -39,7 +39,7 @@ describe("Experiment", () => {
     assert.strictEqual(point.agreed, 0.5)
   })
 
-  it("shrinks a failing plan and names the file to keep it in", () => {
+  it("shrinks a failing plan and names its regression file", () => {
     const mutant = mutants.find(({ breaks }) => breaks === "M4")
     assert.isDefined(mutant)
     const experiment = run({ plan: planOf("partition"), runs: 1, step: mutant.step() })
@@ -96,7 +96,7 @@ describe("Statistics", () => {
     assert.isUndefined(Statistics.summary([[], []]))
   })
 
-  it("keeps a bounded part of a run's samples, the greatest among them", () => {
+  it("downsamples a run while keeping its maximum", () => {
     const samples = Array.from({ length: 100_000 }, (_, i) => (i * 7919) % 100_000)
     const kept = Statistics.thin(samples, 1000)
     const found = Statistics.summary([kept])
@@ -105,7 +105,7 @@ describe("Statistics", () => {
     assert.strictEqual(Statistics.thin(samples, 100_000), samples)
   })
 
-  it("draws whole runs: samples that repeat within a run give no false certainty", () => {
+  it("resamples whole runs so that correlated samples do not narrow the interval", () => {
     const one = Statistics.summary(Array.from({ length: 10 }, (_, i) => [i]))
     const many = Statistics.summary(Array.from({ length: 10 }, (_, i) => Array.from({ length: 100 }, () => i)))
     assert.isAtLeast((many?.p50.high ?? 0) - (many?.p50.low ?? 0), (one?.p50.high ?? 0) - (one?.p50.low ?? 0) - 1)
@@ -123,7 +123,7 @@ describe("Report", () => {
     assert.strictEqual(Report.data(series).measures.length, Report.cells(series).length)
   })
 
-  it("bounds the rate of deaths that were not seen", () => {
+  it("gives an upper bound when there were no false positives", () => {
     const rate = Series.falseDeathRate(series)
     assert.strictEqual(rate.perMemberHour, 0)
     assert.closeTo(rate.below, 3 / rate.memberHours, 1e-9)
@@ -136,7 +136,7 @@ describe("Report", () => {
     assert.include(Plot.html(series), "<td>crash.all</td>")
   })
 
-  it("draws a series with more samples than a call takes arguments", () => {
+  it("plots more samples than fit in an argument list", () => {
     const many = Series.make(series.plan)
     many.samples.set("known", Array.from({ length: 300 }, (_, run) => new Float64Array(1000).fill(run + 1)))
     assert.isBelow(Plot.svg(many).length, 20_000)

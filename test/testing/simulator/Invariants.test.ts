@@ -5,7 +5,7 @@ import * as Scenarios from "../../../src/testing/simulator/Scenarios.ts"
 import * as Trial from "../../../src/testing/simulator/Trial.ts"
 import { type Mutant, mutants } from "./Mutants.ts"
 
-/** Small, and ending with the time in which views have to become equal. */
+/** A small plan that must converge. */
 const planOf = (name: string, seed: number): Plan.Plan => {
   const scenario = Scenarios.find(name)
   assert.isDefined(scenario)
@@ -13,7 +13,7 @@ const planOf = (name: string, seed: number): Plan.Plan => {
   return { ...plan, untilKnown: false, converges: true, duration: Math.min(plan.duration, 120_000) }
 }
 
-/** The invariants that break, of all seeds. */
+/** Collects the invariants violated across all seeds. */
 const broken = (mutant: Pick<Mutant, "scenario" | "seeds">, step: Mutant["step"] | undefined): Set<string> => {
   const found = new Set<string>()
   for (let seed = 1; seed <= mutant.seeds; seed++) {
@@ -28,13 +28,13 @@ const broken = (mutant: Pick<Mutant, "scenario" | "seeds">, step: Mutant["step"]
 
 describe("Invariants", () => {
   for (const mutant of mutants) {
-    it(`${mutant.breaks} is seen broken by a member that ${mutant.how}`, () => {
+    it(`detects an ${mutant.breaks} violation by a member that ${mutant.how}`, () => {
       assert.deepStrictEqual([...broken(mutant, undefined)], [], "the machine itself holds it in the same runs")
       assert.include([...broken(mutant, mutant.step)], mutant.breaks)
     })
   }
 
-  it("an experiment repeats runs and reports a trace that differs (M7)", () => {
+  it("detects nondeterminism by repeating runs (M7)", () => {
     const mutant = mutants.find(({ breaks }) => breaks === "M7")
     assert.isDefined(mutant)
     const experiment = new Experiment.Experiment({

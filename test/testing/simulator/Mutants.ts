@@ -1,6 +1,4 @@
-/** Deliberately broken protocol machines: each breaks one invariant, so that its checker can be seen to work.
- *
- * A mutant stands in place of `Swim.step` and changes inputs, outputs or the machine's state around it. */
+/** Faulty replacements for `Swim.step`. Each violates one invariant to prove that its checker works. */
 import * as Core from "../../../src/swim/Core.ts"
 import * as Members from "../../../src/swim/Members.ts"
 import type * as Message from "../../../src/swim/Message.ts"
@@ -13,30 +11,30 @@ import type { Step } from "../../../src/testing/simulator/Simulation.ts"
 export interface Mutant {
   readonly breaks: Id
   readonly how: string
-  /** A scenario in which the defect shows, and how many of its seeds are looked at. */
+  /** A scenario that exposes the bug. */
   readonly scenario: string
   readonly seeds: number
-  /** Fresh for every run. */
+  /** Called once per run. */
   readonly step: () => Step
 }
 
 const messagesOf = (input: Swim.Input): ReadonlyArray<Message.Message> =>
   input._tag === "Received" || input._tag === "StreamReceived" ? input.messages : []
 
-/** Changes what the machine hears. */
+/** Rewrites incoming messages. */
 const hearing =
   (change: (swim: Swim.Swim, message: Message.Message) => Message.Message): () => Step => () => (swim, input, out) => {
     if (input._tag !== "Received" && input._tag !== "StreamReceived") return Swim.step(swim, input, out)
     Swim.step(swim, { ...input, messages: input.messages.map((message) => change(swim, message)) }, out)
   }
 
-/** The mutant of M7 draws from a generator that outlives the run. */
+/** Shared between runs to make the M7 mutant nondeterministic. */
 const ambient = Prng.make(7)
 
 export const mutants: ReadonlyArray<Mutant> = [
   {
     breaks: "M1",
-    how: "forgets a death as soon as somebody says that the member lives",
+    how: "forgets a death on any claim that the member is alive",
     scenario: "crash",
     seeds: 20,
     step: () => (swim, input, out) => {
@@ -54,7 +52,7 @@ export const mutants: ReadonlyArray<Mutant> = [
   },
   {
     breaks: "M1",
-    how: "takes an older word for a newer one: incarnations are read one too low",
+    how: "accepts stale claims by misreading incarnations",
     scenario: "chaos",
     seeds: 20,
     step: () => (swim, input, out) => {
@@ -100,7 +98,7 @@ export const mutants: ReadonlyArray<Mutant> = [
   },
   {
     breaks: "M4",
-    how: "never opens a stream and never tries the dead again",
+    how: "never opens a stream and never retries failed members",
     scenario: "partition",
     seeds: 2,
     step: () => (swim, input, out) => {
@@ -115,7 +113,7 @@ export const mutants: ReadonlyArray<Mutant> = [
   },
   {
     breaks: "M5",
-    how: "repeats its own news for ever",
+    how: "gossips its own state forever",
     scenario: "crash",
     seeds: 1,
     step: () => (swim, input, out) => {
@@ -168,7 +166,7 @@ export const mutants: ReadonlyArray<Mutant> = [
   },
   {
     breaks: "M7",
-    how: "draws from a generator of the process",
+    how: "uses a global random generator",
     scenario: "crash",
     seeds: 1,
     step: () => (swim, input, out) => {

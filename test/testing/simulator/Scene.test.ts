@@ -12,7 +12,7 @@ const all = (size: number): Array<number> => Array.from({ length: size }, (_, no
 
 describe("A cluster in the simulator", () => {
   for (const size of [3, 10, 30, 100]) {
-    it(`all of ${size} that join through one seed see all, and tables become equal`, () => {
+    it(`${size} members joining through one seed converge`, () => {
       const scene = Scene.joining(size)
       scene.within("join", () => scene.isComplete(), 5 * second)
       scene.within("equal tables", () => scene.isEqual(), 5 * second)
@@ -23,7 +23,7 @@ describe("A cluster in the simulator", () => {
     })
   }
 
-  it("an idle member costs two datagrams and below 200 bytes a second with headers", () => {
+  it("an idle member sends two datagrams and under 200 bytes per second, including headers", () => {
     const scene = Scene.joined(30)
     scene.run(10 * second)
     const before = scene.sent
@@ -34,7 +34,7 @@ describe("A cluster in the simulator", () => {
   })
 
   for (const [size, limit] of [[10, 11], [30, 13], [100, 16]] as const) {
-    it(`a crash among ${size} is seen by all`, () => {
+    it(`every survivor detects a crash in a cluster of ${size}`, () => {
       const scene = Scene.joined(size)
       scene.run(5 * second)
       scene.act({ _tag: "Crash", nodes: [3] })
@@ -45,7 +45,7 @@ describe("A cluster in the simulator", () => {
     })
   }
 
-  it("half of ten killed at once are known to the others", () => {
+  it("survivors detect five of ten members crashing at once", () => {
     const scene = Scene.joined(10)
     scene.run(5 * second)
     const victims = [1, 3, 5, 7, 9]
@@ -54,7 +54,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("no member is declared dead at 20 % loss without streams: suspicions are refuted", () => {
+  it("no member is declared dead at 20% loss, even without streams", () => {
     const scene = Scene.joined(20, { params: { streamPing: false } })
     scene.act({ _tag: "Loss", loss: 0.2 })
     scene.run(10 * minute)
@@ -64,7 +64,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("nobody is declared dead by members whose words mostly get lost", () => {
+  it("members with heavy outbound loss cause no false positives", () => {
     const scene = Scene.joined(20)
     scene.act({ _tag: "Lossy", nodes: [3, 7, 11], egress: 0.8, ingress: 0 })
     scene.run(5 * minute)
@@ -74,7 +74,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("a joining cluster becomes complete under loss and duplication", () => {
+  it("a cluster forms despite loss and duplication", () => {
     const scene = Scene.joining(30, { network: { loss: 0.2, duplicate: 0.2 } })
     scene.within("join", () => scene.isComplete(), 10 * second)
     scene.isSound()
@@ -112,7 +112,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("members that live beyond a partition return although they were forgotten", () => {
+  it("forgotten members return after a partition heals", () => {
     const scene = Scene.joined(10)
     scene.act({ _tag: "Partition", groups: [[1, 3, 5, 7, 9]] })
     scene.run(5 * minute)
@@ -125,7 +125,7 @@ describe("A cluster in the simulator", () => {
   })
 
   for (const days of [-19_600, -2, 2, 400]) {
-    it(`members whose clocks are ${days} days off join like others, and are told`, () => {
+    it(`members whose clocks are ${days} days off can join and are warned`, () => {
       const scene = Scene.joined(5)
       scene.run(10 * second)
       const by = days * 24 * 60 * minute
@@ -135,7 +135,7 @@ describe("A cluster in the simulator", () => {
       for (const node of [5, 6]) assert.strictEqual(scene.count("ClockDiffers", node), 1)
       scene.act({ _tag: "Start", nodes: [7], seeds: [5] })
       scene.within("another joins through one of them", () => scene.isComplete(), 5 * second)
-      // Restarted with a clock that was set meanwhile, and the other way round.
+      // Restart with clocks that have since been corrected or skewed.
       scene.act({ _tag: "Skew", nodes: [1, 5], by: 0 })
       scene.act({ _tag: "Skew", nodes: [1], by })
       scene.act({ _tag: "Crash", nodes: [1, 5] })
@@ -144,7 +144,7 @@ describe("A cluster in the simulator", () => {
       scene.isSound()
     })
 
-    it(`a cluster that began with a clock ${days} days off takes in members with right ones`, () => {
+    it(`a cluster started with a clock ${days} days off accepts members with accurate clocks`, () => {
       const scene = new Scene()
       scene.act({ _tag: "Skew", nodes: [0], by: days * 24 * 60 * minute })
       scene.act({ _tag: "Crash", nodes: [0] })
@@ -155,7 +155,7 @@ describe("A cluster in the simulator", () => {
     })
   }
 
-  it("two clusters that become one are reported, by no member twice", () => {
+  it("a cluster merge is reported at most once per member", () => {
     const scene = Scene.joined(4)
     scene.act({ _tag: "Start", nodes: [4], seeds: [] })
     scene.act({ _tag: "Start", nodes: [5, 6, 7], seeds: [4] })
@@ -169,7 +169,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("nothing else looks like two clusters: partitions, restarts, late joiners", () => {
+  it("partitions, restarts and late joins are not reported as merges", () => {
     const scene = Scene.joined(8)
     scene.run(2 * minute)
     scene.act({ _tag: "Partition", groups: [[1, 3, 5, 9]] })
@@ -185,7 +185,7 @@ describe("A cluster in the simulator", () => {
     assert.strictEqual(scene.count("ClustersMet"), 0)
   })
 
-  it("two members that hold each other dead find each other without seeds", () => {
+  it("two members that consider each other dead reconnect without seeds", () => {
     const scene = Scene.joined(2)
     scene.act({ _tag: "Partition", groups: [[0]] })
     scene.run(5 * minute)
@@ -206,7 +206,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("a restart of all at once leaves nobody invisible", () => {
+  it("all members rediscover each other after a simultaneous restart", () => {
     const scene = Scene.joined(30)
     scene.run(10 * second)
     scene.act({ _tag: "Crash", nodes: all(30) })
@@ -217,7 +217,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("a restarted member replaces its earlier run and starts after all it saw", () => {
+  it("a restarted member replaces its previous process and becomes the newest", () => {
     const scene = Scene.joined(10)
     scene.act({ _tag: "Skew", nodes: [10], by: 60 * minute })
     scene.act({ _tag: "Start", nodes: [10], seeds: [0] })
@@ -230,7 +230,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("a leave is shown as left by all, quickly, acknowledged, and never as a failure", () => {
+  it("a leave is acknowledged, spreads quickly and is never reported as a failure", () => {
     const scene = Scene.joined(30)
     scene.run(5 * second)
     scene.act({ _tag: "Leave", nodes: [7] })
@@ -245,7 +245,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("a member that left joins again", () => {
+  it("a member can rejoin after leaving", () => {
     const scene = Scene.joined(10)
     scene.act({ _tag: "Leave", nodes: [7] })
     scene.within("leave", () => scene.everyoneSees(7, "left"), second)
@@ -254,7 +254,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("a member that was paused shorter than a suspicion is not declared dead and declares nobody", () => {
+  it("a pause shorter than the suspicion timeout causes no failures", () => {
     const scene = Scene.joined(10)
     scene.run(5 * second)
     scene.act({ _tag: "Pause", nodes: [4] })
@@ -265,7 +265,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("a member that was paused long wakes without accusing the others, and comes back", () => {
+  it("a member recovers from a long pause without accusing its peers", () => {
     const scene = Scene.joined(10)
     scene.run(5 * second)
     scene.act({ _tag: "Pause", nodes: [4] })
@@ -277,7 +277,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("keyed items reach all and the highest wins", () => {
+  it("items reach every member and the highest value wins", () => {
     const scene = Scene.joined(10)
     scene.command(3, { _tag: "SetItem", key: "reign", value: new Uint8Array([1, 2]) })
     scene.command(8, { _tag: "SetItem", key: "reign", value: new Uint8Array([1, 3]) })
@@ -288,20 +288,20 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("metadata changes reach all", () => {
+  it("metadata changes reach every member", () => {
     const scene = Scene.joined(10)
     scene.act({ _tag: "SetMeta", node: 5, bytes: 16 })
     scene.within("metadata", () => scene.count("Updated") === 9, second)
     scene.isSound()
   })
 
-  it("user broadcasts reach all once", () => {
+  it("broadcasts reach every member exactly once", () => {
     const scene = Scene.joined(10)
     for (let i = 0; i < 50; i++) scene.act({ _tag: "Broadcast", node: i % 10, bytes: 1, count: 1 })
     scene.within("broadcasts", () => scene.count("Delivered") === 500, 5 * second)
     scene.run(5 * second)
     assert.strictEqual(scene.count("Delivered"), 500)
-    // M5: the backlog returns to nothing.
+    // M5: the backlog drains.
     for (const node of scene.up) {
       const { broadcasts, updates } = scene.machine(node)
       assert.deepStrictEqual([broadcasts.byKey.size, updates.byKey.size], [0, 0])
@@ -309,7 +309,7 @@ describe("A cluster in the simulator", () => {
     scene.isSound()
   })
 
-  it("two living nodes of one name: the younger is told, the others keep the older", () => {
+  it("in a name conflict, the older member wins and the newer one is notified", () => {
     const scene = Scene.joined(5, {
       identity: (index) => ({ id: index === 5 ? "n2" : `n${index}`, address: { host: `10.0.0.${index}`, port: 7946 } })
     })
@@ -322,7 +322,7 @@ describe("A cluster in the simulator", () => {
   })
 
   for (let seed = 1; seed <= 12; seed++) {
-    it(`after any faults all views become equal (seed ${seed})`, () => {
+    it(`views converge after random faults (seed ${seed})`, () => {
       const scene = chaos(seed)
       scene.within("equal views", () => scene.isComplete() && scene.isEqual(), 5 * pushPullInterval)
       scene.isSound()
@@ -330,7 +330,7 @@ describe("A cluster in the simulator", () => {
   }
 
   for (let seed = 21; seed <= 26; seed++) {
-    it(`also when failed members were forgotten all the time, of which some lived (seed ${seed})`, () => {
+    it(`views converge even if live members are repeatedly forgotten (seed ${seed})`, () => {
       let forgotten = 0
       const scene = chaos(seed, (scene, node) => {
         for (const { id, status } of Swim.members(scene.machine(node))) {
@@ -346,7 +346,7 @@ describe("A cluster in the simulator", () => {
   }
 })
 
-/** Crashes, restarts, partitions, pauses, leaves and changes under loss and duplication; then all is well again. */
+/** Injects random faults on a lossy network, then repairs them. */
 const chaos = (seed: number, after: (scene: Scene, node: number) => void = () => {}): Scene => {
   const random = Prng.make(seed * 7919)
   const size = 3 + Prng.below(random, 12)

@@ -1,6 +1,4 @@
-/** A simulation that a test drives by hand: members begin, end and are cut off when the test says so.
- *
- * Boundary: what each action does is `Faults`', what is wrong is told by `Invariants`; here are the questions of tests. */
+/** A simulation that tests drive one action at a time, with assertion helpers. */
 import { assert } from "@effect/vitest"
 import type * as Member from "../../../src/swim/Member.ts"
 import * as Swim from "../../../src/swim/Swim.ts"
@@ -10,7 +8,7 @@ import * as Plan from "../../../src/testing/simulator/Plan.ts"
 import type { SimNode } from "../../../src/testing/simulator/SimNode.ts"
 import { type Identity, Simulation } from "../../../src/testing/simulator/Simulation.ts"
 
-/** An action without its time: it happens now. */
+/** An action to apply immediately. */
 type Now = Plan.Action extends infer A ? A extends Plan.Action ? Omit<A, "at"> : never : never
 
 export interface Options {
@@ -20,7 +18,7 @@ export interface Options {
   readonly identity?: (index: number) => Identity
 }
 
-/** Members that may begin; more than any test needs. */
+/** The maximum cluster size. */
 const most = 110
 const never = 1e12
 
@@ -29,7 +27,7 @@ export class Scene {
   readonly events: Array<{ readonly node: number; readonly event: Swim.Event }> = []
   private readonly invariants: Invariants
 
-  /** Of one member, which knows nobody. */
+  /** Starts with a single member. */
   constructor(options: Options = {}) {
     const others = Array.from({ length: most }, (_, i) => i + 1)
     const plan: Plan.Plan = {
@@ -59,14 +57,14 @@ export class Scene {
     this.invariants.attach(this.sim)
   }
 
-  /** So many members that join through the first at once. */
+  /** Creates a cluster whose members are all joining through the first one. */
   static joining(size: number, options: Options = {}): Scene {
     const scene = new Scene(options)
     for (let node = 1; node < size; node++) scene.act({ _tag: "Start", nodes: [node], seeds: [0] })
     return scene
   }
 
-  /** So many members that all see all. */
+  /** Creates a fully joined cluster. */
   static joined(size: number, options: Options = {}): Scene {
     const scene = Scene.joining(size, options)
     scene.within("join", () => scene.isComplete(), 10_000)
@@ -113,7 +111,7 @@ export class Scene {
     return this.up.every((node) => node === subject || this.status(node, subject) === status)
   }
 
-  /** All that run hold each other alive in their present runs. */
+  /** Whether all running members see each other as alive, with current boot IDs. */
   isComplete(): boolean {
     const { up } = this
     return up.every((observer) =>
@@ -140,7 +138,7 @@ export class Scene {
     return this.events.filter(({ event, node: at }) => event._tag === tag && (node === undefined || at === node)).length
   }
 
-  /** Datagrams and their bytes with headers that all members have sent. */
+  /** Total datagrams and bytes sent, including headers. */
   get sent(): { readonly packets: number; readonly bytes: number } {
     const { nodes } = this.sim
     return {
@@ -149,7 +147,7 @@ export class Scene {
     }
   }
 
-  /** No invariant was broken. */
+  /** Asserts that no invariant was violated. */
   isSound(): void {
     assert.deepStrictEqual(this.invariants.violations, [])
   }

@@ -7,7 +7,7 @@ import { SimDisk } from "../../../src/testing/SimDisk.ts"
 import { World } from "../../../src/testing/World.ts"
 import { suiteWith } from "../../conformance/Store.ts"
 
-/** Runs an effect of the world to its end, at once for who is outside it. */
+/** Runs an effect to completion in virtual time. */
 const through = (world: World) => <A, E>(effect: Effect.Effect<A, E>): Effect.Effect<A, E> =>
   Effect.suspend(() => world.join(world.fork(effect)) ?? Exit.die(new Error("the disk does not answer")))
 
@@ -29,7 +29,7 @@ const layer = Layer.sync(Store.Store, () => {
 suiteWith("SimDisk", layer)
 
 describe("SimDisk", () => {
-  it("leaves a file under one of its two names when the power goes while it is moved", () => {
+  it("keeps a file at its old or new path after a power loss during a move", () => {
     const found = new Set<string>()
     for (let seed = 1; seed <= 40; seed++) {
       const world = new World({ seed })
@@ -44,7 +44,7 @@ describe("SimDisk", () => {
     assert.deepStrictEqual([...found].sort(), ["a", "b"])
   })
 
-  it("moves files also when it is full", () => {
+  it("moves files even when full", () => {
     const world = new World({ seed: 1 })
     const disk = new SimDisk(world)
     const run = <A, E>(effect: Effect.Effect<A, E>) => Effect.runSyncExit(through(world)(effect))

@@ -58,7 +58,7 @@ describe("Simulation", () => {
     assert.isTrue(sim.isConverged())
   })
 
-  it("does the same with real bytes as with counted ones (M6, M7)", () => {
+  it("behaves the same with and without real encoding (M6, M7)", () => {
     for (const name of ["chaos", "flood", "storm", "slow"]) {
       const scenario = Scenarios.find(name)
       assert.isDefined(scenario)
@@ -70,7 +70,7 @@ describe("Simulation", () => {
     }
   })
 
-  it("counts the bytes of every kind of message exactly", () => {
+  it("computes the exact size of every message type", () => {
     const packet = Packet.make(Codec.binary)
     const sizeOf = Sizes.make(Codec.binary, packet)
     const random = Prng.make(1)
@@ -80,7 +80,7 @@ describe("Simulation", () => {
     }
   })
 
-  it("loses, drops and delays as the network is told to", () => {
+  it("applies the configured loss, limits and delays", () => {
     assert.strictEqual(undelivered({}).size, 0)
     assert.isAbove(undelivered({ loss: 0.3 }).get("loss") ?? 0, 20)
     assert.isAbove(undelivered({ mtu: 60 }).get("mtu") ?? 0, 20)
@@ -104,7 +104,7 @@ describe("Simulation", () => {
     }
   })
 
-  it("heals a split as long as its halves remember each other, and any with a seed (M4)", () => {
+  it("heals a partition while tombstones remain, or at any time with a seed (M4)", () => {
     const scenario = Scenarios.find("partition")
     assert.isDefined(scenario)
     assert.isAtLeast(Params.lan.rejoinFor, Params.lan.tombstoneRetention)
@@ -117,7 +117,7 @@ describe("Simulation", () => {
     assert.strictEqual(broken(100 * minute, 1), 0)
   })
 
-  it("keeps both sides of a partition apart, and one member alone", () => {
+  it("enforces partitions and isolation", () => {
     const split = make({ actions: [{ _tag: "Partition", at: 1000, groups: [[0, 1]] }] })
     split.run(30_000)
     assert.deepStrictEqual(active(split), [1, 1, 2, 2, 2])
@@ -126,14 +126,14 @@ describe("Simulation", () => {
     assert.deepStrictEqual(active(alone), [3, 3, 0, 3, 3])
   })
 
-  it("cuts one way only", () => {
+  it("supports one-way cuts", () => {
     const sim = make({ nodes: 2, actions: [{ _tag: "Cut", at: 1000, from: [0], to: [1] }] })
     sim.run(2000)
     assert.isFalse(sim.nodes[0] !== undefined && sim.nodes[1] !== undefined && sim.reaches(sim.nodes[0], sim.nodes[1]))
     assert.isTrue(sim.nodes[0] !== undefined && sim.nodes[1] !== undefined && sim.reaches(sim.nodes[1], sim.nodes[0]))
   })
 
-  it("a stopped member takes in what waited when it goes on, and is not failed for a short stop", () => {
+  it("delivers buffered input after a short pause without failing the member", () => {
     const sim = make({
       actions: [{ _tag: "Pause", at: 1000, nodes: [0] }, { _tag: "Resume", at: 3000, nodes: [0] }]
     })
@@ -144,7 +144,7 @@ describe("Simulation", () => {
     assert.isTrue(sim.isConverged())
   })
 
-  it("drops what does not fit the buffer of a stopped member", () => {
+  it("drops datagrams that overflow a paused member's buffer", () => {
     const sim = make({
       nodes: 10,
       network: { ...Plan.calm, buffer: 5 },
@@ -155,7 +155,7 @@ describe("Simulation", () => {
     assert.isAtMost(sim.nodes[0]?.queue.filter(({ _tag }) => _tag === "Received").length ?? 0, 5)
   })
 
-  it("a clock that runs fast probes more often, and one that leaps harms nobody", () => {
+  it("probes more often with a fast clock and tolerates clock jumps", () => {
     const sim = make({
       nodes: 3,
       actions: [
@@ -171,7 +171,7 @@ describe("Simulation", () => {
     assert.isTrue(sim.isConverged())
   })
 
-  it("takes identity, codec and settings from the user", () => {
+  it("accepts custom identities, codecs and settings", () => {
     const plan = { ...base, params: { probeInterval: 500, probeTimeout: 200 }, converges: true }
     const outcome = Trial.run({
       plan,
@@ -187,7 +187,7 @@ describe("Simulation", () => {
     assert.closeTo(outcome.packetsPerSecond, 4, 0.2)
   })
 
-  it("refuses impossible plans naming the place", () => {
+  it("rejects an invalid plan and names the field", () => {
     const problems: ReadonlyArray<readonly [Partial<Plan.Plan>, RegExp]> = [
       [{ duration: 0 }, /^duration/],
       [{ network: { ...Plan.calm, loss: 2 } }, /^network\.loss: must be between 0 and 1/],
@@ -196,7 +196,7 @@ describe("Simulation", () => {
       [{ actions: [{ _tag: "Heal", at: -1 }] }, /^actions\.0\.at/],
       [{ params: { colour: 1 } }, /^params\.colour: no such setting/],
       [{ params: { askFirst: 1 } }, /^params\.askFirst: must be a boolean/],
-      [{ params: { relays: 99 } }, /^params\.relays: 0 to 32/]
+      [{ params: { relays: 99 } }, /^params\.relays: must be 0 to 32/]
     ]
     for (const [change, expected] of problems) assert.match(Plan.problem({ ...base, ...change }) ?? "", expected)
   })
