@@ -35,7 +35,7 @@ export interface Lane {
   newsAt: number
 }
 
-interface Kept {
+interface LogEntry {
   readonly lane: Lane
   readonly seq: number
   readonly size: number
@@ -49,7 +49,7 @@ export interface Log {
   readonly maxBytes: number
   readonly maxAge: number
   readonly maxLanes: number
-  fifo: Array<Kept>
+  fifo: Array<LogEntry>
   first: number
   bytes: number
   /** The number of broadcasts that could not be recovered. */
@@ -68,16 +68,16 @@ export const make = (options: {
 
 const laneKey = (origin: string, bootId: number, lane: number): string => `${lane}\u0000${bootId}\u0000${origin}`
 
-export interface Place {
+export interface LaneId {
   readonly origin: Member.MemberId
   readonly bootId: number
   readonly lane: number
 }
 
-export const find = (self: Log, at: Place): Lane | undefined => self.lanes.get(laneKey(at.origin, at.bootId, at.lane))
+export const find = (self: Log, at: LaneId): Lane | undefined => self.lanes.get(laneKey(at.origin, at.bootId, at.lane))
 
 /** Finds a lane or creates it at sequence number `start`. Returns `undefined` at the lane limit. */
-export const open = (self: Log, at: Place, start = 0): Lane | undefined => {
+export const open = (self: Log, at: LaneId, start = 0): Lane | undefined => {
   const key = laneKey(at.origin, at.bootId, at.lane)
   const known = self.lanes.get(key)
   if (known !== undefined) return known
@@ -104,7 +104,7 @@ export const open = (self: Log, at: Place, start = 0): Lane | undefined => {
 }
 
 /** Advances the lane's head past `seq` and marks the lane as recently active. */
-export const hear = (self: Log, lane: Lane, seq: number, now: number): void => {
+export const advanceHead = (self: Log, lane: Lane, seq: number, now: number): void => {
   if (seq < lane.head) return
   lane.head = seq + 1
   lane.newsAt = now
@@ -124,25 +124,25 @@ export const hear = (self: Log, lane: Lane, seq: number, now: number): void => {
 const keyOf = (message: Message.Broadcast): string => `${message.kind}\u0000${message.key}`
 
 /** Stores a broadcast. If another has the same key, returns the older of the two sequence numbers; otherwise -1. */
-export const keep = (self: Log, lane: Lane, message: Message.Broadcast, now: number): number => {
+export const store = (self: Log, lane: Lane, message: Message.Broadcast, now: number): number => {
   lane.seen = Math.max(lane.seen, message.seq + 1)
-  let pointless = -1
+  let superseded = -1
   if (message.key !== "") {
     const key = keyOf(message)
     const other = lane.keys.get(key)
-    if (other !== undefined) pointless = Math.min(other, message.seq)
+    if (other !== undefined) superseded = Math.min(other, message.seq)
     if (other === undefined || other < message.seq) lane.keys.set(key, message.seq)
   }
-  put(self, lane, message.seq, pointless === message.seq ? undefined : message, now)
-  if (pointless >= 0 && pointless !== message.seq) annul(lane, pointless)
-  return pointless
+  put(self, lane, message.seq, superseded === message.seq ? undefined : message, now)
+  if (superseded >= 0 && superseded !== message.seq) supersede(lane, superseded)
+  return superseded
 }
 
 /** Records that the broadcast at `seq` was superseded. */
 export const skip = (self: Log, lane: Lane, seq: number, now: number): void => put(self, lane, seq, undefined, now)
 
 /** Marks a stored broadcast as superseded. Removes its key now, since eviction will no longer be able to. */
-export const annul = (lane: Lane, seq: number): void => {
+export const supersede = (lane: Lane, seq: number): void => {
   const message = lane.entries.get(seq)
   if (message === undefined) return
   forgetKey(lane, message)
@@ -162,7 +162,7 @@ const put = (self: Log, lane: Lane, seq: number, message: Message.Broadcast | un
 }
 
 /** The age of the oldest entry, in milliseconds. */
-export const oldest = (self: Log, now: number): number => {
+export const oldestAge = (self: Log, now: number): number => {
   const kept = self.fifo[self.first]
   return kept === undefined ? 0 : now - kept.at
 }
@@ -184,7 +184,7 @@ const evict = (self: Log): void => {
 
 /** Evicts expired entries and the idle lanes of processes that have ended. */
 export const reap = (self: Log, now: number, isOver: (lane: Lane) => boolean): void => {
-  while (self.first < self.fifo.length && oldest(self, now) > self.maxAge) evict(self)
+  while (self.first < self.fifo.length && oldestAge(self, now) > self.maxAge) evict(self)
   for (const [key, lane] of self.lanes) {
     if (lane.entries.size > 0 || now - lane.newsAt < 2 * self.maxAge || !isOver(lane)) continue
     self.lanes.delete(key)

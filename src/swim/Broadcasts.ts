@@ -19,14 +19,14 @@ const window = 1024
 /** The largest gap that repair tries to fill. */
 const maxAhead = 65_536
 /** Maximum datagrams per repair response. */
-const answerPackets = 12
+const maxResponsePackets = 12
 /** Maximum repair responses per gossip interval. */
-const answerBudget = 16
+const maxResponses = 16
 /** Maximum lanes under repair at once. */
-const askAtOnce = 4
+const maxConcurrentRepairs = 4
 const headsPerAck = 6
 /** Repair attempts required before a gap may be skipped. */
-const patience = 8
+const minRepairAttempts = 8
 
 const queueOf = (core: Core.Core, lane: number): Gossip.Gossip => lane === 0 ? core.broadcasts : core.urgent
 
@@ -36,7 +36,7 @@ const queueKey = (message: Message.Broadcast): string =>
     ? `${message.seq}\u0000${message.bootId}\u0000${message.origin}`
     : `k\u0000${message.kind}\u0000${message.key}\u0000${message.bootId}\u0000${message.origin}`
 
-export interface Publish {
+export interface PublishOptions {
   readonly kind: string
   readonly key: string
   readonly payload: Uint8Array
@@ -47,7 +47,7 @@ export interface Publish {
 }
 
 /** Delivers a broadcast locally and gossips it. Rejects it with no effect if it is too large or the queue is full. */
-export const publish = (core: Core.Core, options: Publish): void => {
+export const publish = (core: Core.Core, options: PublishOptions): void => {
   if (core.status === "left") return Core.reject(core, "left")
   const { bootId, id: origin } = core.self
   const at = { origin, bootId, lane: options.urgent === true ? 1 : 0 }
@@ -58,8 +58,8 @@ export const publish = (core: Core.Core, options: Publish): void => {
   const lane = isBusy(core, at.lane, payload.length) ? undefined : Log.open(core.log, at)
   if (lane === undefined) return Core.reject(core, "broadcast-queue-full")
   for (const key of options.invalidates ?? []) invalidate(core, kind, key)
-  Log.keep(core.log, lane, message, core.now)
-  Log.hear(core.log, lane, message.seq, core.now)
+  Log.store(core.log, lane, message, core.now)
+  Log.advanceHead(core.log, lane, message.seq, core.now)
   lane.done = ++lane.next
   if (core.table.active > 0) Spread.broadcast(core, queueOf(core, at.lane), queueKey(message), message)
   Core.notify(core, { _tag: "Delivered", broadcast: message })
@@ -72,7 +72,7 @@ const isBusy = (core: Core.Core, lane: number, size: number): boolean => {
   const queue = queueOf(core, lane)
   if (core.table.active > 0 && queue.bytes + size > 0.75 * queue.maxBytes) return true
   return log.bytes + size > 0.75 * log.maxBytes && core.table.active > 0 &&
-    Log.oldest(log, core.now) < 25 * core.params.gossipInterval
+    Log.oldestAge(log, core.now) < 25 * core.params.gossipInterval
 }
 
 const invalidate = (core: Core.Core, kind: string, key: string): void => {
@@ -83,12 +83,12 @@ const invalidate = (core: Core.Core, kind: string, key: string): void => {
     const message = seq === undefined ? undefined : lane?.entries.get(seq)
     if (lane === undefined || message === undefined) continue
     Gossip.remove(queueOf(core, number), queueKey(message))
-    Log.annul(lane, message.seq)
+    Log.supersede(lane, message.seq)
   }
 }
 
 /** Finds or opens the lane of a known origin. If the lane predates our join, delivery begins at `start`. */
-const laneOf = (core: Core.Core, at: Log.Place, told: number): Log.Lane | undefined => {
+const laneOf = (core: Core.Core, at: Log.LaneId, start: number): Log.Lane | undefined => {
   const known = Log.find(core.log, at)
   if (known !== undefined) return known
   const row = Members.find(core.table, at.origin)
@@ -98,7 +98,7 @@ const laneOf = (core: Core.Core, at: Log.Place, told: number): Log.Lane | undefi
     return undefined
   }
   const fromStart = core.announced && (core.joined || Member.compareRun(origin, core.self) > 0)
-  const lane = Log.open(core.log, at, fromStart ? 0 : told)
+  const lane = Log.open(core.log, at, fromStart ? 0 : start)
   if (lane === undefined) Core.reject(core, "too-many-origins")
   return lane
 }
@@ -110,22 +110,22 @@ export const receive = (core: Core.Core, message: Message.Broadcast): void => {
   if (lane === undefined) return
   if (seq >= lane.done && seq < lane.next) resume(core, lane)
   if (seq < lane.next || lane.entries.has(seq)) return
-  if (seq >= lane.next + maxAhead && !leaps(core, lane, seq)) return
-  Log.hear(core.log, lane, seq, core.now)
-  const pointless = Log.keep(core.log, lane, message, core.now)
-  if (pointless !== seq) Spread.broadcast(core, queueOf(core, lane.lane), queueKey(message), message)
+  if (seq >= lane.next + maxAhead && !trySkipAhead(core, lane, seq)) return
+  Log.advanceHead(core.log, lane, seq, core.now)
+  const superseded = Log.store(core.log, lane, message, core.now)
+  if (superseded !== seq) Spread.broadcast(core, queueOf(core, lane.lane), queueKey(message), message)
   deliver(core, lane)
 }
 
 /** Skips far ahead after a long absence. One sequence number could be forged, so this requires two close together. */
-const leaps = (core: Core.Core, lane: Log.Lane, seq: number): boolean => {
+const trySkipAhead = (core: Core.Core, lane: Log.Lane, seq: number): boolean => {
   const { far } = lane
   lane.far = seq
   if (far < 0 || far === seq || Math.abs(far - seq) >= window) {
     Core.reject(core, "broadcast-too-far-ahead")
     return false
   }
-  giveUp(core, lane, seq - window)
+  skipTo(core, lane, seq - window)
   return true
 }
 
@@ -150,17 +150,17 @@ const deliver = (core: Core.Core, lane: Log.Lane): void => {
   }
   if (lane.next >= lane.head) return
   if (lane.stuckAt < 0) lane.stuckAt = core.now
-  watch(core)
+  scheduleRepair(core)
 }
 
-const watch = (core: Core.Core): void => {
+const scheduleRepair = (core: Core.Core): void => {
   if (core.repairSet) return
   core.repairSet = true
   Core.timer(core, Math.max(1, core.params.gossipInterval / 8), Core.Kind.repair)
 }
 
 /** Advances the lane to `to`, delivering the broadcasts we have and counting the rest as missed. */
-const giveUp = (core: Core.Core, lane: Log.Lane, to: number): void => {
+const skipTo = (core: Core.Core, lane: Log.Lane, to: number): void => {
   let missed = 0
   for (let seq = lane.next; seq < to; seq++) {
     if (!lane.entries.has(seq)) missed++
@@ -192,49 +192,49 @@ export const onRepair = (core: Core.Core): void => {
   for (const lane of core.log.recent) {
     if (lane.next >= lane.head) continue
     open++
-    if (open <= askAtOnce) mend(core, lane)
+    if (open <= maxConcurrentRepairs) repairLane(core, lane)
   }
   // Rotate the lanes so that none starves.
   const first = core.log.recent[0]
-  if (open > askAtOnce && first !== undefined) {
+  if (open > maxConcurrentRepairs && first !== undefined) {
     core.log.recent.shift()
     core.log.recent.push(first)
   }
-  if (open > 0) watch(core)
+  if (open > 0) scheduleRepair(core)
 }
 
-const mend = (core: Core.Core, lane: Log.Lane): void => {
+const repairLane = (core: Core.Core, lane: Log.Lane): void => {
   const { broadcastAge, gossipInterval } = core.params
   const stuck = core.now - lane.stuckAt
   if (lane.stuckAt < 0 || stuck < gossipInterval / 2) return
   if (lane.askedAt >= 0 && core.now - lane.askedAt < gossipInterval * Math.min(5, 1 + lane.asks / 4)) return
   const origin = Members.find(core.table, lane.origin)
-  const isThere = origin >= 0 && Members.isActive(core.table, origin) &&
+  const isOriginActive = origin >= 0 && Members.isActive(core.table, origin) &&
     Members.identity(core.table, origin).bootId === lane.bootId
-  const limit = isThere ? broadcastAge / 4 : gossipInterval * 10
-  if (lane.asks >= patience && stuck > limit) {
+  const limit = isOriginActive ? broadcastAge / 4 : gossipInterval * 10
+  if (lane.asks >= minRepairAttempts && stuck > limit) {
     let to = lane.head
     for (const seq of lane.entries.keys()) if (seq >= lane.next && seq < to) to = seq
-    giveUp(core, lane, to)
+    skipTo(core, lane, to)
     return deliver(core, lane)
   }
-  const row = isThere && lane.asks % 2 === 1 ? origin : somebody(core)
+  const row = isOriginActive && lane.asks % 2 === 1 ? origin : pickPeer(core)
   if (row < 0) return
   lane.asks++
   lane.askedAt = core.now
   Core.send(core, Members.identity(core.table, row).address, [want(core, lane)])
 }
 
-const one: Array<number> = []
+const sampled: Array<number> = []
 
-const somebody = (core: Core.Core): number => {
-  one.length = 0
+const pickPeer = (core: Core.Core): number => {
+  sampled.length = 0
   Members.sample(core.table, core.random, {
     count: 1,
     accept: (row) => Members.status(core.table, row) === "alive",
-    into: one
+    into: sampled
   })
-  return one[0] ?? -1
+  return sampled[0] ?? -1
 }
 
 const want = (core: Core.Core, lane: Log.Lane): Message.Want => {
@@ -264,13 +264,13 @@ export const onWant = (core: Core.Core, message: Message.Want): void => {
   const lane = Log.find(core.log, message)
   if (lane === undefined) return
   if (core.now >= core.answersRefill) {
-    core.answersLeft = answerBudget
+    core.answersLeft = maxResponses
     core.answersRefill = core.now + core.params.gossipInterval
   }
   if (core.answersLeft <= 0) return
   core.answersLeft--
   const answer: Array<Message.Message> = []
-  let bytes = answerPackets * (core.params.datagramBudget - core.overhead)
+  let bytes = maxResponsePackets * (core.params.datagramBudget - core.overhead)
   const until = Math.min(lane.head, message.low + message.have.length * 8)
   for (let seq = message.low; seq < until && bytes > 0; seq++) {
     const bit = seq - message.low
@@ -308,10 +308,10 @@ export const onHave = (core: Core.Core, message: Message.Have): void => {
   lane.askedAt = -1
   // Only actual broadcasts may advance a lane this far.
   if (message.head > lane.next + maxAhead) return Core.reject(core, "broadcast-too-far-ahead")
-  if (message.head > 0) Log.hear(core.log, lane, message.head - 1, core.now)
+  if (message.head > 0) Log.advanceHead(core.log, lane, message.head - 1, core.now)
   if (message.from === message.origin) {
     lane.head = Math.max(message.head, lane.seen, lane.next)
-    if (message.low > lane.next) giveUp(core, lane, Math.min(message.low, lane.head))
+    if (message.low > lane.next) skipTo(core, lane, Math.min(message.low, lane.head))
   }
   deliver(core, lane)
 }
@@ -322,24 +322,24 @@ const nothing: ReadonlyArray<Message.Have> = []
 export const heads = (core: Core.Core): ReadonlyArray<Message.Have> => {
   const { recent } = core.log
   if (recent.length === 0) return nothing
-  const told: Array<Message.Have> = []
+  const messages: Array<Message.Have> = []
   const start = recent.length <= headsPerAck ? 0 : Prng.below(core.random, recent.length)
   for (let i = 0; i < Math.min(headsPerAck, recent.length); i++) {
     const lane = recent[(start + i) % recent.length]
-    if (lane !== undefined && core.now - lane.newsAt < core.params.broadcastAge / 2) told.push(haveOf(core, lane))
+    if (lane !== undefined && core.now - lane.newsAt < core.params.broadcastAge / 2) messages.push(haveOf(core, lane))
   }
-  return told
+  return messages
 }
 
 /** The head of every lane, for a state exchange: a newcomer starts there, and any other member learns what it missed. Lanes of
  * departed origins are included only while their broadcasts are kept, or members would revive each other's expired lanes. */
 export const positions = (core: Core.Core): ReadonlyArray<Message.Have> => {
-  const told: Array<Message.Have> = []
+  const messages: Array<Message.Have> = []
   for (const lane of core.log.lanes.values()) {
     const isRecent = lane.entries.size > 0 && core.now - lane.newsAt < core.params.broadcastAge
-    if (lane.seen > 0 && (isRecent || !isOver(core, lane))) told.push(haveOf(core, lane))
+    if (lane.seen > 0 && (isRecent || !isOver(core, lane))) messages.push(haveOf(core, lane))
   }
-  return told
+  return messages
 }
 
 /** Forgets expired broadcasts. A failed origin may only be partitioned, so the position in its lanes is kept. */

@@ -170,7 +170,7 @@ export interface Core {
   incarnation: number
   status: "alive" | "left"
   /** Cached hash of the three fields above. */
-  hashed: Hashed
+  hashed: HashCache
   readonly wall: WallClock.WallClock
   // probing
   seq: number
@@ -191,7 +191,7 @@ export interface Core {
   eagerLeft: number
   eagerRefill: number
   /** Table rows of the most recent gossip targets. */
-  readonly told: Array<number>
+  readonly recentTargets: Array<number>
   readonly items: Map<string, Message.Item>
   itemSum: number
   // user messages
@@ -251,7 +251,7 @@ export interface Core {
   readonly reply: Array<Message.Message>
 }
 
-interface Hashed {
+interface HashCache {
   readonly self: Member.Identity | undefined
   readonly incarnation: number
   readonly status: Member.Status
@@ -315,16 +315,16 @@ export const make = (options: {
     eagerSet: false,
     eagerRefill: 0,
     eagerLeft: params.eagerBudget,
-    told: [],
+    recentTargets: [],
     items: new Map(),
     itemSum: 0,
-    ...speaking(params),
+    ...makeMessagingState(params),
     stream: 0,
     streams: new Map(),
     pushPullTimer: 0,
     pushPullAt: Infinity,
     joinTimer: 0,
-    ...joining(),
+    ...makeJoinState(),
     changedAt: now,
     changedTo: 0,
     lastRepair: now,
@@ -341,7 +341,7 @@ const updateQueue = ({ maxMembers, tunedGossip }: Params.Params): Gossip.Gossip 
     newestFirst: !tunedGossip
   })
 
-const speaking = (params: Params.Params) => {
+const makeMessagingState = (params: Params.Params) => {
   const { broadcastAge: maxAge, broadcastBytes: maxBytes, maxMembers } = params
   return {
     broadcasts: Gossip.make({ maxEntries: 1_000_000, maxBytes, maxAge }),
@@ -359,7 +359,7 @@ const speaking = (params: Params.Params) => {
   }
 }
 
-const joining = () => ({
+const makeJoinState = () => ({
   seeds: [],
   joined: false,
   announced: true,
@@ -382,7 +382,7 @@ const joining = () => ({
 })
 
 /** The cluster size `n` used in the protocol's formulas: active peers plus this member. */
-export const living = (core: Core): number => core.table.active + (core.status === "alive" ? 1 : 0)
+export const clusterSize = (core: Core): number => core.table.active + (core.status === "alive" ? 1 : 0)
 
 export const timer = (core: Core, delay: number, kind: number, a = 0, b = 0): void =>
   Timers.set(core.timers, core.now + delay, kind, a, b)
@@ -456,8 +456,8 @@ export const digest = (core: Core): number => (view(core) - core.table.gone) >>>
  * traffic. */
 export const transmitLimit = (core: Core): number => {
   const { retransmit, tunedGossip } = core.params
-  const lossy = tunedGossip && retransmit > 3 && living(core) > 300 && Awareness.isLossy(core.awareness)
-  return Math.max(1, Params.transmitLimit(lossy ? { ...core.params, retransmit: 3 } : core.params, living(core)))
+  const lossy = tunedGossip && retransmit > 3 && clusterSize(core) > 300 && Awareness.isLossy(core.awareness)
+  return Math.max(1, Params.transmitLimit(lossy ? { ...core.params, retransmit: 3 } : core.params, clusterSize(core)))
 }
 
 /** Fills the rest of a packet with gossip, reserving `broadcastShare` for broadcasts. Membership updates go first
@@ -469,17 +469,17 @@ const piggyback = (core: Core, messages: Array<Message.Message>, room: number, b
   const fill = { limit, below, now: core.now, into: messages }
   const share = Math.min(Math.floor(room * core.params.broadcastShare), core.broadcasts.bytes + core.urgent.bytes)
   const left = room - Gossip.fill(core.updates, { ...fill, room: room - share })
-  if (share > 0) user(core, { ...fill, room: left })
+  if (share > 0) fillBroadcasts(core, { ...fill, room: left })
 }
 
 /** Above this many queued bytes, broadcasts are sent fewer times and repair fills the gaps. */
-const crowded = 64 * 1024
-const crowdedLimit = 4
+const congestedBytes = 64 * 1024
+const congestedLimit = 4
 
 /** Adds user broadcasts to a packet, urgent ones first. */
-const user = (core: Core, fill: Gossip.Fill): number => {
+const fillBroadcasts = (core: Core, fill: Gossip.Fill): number => {
   const used = Gossip.fill(core.urgent, fill)
-  const limit = core.broadcasts.bytes > crowded ? Math.min(crowdedLimit, fill.limit) : fill.limit
+  const limit = core.broadcasts.bytes > congestedBytes ? Math.min(congestedLimit, fill.limit) : fill.limit
   return used + Gossip.fill(core.broadcasts, { ...fill, limit, room: fill.room - used })
 }
 
@@ -488,7 +488,7 @@ export const broadcastsQueued = (core: Core): number => Gossip.length(core.broad
 const room = (core: Core): number => core.params.datagramBudget - core.overhead
 
 /** Packs messages into datagrams and sends all but the last, which it returns. */
-const begin = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>) => {
+const pack = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>) => {
   let packet: Array<Message.Message> = []
   let left = room(core)
   for (const message of messages) {
@@ -510,14 +510,14 @@ const begin = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.M
 
 /** Sends messages in as few datagrams as the budget allows and fills the last one with gossip. */
 export const send = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>): void => {
-  const { left, packet } = begin(core, to, messages)
+  const { left, packet } = pack(core, to, messages)
   piggyback(core, packet, left, Infinity)
   if (packet.length > 0) core.out.push({ _tag: "Send", to, messages: packet })
 }
 
 /** Like `send`, but without piggybacked gossip. */
 export const sendOnly = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>): void => {
-  const { packet } = begin(core, to, messages)
+  const { packet } = pack(core, to, messages)
   if (packet.length > 0) core.out.push({ _tag: "Send", to, messages: packet })
 }
 
@@ -525,7 +525,7 @@ export const sendOnly = (core: Core, to: Member.Address, messages: ReadonlyArray
 export const smallCluster = 64
 
 /** Sends a message to all members of a small cluster. */
-export const tellAll = (core: Core, message: Message.Message): void => {
+export const sendToAll = (core: Core, message: Message.Message): void => {
   if (!core.params.tellAll || core.table.active > smallCluster) return
   Members.forEach(core.table, (row) => {
     if (!Members.isActive(core.table, row)) return
@@ -554,7 +554,7 @@ export const flushReply = (core: Core, to: Member.Address): void => {
 }
 
 /** Limits responses to one per second per address, to bound the traffic that unknown or dead peers can trigger. */
-export const mayAnswer = (core: Core, to: Member.Address): boolean => {
+export const mayRespond = (core: Core, to: Member.Address): boolean => {
   const key = `${to.host}:${to.port}`
   const last = core.answered.get(key)
   if (last !== undefined && core.now - last < 1000) return false

@@ -11,7 +11,7 @@ import * as Spread from "./Spread.ts"
 const maxWaiting = 256
 const maxPeers = 4096
 
-interface Waiting {
+interface PendingMessage {
   readonly message: Message.Direct
   readonly token: number
   readonly since: number
@@ -22,7 +22,7 @@ interface Waiting {
 export interface Outbox {
   readonly bootId: number
   next: number
-  readonly waiting: Map<number, Waiting>
+  readonly waiting: Map<number, PendingMessage>
 }
 
 /** Reorders the messages received from one process. */
@@ -32,7 +32,7 @@ export interface Inbox {
   readonly held: Map<number, Message.Direct>
 }
 
-export interface Send {
+export interface SendOptions {
   readonly to: Member.MemberId
   /** Echoed in the `Sent` event. */
   readonly token: number
@@ -42,7 +42,7 @@ export interface Send {
 
 export type Failure = "left" | "unknown-member" | "queue-full" | "oversized" | "member-gone" | "expired"
 
-const done = (core: Core.Core, token: number, error?: Failure): void =>
+const complete = (core: Core.Core, token: number, error?: Failure): void =>
   Core.notify(core, error === undefined ? { _tag: "Sent", token } : { _tag: "Sent", token, error })
 
 const target = (core: Core.Core, id: Member.MemberId): number => {
@@ -50,30 +50,30 @@ const target = (core: Core.Core, id: Member.MemberId): number => {
   return row >= 0 && Members.isActive(core.table, row) ? row : -1
 }
 
-export const send = (core: Core.Core, options: Send): void => {
+export const send = (core: Core.Core, options: SendOptions): void => {
   const { kind, payload, to, token } = options
-  if (core.status === "left") return done(core, token, "left")
+  if (core.status === "left") return complete(core, token, "left")
   if (to === core.self.id) {
     const message = create(core, to, { bootId: core.self.bootId, seq: 0, base: 0, kind, payload })
     Core.notify(core, { _tag: "Received", message })
-    return done(core, token)
+    return complete(core, token)
   }
   const row = target(core, to)
-  if (row < 0) return done(core, token, "unknown-member")
+  if (row < 0) return complete(core, token, "unknown-member")
   const { bootId } = Members.identity(core.table, row)
   const known = core.outboxes.get(to)
   const current = known?.bootId === bootId ? known : undefined
   const seq = current?.next ?? core.directNext
   const base = current === undefined ? seq : lowest(current)
   const message = create(core, to, { bootId, seq, base, kind, payload })
-  if (!Spread.isSendable(core, message)) return done(core, token, "oversized")
+  if (!Spread.isSendable(core, message)) return complete(core, token, "oversized")
   const outbox = current ?? outboxFor(core, to, bootId)
-  if (outbox === undefined || outbox.waiting.size >= maxWaiting) return done(core, token, "queue-full")
+  if (outbox === undefined || outbox.waiting.size >= maxWaiting) return complete(core, token, "queue-full")
   outbox.next++
   core.directNext = Math.max(core.directNext, outbox.next)
   outbox.waiting.set(message.seq, { message, token, since: core.now, sentAt: core.now })
   Core.send(core, Members.identity(core.table, row).address, [message])
-  watch(core)
+  scheduleRetransmit(core)
 }
 
 const create = (
@@ -103,11 +103,11 @@ const outboxFor = (core: Core.Core, to: Member.MemberId, bootId: number): Outbox
 }
 
 const abandon = (core: Core.Core, outbox: Outbox, error: Failure): void => {
-  for (const { token } of outbox.waiting.values()) done(core, token, error)
+  for (const { token } of outbox.waiting.values()) complete(core, token, error)
   outbox.waiting.clear()
 }
 
-const watch = (core: Core.Core): void => {
+const scheduleRetransmit = (core: Core.Core): void => {
   if (core.directSet) return
   core.directSet = true
   Core.timer(core, core.params.probeTimeout / 4, Core.Kind.direct)
@@ -124,17 +124,17 @@ export const onTimer = (core: Core.Core): void => {
       abandon(core, outbox, "member-gone")
       continue
     }
-    repeat(core, outbox, Members.identity(core.table, row).address)
+    retransmit(core, outbox, Members.identity(core.table, row).address)
     if (outbox.waiting.size > 0) open = true
   }
-  if (open) watch(core)
+  if (open) scheduleRetransmit(core)
 }
 
-const repeat = (core: Core.Core, outbox: Outbox, address: Member.Address): void => {
+const retransmit = (core: Core.Core, outbox: Outbox, address: Member.Address): void => {
   for (const [seq, waiting] of outbox.waiting) {
     if (core.now - waiting.since > core.params.broadcastAge) {
       outbox.waiting.delete(seq)
-      done(core, waiting.token, "expired")
+      complete(core, waiting.token, "expired")
     }
   }
   const again: Array<Message.Message> = []
@@ -152,7 +152,7 @@ export const onAck = (core: Core.Core, message: Message.DirectAck): void => {
   const waiting = outbox?.waiting.get(message.seq)
   if (outbox === undefined || waiting === undefined || message.bootId !== core.self.bootId) return
   outbox.waiting.delete(message.seq)
-  done(core, waiting.token)
+  complete(core, waiting.token)
 }
 
 export const receive = (core: Core.Core, message: Message.Direct, from: Member.Address): void => {

@@ -7,9 +7,9 @@ import type * as Core from "./Core.ts"
 import type * as Member from "./Member.ts"
 
 const window = 120_000
-const first = 60_000
-const longest = 3_600_000
-const kept = 4096
+const minQuarantine = 60_000
+const maxQuarantine = 3_600_000
+const maxEntries = 4096
 
 export interface Flap {
   diedAt: number
@@ -25,20 +25,20 @@ export interface Quarantined {
   readonly left: number
 }
 
-export const died = (core: Core.Core, id: Member.MemberId): void => {
+export const recordFailure = (core: Core.Core, id: Member.MemberId): void => {
   const { flaps, now } = core
   const known = flaps.get(id)
   flaps.delete(id) // reinsert to keep the map ordered by time
   if (known === undefined || now - Math.max(known.diedAt, known.until) > window) {
     for (const [oldest] of flaps) {
-      if (flaps.size < kept) break
+      if (flaps.size < maxEntries) break
       flaps.delete(oldest)
     }
     flaps.set(id, { diedAt: now, length: 0, until: -Infinity })
     return
   }
   known.diedAt = now
-  known.length = known.length === 0 ? first : Math.min(longest, 2 * known.length)
+  known.length = known.length === 0 ? minQuarantine : Math.min(maxQuarantine, 2 * known.length)
   known.until = now + known.length
   flaps.set(id, known)
 }

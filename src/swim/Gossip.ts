@@ -37,7 +37,7 @@ const width = 4
 const next = 1
 const load = 2
 const since = 3
-const fewest = 8
+const initialCapacity = 8
 
 export const make = (options: {
   readonly maxEntries: number
@@ -50,7 +50,7 @@ export const make = (options: {
   byKey: new Map(),
   keys: [""],
   messages: [undefined],
-  links: new Uint32Array(fewest * width),
+  links: new Uint32Array(initialCapacity * width),
   free: 0,
   bytes: 0,
   maxEntries: options.maxEntries,
@@ -109,7 +109,7 @@ const unlink = (self: Gossip, entry: number): void => {
   at.count--
 }
 
-const take = (self: Gossip): number => {
+const allocate = (self: Gossip): number => {
   const { free } = self
   if (free !== 0) {
     self.free = get(self.links, free * width + next)
@@ -132,10 +132,10 @@ const forget = (self: Gossip, entry: number): void => {
   self.keys[entry] = ""
   self.links[entry * width + next] = self.free
   self.free = entry
-  if (self.byKey.size > 0 || self.links.length <= 64 * fewest * width) return
+  if (self.byKey.size > 0 || self.links.length <= 64 * initialCapacity * width) return
   self.keys = [""]
   self.messages = [undefined]
-  self.links = new Uint32Array(fewest * width)
+  self.links = new Uint32Array(initialCapacity * width)
   self.free = 0
 }
 
@@ -173,7 +173,7 @@ export const add = (
     while (self.byKey.size > 0 && (self.byKey.size >= self.maxEntries || self.bytes + size > self.maxBytes)) {
       if (!dropMostSent(self)) break
     }
-    entry = take(self)
+    entry = allocate(self)
     self.byKey.set(key, entry)
     self.keys[entry] = key
   }
@@ -235,7 +235,7 @@ export const fill = (self: Gossip, options: Fill): number => {
     while (at.count > 0 && left > 3) {
       cls = highest(at, Math.min(cls, classOf(left)))
       if (cls < 0) break
-      const entry = fitting(self, get(at.ends, 2 * cls), left)
+      const entry = findFit(self, get(at.ends, 2 * cls), left)
       if (entry === 0) {
         cls--
         if (cls < 0) break
@@ -265,9 +265,9 @@ export const fill = (self: Gossip, options: Fill): number => {
 }
 
 // Sizes within a class differ by less than 16 bytes, so checking a few entries is enough.
-const fitting = (self: Gossip, head: number, room: number): number => {
+const findFit = (self: Gossip, head: number, room: number): number => {
   let entry = head
-  for (let looks = 0; entry !== 0 && looks < 4; looks++, entry = get(self.links, entry * width + next)) {
+  for (let checked = 0; entry !== 0 && checked < 4; checked++, entry = get(self.links, entry * width + next)) {
     if (sizeOf(self, entry) <= room) return entry
   }
   return 0

@@ -23,9 +23,9 @@ export interface Identities {
   readonly freeEntries: Array<number>
 }
 
-const fewest = 16
+const initialCapacity = 16
 const links = 3
-const mostMetas = 8
+const maxMetas = 8
 
 // Record 0 means "none" in the tables.
 export const make = (): Identities => ({
@@ -35,10 +35,10 @@ export const make = (): Identities => ({
   records: [],
   entries: [undefined],
   introductions: [undefined],
-  links: new Uint32Array(links * fewest),
+  links: new Uint32Array(links * initialCapacity),
   metas: [],
-  boots: new Float64Array(fewest),
-  hashes: new Uint32Array(2 * fewest),
+  boots: new Float64Array(initialCapacity),
+  hashes: new Uint32Array(2 * initialCapacity),
   freeRows: [],
   freeEntries: []
 })
@@ -80,7 +80,7 @@ const rowFor = (self: Identities, id: Member.MemberId): number => {
   return row
 }
 
-const note = (self: Identities, record: number, identity: Member.Identity): void => {
+const indexRecord = (self: Identities, record: number, identity: Member.Identity): void => {
   if (record >= self.boots.length) {
     const { boots, hashes, links: before } = self
     self.boots = new Float64Array(2 * record)
@@ -102,11 +102,11 @@ export const count = (self: Identities, record: number, tables: number): number 
   self.links[links * record + 1] = (self.links[links * record + 1] ?? 0) + tables
 
 /** Reuses a recent metadata buffer if it has the same contents. */
-const shared = ({ metas }: Identities, meta: Uint8Array): Uint8Array => {
+const internMeta = ({ metas }: Identities, meta: Uint8Array): Uint8Array => {
   const known = metas.find((other) => Member.sameBytes(other, meta))
   if (known !== undefined) return known
   metas.push(meta)
-  if (metas.length > mostMetas) metas.shift()
+  if (metas.length > maxMetas) metas.shift()
   return meta
 }
 
@@ -122,10 +122,10 @@ export const retain = (self: Identities, identity: Member.Identity): number => {
   }
   const record = self.freeEntries.pop() ?? self.entries.length
   const { address, bootId, id, startedAt } = identity
-  const meta = shared(self, identity.meta)
+  const meta = internMeta(self, identity.meta)
   self.entries[record] = { id, bootId, startedAt, address: { host: address.host, port: address.port }, meta }
   self.introductions[record] = undefined
-  note(self, record, identity)
+  indexRecord(self, record, identity)
   self.links.set([row, 1, newest], links * record)
   self.records[row] = record
   Runs.set(self.runs, bootId, row)

@@ -5,7 +5,7 @@ import type * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import * as Spread from "./Spread.ts"
 
-const told: Array<number> = []
+const targets: Array<number> = []
 
 export const start = (core: Core.Core): void => {
   if (core.leaving !== undefined) return
@@ -19,28 +19,28 @@ export const start = (core: Core.Core): void => {
     exchangeUntil: Math.min(until, core.now + core.params.probeTimeout)
   }
   Spread.update(core, core.self.id, Core.selfLeft(core))
-  tell(core, core.params.tellAll && core.table.active <= Core.smallCluster ? core.table.active : 0)
+  notifyPeers(core, core.params.tellAll && core.table.active <= Core.smallCluster ? core.table.active : 0)
 }
 
 /** Sends `Left` to two members per missing ack (or `atLeast`, if that is more) and schedules a retry. */
-const tell = (core: Core.Core, atLeast: number): void => {
+const notifyPeers = (core: Core.Core, atLeast: number): void => {
   const { leaving } = core
   if (leaving === undefined) return
   const missing = leaving.needed - leaving.acks.size
-  told.length = 0
+  targets.length = 0
   if (missing > 0) {
     Members.sample(core.table, core.random, {
       count: Math.max(atLeast, 2 * missing),
       accept: (row) => !leaving.acks.has(Members.identity(core.table, row).id),
-      into: told
+      into: targets
     })
   }
-  for (const row of told) Core.send(core, Members.identity(core.table, row).address, [Core.selfLeft(core)])
+  for (const row of targets) Core.send(core, Members.identity(core.table, row).address, [Core.selfLeft(core)])
   const again = Math.min(core.params.probeTimeout / 2, 100, leaving.until - core.now)
   Core.timer(core, Math.max(1, again), Core.Kind.leave)
 }
 
-export const onTimer = (core: Core.Core): void => tell(core, 0)
+export const onTimer = (core: Core.Core): void => notifyPeers(core, 0)
 
 export const onAck = (core: Core.Core, bootId: number, from: Member.MemberId): void => {
   const { leaving } = core

@@ -9,19 +9,19 @@ import type * as Message from "./Message.ts"
 
 const limit = Core.smallCluster
 /** Milliseconds between batches. Each batch costs one packet per member. */
-const pace = 30
+const batchInterval = 30
 
-const isOn = ({ params, table }: Core.Core, most: number): boolean =>
+const isEnabled = ({ params, table }: Core.Core, most: number): boolean =>
   params.tellAll && params.settleInterval > 0 && table.active <= most
 
 /** Whether seeds announce joiners to everyone, which makes eager forwarding unnecessary. */
-export const areIntroduced = (core: Core.Core): boolean => isOn(core, limit)
+export const areIntroduced = (core: Core.Core): boolean => isEnabled(core, limit)
 
 /** Seeds use a higher limit because they see the cluster grow before the members that rely on them do. */
-const introduces = (core: Core.Core): boolean => isOn(core, 2 * limit)
+const introduces = (core: Core.Core): boolean => isEnabled(core, 2 * limit)
 
 /** Queues a joiner to be announced. `before` is our join count at the time we sent it our table. */
-export const letIn = (core: Core.Core, member: Message.State, before: number): void => {
+export const admit = (core: Core.Core, member: Message.State, before: number): void => {
   if (!introduces(core) || member.status !== "alive") return
   const { address, bootId, id, incarnation, meta, startedAt } = member
   if (core.newcomers.length >= limit) core.newcomers.shift()
@@ -33,7 +33,7 @@ export const letIn = (core: Core.Core, member: Message.State, before: number): v
 const schedule = (core: Core.Core): void => {
   if (core.introducing) return
   core.introducing = true
-  Core.timer(core, Math.max(0, core.introducedAt + pace - core.now), Core.Kind.newcomers)
+  Core.timer(core, Math.max(0, core.introducedAt + batchInterval - core.now), Core.Kind.newcomers)
 }
 
 /** Announces the latest joiners to all members, repeating the previous batch in case it was lost. */

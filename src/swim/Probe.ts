@@ -83,13 +83,13 @@ const finish = (core: Core.Core): void => {
 const succeed = (core: Core.Core, probe: Core.Probe): void => {
   core.probes.delete(probe.seq)
   if (!probe.regular) return
-  Routes.note(core, probe)
+  Routes.record(core, probe)
   Awareness.apply(core.awareness, -1)
   Awareness.record(core.awareness, !probe.direct)
 }
 
 /** Probes a suspect out of turn to confirm the suspicion sooner. */
-export const extra = (core: Core.Core, row: number): void => {
+export const startExtra = (core: Core.Core, row: number): void => {
   let running = 0
   for (const probe of core.probes.values()) {
     if (probe.row === row) return
@@ -115,7 +115,7 @@ const relayed: Array<number> = []
 /** Retries a timed-out ping through relays and over a stream. */
 export const onTimeout = (core: Core.Core, seq: number, openStream: (probe: Core.Probe) => void): void => {
   const probe = core.probes.get(seq)
-  if (probe === undefined || probe.acked || !stands(core, probe)) return
+  if (probe === undefined || probe.acked || !isCurrent(core, probe)) return
   const target = Members.identity(core.table, probe.row)
   relayed.length = 0
   Members.sample(core.table, core.random, {
@@ -141,7 +141,7 @@ export const onTimeout = (core: Core.Core, seq: number, openStream: (probe: Core
 }
 
 /** Whether the probe's target is still active and has not restarted. */
-const stands = (core: Core.Core, probe: Core.Probe): boolean =>
+const isCurrent = (core: Core.Core, probe: Core.Probe): boolean =>
   Members.isActive(core.table, probe.row) && Members.identity(core.table, probe.row).bootId === probe.bootId
 
 /** Suspects the targets of failed probes. Call after processing all received packets. */
@@ -154,9 +154,9 @@ export const judge = (core: Core.Core): void => {
       continue
     }
     core.probes.delete(probe.seq)
-    if (core.status !== "alive" || !stands(core, probe)) continue
+    if (core.status !== "alive" || !isCurrent(core, probe)) continue
     if (probe.regular) {
-      Routes.note(core, probe)
+      Routes.record(core, probe)
       Awareness.record(core.awareness, true)
       Awareness.apply(core.awareness, penalty(core, probe))
     }
@@ -228,17 +228,17 @@ export const onNackTimer = (core: Core.Core, seq: number): void => {
   if (relay !== undefined && !relay.acked) Core.send(core, relay.origin, [{ _tag: "Nack", seq: relay.originSeq }])
 }
 
-const asked: Array<number> = []
+const askTargets: Array<number> = []
 
 /** Shortly before a suspicion expires, pings the suspect again and asks a few peers for newer state. */
 export const ask = (core: Core.Core, suspicion: Core.Suspicion): void => {
   const { row } = suspicion
   const suspect = Members.identity(core.table, row)
   Core.send(core, suspect.address, withAccusation(core, row, ping(core, Core.nextSeq(core), suspect.id)))
-  asked.length = 0
+  askTargets.length = 0
   const count = Math.max(1, relays(core))
-  Members.sample(core.table, core.random, { count, accept: (other) => other !== row, into: asked })
-  for (const other of asked) {
+  Members.sample(core.table, core.random, { count, accept: (other) => other !== row, into: askTargets })
+  for (const other of askTargets) {
     Core.send(core, Members.identity(core.table, other).address, [{
       _tag: "Ask",
       id: suspect.id,
@@ -253,7 +253,7 @@ export const ask = (core: Core.Core, suspicion: Core.Suspicion): void => {
 export const maybeConfirm = (core: Core.Core, row: number): void => {
   if (!core.params.confirmProbes || core.status !== "alive") return
   const suspicion = core.suspicions.get(row)
-  const others = Core.living(core) - 2
+  const others = Core.clusterSize(core) - 2
   if (suspicion === undefined || suspicion.needed === 0 || others < 1) return
-  if (Prng.float(core.random) * others < suspicion.needed + 1) extra(core, row)
+  if (Prng.float(core.random) * others < suspicion.needed + 1) startExtra(core, row)
 }

@@ -13,13 +13,13 @@ import * as WallClock from "./WallClock.ts"
 
 export const maxSeeds = 64
 /** Consecutive failures after which a seed may be evicted (about 15 minutes with the `lan` preset). */
-const hopeless = 40
-const parallel = 3
+const evictAfterFailures = 40
+const maxConcurrentJoins = 3
 /** Failed members to contact per round. */
 const perRound = 3
 const firstRetry = 200
 /** The delay between exchanges while tables differ: 200 ms to 2 s, depending on cluster size. */
-const hurry = (core: Core.Core): number => Math.min(2000, Math.max(200, 10 * Core.living(core)))
+const resyncDelay = (core: Core.Core): number => Math.min(2000, Math.max(200, 10 * Core.clusterSize(core)))
 
 /** Contacts `addresses`, retrying for up to `limit` ms. Rejects the whole list if it would exceed the seed limit. */
 export const join = (core: Core.Core, addresses: ReadonlyArray<Member.Address>, limit = Infinity): void => {
@@ -51,7 +51,7 @@ const withSeeds = (
   for (const address of addresses) {
     if (Member.sameAddress(address, core.self.address)) continue
     const known = seeds.findIndex((seed) => Member.sameAddress(seed.address, address))
-    const place = known >= 0 ? known : seeds.length < maxSeeds ? seeds.length : spare(core, seeds, named)
+    const place = known >= 0 ? known : seeds.length < maxSeeds ? seeds.length : findEvictableSeed(core, seeds, named)
     if (place < 0) return undefined
     const seed = known >= 0 ? seeds[known] : undefined
     seeds[place] = seed === undefined
@@ -64,9 +64,9 @@ const withSeeds = (
 
 /** Picks a seed slot to reuse: an expired seed, or else the one with the most failures. Seeds cannot move, because
  * open exchanges refer to them by index. */
-const spare = (core: Core.Core, seeds: ReadonlyArray<Core.Seed>, named: ReadonlySet<number>): number => {
+const findEvictableSeed = (core: Core.Core, seeds: ReadonlyArray<Core.Seed>, named: ReadonlySet<number>): number => {
   let place = -1
-  let most = hopeless
+  let most = evictAfterFailures
   for (const [index, seed] of seeds.entries()) {
     if (seed.busy || named.has(index)) continue
     if (core.now >= seed.until) return index
@@ -98,7 +98,7 @@ const contact = (core: Core.Core): void => {
     if (core.now >= seed.until) continue
     if (seed.nextAt <= core.now) {
       if (isSatisfied(core, seed)) seed.nextAt = core.now + core.params.pushPullInterval
-      else if (busy < parallel) {
+      else if (busy < maxConcurrentJoins) {
         const purpose = core.announced ? "seed" : "join"
         if (Sync.open(core, { purpose, address: seed.address, argument: index }) !== undefined) {
           seed.busy = true
@@ -111,7 +111,7 @@ const contact = (core: Core.Core): void => {
     next = Math.min(next, seed.nextAt)
   }
   if (next < Infinity) Core.timer(core, Math.max(1, next - core.now), Core.Kind.join, ++core.joinTimer)
-  if (core.seeds.length > 0) firstOfAll(core)
+  if (core.seeds.length > 0) bootstrapIfAlone(core)
 }
 
 export const onJoinTimer = (core: Core.Core, timer: number): void => {
@@ -127,7 +127,7 @@ export const onOutcome = (core: Core.Core, stream: Core.Stream, error: string | 
     const seed = core.seeds[stream.argument]
     if (seed === undefined) return
     seed.busy = false
-    if (error === undefined) answered(core, seed, stream)
+    if (error === undefined) onSeedResponse(core, seed, stream)
     else {
       seed.nextAt = core.now + backoff(core, seed.attempts++)
       Core.notify(core, { _tag: "JoinRetry", seed: seed.address, error })
@@ -137,10 +137,10 @@ export const onOutcome = (core: Core.Core, stream: Core.Stream, error: string | 
   if (core.params.settleInterval === 0) return
   // The seed announces joiners to everyone, and `settle` schedules another exchange anyway.
   if (stream.purpose === "join" && Newcomers.areIntroduced(core)) return
-  if (error === undefined && !stream.equal && stream.changed > 0) schedulePushPull(core, hurry(core))
+  if (error === undefined && !stream.equal && stream.changed > 0) schedulePushPull(core, resyncDelay(core))
 }
 
-const answered = (core: Core.Core, seed: Core.Seed, stream: Core.Stream): void => {
+const onSeedResponse = (core: Core.Core, seed: Core.Seed, stream: Core.Stream): void => {
   if (stream.ourselves) {
     // The host name may also resolve to other members, so keep trying.
     seed.member = core.self.id
@@ -151,11 +151,11 @@ const answered = (core: Core.Core, seed: Core.Seed, stream: Core.Stream): void =
   // Another process with our name does not count as a contact.
   seed.member = stream.peer === core.self.id ? undefined : stream.peer
   if (seed.member !== undefined) firstContact(core)
-  seed.nextAt = core.now + Prng.jitter(core.random, Params.pushPullEvery(core.params, Core.living(core)), 0.25)
+  seed.nextAt = core.now + Prng.jitter(core.random, Params.pushPullEvery(core.params, Core.clusterSize(core)), 0.25)
 }
 
 /** Starts a new cluster if every seed has expired or points to this member. */
-const firstOfAll = (core: Core.Core): void => {
+const bootstrapIfAlone = (core: Core.Core): void => {
   if (core.joined || core.alone) return
   if (core.seeds.some(({ member, until }) => core.now < until && member !== core.self.id)) return
   core.alone = true
@@ -195,7 +195,7 @@ const newestStart = (core: Core.Core): number => {
 
 /** Responds to `Who`. Repeated requests suggest that peers reject our start time because our clock is ahead, so we
  * move it to just after the newest member's. */
-export const onAsked = (core: Core.Core): void => {
+export const onWho = (core: Core.Core): void => {
   const { startedAt: own } = core.self
   const newest = newestStart(core)
   if (WallClock.onAsked(core.wall, core.now, { own, newest })) {
@@ -208,7 +208,7 @@ export const onAsked = (core: Core.Core): void => {
 }
 
 export const schedulePushPull = (core: Core.Core, within?: number): void => {
-  const regular = Params.pushPullEvery(core.params, Core.living(core))
+  const regular = Params.pushPullEvery(core.params, Core.clusterSize(core))
   const delay = Prng.jitter(core.random, Math.min(within ?? Infinity, regular), 0.25)
   if (within !== undefined && core.pushPullAt <= core.now + delay) return
   core.pushPullAt = core.now + delay
@@ -221,18 +221,18 @@ export const beginPushPull = (core: Core.Core): void => {
   schedulePushPull(core, settleInterval > 0 ? undefined : Prng.float(core.random) * pushPullInterval)
 }
 
-const one: Array<number> = []
+const sampled: Array<number> = []
 
 export const onPushPull = (core: Core.Core, timer: number): void => {
   if (timer !== core.pushPullTimer) return
   if (core.status === "alive") {
-    one.length = 0
+    sampled.length = 0
     Members.sample(core.table, core.random, {
       count: 1,
       accept: (row) => Members.status(core.table, row) === "alive",
-      into: one
+      into: sampled
     })
-    for (const row of one) {
+    for (const row of sampled) {
       Sync.open(core, { purpose: "periodic", address: Members.identity(core.table, row).address, argument: 0 })
     }
   }
@@ -241,10 +241,10 @@ export const onPushPull = (core: Core.Core, timer: number): void => {
 }
 
 /** Runs a final exchange so that at least one peer reliably learns that we left. */
-export const farewell = (core: Core.Core): void => {
-  one.length = 0
-  Members.sample(core.table, core.random, { count: 1, into: one })
-  for (const row of one) {
+export const syncBeforeLeave = (core: Core.Core): void => {
+  sampled.length = 0
+  Members.sample(core.table, core.random, { count: 1, into: sampled })
+  for (const row of sampled) {
     Sync.open(core, { purpose: "leave", address: Members.identity(core.table, row).address, argument: 0 })
   }
 }
@@ -252,7 +252,7 @@ export const farewell = (core: Core.Core): void => {
 /** Schedules an early exchange after a membership change. */
 export const settle = (core: Core.Core): void => {
   core.settle = false
-  if (core.params.settleInterval > 0) schedulePushPull(core, Math.max(core.params.settleInterval, hurry(core)))
+  if (core.params.settleInterval > 0) schedulePushPull(core, Math.max(core.params.settleInterval, resyncDelay(core)))
 }
 
 /** Exchanges state with a member that just recovered, at most once per second. */
@@ -265,7 +265,7 @@ export const heal = (core: Core.Core): void => {
 }
 
 /** Milliseconds to let gossip propagate before acting on a digest mismatch. */
-const quiet = 1000
+const quietPeriod = 1000
 const repairEvery = 5000
 
 /** Starts a rate-limited exchange if a peer's digest differs from ours, since one of us has missed an update. */
@@ -277,7 +277,7 @@ export const compare = (core: Core.Core, digest: number, row: number): void => {
   const { settleInterval } = core.params
   if (settleInterval === 0 || core.status === "left" || digest === Core.digest(core)) return
   const since = core.now - core.lastRepair
-  if (since < settleInterval || (since < repairEvery && core.now - core.changedAt < quiet)) return
+  if (since < settleInterval || (since < repairEvery && core.now - core.changedAt < quietPeriod)) return
   if (!Members.isActive(core.table, row)) return
   core.lastRepair = core.now
   Sync.open(core, { purpose: "heal", address: Members.identity(core.table, row).address, argument: 0 })

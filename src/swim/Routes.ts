@@ -25,34 +25,34 @@ export interface Entry {
   stream: boolean
   readonly since: number
   /** Whether `DatagramsLost` has been emitted. */
-  told: boolean
+  reported: boolean
 }
 
 /** Consecutive failures after which a route counts as blocked rather than lossy. */
-const blocked = 6
+const blockedAfter = 6
 
-const tell = (core: Core.Core, row: number, back: boolean): void =>
+const report = (core: Core.Core, row: number, back: boolean): void =>
   Core.notify(core, { _tag: "DatagramsLost", member: Members.member(core.table, row), back })
 
 /** Records the result of a regular probe. */
-export const note = (core: Core.Core, probe: Core.Probe): void => {
+export const record = (core: Core.Core, probe: Core.Probe): void => {
   if (probe.direct && core.routes.size === 0) return
   if (!Members.has(core.table, probe.row)) return
   const { id } = Members.identity(core.table, probe.row)
   const known = core.routes.get(id)
   if (probe.direct || probe.late) {
-    if (known?.told === true) tell(core, probe.row, true)
+    if (known?.reported === true) report(core, probe.row, true)
     core.routes.delete(id)
     return
   }
-  const entry = known ?? { failed: 0, relayed: false, stream: false, since: probe.sentAt, told: false }
+  const entry = known ?? { failed: 0, relayed: false, stream: false, since: probe.sentAt, reported: false }
   entry.failed++
   entry.relayed = probe.relayed
   entry.stream = probe.streamed
   if (known === undefined) core.routes.set(id, entry)
-  if (entry.told || !entry.stream || entry.failed < blocked) return
-  entry.told = true
-  tell(core, probe.row, false)
+  if (entry.reported || !entry.stream || entry.failed < blockedAfter) return
+  entry.reported = true
+  report(core, probe.row, false)
 }
 
 /** Lists the active peers that are missing direct pings. */

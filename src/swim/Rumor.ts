@@ -55,8 +55,8 @@ const onAccused = (core: Core.Core, incarnation: number, status: Member.Status, 
 }
 
 /** Gossips our own state. If our identity changed, increment the incarnation first. */
-export const announce = (core: Core.Core, toldAll = false): void => {
-  Spread.update(core, core.self.id, Core.selfAlive(core), toldAll)
+export const announce = (core: Core.Core, sentToAll = false): void => {
+  Spread.update(core, core.self.id, Core.selfAlive(core), sentToAll)
 }
 
 /** Moves our start time past that of a previous process with our name, so that we supersede it. */
@@ -68,7 +68,7 @@ const outrank = (core: Core.Core, other: Member.Member): void => {
 }
 
 /** Handles a claim about another process with our name. If both are running, the older one keeps the name. */
-const otherSelf = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
+const onSameName = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
   const older = Member.compareRun(other, core.self) < 0
   if (!Member.isActive(other.status)) {
     // A dead process has a later start time than ours. Peers will ignore us until we supersede it.
@@ -94,8 +94,8 @@ const onRival = (core: Core.Core, other: Member.Member, from: Member.Address | u
   if (other.status !== "alive" || core.conflicted) return
   if (core.rival?.bootId !== other.bootId) core.rival = { bootId: other.bootId, since: core.now }
   const itself = from !== undefined && Member.sameAddress(from, other.address)
-  if (!itself && core.now - core.rival.since < noticed(core.params, Core.living(core))) {
-    if (Core.mayAnswer(core, other.address)) Core.send(core, other.address, [Core.selfAlive(core)])
+  if (!itself && core.now - core.rival.since < detectionBound(core.params, Core.clusterSize(core))) {
+    if (Core.mayRespond(core, other.address)) Core.send(core, other.address, [Core.selfAlive(core)])
     return
   }
   core.conflicted = true
@@ -103,7 +103,7 @@ const onRival = (core: Core.Core, other: Member.Member, from: Member.Address | u
 }
 
 /** An upper bound on the time for all members to detect a failure, in milliseconds. */
-const noticed = (params: Params.Params, n: number): number =>
+const detectionBound = (params: Params.Params, n: number): number =>
   10 * params.probeInterval + Params.suspicionMin(params, n) * params.suspicionBeta
 
 const isFuture = (core: Core.Core, startedAt: number): boolean => WallClock.isFuture(core.wall, core.now, startedAt)
@@ -136,7 +136,7 @@ const replaces = (core: Core.Core, row: number, claim: Member.Member, source: So
   const over = !Member.isActive(current.status) || Member.sameAddress(current.address, claim.address)
   if (newer && over) return true
   // The name is taken or the claim is stale. Send the claimant our current entry.
-  if (current.status !== "suspect" && source.from !== undefined && Core.mayAnswer(core, claim.address)) {
+  if (current.status !== "suspect" && source.from !== undefined && Core.mayRespond(core, claim.address)) {
     const known: Message.Message = current.status === "alive" ? stateOf(core, row) : state(core, row)
     Core.send(core, claim.address, [known])
   }
@@ -168,10 +168,10 @@ export const introduce = (
   row = Members.find(core.table, member.id)
 ): void => {
   if (isForged(core, member.incarnation)) return Core.reject(core, "incarnation-too-high", source.from)
-  if (member.id === core.self.id) return aboutSelf(core, member, source)
+  if (member.id === core.self.id) return onSelfClaim(core, member, source)
   if (row < 0) return insert(core, member, source)
   const known = Members.identity(core.table, row)
-  if (known.bootId !== member.bootId) return run(core, row, member, source)
+  if (known.bootId !== member.bootId) return onNewBootId(core, row, member, source)
   if (member.status !== "alive") return claim(core, member, member.status, source, source.accuser)
   if (Members.incarnation(core.table, row) >= member.incarnation) return
   if (isFuture(core, member.startedAt)) return Core.reject(core, "start-in-the-future", source.from)
@@ -186,24 +186,24 @@ export const introduce = (
   if (Member.isActive(status) && Members.identity(core.table, row) !== known) {
     Core.notify(core, { _tag: "Updated", member })
   }
-  pass(core, row, source)
+  forward(core, row, source)
 }
 
 /** Handles a known name with a different boot ID. */
-const run = (core: Core.Core, row: number, member: Member.Member, source: Source): void => {
+const onNewBootId = (core: Core.Core, row: number, member: Member.Member, source: Source): void => {
   if (isFuture(core, member.startedAt)) return Core.reject(core, "start-in-the-future", source.from)
   if (!replaces(core, row, member, source)) return
   const previous = Members.member(core.table, row)
   Suspicion.end(core, row)
   put(core, member, source.since, row)
-  if (Member.isActive(previous.status)) Flaps.died(core, member.id) // it restarted before the failure was detected
+  if (Member.isActive(previous.status)) Flaps.recordFailure(core, member.id) // it restarted before the failure was detected
   if (Member.isActive(member.status)) Core.notify(core, { _tag: "Replaced", member, previous })
-  return pass(core, row, source)
+  return forward(core, row, source)
 }
 
-const pass = (core: Core.Core, row: number, source: Source, toldAll = false): void => {
-  if (!source.spread) return Spread.welcome(core)
-  Spread.update(core, Members.identity(core.table, row).id, source.message ?? stateOf(core, row), toldAll)
+const forward = (core: Core.Core, row: number, source: Source, sentToAll = false): void => {
+  if (!source.spread) return Spread.resume(core)
+  Spread.update(core, Members.identity(core.table, row).id, source.message ?? stateOf(core, row), sentToAll)
 }
 
 const insert = (core: Core.Core, member: Member.Member, source: Source): void => {
@@ -217,11 +217,11 @@ const insert = (core: Core.Core, member: Member.Member, source: Source): void =>
     Suspicion.start(core, row, source.accuser ?? core.self.id)
     Core.notify(core, { _tag: "Suspected", member })
   }
-  pass(core, row, source, member.status === "alive" && Newcomers.areIntroduced(core))
+  forward(core, row, source, member.status === "alive" && Newcomers.areIntroduced(core))
 }
 
-const aboutSelf = (core: Core.Core, member: Member.Member, source: Source): void => {
-  if (member.bootId !== core.self.bootId) return otherSelf(core, member, source.from)
+const onSelfClaim = (core: Core.Core, member: Member.Member, source: Source): void => {
+  if (member.bootId !== core.self.bootId) return onSameName(core, member, source.from)
   if (member.status !== "alive") return onAccused(core, member.incarnation, member.status, source)
   // Only we may raise our incarnation, so override any higher value.
   if (member.incarnation > core.incarnation) refute(core, member.incarnation, source.from)
@@ -248,26 +248,26 @@ export const claim = (
   const order = Member.compareState(next, current)
   if (order === 0 && status === "suspect") {
     if (Suspicion.confirm(core, row, accuser) && source.spread) {
-      Spread.update(core, about.id, { _tag: "Suspect", ...only(about), from: accuser })
+      Spread.update(core, about.id, { _tag: "Suspect", ...toClaim(about), from: accuser })
     }
     return
   }
   if (order <= 0) return correct(core, row, order, source)
   const member: Member.Member = { ...current, incarnation: about.incarnation, status }
   put(core, member, source.since, row)
-  if (status === "suspect") return suspected(core, row, member, source, accuser)
+  if (status === "suspect") return startSuspicion(core, row, member, source, accuser)
   Suspicion.end(core, row)
   if (status === "left") {
     if (current.status !== "left") Core.notify(core, { _tag: "Left", member })
   } else if (Member.isActive(current.status)) {
-    Flaps.died(core, member.id)
+    Flaps.recordFailure(core, member.id)
     Core.notify(core, { _tag: "Failed", member })
   }
   if (source.spread) {
     Spread.update(
       core,
       about.id,
-      status === "left" ? { _tag: "Left", own: false, ...only(about) } : { _tag: "Dead", ...only(about), from: accuser }
+      status === "left" ? { _tag: "Left", own: false, ...toClaim(about) } : { _tag: "Dead", ...toClaim(about), from: accuser }
     )
   }
 }
@@ -284,12 +284,12 @@ export const forget = (core: Core.Core, id: Member.MemberId): void => {
 /** Sends the current state to a peer that gossiped a stale claim, at most once per second. */
 const correct = (core: Core.Core, row: number, order: number, source: Source): void => {
   if (order === 0 || source.from === undefined || !core.params.corrections) return
-  if (Core.mayAnswer(core, source.from)) Core.reply(core, stateOf(core, row))
+  if (Core.mayRespond(core, source.from)) Core.reply(core, stateOf(core, row))
 }
 
-const only = ({ bootId, id, incarnation }: Claim): Claim => ({ id, bootId, incarnation })
+const toClaim = ({ bootId, id, incarnation }: Claim): Claim => ({ id, bootId, incarnation })
 
-const suspected = (
+const startSuspicion = (
   core: Core.Core,
   row: number,
   member: Member.Member,
@@ -298,5 +298,5 @@ const suspected = (
 ): void => {
   Suspicion.start(core, row, accuser)
   Core.notify(core, { _tag: "Suspected", member })
-  if (source.spread) Spread.update(core, member.id, { _tag: "Suspect", ...only(member), from: accuser })
+  if (source.spread) Spread.update(core, member.id, { _tag: "Suspect", ...toClaim(member), from: accuser })
 }

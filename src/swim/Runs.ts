@@ -10,9 +10,9 @@ export interface Runs {
   size: number
 }
 
-const fewest = 16
+const initialCapacity = 16
 
-export const make = (): Runs => ({ boots: new Float64Array(fewest), rows: new Uint32Array(fewest), size: 0 })
+export const make = (): Runs => ({ boots: new Float64Array(initialCapacity), rows: new Uint32Array(initialCapacity), size: 0 })
 
 const home = (bootId: Member.BootId, mask: number): number => {
   const h = Math.imul(bootId | 0, 0x9e3779b1) ^ Math.floor(bootId / 4294967296)
@@ -20,7 +20,7 @@ const home = (bootId: Member.BootId, mask: number): number => {
 }
 
 /** Finds the boot ID's slot, or the empty slot where it belongs. */
-const place = (self: Runs, bootId: Member.BootId): number => {
+const findSlot = (self: Runs, bootId: Member.BootId): number => {
   const mask = self.rows.length - 1
   let at = home(bootId, mask)
   while (self.rows[at] !== 0 && self.boots[at] !== bootId) at = (at + 1) & mask
@@ -28,10 +28,10 @@ const place = (self: Runs, bootId: Member.BootId): number => {
 }
 
 /** Returns the row for a boot ID, or -1. */
-export const find = (self: Runs, bootId: Member.BootId): number => (self.rows[place(self, bootId)] ?? 0) - 1
+export const find = (self: Runs, bootId: Member.BootId): number => (self.rows[findSlot(self, bootId)] ?? 0) - 1
 
 export const set = (self: Runs, bootId: Member.BootId, row: number): void => {
-  const at = place(self, bootId)
+  const at = findSlot(self, bootId)
   if (self.rows[at] === 0) self.size++
   self.boots[at] = bootId
   self.rows[at] = row + 1
@@ -45,7 +45,7 @@ export const set = (self: Runs, bootId: Member.BootId, row: number): void => {
 
 export const remove = (self: Runs, bootId: Member.BootId): void => {
   const mask = self.rows.length - 1
-  let gap = place(self, bootId)
+  let gap = findSlot(self, bootId)
   if (self.rows[gap] === 0) return
   self.size--
   // Shift displaced entries back to fill the gap.

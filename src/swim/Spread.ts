@@ -26,7 +26,7 @@ const wakeTick = (core: Core.Core): void => {
 }
 
 /** Resumes gossiping anything that was queued while we had no peers. */
-export const welcome = (core: Core.Core): void => {
+export const resume = (core: Core.Core): void => {
   if (Gossip.length(core.updates) > 0 || Core.broadcastsQueued(core) > 0) wakeTick(core)
 }
 
@@ -38,15 +38,15 @@ const wakeEager = (core: Core.Core): void => {
 
 /** Queues an update, replacing any with the same subject. `sentToAll` skips eager forwarding for an update that is
  * already being sent directly to every member. */
-export const update = (core: Core.Core, subject: string, message: Message.Message, toldAll = false): void => {
+export const update = (core: Core.Core, subject: string, message: Message.Message, sentToAll = false): void => {
   const size = core.sizeOf(message)
   const limit = core.params.datagramBudget - core.overhead
-  const sent = toldAll ? Math.min(eagerBelow(core), Core.transmitLimit(core) - 1) : 0
+  const sent = sentToAll ? Math.min(eagerBelow(core), Core.transmitLimit(core) - 1) : 0
   if (!Gossip.add(core.updates, { key: subject, message, size, limit, now: core.now, sent })) {
     return Core.reject(core, "oversized-update")
   }
   wakeTick(core)
-  if (!toldAll) wakeEager(core)
+  if (!sentToAll) wakeEager(core)
 }
 
 /** The size limit for user messages, which must fit in a packet with a ping. */
@@ -71,16 +71,16 @@ export const broadcast = (
 
 /** Records a target so that the next rounds prefer other members. */
 const remember = (core: Core.Core, row: number): void => {
-  core.told.push(row)
-  if (core.told.length > 24) core.told.shift()
+  core.recentTargets.push(row)
+  if (core.recentTargets.length > 24) core.recentTargets.shift()
 }
 
 const round = (core: Core.Core, below: number): number => {
   const { gossipFanout: count } = core.params
-  const skip = core.params.tunedGossip ? Math.min(core.told.length, core.table.active - count) : 0
-  const from = core.told.length - Math.max(0, skip)
+  const skip = core.params.tunedGossip ? Math.min(core.recentTargets.length, core.table.active - count) : 0
+  const from = core.recentTargets.length - Math.max(0, skip)
   targets.length = 0
-  const accept = (row: number): boolean => core.told.indexOf(row, from) < 0
+  const accept = (row: number): boolean => core.recentTargets.indexOf(row, from) < 0
   Members.sample(core.table, core.random, { count, accept, into: targets })
   for (const row of targets) remember(core, row)
   let sent = 0

@@ -48,7 +48,7 @@ export const message = (core: Core.Core, self: Core.Suspicion): Message.Suspect 
 /** Starts a suspicion, replacing any existing one for the member. */
 export const start = (core: Core.Core, row: number, accuser: Member.MemberId): void => {
   end(core, row)
-  const n = Core.living(core)
+  const n = Core.clusterSize(core)
   const min = Params.suspicionMin(core.params, n)
   const needed = Params.confirmations(core.params, n)
   const self: Core.Suspicion = {
@@ -94,13 +94,13 @@ export const resume = (core: Core.Core): void => {
   }
 }
 
-export interface Due {
+export interface TimerOptions {
   /** Checks with the suspect and a few peers before the suspect is declared dead. */
   readonly ask: (self: Core.Suspicion) => void
 }
 
 /** Checks with peers as the deadline nears, and queues a verdict once it has passed. */
-export const onTimer = (core: Core.Core, row: number, timer: number, options: Due): void => {
+export const onTimer = (core: Core.Core, row: number, timer: number, options: TimerOptions): void => {
   const self = core.suspicions.get(row)
   if (self === undefined || self.timer !== timer || self.due) return
   if (core.params.askFirst && (self.asked < 0 || core.now < fireAt(core, self))) {

@@ -168,7 +168,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
   if (core.healed !== undefined) Recovery.heal(core)
   if (core.settle) Recovery.settle(core)
   if (core.leaving !== undefined) Leaving.check(core, core.leaving)
-  dropPointless(core)
+  dropStaleTimers(core)
   const first = Timers.first(core.timers)
   if (first !== core.wake) {
     core.wake = first
@@ -177,7 +177,7 @@ export const step = (core: Swim, input: Input, out: Array<Output>): void => {
 }
 
 /** Drops the timers of acked pings and rescheduled suspicions, to avoid needless wake-ups. */
-const dropPointless = (core: Core.Core): void => {
+const dropStaleTimers = (core: Core.Core): void => {
   const { timers } = core
   while (timers.size > 0) {
     const kind = Timers.firstKind(timers)
@@ -271,7 +271,7 @@ const judge = (core: Core.Core): void => {
     const { id } = Members.identity(core.table, suspicion.row)
     const { bootId, incarnation } = suspicion
     Rumor.claim(core, { id, bootId, incarnation }, "dead", { spread: true })
-    Core.tellAll(core, { _tag: "Dead", id, bootId, incarnation, from: core.self.id })
+    Core.sendToAll(core, { _tag: "Dead", id, bootId, incarnation, from: core.self.id })
     Recovery.scheduleDead(core, true)
   }
 }
@@ -322,7 +322,7 @@ const receive = (core: Core.Core, message: Message.Message, from: Member.Address
     case "Ask":
       return onAsk(core, message, from)
     case "Who": {
-      if (core.status === "alive") Recovery.onAsked(core)
+      if (core.status === "alive") Recovery.onWho(core)
       return
     }
     case "Item": {
@@ -356,7 +356,7 @@ const onPing = (core: Core.Core, message: Message.Ping, from: Member.Address): v
   const row = Members.findRun(core.table, message.from, message.bootId)
   const known = row >= 0 && Members.identity(core.table, row).bootId === message.bootId
   if (known && Members.status(core.table, row) === "alive") return Recovery.compare(core, message.digest, row)
-  if ((!known && !core.params.corrections) || !Core.mayAnswer(core, from)) return
+  if ((!known && !core.params.corrections) || !Core.mayRespond(core, from)) return
   Core.reply(core, known ? Rumor.stateOf(core, row) : { _tag: "Who" })
 }
 
@@ -429,7 +429,7 @@ const command = (core: Core.Core, input: Command): void => {
       return Recovery.join(core, input.seeds, input.limit)
     case "Leave": {
       Leaving.start(core)
-      return Recovery.farewell(core)
+      return Recovery.syncBeforeLeave(core)
     }
     case "SetMeta": {
       if (input.meta.length > Member.maxMeta) return Core.reject(core, "oversized-metadata")

@@ -22,20 +22,20 @@ const otherBytes = 192
 const maxBuckets = 1024
 
 /** Excludes tombstones that are about to expire, since peers remove them at slightly different times. */
-const isSpoken = (core: Core.Core, row: number): boolean =>
+const isExchanged = (core: Core.Core, row: number): boolean =>
   Members.isActive(core.table, row) ||
   Members.age(core.table, row, core.now) < core.params.tombstoneRetention * 0.9
 
-interface Each {
+interface Visitor {
   readonly member: (name: number, hash: number, row: number) => void
   readonly item: (name: number, hash: number, item: Message.Item) => void
 }
 
 /** Visits every entry included in an exchange. Row -1 is the local member. */
-const forEach = (core: Core.Core, each: Each): void => {
+const forEach = (core: Core.Core, each: Visitor): void => {
   const { identities } = core.table
   Members.forEach(core.table, (row) => {
-    if (!isSpoken(core, row)) return
+    if (!isExchanged(core, row)) return
     const name = Identities.nameHash(identities, Members.record(core.table, row))
     each.member(name, Members.hash(core.table, row), row)
   })
@@ -64,7 +64,7 @@ const wholeDigest = (core: Core.Core): { readonly count: number; readonly hash: 
   for (const item of core.items.values()) add(Core.itemHash(item), 1)
   if (table.counts[2] + table.counts[3] > 0) {
     Members.forEach(table, (row) => {
-      if (!isSpoken(core, row)) add(Members.hash(table, row), -1)
+      if (!isExchanged(core, row)) add(Members.hash(table, row), -1)
     })
   }
   return { count, hash: high * 4294967296 + low }
@@ -139,11 +139,11 @@ const sendStates = (
   core.out.push({ _tag: "StreamSend", stream: stream.id, messages: chunk, end: options.close })
 }
 
-const say = (core: Core.Core, stream: Core.Stream, messages: ReadonlyArray<Message.Message>, end: boolean): void => {
+const send = (core: Core.Core, stream: Core.Stream, messages: ReadonlyArray<Message.Message>, end: boolean): void => {
   core.out.push({ _tag: "StreamSend", stream: stream.id, messages, end })
 }
 
-const opened = (core: Core.Core, initiator: boolean): number => {
+const countOpen = (core: Core.Core, initiator: boolean): number => {
   let count = 0
   for (const stream of core.streams.values()) if (stream.initiator === initiator) count++
   return count
@@ -179,7 +179,7 @@ export const open = (
   core: Core.Core,
   options: Pick<Core.Stream, "purpose" | "address" | "argument">
 ): Core.Stream | undefined => {
-  if (opened(core, true) >= core.params.maxStreams) return undefined
+  if (countOpen(core, true) >= core.params.maxStreams) return undefined
   core.stream += 2
   const stream = make(core, { ...options, id: core.stream, initiator: true })
   core.out.push({ _tag: "OpenStream", stream: stream.id, to: options.address })
@@ -188,7 +188,7 @@ export const open = (
 
 export const onOpened = (core: Core.Core, id: number, remote: Member.Address, initiator: boolean): void => {
   if (!initiator) {
-    if (opened(core, false) >= core.params.maxStreams) {
+    if (countOpen(core, false) >= core.params.maxStreams) {
       core.out.push({ _tag: "CloseStream", stream: id })
       return Core.reject(core, "too-many-streams", remote)
     }
@@ -207,11 +207,11 @@ export const onOpened = (core: Core.Core, id: number, remote: Member.Address, in
     const target = Members.identity(core.table, probe.row).id
     const { bootId, id: from } = core.self
     const digest = Core.digest(core)
-    return say(core, stream, [{ _tag: "Ping", seq: probe.seq, target, from, bootId, digest }], false)
+    return send(core, stream, [{ _tag: "Ping", seq: probe.seq, target, from, bootId, digest }], false)
   }
   const { count, hash } = wholeDigest(core)
   const join = stream.purpose === "join"
-  say(core, stream, [{ _tag: "SyncDigest", from: core.self.id, bootId: core.self.bootId, join, count, hash }], false)
+  send(core, stream, [{ _tag: "SyncDigest", from: core.self.id, bootId: core.self.bootId, join, count, hash }], false)
 }
 
 export const close = (core: Core.Core, stream: Core.Stream): void => {
@@ -234,7 +234,7 @@ const onDigest = (core: Core.Core, stream: Core.Stream, message: Message.SyncDig
   const hashes = new Uint8Array(sums.length * 4)
   const view = new DataView(hashes.buffer)
   for (let i = 0; i < sums.length; i++) view.setUint32(i * 4, sums[i] ?? 0)
-  say(core, stream, [head(hashes)], false)
+  send(core, stream, [head(hashes)], false)
 }
 
 const isPowerOfTwo = (n: number): boolean => n >= 16 && n <= maxBuckets && (n & (n - 1)) === 0
@@ -251,7 +251,7 @@ const onBuckets = (core: Core.Core, stream: Core.Stream, hashes: Uint8Array): vo
     stream.equal = stream.purpose !== "join"
     return
   }
-  if (!isPowerOfTwo(count)) return refuse(core, stream, "malformed-buckets")
+  if (!isPowerOfTwo(count)) return reject(core, stream, "malformed-buckets")
   const own = buckets(core, count)
   const view = new DataView(hashes.buffer, hashes.byteOffset, hashes.byteLength)
   const bits = new Uint8Array(count >> 3)
@@ -265,7 +265,7 @@ const onBuckets = (core: Core.Core, stream: Core.Stream, hashes: Uint8Array): vo
   })
 }
 
-const refuse = (core: Core.Core, stream: Core.Stream, reason: string): void => {
+const reject = (core: Core.Core, stream: Core.Stream, reason: string): void => {
   Core.reject(core, reason, stream.address)
   stream.refused = reason
   close(core, stream)
@@ -275,7 +275,7 @@ const refuse = (core: Core.Core, stream: Core.Stream, reason: string): void => {
 export const receive = (core: Core.Core, stream: Core.Stream, message: Message.Message): boolean => {
   switch (message._tag) {
     case "SyncDigest":
-      if (stream.initiator || stream.sent) refuse(core, stream, "unexpected-digest")
+      if (stream.initiator || stream.sent) reject(core, stream, "unexpected-digest")
       else {
         stream.peer = message.from
         stream.joiner = message.join ? core.letIn : undefined
@@ -283,7 +283,7 @@ export const receive = (core: Core.Core, stream: Core.Stream, message: Message.M
       }
       return false
     case "SyncBuckets":
-      if (!stream.initiator || stream.sent) refuse(core, stream, "unexpected-buckets")
+      if (!stream.initiator || stream.sent) reject(core, stream, "unexpected-buckets")
       else {
         stream.peer = message.from
         stream.ourselves = (stream.purpose === "join" || stream.purpose === "seed") &&
@@ -293,9 +293,9 @@ export const receive = (core: Core.Core, stream: Core.Stream, message: Message.M
       }
       return false
     case "SyncWant":
-      if (stream.initiator || stream.sent) refuse(core, stream, "unexpected-want")
+      if (stream.initiator || stream.sent) reject(core, stream, "unexpected-want")
       else if (!isPowerOfTwo(message.count) || message.buckets.length !== message.count >> 3) {
-        refuse(core, stream, "malformed-want")
+        reject(core, stream, "malformed-want")
       } else {
         const wanted = isWanted(message.buckets, message.count)
         sendStates(core, stream, { head: [], wanted, close: true })
@@ -312,7 +312,7 @@ export const receive = (core: Core.Core, stream: Core.Stream, message: Message.M
       return false
     case "SyncEnd":
       if (stream.peer === undefined) {
-        refuse(core, stream, "unexpected-end")
+        reject(core, stream, "unexpected-end")
         return false
       }
       stream.received = true
@@ -329,7 +329,7 @@ export const receive = (core: Core.Core, stream: Core.Stream, message: Message.M
 /** A joining member ends the exchange by introducing itself. */
 export const introduceSelf = (core: Core.Core, stream: Core.Stream): void => {
   stream.sent = true
-  say(core, stream, [stateOfSelf(core), { _tag: "SyncEnd" }], true)
+  send(core, stream, [stateOfSelf(core), { _tag: "SyncEnd" }], true)
 }
 
 /** Milliseconds after which a new member should be known to its whole cluster. */
@@ -363,6 +363,6 @@ export const onState = (core: Core.Core, stream: Core.Stream, message: Message.S
     message.status === "dead" && known?.bootId === message.bootId && Members.isActive(core.table, row)
   ) Rumor.claim(core, message, "suspect", { spread: true }, stream.peer ?? core.self.id)
   else Rumor.introduce(core, message, source)
-  if (stream.joiner !== undefined && message.id === stream.peer) Newcomers.letIn(core, message, stream.joiner)
+  if (stream.joiner !== undefined && message.id === stream.peer) Newcomers.admit(core, message, stream.joiner)
   if (core.out.length > before) stream.changed++
 }

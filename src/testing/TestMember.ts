@@ -92,7 +92,7 @@ export interface Start extends Self {
 }
 
 /** The environment shared by all members. */
-export interface Stage<R, E, Outside> {
+export interface Environment<R, E, Outside> {
   readonly time: TestTime
   readonly net: SimNet
   readonly layer: (start: Start) => Layer.Layer<R | Services, E, Outside>
@@ -112,7 +112,7 @@ const leave = Effect.gen(function*() {
 export class Machine<R, E, Outside> implements TestMember<R> {
   readonly name: string
   readonly ip: string
-  private readonly stage: Stage<R, E, Outside>
+  private readonly stage: Environment<R, E, Outside>
   private process: TestProcess
   /** Undefined until the layer has been built. */
   private services: Context.Context<R | Services> | undefined
@@ -120,7 +120,7 @@ export class Machine<R, E, Outside> implements TestMember<R> {
   private launches = 0
   private readonly disk: SimDisk
 
-  constructor({ ip, name }: Self, stage: Stage<R, E, Outside>) {
+  constructor({ ip, name }: Self, stage: Environment<R, E, Outside>) {
     this.name = name
     this.ip = ip
     this.stage = stage

@@ -7,22 +7,22 @@ import * as Member from "../swim/Member.ts"
 import type * as Message from "../swim/Message.ts"
 
 /** A five-byte field header that holds the field name's hash and the wire type. */
-interface Mark {
+interface FieldHeader {
   readonly word: number
   readonly last: number
 }
 
 /** The field headers of `Alive`, in wire order. */
-interface AliveMarks {
-  readonly kind: Mark
-  readonly bootId: Mark
-  readonly address: Mark
-  readonly port: Mark
-  readonly host: Mark
-  readonly id: Mark
-  readonly startedAt: Mark
-  readonly meta: Mark
-  readonly incarnation: Mark
+interface AliveHeaders {
+  readonly kind: FieldHeader
+  readonly bootId: FieldHeader
+  readonly address: FieldHeader
+  readonly port: FieldHeader
+  readonly host: FieldHeader
+  readonly id: FieldHeader
+  readonly startedAt: FieldHeader
+  readonly meta: FieldHeader
+  readonly incarnation: FieldHeader
 }
 
 /** Every field has a distinct one-byte value, so its position can be verified. */
@@ -45,12 +45,12 @@ const wordAt = (bytes: Uint8Array, at: number): number =>
 /** Extracts field headers from an encoded sample. Returns `undefined` if the layout does not match `read`. */
 const marksOf = <Marks>(
   bytes: Uint8Array,
-  read: (mark: (...value: ReadonlyArray<number>) => Mark) => Marks
+  read: (mark: (...value: ReadonlyArray<number>) => FieldHeader) => Marks
 ): Marks | undefined => {
   let at = 2
   let fits = bytes[0] === bytes.length - 1 && bytes[1] === layout
   const marks = read((...value) => {
-    const found: Mark = { word: wordAt(bytes, at), last: bytes[at + 4] ?? 0 }
+    const found: FieldHeader = { word: wordAt(bytes, at), last: bytes[at + 4] ?? 0 }
     at += markBytes
     for (const byte of value) if (bytes[at++] !== byte) fits = false
     return found
@@ -58,7 +58,7 @@ const marksOf = <Marks>(
   return fits && at === bytes.length ? marks : undefined
 }
 
-const aliveMarks = (encode: Encode): AliveMarks | undefined =>
+const aliveMarks = (encode: Encode): AliveHeaders | undefined =>
   marksOf(encode(sample), (mark) => ({
     kind: mark(),
     bootId: mark(2 * 2),
@@ -96,11 +96,11 @@ type Encode = (message: Message.Message) => Uint8Array
 
 /** The read offset. Becomes a large negative number on the first mismatch. */
 let at = 0
-const wrong = -(2 ** 29)
+const mismatch = -(2 ** 29)
 
-const pass = (bytes: Uint8Array, { last, word }: Mark): void => {
+const expectHeader = (bytes: Uint8Array, { last, word }: FieldHeader): void => {
   if (wordAt(bytes, at) === word && bytes[at + 4] === last) at += markBytes
-  else at = wrong
+  else at = mismatch
 }
 
 /** Reads a varint length below 2^14. */
@@ -108,7 +108,7 @@ const length = (bytes: Uint8Array): number => {
   const low = bytes[at++] ?? 0
   if (low < 128) return low
   const high = bytes[at++] ?? 0
-  if (high === 0 || high > 127) at = wrong
+  if (high === 0 || high > 127) at = mismatch
   return (low & 127) + high * 128
 }
 
@@ -128,14 +128,14 @@ const number = (bytes: Uint8Array): number => {
   }
   // Fall back if the value is negative, too large or not minimally encoded.
   const isOther = (low & 1) === 1 || byte > 127 || (byte === 0 && read > 1)
-  at = isOther ? wrong : at + read
+  at = isOther ? mismatch : at + read
   return high * 2 ** 27 + (low >>> 1)
 }
 
 /** Reads an ASCII string. For short strings this is faster than `TextDecoder`. */
 const text = (bytes: Uint8Array): string => {
   const end = length(bytes) + at
-  if (end > bytes.length) at = wrong
+  if (end > bytes.length) at = mismatch
   const byte = (i: number): number => bytes[i] ?? 128
   let out = ""
   let all = 0
@@ -152,34 +152,34 @@ const text = (bytes: Uint8Array): string => {
     all |= a
     out += String.fromCharCode(a)
   }
-  if (all > 127) at = wrong
+  if (all > 127) at = mismatch
   return out
 }
 
-const isNext = (bytes: Uint8Array, { last, word }: Mark): boolean =>
+const isNext = (bytes: Uint8Array, { last, word }: FieldHeader): boolean =>
   wordAt(bytes, at) === word && bytes[at + 4] === last
 
-const readAlive = (bytes: Uint8Array, marks: AliveMarks): Message.Alive | undefined => {
-  pass(bytes, marks.kind)
-  pass(bytes, marks.bootId)
+const readAlive = (bytes: Uint8Array, marks: AliveHeaders): Message.Alive | undefined => {
+  expectHeader(bytes, marks.kind)
+  expectHeader(bytes, marks.bootId)
   const bootId = number(bytes)
-  pass(bytes, marks.address)
+  expectHeader(bytes, marks.address)
   const size = length(bytes)
   const end = at + size
-  pass(bytes, marks.port)
+  expectHeader(bytes, marks.port)
   const port = number(bytes)
-  pass(bytes, marks.host)
+  expectHeader(bytes, marks.host)
   const host = text(bytes)
   if (at !== end) return undefined
-  pass(bytes, marks.id)
+  expectHeader(bytes, marks.id)
   const id = text(bytes)
-  pass(bytes, marks.startedAt)
+  expectHeader(bytes, marks.startedAt)
   const startedAt = number(bytes)
-  pass(bytes, marks.meta)
+  expectHeader(bytes, marks.meta)
   const held = length(bytes)
   const from = at
   at += held
-  pass(bytes, marks.incarnation)
+  expectHeader(bytes, marks.incarnation)
   const incarnation = number(bytes)
   if (at !== bytes.length) return undefined
   const meta = bytes.slice(from, from + held)
@@ -190,26 +190,26 @@ const readPing = (
   bytes: Uint8Array,
   marks: NonNullable<ReturnType<typeof pingMarks>>
 ): Message.Ping | undefined => {
-  pass(bytes, marks.kind)
-  pass(bytes, marks.bootId)
+  expectHeader(bytes, marks.kind)
+  expectHeader(bytes, marks.bootId)
   const bootId = number(bytes)
-  pass(bytes, marks.target)
+  expectHeader(bytes, marks.target)
   const target = text(bytes)
-  pass(bytes, marks.from)
+  expectHeader(bytes, marks.from)
   const from = text(bytes)
-  pass(bytes, marks.seq)
+  expectHeader(bytes, marks.seq)
   const seq = number(bytes)
-  pass(bytes, marks.digest)
+  expectHeader(bytes, marks.digest)
   const digest = number(bytes)
   if (at !== bytes.length) return undefined
   return { _tag: "Ping", seq, target: Member.id(target), from: Member.id(from), bootId, digest }
 }
 
 const readAck = (bytes: Uint8Array, marks: NonNullable<ReturnType<typeof ackMarks>>): Message.Message | undefined => {
-  pass(bytes, marks.kind)
-  pass(bytes, marks.seq)
+  expectHeader(bytes, marks.kind)
+  expectHeader(bytes, marks.seq)
   const seq = number(bytes)
-  pass(bytes, marks.digest)
+  expectHeader(bytes, marks.digest)
   const digest = number(bytes)
   return at === bytes.length ? { _tag: "Ack", seq, digest } : undefined
 }
@@ -230,15 +230,15 @@ export const reader = (encode: Encode): (bytes: Uint8Array) => Message.Message |
 
 // --- writing
 
-const longest = 1024
-const written = new Uint8Array(longest)
+const bufferBytes = 1024
+const written = new Uint8Array(bufferBytes)
 /** The write offset. */
 let end = 0
 
 const isWritable = (value: number): boolean =>
   Number.isSafeInteger(value) && value < 2 ** 48 && (value > 0 || Object.is(value, 0))
 
-const put = ({ last, word }: Mark, value: number): void => {
+const put = ({ last, word }: FieldHeader, value: number): void => {
   written[end] = word
   written[end + 1] = word >>> 8
   written[end + 2] = word >>> 16
@@ -251,7 +251,7 @@ const put = ({ last, word }: Mark, value: number): void => {
 }
 
 /** Writes a string field. Returns false if it is too long or not ASCII. */
-const putText = (mark: Mark, value: string): boolean => {
+const putText = (mark: FieldHeader, value: string): boolean => {
   if (value.length > 127) return false
   put(mark, 0)
   written[end - 1] = value.length
@@ -278,7 +278,7 @@ const finish = (): Uint8Array => {
   return written.slice(0, end)
 }
 
-const begin = ({ last, word }: Mark): void => {
+const begin = ({ last, word }: FieldHeader): void => {
   written[1] = layout
   end = 2
   put({ last, word }, 0)

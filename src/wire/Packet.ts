@@ -66,8 +66,8 @@ export const make = (codec: Codec.Codec): Packet => {
   const part = (message: Message.Message): Uint8Array => {
     const known = Encoded.of(message, self)
     if (known !== undefined) return known
-    const came = received.messages.indexOf(message)
-    const bytes = came < 0 ? codec.encode(message) : received.parts[came] ?? codec.encode(message)
+    const index = received.messages.indexOf(message)
+    const bytes = index < 0 ? codec.encode(message) : received.parts[index] ?? codec.encode(message)
     Encoded.keep(message, self, bytes)
     return bytes
   }
@@ -135,10 +135,10 @@ interface Received {
   readonly parts: Array<Uint8Array>
 }
 
-const receivedKept = 64
+const maxCached = 64
 
 /** Whether members forward this type of message unchanged. */
-const isPassedOn = ({ _tag }: Message.Message): boolean => _tag === "Alive" || _tag === "Broadcast"
+const isForwarded = ({ _tag }: Message.Message): boolean => _tag === "Alive" || _tag === "Broadcast"
 
 /** Decodes length-prefixed messages starting at `at`. Returns an error if it has to stop early.
  * @internal */
@@ -164,7 +164,7 @@ export const parts = (
       continue
     }
     const { received } = options
-    if (received !== undefined && received.parts.length < receivedKept && isPassedOn(decoded.success)) {
+    if (received !== undefined && received.parts.length < maxCached && isForwarded(decoded.success)) {
       received.messages.push(decoded.success)
       received.parts.push(part)
     }

@@ -131,9 +131,9 @@ const memory = (): number => {
   const wire = Packet.make(Codec.binary)
   const before = used()
   const swim = machine(size, wire)
-  Core.living(swim) // keeps it
+  Core.clusterSize(swim) // keeps it
   const after = used()
-  if (Core.living(swim) !== size) throw new Error("members are missing")
+  if (Core.clusterSize(swim) !== size) throw new Error("members are missing")
   return (after - before) / size
 }
 

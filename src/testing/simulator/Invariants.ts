@@ -17,7 +17,7 @@ export interface Violation {
 }
 
 /** The highest state that an observer has recorded for a process. */
-interface Held {
+interface ObservedState {
   readonly bootId: number
   readonly incarnation: number
   readonly rank: number
@@ -26,10 +26,10 @@ interface Held {
 }
 
 /** The checker's state for one process. */
-interface Watch {
+interface ProcessState {
   readonly node: SimNode.SimNode
   readonly swim: Swim.Swim
-  readonly held: Map<Member.MemberId, Held>
+  readonly held: Map<Member.MemberId, ObservedState>
   own: number
   /** The period in which each active row was last probed, oldest first. Only tracked for some members. */
   readonly probed: Map<number, { period: number; readonly bootId: number }> | undefined
@@ -39,9 +39,9 @@ interface Watch {
   steps: number
 }
 
-const mostViolations = 20
+const maxViolations = 20
 /** The number of members whose probe order is checked. */
-const mostProbers = 64
+const maxProbers = 64
 const relays = 1024
 const probes = 64
 const answered = 4096
@@ -51,7 +51,7 @@ const pairs = 4096
 /** A simulation observer that records invariant violations. */
 export class Invariants implements Observer {
   readonly violations: Array<Violation> = []
-  private readonly watches: Array<Watch | undefined> = []
+  private readonly watches: Array<ProcessState | undefined> = []
   private readonly boots = new Map<number, Swim.Swim>()
   private readonly budget: number
   private world: { readonly now: number } | undefined
@@ -66,7 +66,7 @@ export class Invariants implements Observer {
   }
 
   violate(invariant: Id, what: string): void {
-    if (this.violations.length < mostViolations) this.violations.push({ invariant, at: this.world?.now ?? 0, what })
+    if (this.violations.length < maxViolations) this.violations.push({ invariant, at: this.world?.now ?? 0, what })
   }
 
   readonly onBoot = (node: SimNode.SimNode, swim: Swim.Swim): void => {
@@ -77,7 +77,7 @@ export class Invariants implements Observer {
       swim,
       held: new Map(),
       own: 0,
-      probed: node.index < mostProbers ? new Map() : undefined,
+      probed: node.index < maxProbers ? new Map() : undefined,
       period: 0,
       most: 0,
       current: undefined,
@@ -105,7 +105,7 @@ export class Invariants implements Observer {
     if (bytes > this.budget) this.violate("M6", `${node.id} sent ${bytes} bytes in one datagram`)
   }
 
-  private onChange(watch: Watch, row: number): void {
+  private onChange(watch: ProcessState, row: number): void {
     const { node, swim } = watch
     if (watch.probed !== undefined) this.onActivity(watch, row)
     if (!Members.has(swim.table, row)) return
@@ -130,7 +130,7 @@ export class Invariants implements Observer {
   }
 
   /** Starts or stops tracking a row when it becomes active or inactive. */
-  private onActivity(watch: Watch, row: number): void {
+  private onActivity(watch: ProcessState, row: number): void {
     const { probed, swim } = watch
     if (probed === undefined) return
     if (!Members.isActive(swim.table, row)) {
@@ -145,7 +145,7 @@ export class Invariants implements Observer {
   }
 
   /** At the start of a probe period, checks M3 for the member that has waited longest. */
-  private onPeriod(watch: Watch): void {
+  private onPeriod(watch: ProcessState): void {
     const { probed, swim } = watch
     const { current } = swim
     watch.current = current
@@ -166,7 +166,7 @@ export class Invariants implements Observer {
     }
   }
 
-  private checkBounds({ node, swim }: Watch): void {
+  private checkBounds({ node, swim }: ProcessState): void {
     const { params, table } = swim
     const bounds: ReadonlyArray<readonly [string, number, number]> = [
       ["probes", swim.probes.size, probes],

@@ -9,7 +9,7 @@ const right = 190
 const top = 34
 const bottom = 36
 const colors = ["#2563eb", "#dc2626", "#16a34a", "#9333ea", "#ea580c", "#0891b2", "#be185d", "#4d7c0f"]
-const mostPoints = 400
+const maxPoints = 400
 
 interface Line {
   readonly name: string
@@ -19,7 +19,7 @@ interface Line {
 const escape = (text: string): string => text.replace(/[<>&"]/g, (character) => `&#${character.charCodeAt(0)};`)
 
 const thin = <A>(points: ReadonlyArray<A>): ReadonlyArray<A> => {
-  const every = Math.ceil(points.length / mostPoints)
+  const every = Math.ceil(points.length / maxPoints)
   return points.filter((_, i) => i % every === 0 || i === points.length - 1)
 }
 
@@ -70,7 +70,7 @@ const distribution = (name: string, runs: ReadonlyArray<ArrayLike<number>>): Lin
   }
   sorted.sort()
   const last = sorted.length - 1
-  const count = Math.min(mostPoints, sorted.length)
+  const count = Math.min(maxPoints, sorted.length)
   const points = Array.from({ length: count }, (_, i) => {
     const place = count === 1 ? last : Math.round(i * last / (count - 1))
     return [sorted[place] ?? 0, (place + 1) / sorted.length] as const

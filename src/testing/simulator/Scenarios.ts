@@ -28,7 +28,7 @@ export interface Scenario {
 }
 
 /** A request with defaults applied. */
-interface Filled extends Request {
+interface ResolvedRequest extends Request {
   readonly nodes: number
   readonly random: Prng.Prng
 }
@@ -37,7 +37,7 @@ type Body = Partial<Omit<Plan.Plan, "name" | "seed">>
 
 const define = (
   scenario: Omit<Scenario, "plan">,
-  body: (request: Filled) => Body
+  body: (request: ResolvedRequest) => Body
 ): Scenario => ({
   ...scenario,
   plan: (request) => {
@@ -69,9 +69,9 @@ const minute = 60 * second
 export const range = (from: number, to: number): Array<number> => Array.from({ length: to - from }, (_, i) => from + i)
 
 /** A random time between one and two seconds into the run. */
-const soon = ({ random }: Filled): number => second + Math.floor(Prng.float(random) * second)
+const soon = ({ random }: ResolvedRequest): number => second + Math.floor(Prng.float(random) * second)
 
-const pick = ({ nodes, random }: Filled): number => Prng.below(random, nodes)
+const pick = ({ nodes, random }: ResolvedRequest): number => Prng.below(random, nodes)
 
 export const sample = (random: Prng.Prng, count: number, below: number): Array<number> => {
   const all = range(0, below)

@@ -57,7 +57,7 @@ export const make = (plan: Plan.Plan): Series => ({
   trace: 0
 })
 
-const mostOfRun = 10_000
+const maxSamplesPerRun = 10_000
 
 const count = (into: Map<string, number>, from: ReadonlyArray<readonly [string, number]>): void => {
   for (const [reason, times] of from) into.set(reason, (into.get(reason) ?? 0) + times)
@@ -68,7 +68,7 @@ export const add = (self: Series, outcome: Outcome): void => {
   self.runs++
   for (const [name, samples] of Object.entries(outcome.samples)) {
     const runs = self.samples.get(name)
-    const kept = Statistics.thin(samples, mostOfRun)
+    const kept = Statistics.thin(samples, maxSamplesPerRun)
     if (runs === undefined) self.samples.set(name, [kept])
     else runs.push(kept)
   }

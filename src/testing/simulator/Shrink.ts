@@ -2,7 +2,7 @@
  * PURE. */
 import * as Plan from "./Plan.ts"
 
-export interface Shrunk {
+export interface ShrinkResult {
   readonly plan: Plan.Plan
   readonly tries: number
 }
@@ -10,7 +10,7 @@ export interface Shrunk {
 const keep = (nodes: ReadonlyArray<number>, below: number): Array<number> => nodes.filter((node) => node < below)
 
 /** Restricts an action to members numbered under `below`. Returns `undefined` if none remain. */
-const among = (action: Plan.Action, below: number): Plan.Action | undefined => {
+const restrict = (action: Plan.Action, below: number): Plan.Action | undefined => {
   switch (action._tag) {
     case "Heal":
     case "Loss":
@@ -39,7 +39,7 @@ const withMembers = (plan: Plan.Plan, most: number): Plan.Plan => ({
   ...plan,
   nodes: Math.min(plan.nodes, most),
   anomalous: keep(plan.anomalous, most),
-  actions: plan.actions.flatMap((action) => among(action, most) ?? [])
+  actions: plan.actions.flatMap((action) => restrict(action, most) ?? [])
 })
 
 /** Yields smaller variants of a plan, biggest reductions first. */
@@ -75,7 +75,7 @@ const smaller = function*(plan: Plan.Plan): Generator<Plan.Plan> {
 export const shrink = (
   plan: Plan.Plan,
   options: { readonly fails: (plan: Plan.Plan) => boolean; readonly budget?: number | undefined }
-): Shrunk => {
+): ShrinkResult => {
   const budget = options.budget ?? 300
   let best = plan
   let tries = 0

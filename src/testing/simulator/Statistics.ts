@@ -21,8 +21,8 @@ export interface Summary {
   readonly max: number
 }
 
-const redraws = 200
-const mostSamples = 20_000
+const resamples = 200
+const maxSamples = 20_000
 const quantiles = [0.5, 0.9, 0.99] as const
 
 /** The quantile `q` (0 to 1) of sorted values, by nearest rank; NaN if there are none. */
@@ -95,11 +95,11 @@ export const summary = (runs: ReadonlyArray<ArrayLike<number>>): Summary | undef
   const n = filled.reduce((sum, samples) => sum + samples.length, 0)
   if (n === 0) return undefined
   const all = sort(filled, 1)
-  const drawn = n > mostSamples ? sort(filled, mostSamples / n) : all
+  const drawn = n > maxSamples ? sort(filled, maxSamples / n) : all
   const random = Prng.make(n)
   const redrawn: ReadonlyArray<Array<number>> = quantiles.map(() => [])
   const weights = new Uint32Array(filled.length)
-  for (let i = 0; i < redraws; i++) {
+  for (let i = 0; i < resamples; i++) {
     weights.fill(0)
     for (let k = 0; k < weights.length; k++) {
       const run = Prng.below(random, weights.length)

@@ -63,7 +63,7 @@ export interface Outcome {
 }
 
 /** The convergence history is downsampled at this length. */
-const mostPoints = 2000
+const maxPoints = 2000
 
 /** A run that can be advanced incrementally. Use `run` to complete one in a single call. */
 export class Trial {
@@ -82,10 +82,10 @@ export class Trial {
   private readonly points: Array<Point> = []
   private memberMs = 0
   private turns = 0
-  private calmSince = -1
+  private convergedSince = -1
   private finished = false
   private keep = 1
-  private looks = 0
+  private sampleCount = 0
 
   /** Throws if the plan is invalid. Validate it first with `Plan.problem`. */
   constructor(options: Options) {
@@ -158,9 +158,9 @@ export class Trial {
   }
 
   private note(): void {
-    if (this.looks++ % this.keep !== 0) return
+    if (this.sampleCount++ % this.keep !== 0) return
     this.points.push(this.measures.look())
-    if (this.points.length < mostPoints) return
+    if (this.points.length < maxPoints) return
     this.keep *= 2
     for (let i = 0; i * 2 < this.points.length; i++) {
       const point = this.points[i * 2]
@@ -179,10 +179,10 @@ export class Trial {
       return this.end()
     }
     const calm = simulation.isConverged()
-    if (!calm) this.calmSince = -1
-    else if (this.calmSince < 0) this.calmSince = simulation.now
+    if (!calm) this.convergedSince = -1
+    else if (this.convergedSince < 0) this.convergedSince = simulation.now
     if (calm && (!this.drains || this.queued() === 0)) {
-      this.measures.sample("converged", this.calmSince - this.over)
+      this.measures.sample("converged", this.convergedSince - this.over)
       return this.end()
     }
     if (simulation.now < this.bound) return
