@@ -9,7 +9,7 @@ import * as Broadcasts from "./Broadcasts.ts"
 import * as Core from "./Core.ts"
 import * as Identities from "./Identities.ts"
 import * as Items from "./Items.ts"
-import type * as Member from "./Member.ts"
+import * as Member from "./Member.ts"
 import * as Members from "./Members.ts"
 import type * as Message from "./Message.ts"
 import * as Newcomers from "./Newcomers.ts"
@@ -337,7 +337,7 @@ const newcomerFor = 60_000
 
 /** Whether an unknown live member has been running so long that it must come from another cluster. */
 const isStranger = (core: Core.Core, { id, startedAt, status }: Message.State): boolean =>
-  (core.joined || core.alone) && id !== core.self.id && (status === "alive" || status === "suspect") &&
+  (core.joined || core.alone) && id !== core.self.id && Member.isActive(status) &&
   core.now + core.wall.offset - startedAt > newcomerFor
 
 const compareClocks = (core: Core.Core, startedAt: number): void => {

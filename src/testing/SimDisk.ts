@@ -5,6 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { check, Store, StoreError } from "../cluster/Store.ts"
+import * as Bytes from "../wire/Bytes.ts"
 import type { World } from "./World.ts"
 
 /** Disk behavior. Any field can be changed during a simulation. */
@@ -78,7 +79,7 @@ export class SimDisk {
         Effect.suspend(() => {
           const length = (this.files.get(path)?.length ?? 0) + bytes.length
           const write = Effect.suspend(() =>
-            this.write(this.change("append", path, join(this.files.get(path), bytes)), gate)
+            this.write(this.change("append", path, Bytes.concat([this.files.get(path) ?? new Uint8Array(), bytes])), gate)
           )
           return Effect.andThen(check("append", path, { length }), write)
         }),
@@ -194,11 +195,4 @@ export class SimDisk {
     if (bytes === undefined) this.platter.delete(path)
     else this.platter.set(path, bytes)
   }
-}
-
-const join = (before: Uint8Array | undefined, bytes: Uint8Array): Uint8Array => {
-  const joined = new Uint8Array((before?.length ?? 0) + bytes.length)
-  if (before !== undefined) joined.set(before)
-  joined.set(bytes, before?.length ?? 0)
-  return joined
 }

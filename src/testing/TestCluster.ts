@@ -65,7 +65,13 @@ export interface TestCluster<R, E> {
   readonly net: SimNet
 }
 
-/** Creates an empty cluster. Closing the scope shuts down any members that are still running. */
+/** Creates an empty cluster. Closing the scope shuts down any members that are still running.
+ *
+ * @example
+ * const cluster = yield* TestCluster.make({ layer: Layer.empty })
+ * const [a, b] = yield* cluster.startAll(["a", "b"])
+ * yield* cluster.partition([a], [b])
+ * yield* TestClock.adjust("1 minute") */
 export const make = <R, E, RIn>(
   options: Options<R, E, RIn>
 ): Effect.Effect<TestCluster<R, E>, never, Scope.Scope | Exclude<RIn, Services>> =>

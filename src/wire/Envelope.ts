@@ -6,6 +6,7 @@
  * Encryption (see `membership/Sealing`) also authenticates the header and the full label. The label hint only keeps
  * clusters from mixing by accident and provides no security. Envelopes never nest. Invariants: M6. */
 import * as Result from "effect/Result"
+import * as Bytes from "./Bytes.ts"
 
 /** The protocol versions this release can read, from 1 to 15. It writes version `min`. */
 export const protocol: Range = { min: 1, max: 1 }
@@ -128,21 +129,8 @@ export const sealedHeader = (own: Label, key: number): Uint8Array => {
 }
 
 /** Builds the additional authenticated data: the header followed by the full label. */
-export const additional = (own: Label, head: Uint8Array): Uint8Array => {
-  const bytes = new Uint8Array(head.length + own.bytes.length)
-  bytes.set(head)
-  bytes.set(own.bytes, head.length)
-  return bytes
-}
+export const additional = (own: Label, head: Uint8Array): Uint8Array => Bytes.concat([head, own.bytes])
 
 /** Assembles an encrypted envelope. */
-export const sealed = (parts: Omit<Sealed, "_tag" | "key">): Uint8Array => {
-  const { ciphertext, header, nonce, tag } = parts
-  const bytes = new Uint8Array(header.length + nonce.length + ciphertext.length + tag.length)
-  let at = 0
-  for (const part of [header, nonce, ciphertext, tag]) {
-    bytes.set(part, at)
-    at += part.length
-  }
-  return bytes
-}
+export const sealed = (parts: Omit<Sealed, "_tag" | "key">): Uint8Array =>
+  Bytes.concat([parts.header, parts.nonce, parts.ciphertext, parts.tag])

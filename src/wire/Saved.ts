@@ -2,7 +2,7 @@
  *
  * `"SHM" | version u8 | Unix time in ms f64be | (length u16be | State)*` */
 import * as Result from "effect/Result"
-import type * as Member from "../swim/Member.ts"
+import * as Member from "../swim/Member.ts"
 import type * as Message from "../swim/Message.ts"
 import * as Codec from "./Codec.ts"
 import * as Packet from "./Packet.ts"
@@ -60,7 +60,7 @@ export const restore = (
   options: { readonly now: number; readonly retention: number; readonly maxContacts: number }
 ): Restored => {
   const passed = Math.max(0, options.now - saved.savedAt)
-  const living = saved.states.filter(({ status }) => status === "alive" || status === "suspect")
+  const living = saved.states.filter(({ status }) => Member.isActive(status))
   const tombstones = saved.states.filter(({ age, status }) =>
     (status === "dead" || status === "left") && age + passed < options.retention
   )

@@ -4,6 +4,7 @@
  * Decoding is incremental and never throws. Unreadable messages are skipped. A frame larger than `maxFrame`
  * permanently fails the stream before it is buffered. */
 import type * as Message from "../swim/Message.ts"
+import * as Bytes from "./Bytes.ts"
 import type * as Codec from "./Codec.ts"
 import * as Packet from "./Packet.ts"
 
@@ -66,17 +67,7 @@ const encode = (codec: Codec.Codec, messages: ReadonlyArray<Message.Message>): U
     size += 2 + part.length
   }
   frames.push(frame(kindMessages, parts))
-  return frames.length === 1 ? frames[0] ?? concat(frames) : concat(frames)
-}
-
-const concat = (chunks: ReadonlyArray<Uint8Array>): Uint8Array => {
-  const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0))
-  let at = 0
-  for (const chunk of chunks) {
-    bytes.set(chunk, at)
-    at += chunk.length
-  }
-  return bytes
+  return frames.length === 1 ? frames[0] ?? Bytes.concat(frames) : Bytes.concat(frames)
 }
 
 class StreamDecoder implements Decoder {
