@@ -267,7 +267,9 @@ export const claim = (
     Spread.update(
       core,
       about.id,
-      status === "left" ? { _tag: "Left", own: false, ...toClaim(about) } : { _tag: "Dead", ...toClaim(about), from: accuser }
+      status === "left"
+        ? { _tag: "Left", own: false, ...toClaim(about) }
+        : { _tag: "Dead", ...toClaim(about), from: accuser }
     )
   }
 }

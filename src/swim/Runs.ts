@@ -12,7 +12,11 @@ export interface Runs {
 
 const initialCapacity = 16
 
-export const make = (): Runs => ({ boots: new Float64Array(initialCapacity), rows: new Uint32Array(initialCapacity), size: 0 })
+export const make = (): Runs => ({
+  boots: new Float64Array(initialCapacity),
+  rows: new Uint32Array(initialCapacity),
+  size: 0
+})
 
 const home = (bootId: Member.BootId, mask: number): number => {
   const h = Math.imul(bootId | 0, 0x9e3779b1) ^ Math.floor(bootId / 4294967296)

@@ -79,7 +79,10 @@ export class SimDisk {
         Effect.suspend(() => {
           const length = (this.files.get(path)?.length ?? 0) + bytes.length
           const write = Effect.suspend(() =>
-            this.write(this.change("append", path, Bytes.concat([this.files.get(path) ?? new Uint8Array(), bytes])), gate)
+            this.write(
+              this.change("append", path, Bytes.concat([this.files.get(path) ?? new Uint8Array(), bytes])),
+              gate
+            )
           )
           return Effect.andThen(check("append", path, { length }), write)
         }),

@@ -184,7 +184,9 @@ export class Invariants implements Observer {
       ["inboxes", swim.inboxes.size, pairs]
     ]
     for (const { entries, keys, origin } of swim.log.recent) {
-      if (keys.size > entries.size) this.violate("M5", `${node.id} leaked the keys of evicted broadcasts from ${origin}`)
+      if (keys.size > entries.size) {
+        this.violate("M5", `${node.id} leaked the keys of evicted broadcasts from ${origin}`)
+      }
     }
     for (const [what, size, most] of bounds) {
       if (size > most) this.violate("M5", `${node.id} has ${size} ${what}, over the limit of ${most}`)

@@ -210,7 +210,12 @@ const oneWay = define(
 )
 
 const isolate = define(
-  { name: "isolate", summary: "One member is cut off, then reconnected", nodes: 10, duration: "length of the isolation" },
+  {
+    name: "isolate",
+    summary: "One member is cut off, then reconnected",
+    nodes: 10,
+    duration: "length of the isolation"
+  },
   (r) => {
     const nodes = [pick(r)]
     const end = second + (r.duration ?? minute)
