@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import { type ChildProcess, spawn } from "node:child_process"
 import type process from "node:process"
-import { NodeHttp } from "./NodeHttp.ts"
+import * as HttpProbe from "./HttpProbe.ts"
 
 type Env = typeof process.env
 
@@ -146,12 +146,4 @@ export const reportEnd = ({ say, watchdogMs = Infinity }: Manager, status: strin
   })
 
 /** Returns the HTTP status of `url`, or 0 if the request fails. */
-export const probe = (url: string): Effect.Effect<number> =>
-  Effect.callback((resume) => {
-    const request = NodeHttp.get(url, { agent: false }, (response) => {
-      response.resume()
-      resume(Effect.succeed(response.statusCode ?? 0))
-    })
-    request.on("error", () => resume(Effect.succeed(0)))
-    return Effect.sync(() => request.destroy())
-  })
+export const probe = (url: string): Effect.Effect<number> => Effect.map(HttpProbe.get(url), ({ status }) => status)
