@@ -24,14 +24,14 @@ export type Batch =
 export interface Backlog {
   readonly capacity: number
   /** Pending events, oldest first. */
-  readonly waiting: Map<string, Events.Happening | Message>
+  readonly waiting: Map<string, Events.MemberEvent | Message>
   /** The number of events dropped since the last warning. */
   dropped: number
 }
 
 export const make = (capacity: number): Backlog => ({ capacity, waiting: new Map(), dropped: 0 })
 
-export const add = (backlog: Backlog, happened: Events.Happening | Message): void => {
+export const add = (backlog: Backlog, happened: Events.MemberEvent | Message): void => {
   const { capacity, waiting } = backlog
   const key = "event" in happened ? `${happened.event} ${happened.member.id}` : `message ${happened.count}`
   waiting.delete(key)

@@ -19,20 +19,20 @@ export type Change =
   }
   | { readonly _tag: "ItemChanged" }
 
-export interface Happening {
+export interface MemberEvent {
   readonly event: Name
   readonly member: Member
 }
 
-export interface Known {
+export interface Tracker {
   readonly self: MemberId
   readonly members: Map<MemberId, Member>
 }
 
-export const make = (self: MemberId): Known => ({ self, members: new Map() })
+export const make = (self: MemberId): Tracker => ({ self, members: new Map() })
 
 /** Records a change and returns the resulting events. */
-export const observe = (known: Known, change: Change): ReadonlyArray<Happening> => {
+export const observe = (known: Tracker, change: Change): ReadonlyArray<MemberEvent> => {
   if (change._tag === "ItemChanged") return []
   if (change._tag === "Forgotten") return forget(known, change.member.id)
   if (change._tag !== "Snapshot") return update(known, change.member)
@@ -41,20 +41,20 @@ export const observe = (known: Known, change: Change): ReadonlyArray<Happening> 
   return [...gone.flatMap((id) => forget(known, id)), ...change.members.flatMap((member) => update(known, member))]
 }
 
-const forget = ({ members }: Known, id: MemberId): ReadonlyArray<Happening> => {
+const forget = ({ members }: Tracker, id: MemberId): ReadonlyArray<MemberEvent> => {
   const member = members.get(id)
   members.delete(id)
   return member === undefined ? [] : [{ event: "member-reap", member }]
 }
 
-const update = (known: Known, member: Member): ReadonlyArray<Happening> => {
-  const event = between(known.members.get(member.id), member)
+const update = (known: Tracker, member: Member): ReadonlyArray<MemberEvent> => {
+  const event = classify(known.members.get(member.id), member)
   known.members.set(member.id, member)
   if (event === undefined || (member.id === known.self && !isActive(member.status))) return []
   return [{ event, member }]
 }
 
-const between = (before: Member | undefined, after: Member): Name | undefined => {
+const classify = (before: Member | undefined, after: Member): Name | undefined => {
   if (isActive(after.status)) {
     if (before === undefined || !isActive(before.status) || before.bootId !== after.bootId) return "member-join"
     return isSame(before, after) ? undefined : "member-update"

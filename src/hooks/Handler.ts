@@ -20,7 +20,7 @@ export interface Settings {
 }
 
 /** The member fields needed to build a handler's input. */
-export interface Shown {
+export interface MemberInfo {
   readonly id: string
   /** Formatted as `host:port`. */
   readonly address: string
@@ -28,11 +28,11 @@ export interface Shown {
 }
 
 /** The event that triggered a run. */
-export type Given =
+export type Trigger =
   | {
     readonly _tag: "Members"
     readonly event: Events.Name
-    readonly members: ReadonlyArray<Shown>
+    readonly members: ReadonlyArray<MemberInfo>
     /** The full member records. */
     readonly json: string
   }
@@ -43,54 +43,57 @@ export interface Input {
   readonly stdin: string
 }
 
-export const input = (form: Handler["form"], self: Shown, given: Given): Input =>
-  form === "serf" ? serf(self, given) : own(self, given)
+export const input = (form: Handler["form"], self: MemberInfo, given: Trigger): Input =>
+  form === "serf" ? serfInput(self, given) : shoalInput(self, given)
 
 /** Returns the event name as written in `--on`. */
-export const eventOf = (given: Given): string => given._tag === "Members" ? given.event : `user:${given.message.name}`
+export const eventOf = (given: Trigger): string => given._tag === "Members" ? given.event : `user:${given.message.name}`
 
-const own = (self: Shown, given: Given): Input => {
-  const variables = { SHOAL_EVENT: text(eventOf(given)), SHOAL_NODE: text(self.id) }
+const shoalInput = (self: MemberInfo, given: Trigger): Input => {
+  const variables = { SHOAL_EVENT: stripNul(eventOf(given)), SHOAL_NODE: stripNul(self.id) }
   return given._tag === "Members"
     ? { variables, stdin: `${given.json}\n` }
-    : { variables: { ...variables, SHOAL_ORIGIN: text(given.message.origin) }, stdin: lines(given.message.text) }
+    : {
+      variables: { ...variables, SHOAL_ORIGIN: stripNul(given.message.origin) },
+      stdin: withNewline(given.message.text)
+    }
 }
 
-const serf = (self: Shown, given: Given): Input => {
+const serfInput = (self: MemberInfo, given: Trigger): Input => {
   const tags = tagsOf(self)
   const variables: Record<string, string> = {
     SERF_EVENT: given._tag === "Members" ? given.event : "user",
-    SERF_SELF_NAME: text(self.id),
-    SERF_SELF_ROLE: text(tags["role"] ?? "")
+    SERF_SELF_NAME: stripNul(self.id),
+    SERF_SELF_ROLE: stripNul(tags["role"] ?? "")
   }
   for (const [name, value] of Object.entries(tags)) {
-    variables[`SERF_TAG_${name.toUpperCase().replace(/[^A-Z0-9_]/g, "_")}`] = text(value)
+    variables[`SERF_TAG_${name.toUpperCase().replace(/[^A-Z0-9_]/g, "_")}`] = stripNul(value)
   }
-  if (given._tag === "Members") return { variables, stdin: given.members.map(row).join("") }
+  if (given._tag === "Members") return { variables, stdin: given.members.map(formatRow).join("") }
   const { count, name, text: payload } = given.message
   return {
-    variables: { ...variables, SERF_USER_EVENT: text(name), SERF_USER_LTIME: String(count) },
-    stdin: lines(payload)
+    variables: { ...variables, SERF_USER_EVENT: stripNul(name), SERF_USER_LTIME: String(count) },
+    stdin: withNewline(payload)
   }
 }
 
 /** Formats a member as a tab-separated line: name, host, role and tags. */
-const row = (member: Shown): string => {
+const formatRow = (member: MemberInfo): string => {
   const tags = tagsOf(member)
   const host = member.address.slice(0, member.address.lastIndexOf(":")).replace(/^\[|\]$/g, "")
   const all = Object.entries(tags).map(([name, value]) => `${name}=${value}`).join(",")
-  return `${[member.id, host, tags["role"] ?? "", all].map(field).join("\t")}\n`
+  return `${[member.id, host, tags["role"] ?? "", all].map(escapeField).join("\t")}\n`
 }
 
-const field = (value: string): string => value.replaceAll("\t", "\\t").replaceAll("\n", "\\n")
+const escapeField = (value: string): string => value.replaceAll("\t", "\\t").replaceAll("\n", "\\n")
 
-const tagsOf = ({ metadata }: Shown): Readonly<Record<string, string>> => metadata?.tags ?? {}
+const tagsOf = ({ metadata }: MemberInfo): Readonly<Record<string, string>> => metadata?.tags ?? {}
 
 /** Environment variables cannot contain NUL. */
-const text = (value: string): string => value.replaceAll("\0", "")
+const stripNul = (value: string): string => value.replaceAll("\0", "")
 
 /** Adds a trailing newline, which line-based scripts expect. */
-const lines = (payload: string): string => payload === "" || payload.endsWith("\n") ? payload : `${payload}\n`
+const withNewline = (payload: string): string => payload === "" || payload.endsWith("\n") ? payload : `${payload}\n`
 
 /** Extracts the program name for logging, because arguments and variables may contain secrets. */
 export const program = (command: string): string =>

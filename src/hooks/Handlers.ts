@@ -17,7 +17,7 @@ import * as Backlog from "./Backlog.ts"
 import * as Events from "./Events.ts"
 import * as Handler from "./Handler.ts"
 import * as MembersFile from "./MembersFile.ts"
-import type { Trouble } from "./Process.ts"
+import type { RunFailure } from "./Process.ts"
 import * as Starter from "./Starter.ts"
 
 export type Members = Pick<Membership["Service"], "self" | "changes" | "messages">
@@ -25,10 +25,10 @@ export type Members = Pick<Membership["Service"], "self" | "changes" | "messages
 /** The maximum number of pending events per handler. */
 const capacity = 10_000
 /** Events that arrive within this window are batched together. */
-const gathering = "100 millis"
-const ending = "5 seconds"
+const batchWindow = "100 millis"
+const shutdownTimeout = "5 seconds"
 
-interface Running {
+interface Worker {
   readonly handler: Handler.Handler
   readonly backlog: Backlog.Backlog
   readonly wake: Queue.Queue<void>
@@ -44,9 +44,9 @@ export const start = Effect.fnUntraced(function*(
   const all = yield* Effect.forEach(
     settings.handlers,
     (handler) =>
-      Effect.map(Queue.sliding<void>(1), (wake): Running => ({ handler, backlog: Backlog.make(capacity), wake }))
+      Effect.map(Queue.sliding<void>(1), (wake): Worker => ({ handler, backlog: Backlog.make(capacity), wake }))
   )
-  const add = (happened: Events.Happening | Backlog.Message): void => {
+  const add = (happened: Events.MemberEvent | Backlog.Message): void => {
     for (const { backlog, handler, wake } of all) {
       const isWanted = "event" in happened
         ? handler.events.includes(happened.event)
@@ -65,7 +65,7 @@ export const start = Effect.fnUntraced(function*(
     Effect.suspend(() => {
       state.ending = true
       for (const { wake } of all) Queue.offerUnsafe(wake, undefined)
-      return Effect.timeoutOption(Fiber.awaitAll(fibers), ending)
+      return Effect.timeoutOption(Fiber.awaitAll(fibers), shutdownTimeout)
     })
   )
   const known = Events.make((yield* members.self).id)
@@ -88,7 +88,7 @@ const listen = (members: Members, name: string, onMessage: (origin: Backlog.Mess
   ).pipe(Effect.retry({ while: ({ _tag }) => _tag === "SlowReader" }), Effect.ignore)
 
 const serve = Effect.fnUntraced(function*({ execute, limitMs, members, running, state }: {
-  readonly running: Running
+  readonly running: Worker
   readonly members: Members
   readonly state: { readonly ending: boolean }
   readonly execute: Starter.Execute
@@ -97,32 +97,32 @@ const serve = Effect.fnUntraced(function*({ execute, limitMs, members, running, 
   const { backlog, handler, wake } = running
   while (!state.ending) {
     yield* Queue.take(wake)
-    yield* Effect.sleep(gathering)
+    yield* Effect.sleep(batchWindow)
     while (!state.ending) {
       const batch = Backlog.take(backlog)
       if (batch === undefined) break
       const given = batch._tag === "Message" ? batch : describe(batch.event, batch.members)
       const self = MembersFile.describe(yield* members.self)
       const trouble = yield* execute(handler.command, Handler.input(handler.form, self, given)).pipe(
-        Effect.timeoutOrElse({ duration: limitMs, orElse: () => Effect.succeed(tooLong(limitMs)) })
+        Effect.timeoutOrElse({ duration: limitMs, orElse: () => Effect.succeed(timeoutFailure(limitMs)) })
       )
-      if (trouble !== undefined) yield* complain(handler, Handler.eventOf(given), trouble)
+      if (trouble !== undefined) yield* logFailure(handler, Handler.eventOf(given), trouble)
     }
     yield* reportDropped(backlog, handler)
   }
 })
 
-const describe = (event: Events.Name, members: ReadonlyArray<Member>): Handler.Given => {
+const describe = (event: Events.Name, members: ReadonlyArray<Member>): Handler.Trigger => {
   const shown = members.map(MembersFile.describe)
   return { _tag: "Members", event, members: shown, json: Formatter.formatJson(shown) }
 }
 
-const tooLong = (limitMs: number): Trouble => ({
+const timeoutFailure = (limitMs: number): RunFailure => ({
   problem: `timed out after ${Duration.format(Duration.millis(limitMs))}`,
   remedy: "raise --handler-timeout, or detach long-running work with setsid"
 })
 
-const complain = (handler: Handler.Handler, event: string, trouble: Trouble) =>
+const logFailure = (handler: Handler.Handler, event: string, trouble: RunFailure) =>
   Effect.annotateLogs(Effect.logWarning("event handler failed"), {
     event,
     program: Handler.program(handler.command),

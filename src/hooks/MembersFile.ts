@@ -28,7 +28,7 @@ export class MembersFileError extends Schema.TaggedError<MembersFileError>()("Me
 
 type Members = Pick<Membership["Service"], "members" | "changes">
 
-const every = "100 millis"
+const minWriteInterval = "100 millis"
 const retryEvery = "2 seconds"
 
 /** The metadata format of a membership-only process. */
@@ -40,8 +40,8 @@ const encodePlain = Schema.encodeEffect(Plain)
 const text = new TextDecoder()
 
 /** Encodes the metadata for a member that does not run functions. */
-export const metadata = (told: typeof Plain.Type): Effect.Effect<Uint8Array, Schema.SchemaError> =>
-  Effect.map(encodePlain(told), (json) => new TextEncoder().encode(json))
+export const metadata = (fields: typeof Plain.Type): Effect.Effect<Uint8Array, Schema.SchemaError> =>
+  Effect.map(encodePlain(fields), (json) => new TextEncoder().encode(json))
 
 /** Converts a member to its JSON representation. */
 export const describe = (member: Member) => {
@@ -67,7 +67,7 @@ export const write = (membership: Members, path: string): Effect.Effect<void, Me
   })
 
 /** Resolves a symlink, even if its target does not exist yet. */
-const follow = async (path: string): Promise<string> => {
+const resolveLink = async (path: string): Promise<string> => {
   try {
     return await Fs.realpath(path)
   } catch {
@@ -77,7 +77,7 @@ const follow = async (path: string): Promise<string> => {
 }
 
 /** Copies the old file's mode and, where permitted, its ownership, so that readers keep their access. */
-const resemble = async (file: string, old: string): Promise<void> => {
+const copyPermissions = async (file: string, old: string): Promise<void> => {
   const before = await Fs.stat(old).catch(() => undefined)
   if (before === undefined) return
   await Fs.chown(file, before.uid, before.gid).catch(() => Fs.chown(file, -1, before.gid)).catch(() => {})
@@ -87,14 +87,14 @@ const resemble = async (file: string, old: string): Promise<void> => {
 const replace = (path: string, text: string): Effect.Effect<void, MembersFileError> =>
   Effect.uninterruptible(Effect.tryPromise({
     try: async () => {
-      const file = await follow(path)
-      const beside = Path.join(Path.dirname(file), `.${Path.basename(file)}.${process.pid}.tmp`)
+      const file = await resolveLink(path)
+      const temporary = Path.join(Path.dirname(file), `.${Path.basename(file)}.${process.pid}.tmp`)
       try {
-        await Fs.writeFile(beside, text, { flush: true })
-        await resemble(beside, file)
-        await Fs.rename(beside, file)
+        await Fs.writeFile(temporary, text, { flush: true })
+        await copyPermissions(temporary, file)
+        await Fs.rename(temporary, file)
       } catch (cause) {
-        await Fs.rm(beside, { force: true })
+        await Fs.rm(temporary, { force: true })
         throw cause
       }
     },
@@ -112,9 +112,9 @@ export const keep = (membership: Members, path: string): Effect.Effect<void> => 
         return wasFailing ? Effect.logInfo("the members file is up to date again") : Effect.void
       },
       onFailure: (error) => {
-        const isNews = !failed
+        const isFirstFailure = !failed
         failed = true
-        return isNews
+        return isFirstFailure
           ? Effect.annotateLogs(Effect.logWarning("cannot write the members file; trying again"), {
             problem: error.message
           })
@@ -125,6 +125,6 @@ export const keep = (membership: Members, path: string): Effect.Effect<void> => 
   const again = Stream.filter(Stream.tick(retryEvery), () => failed)
   return Stream.merge(membership.changes, again).pipe(
     Stream.buffer({ capacity: 1, strategy: "sliding" }),
-    Stream.runForEach(() => Effect.andThen(attempt, Effect.sleep(every)))
+    Stream.runForEach(() => Effect.andThen(attempt, Effect.sleep(minWriteInterval)))
   )
 }

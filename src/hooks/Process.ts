@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import type { Input } from "./Handler.ts"
 
 /** Why a run failed and how to fix it. */
-export interface Trouble {
+export interface RunFailure {
   readonly problem: string
   readonly remedy: string
   /** The last line of output. */
@@ -24,10 +24,10 @@ const shownOutput = 200
 /** The delay between SIGTERM and SIGKILL. */
 const killMs = 2000
 /** How long to wait for a killed process, which may be stuck in the kernel. */
-const goneMs = 10_000
+const exitTimeoutMs = 10_000
 /** The initial interval for polling the process group. It doubles after each poll. */
-const lookMs = 25
-const longestLookMs = 400
+const pollMs = 25
+const maxPollMs = 400
 /** How long to wait for remaining output after the command exits. */
 const closeMs = 100
 
@@ -36,7 +36,7 @@ const closeMs = 100
 export const run = async (
   { command, stdin, variables }: Input & { readonly command: string },
   signal: AbortSignal
-): Promise<Trouble | undefined> => {
+): Promise<RunFailure | undefined> => {
   const running = start(command, variables)
   if (!("child" in running)) return running
   const { child } = running
@@ -50,7 +50,7 @@ export const run = async (
   child.stdin.on("error", () => {}) // scripts may exit without reading stdin
   child.stdin.end(stdin)
   try {
-    const trouble = finished(child, output, signal).then((found) => signal.aborted ? stopped.promise : found)
+    const trouble = waitForExit(child, output, signal).then((found) => signal.aborted ? stopped.promise : found)
     return await Promise.race([stopped.promise, trouble])
   } finally {
     signal.removeEventListener("abort", onAbort)
@@ -59,16 +59,20 @@ export const run = async (
   }
 }
 
-const finished = async (child: ChildProcess, output: Output, signal: AbortSignal): Promise<Trouble | undefined> => {
+const waitForExit = async (
+  child: ChildProcess,
+  output: Output,
+  signal: AbortSignal
+): Promise<RunFailure | undefined> => {
   const closed = new Promise((resolve) => child.once("close", resolve))
   const exited = await new Promise<Exited | Error>((resolve) => {
     child.once("error", resolve)
     child.once("exit", (code, killed) => resolve({ code, signal: killed }))
   })
   if (exited instanceof Error) return notStarted(exited)
-  for (let wait = lookMs; !signal.aborted && await isAlive(child.pid); wait = longer(wait)) await sleep(wait)
+  for (let wait = pollMs; !signal.aborted && await isAlive(child.pid); wait = backOff(wait)) await sleep(wait)
   await Promise.race([closed, sleep(closeMs)])
-  return judge(exited, output)
+  return toFailure(exited, output)
 }
 
 const start = (command: string, variables: Readonly<Record<string, string>>) => {
@@ -84,7 +88,7 @@ const start = (command: string, variables: Readonly<Record<string, string>>) => 
   }
 }
 
-const notStarted = (error: unknown): Trouble => ({
+const notStarted = (error: unknown): RunFailure => ({
   problem: `failed to start: ${error instanceof Error ? error.message : String(error)}`,
   remedy: "check the node's memory, process and open file limits"
 })
@@ -116,14 +120,14 @@ const isAlive = async (group: Pid): Promise<boolean> => {
 const end = async (group: Pid): Promise<void> => {
   send(group, "SIGTERM")
   let waited = 0
-  for (let wait = lookMs; waited < goneMs && await isAlive(group); wait = longer(wait)) {
+  for (let wait = pollMs; waited < exitTimeoutMs && await isAlive(group); wait = backOff(wait)) {
     if (waited >= killMs) send(group, "SIGKILL")
     await sleep(wait)
     waited += wait
   }
 }
 
-const longer = (wait: number): number => Math.min(2 * wait, longestLookMs)
+const backOff = (wait: number): number => Math.min(2 * wait, maxPollMs)
 
 /** Counts a command's output bytes and keeps the tail. */
 class Output {
@@ -135,15 +139,15 @@ class Output {
     this.#onTooMuch = onTooMuch
   }
 
-  get isTooMuch(): boolean {
+  get isOverLimit(): boolean {
     return this.#bytes > maxOutput
   }
 
   add(part: Buffer): void {
-    const was = this.isTooMuch
+    const was = this.isOverLimit
     this.#bytes += part.length
     this.#end = Buffer.concat([this.#end, part.subarray(-keptOutput)]).subarray(-keptOutput)
-    if (!was && this.isTooMuch) this.#onTooMuch()
+    if (!was && this.isOverLimit) this.#onTooMuch()
   }
 
   get lastLine(): string {
@@ -157,22 +161,28 @@ interface Exited {
   readonly signal: NodeJS.Signals | null
 }
 
-const judge = ({ code, signal }: Exited, output: Output): Trouble | undefined => {
-  if (output.isTooMuch) {
+const toFailure = ({ code, signal }: Exited, output: Output): RunFailure | undefined => {
+  if (output.isOverLimit) {
     return { problem: "killed after writing more than 1 MiB of output", remedy: "redirect its output to a file" }
   }
   if (code === 0) return undefined
-  const said = output.lastLine === "" ? {} : { output: output.lastLine }
+  const lastOutput = output.lastLine === "" ? {} : { output: output.lastLine }
   if (code === 127) {
-    return { problem: "a command was not found", remedy: `use an absolute path, or one relative to ${folder()}`, ...said }
+    return {
+      problem: "a command was not found",
+      remedy: `use an absolute path, or one relative to ${workingDirectory()}`,
+      ...lastOutput
+    }
   }
-  if (code === 126) return { problem: "a file cannot be executed", remedy: "make it executable: chmod +x", ...said }
+  if (code === 126) {
+    return { problem: "a file cannot be executed", remedy: "make it executable: chmod +x", ...lastOutput }
+  }
   const how = signal === null ? `exited with code ${code}` : `killed by ${signal}`
-  return { problem: how, remedy: "run it manually with the same input; it must exit with code 0", ...said }
+  return { problem: how, remedy: "run it manually with the same input; it must exit with code 0", ...lastOutput }
 }
 
 /** `process.cwd()` throws if the working directory was deleted. */
-const folder = (): string => {
+const workingDirectory = (): string => {
   try {
     return process.cwd()
   } catch {

@@ -8,10 +8,10 @@ import { type ChildProcess, spawn } from "node:child_process"
 import process from "node:process"
 import { fileURLToPath } from "node:url"
 import type { Input } from "./Handler.ts"
-import type { Trouble } from "./Process.ts"
+import type { RunFailure } from "./Process.ts"
 
 /** Runs a command and returns undefined on success. Interruption kills its processes and waits for them to exit. */
-export type Execute = (command: string, input: Input) => Effect.Effect<Trouble | undefined>
+export type Execute = (command: string, input: Input) => Effect.Effect<RunFailure | undefined>
 
 export type ToStarter =
   | (Input & { readonly _tag: "Run"; readonly id: number; readonly command: string })
@@ -20,11 +20,11 @@ export type ToStarter =
 
 export interface FromStarter {
   readonly id: number
-  readonly trouble?: Trouble | undefined
+  readonly trouble?: RunFailure | undefined
 }
 
 class Starter {
-  readonly #waiting = new Map<number, (trouble: Trouble | undefined) => void>()
+  readonly #waiting = new Map<number, (trouble: RunFailure | undefined) => void>()
   #child: ChildProcess | undefined
   #lastId = 0
   readonly #env: NodeJS.ProcessEnv
@@ -50,10 +50,10 @@ class Starter {
     child.on("error", onEnd).on("exit", onEnd)
   }
 
-  run(command: string, input: Input): { readonly end: () => void; readonly done: Promise<Trouble | undefined> } {
+  run(command: string, input: Input): { readonly end: () => void; readonly done: Promise<RunFailure | undefined> } {
     if (this.#child === undefined) this.#start()
     const id = ++this.#lastId
-    const { promise, resolve } = Promise.withResolvers<Trouble | undefined>()
+    const { promise, resolve } = Promise.withResolvers<RunFailure | undefined>()
     this.#waiting.set(id, resolve)
     this.#send({ ...input, _tag: "Run", id, command })
     return { done: promise, end: () => this.#send({ _tag: "End", id }) }
@@ -69,13 +69,13 @@ class Starter {
     if (this.#child?.connected === true) this.#child.send(message, () => {})
   }
 
-  #finish(id: number, trouble: Trouble | undefined): void {
+  #finish(id: number, trouble: RunFailure | undefined): void {
     this.#waiting.get(id)?.(trouble)
     this.#waiting.delete(id)
   }
 }
 
-const ended: Trouble = {
+const ended: RunFailure = {
   problem: "the helper process that runs handlers exited",
   remedy: "check the system log for out-of-memory kills"
 }

@@ -24,9 +24,9 @@ export type Mail =
   | StreamInput
 
 /** The maximum number of outstanding pings tracked for round-trip times. */
-const pingsKept = 256
+const maxTrackedPings = 256
 /** The maximum number of rejected datagrams to log per turn. */
-const refusedKept = 16
+const maxLoggedRejections = 16
 
 export class Actor {
   readonly swim: Swim.Swim
@@ -118,12 +118,12 @@ export class Actor {
   }
 
   /** Records when a ping was sent, for the round-trip metric. */
-  private asked(seq: number, now: number): void {
-    if (this.pings.size >= pingsKept) this.pings.clear()
+  private recordPing(seq: number, now: number): void {
+    if (this.pings.size >= maxTrackedPings) this.pings.clear()
     this.pings.set(seq, now)
   }
 
-  private answered(seq: number, now: number): void {
+  private recordAck(seq: number, now: number): void {
     const sentAt = this.pings.get(seq)
     if (sentAt === undefined) return
     this.pings.delete(seq)
@@ -138,9 +138,9 @@ export class Actor {
     const refused = this.packet.decode(datagram.payload, messages)
     if (refused !== undefined) {
       counters.reject(refused)
-      if (this.refused.length < refusedKept) this.refused.push({ reason: refused, from: datagram.from })
+      if (this.refused.length < maxLoggedRejections) this.refused.push({ reason: refused, from: datagram.from })
     }
-    for (const message of messages) if (message._tag === "Ack") this.answered(message.seq, now)
+    for (const message of messages) if (message._tag === "Ack") this.recordAck(message.seq, now)
     if (messages.length > 0) this.step({ _tag: "Received", now, from: datagram.from, messages })
   }
 
@@ -162,7 +162,7 @@ export class Actor {
         this.counters.datagramsOut++
         this.counters.bytesOut += payload.length
         this.datagrams.push({ payload, to: output.to })
-        for (const message of output.messages) if (message._tag === "Ping") this.asked(message.seq, now)
+        for (const message of output.messages) if (message._tag === "Ping") this.recordPing(message.seq, now)
         return
       }
       case "SetTimer": {
@@ -179,7 +179,7 @@ export class Actor {
         return this.streams.close(output.stream)
       case "Rejected": {
         if (output.from === undefined) this.refusal = output.reason
-        else if (output.reason === "start-in-the-future" && this.refused.length < refusedKept) {
+        else if (output.reason === "start-in-the-future" && this.refused.length < maxLoggedRejections) {
           this.refused.push({ reason: output.reason, from: output.from })
         }
         return this.counters.reject(output.reason)

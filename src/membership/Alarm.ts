@@ -20,13 +20,13 @@ export const make = (options: {
   const { clock, ring, scope } = options
   let due = Infinity
   let wakesAt = Infinity
-  let isPutOff = false
+  let isPostponed = false
   let sleeper: Fiber.Fiber<void> | undefined
   const sleep: Effect.Effect<void> = Effect.gen(function*() {
     while (due < Infinity) {
       wakesAt = due
       yield* Effect.sleep(Math.max(0, Math.ceil(due - monotonicMillis(clock))))
-      isPutOff = false
+      isPostponed = false
       if (due > monotonicMillis(clock)) continue
       due = Infinity
       ring()
@@ -37,9 +37,9 @@ export const make = (options: {
   return {
     arm: (at) => {
       due = at
-      if (at === wakesAt || (at > wakesAt && (isPutOff || at === Infinity))) return Effect.void
+      if (at === wakesAt || (at > wakesAt && (isPostponed || at === Infinity))) return Effect.void
       return Effect.suspend(() => {
-        isPutOff = at > wakesAt
+        isPostponed = at > wakesAt
         sleeper?.interruptUnsafe()
         wakesAt = at
         return Effect.map(Effect.forkIn(sleep, scope), (fiber) => {

@@ -112,15 +112,15 @@ export const define = <A, I>(options: Options<A, I>): Broadcast<A> => {
   return {
     name,
     urgent,
-    key: (value) => key === undefined ? "" : short(key(value)),
-    invalidates: (value) => invalidates === undefined ? [] : invalidates(value).map(short),
+    key: (value) => key === undefined ? "" : shortenKey(key(value)),
+    invalidates: (value) => invalidates === undefined ? [] : invalidates(value).map(shortenKey),
     encode: (value) => Effect.map(encode(value), (encoded) => utf8.encode(encoded)),
     decode: (payload) => decode(text.decode(payload))
   }
 }
 
 /** Truncates a key that exceeds the wire limit, appending a hash to make collisions unlikely. */
-const short = (key: string): string => {
+const shortenKey = (key: string): string => {
   if (key.length <= keyBytes) return key
   let low = 0x811c9dc5
   let high = 0x9dc5811c

@@ -40,7 +40,7 @@ export type Delta =
 export type Change = Snapshot | Delta
 
 /** Copies a delta, so that a reader can safely mutate it. */
-const own = (delta: Delta): Delta => {
+const copyDelta = (delta: Delta): Delta => {
   switch (delta._tag) {
     case "ItemChanged":
       return { ...delta, value: delta.value.slice() }
@@ -77,7 +77,7 @@ export class Changes {
   publish(delta: Delta): void {
     for (const reader of this.readers) {
       if (reader.owed) continue // the pending snapshot will include this change
-      if (!Queue.offerUnsafe(reader.queue, own(delta))) reader.owed = true
+      if (!Queue.offerUnsafe(reader.queue, copyDelta(delta))) reader.owed = true
     }
   }
 

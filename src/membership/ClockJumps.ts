@@ -1,16 +1,16 @@
 /** Detects wall clock jumps, which do not affect the protocol but make log timestamps misleading. PURE. */
 
 /** Smaller adjustments are routine and are ignored. */
-const leastMs = 60_000
+const minJumpMs = 60_000
 
 export class ClockJumps {
   private offset: number | undefined
 
   /** Returns how far the wall clock jumped since the last call, in milliseconds, or undefined if it did not. */
-  look(monotonic: number, wall: number): number | undefined {
+  check(monotonic: number, wall: number): number | undefined {
     const offset = wall - monotonic
     const jumped = offset - (this.offset ?? offset)
     this.offset = offset
-    return Math.abs(jumped) < leastMs ? undefined : jumped
+    return Math.abs(jumped) < minJumpMs ? undefined : jumped
   }
 }

@@ -35,7 +35,7 @@ export const parse = (text: string): Result.Result<Secret, string> => {
   const bytes = decode(text)
   const key = bytes === undefined ? Result.fail(problem) : make(bytes)
   if (Result.isSuccess(key)) return key
-  const cause = bytes === undefined ? undefined : misread(bytes)
+  const cause = bytes === undefined ? undefined : detectBadEncoding(bytes)
   return cause === undefined ? key : Result.fail(cause)
 }
 
@@ -46,7 +46,7 @@ const decode = (text: string): Uint8Array | undefined => {
 }
 
 /** Detects two common mistakes: a key written in hex, and a key that was encoded twice. */
-const misread = (bytes: Uint8Array): string | undefined => {
+const detectBadEncoding = (bytes: Uint8Array): string | undefined => {
   if (/^(?:[0-9a-f]{32,}|[0-9A-F]{32,})$/.test(Base64.encode(bytes).replace(/=+$/, ""))) {
     return `this key is hexadecimal, but must be base64; ${remedy}`
   }
@@ -60,7 +60,7 @@ const misread = (bytes: Uint8Array): string | undefined => {
 const remedy = "create one with `shoal key generate`"
 
 /** Returns a warning if a key has a valid length but appears to be incorrectly encoded. */
-export const doubt = (secret: Secret): string | undefined => misread(Redacted.value(secret))
+export const doubt = (secret: Secret): string | undefined => detectBadEncoding(Redacted.value(secret))
 
 /** Creates a key from a copy of `bytes`. Rejects an all-zero key, which is almost certainly a mistake. */
 export const make = (bytes: Uint8Array): Result.Result<Secret, string> =>

@@ -14,7 +14,7 @@ export const maxKeys = 8
 /** How many removed fingerprints to remember, so that a stale configuration cannot reinstall a removed key. */
 const maxRemoved = 64
 
-const sentences = {
+const messages = {
   "bad-key": "not a cluster key: it must be 16, 24 or 32 random bytes in base64",
   "unknown-key": "the keyring does not contain this key",
   "in-use": "the keyring still encrypts with this key; switch to another one first",
@@ -31,7 +31,7 @@ export class KeyringError extends Schema.TaggedError<KeyringError>()("KeyringErr
   id: Schema.String
 }) {
   override get message(): string {
-    return this.id === "" ? sentences[this.reason] : `${sentences[this.reason]} (${this.id})`
+    return this.id === "" ? messages[this.reason] : `${messages[this.reason]} (${this.id})`
   }
 }
 
@@ -109,16 +109,16 @@ export const make = Effect.fnUntraced(function*(options: Options): Effect.fn.Ret
   const { given, state } = yield* restore(cipher, options)
   if (state === undefined) return undefined
   const ring = new MutableRing(state)
-  const one = yield* Semaphore.make(1)
+  const lock = yield* Semaphore.make(1)
   const write = (next: State): Effect.Effect<void, KeyringError> =>
-    Effect.andThen(options.save(toSaved(next)), Effect.sync(() => ring.become(next)))
+    Effect.andThen(options.save(toSaved(next)), Effect.sync(() => ring.setState(next)))
   if (options.saved === undefined || given.some(({ outcome }) => outcome === "installed")) yield* write(state)
   const info = (key: ClusterKey.ClusterKey): KeyInfo => ({
     id: key.id,
     bits: key.bits,
     primary: ring.primary().id === key.id
   })
-  const change = <A>(step: Effect.Effect<A, KeyringError>) => Semaphore.withPermit(one, Effect.uninterruptible(step))
+  const change = <A>(step: Effect.Effect<A, KeyringError>) => Semaphore.withPermit(lock, Effect.uninterruptible(step))
   const keyring = Keyring.of({
     ring,
     cipher,
@@ -135,12 +135,14 @@ export const make = Effect.fnUntraced(function*(options: Options): Effect.fn.Ret
     use: (id) =>
       change(Effect.gen(function*() {
         const primary = ring.get(id)
-        if (primary === undefined) return yield* new KeyringError({ reason: "unknown-key", id: shown(id) })
+        if (primary === undefined) return yield* new KeyringError({ reason: "unknown-key", id: safeFingerprint(id) })
         if (primary !== ring.primary()) yield* write({ ...ring.state, primary })
       })),
     remove: (id) =>
       change(Effect.gen(function*() {
-        if (ring.get(id) === undefined) return yield* new KeyringError({ reason: "unknown-key", id: shown(id) })
+        if (ring.get(id) === undefined) {
+          return yield* new KeyringError({ reason: "unknown-key", id: safeFingerprint(id) })
+        }
         if (ring.primary().id === id) return yield* new KeyringError({ reason: "in-use", id })
         const { keys, primary, removed } = ring.state
         yield* write({
@@ -154,7 +156,7 @@ export const make = Effect.fnUntraced(function*(options: Options): Effect.fn.Ret
 })
 
 /** Hides input that is not a fingerprint, in case the user pasted a secret key by mistake. */
-const shown = (id: string): string => /^[0-9a-f]{1,16}$/.test(id) ? id : ""
+const safeFingerprint = (id: string): string => /^[0-9a-f]{1,16}$/.test(id) ? id : ""
 
 const restore = Effect.fnUntraced(function*(cipher: Cipher["Service"], { given, saved }: Options) {
   const keys: Array<ClusterKey.ClusterKey> = []
@@ -164,7 +166,7 @@ const restore = Effect.fnUntraced(function*(cipher: Cipher["Service"], { given, 
     keys.push(ClusterKey.derive(cipher, secret.success))
   }
   const removed = saved?.removed ?? []
-  const told: Array<Given> = []
+  const outcomes: Array<Given> = []
   for (const secret of given) {
     const key = ClusterKey.derive(cipher, secret)
     const outcome = keys.some(({ id }) => id === key.id)
@@ -175,17 +177,17 @@ const restore = Effect.fnUntraced(function*(cipher: Cipher["Service"], { given, 
       ? "full"
       : "installed"
     if (outcome === "installed") keys.push(key)
-    told.push({ id: key.id, outcome })
+    outcomes.push({ id: key.id, outcome })
   }
   const primary = keys.find(({ id }) => id === saved?.primary) ?? keys[0]
   const state: State | undefined = primary === undefined ? undefined : { keys, primary, removed }
-  return { state, given: told }
+  return { state, given: outcomes }
 })
 
 class MutableRing implements Ring {
   state: State
   private readonly listeners = new Set<(id: string) => void>()
-  private readonly followers = new Set<() => void>()
+  private readonly changeListeners = new Set<() => void>()
 
   constructor(state: State) {
     this.state = state
@@ -209,14 +211,14 @@ class MutableRing implements Ring {
   }
 
   onChanged(listener: () => void): () => void {
-    this.followers.add(listener)
-    return () => this.followers.delete(listener)
+    this.changeListeners.add(listener)
+    return () => this.changeListeners.delete(listener)
   }
 
-  become(next: State): void {
+  setState(next: State): void {
     const gone = this.state.keys.filter((key) => !next.keys.includes(key))
     this.state = next
     for (const { id } of gone) for (const listener of this.listeners) listener(id)
-    for (const follower of this.followers) follower()
+    for (const follower of this.changeListeners) follower()
   }
 }

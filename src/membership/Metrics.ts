@@ -53,7 +53,7 @@ export interface Statistics {
   readonly rejected: Readonly<Record<string, number>>
 }
 
-const nothing = () => {}
+const noop = () => {}
 
 /** The mutable counters behind `Statistics`. */
 export class Counters {
@@ -73,9 +73,9 @@ export class Counters {
   readonly rejected = new Map<string, number>()
   readonly unsent = new Map<string, number>()
   /** Called with the round-trip time of each acknowledged ping. */
-  onRoundTrip: (millis: number) => void = nothing
+  onRoundTrip: (millis: number) => void = noop
   /** Called the first time a rejection reason occurs. */
-  onReason: (reason: string) => void = nothing
+  onReason: (reason: string) => void = noop
 
   /** Counts a rejection. After 64 distinct reasons, new ones are counted as "other". */
   reject(reason: string): void {
@@ -84,14 +84,14 @@ export class Counters {
       this.rejected.set(reason, known + 1)
       return
     }
-    if (this.rejected.size >= reasonsKept && reason !== otherReason) return this.reject(otherReason)
+    if (this.rejected.size >= maxReasons && reason !== otherReason) return this.reject(otherReason)
     this.rejected.set(reason, 1)
     this.onReason(reason)
   }
 }
 
 const unsentReasons = ["too-large", "unreachable", "refused", "forbidden", "no-address", "closed", "unknown"]
-const reasonsKept = 64
+const maxReasons = 64
 const otherReason = "other"
 
 export const members = Metric.gauge("shoal_members", { description: "Known members, by status" })
@@ -172,8 +172,8 @@ const count = (base: Metric.Counter<number>, attributes: Record<string, string>,
   return (sources, context) =>
     Metric.registerUnsafe(metric, context, {
       get: () => ({ count: read(sources), incremental: true }),
-      update: nothing,
-      modify: nothing
+      update: noop,
+      modify: noop
     })
 }
 
@@ -182,8 +182,8 @@ const gauge = (base: Metric.Gauge<number>, attributes: Record<string, string>, r
   return (sources, context) =>
     Metric.registerUnsafe(metric, context, {
       get: () => ({ value: read(sources) }),
-      update: nothing,
-      modify: nothing
+      update: noop,
+      modify: noop
     })
 }
 
@@ -225,17 +225,17 @@ export const register = Effect.fnUntraced(function*(sources: Sources): Effect.fn
   const context = yield* Effect.context<never>()
   const { counters } = sources
   const registrations = all.map((series) => series(sources, context))
-  const showReason = (reason: string) => {
+  const registerReason = (reason: string) => {
     const series = count(rejected, { reason }, () => counters.rejected.get(reason) ?? 0)
     registrations.push(series(sources, context))
   }
-  for (const reason of counters.rejected.keys()) showReason(reason)
-  counters.onReason = showReason
+  for (const reason of counters.rejected.keys()) registerReason(reason)
+  counters.onReason = registerReason
   counters.onRoundTrip = (millis) => probeRtt.updateUnsafe(millis, context)
   yield* Effect.addFinalizer(() =>
     Effect.sync(() => {
-      counters.onReason = nothing
-      counters.onRoundTrip = nothing
+      counters.onReason = noop
+      counters.onRoundTrip = noop
       for (const registration of registrations) registration.remove()
     })
   )

@@ -17,8 +17,8 @@ import {
   type TransportError
 } from "./Transport.ts"
 
-const firstPauseMs = 100
-const longestPauseMs = 5000
+const initialBackoffMs = 100
+const maxBackoffMs = 5000
 
 export interface RebindingSocket extends Datagrams {
   /** How many times the socket has been reopened. */
@@ -54,7 +54,7 @@ export const open = Effect.fnUntraced(function*(
     droppedBefore += socket?.dropped() ?? 0
     socket = undefined
     yield* Scope.close(inner, Exit.void)
-    for (let pause = firstPauseMs;; pause = Math.min(2 * pause, longestPauseMs)) {
+    for (let pause = initialBackoffMs;; pause = Math.min(2 * pause, maxBackoffMs)) {
       yield* Effect.sleep(pause * (0.5 + (yield* Random.next) / 2))
       if (yield* tryAgain) break
     }

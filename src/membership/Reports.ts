@@ -114,7 +114,7 @@ export const report = (
     case "ClustersMet":
     case "DatagramsLost":
     case "ClockDiffers":
-      return misconfigured(event)
+      return logMisconfiguration(event)
     case "Delivered":
     case "Received":
     case "Sent":
@@ -123,7 +123,7 @@ export const report = (
 }
 
 /** Logs problems that the cluster tolerates but an operator should fix. */
-const misconfigured = (
+const logMisconfiguration = (
   event: Extract<Swim.Event, { readonly _tag: "ClustersMet" | "DatagramsLost" | "ClockDiffers" }>
 ): Effect.Effect<void> => {
   switch (event._tag) {
@@ -149,13 +149,13 @@ const misconfigured = (
   }
 }
 
-export const clockSet = (byMillis: number): Effect.Effect<void> =>
+export const logClockJump = (byMillis: number): Effect.Effect<void> =>
   Effect.annotateLogs(
     Effect.logWarning("the system clock jumped; timeouts are unaffected, but check time synchronization (NTP)"),
     { seconds: Math.round(byMillis / 1000) }
   )
 
-export const refused = (reason: string, from: Member.Address): Effect.Effect<void> =>
+export const logRejection = (reason: string, from: Member.Address): Effect.Effect<void> =>
   Effect.annotateLogs(Effect.logWarning("rejected a message from a peer"), { reason, from: formatAddress(from) })
 
 const iso = (millis: number): string =>

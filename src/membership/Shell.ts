@@ -73,7 +73,7 @@ export const make = Effect.fnUntraced(function*(config: Config) {
   const mailbox = yield* Queue.bounded<Mail, Cause.Done>(config.mailbox)
   const post = postTo(mailbox)
   const counters = new Metrics.Counters()
-  const { complain, packet, ...framed } = yield* wire(config, transport, clock)
+  const { complain, packet, ...framed } = yield* makeWire(config, transport, clock)
   const streams = new Streams({
     transport,
     ...framed,
@@ -87,7 +87,7 @@ export const make = Effect.fnUntraced(function*(config: Config) {
     openTimeoutMs: config.dialTimeoutMs,
     post
   })
-  const swim = yield* machine(config, clock, packet, sockets.address)
+  const swim = yield* makeCore(config, clock, packet, sockets.address)
   const changes = new Changes({
     capacity: config.changesBuffer,
     snapshot: () => ({
@@ -136,7 +136,7 @@ export const make = Effect.fnUntraced(function*(config: Config) {
     signals,
     stop,
     statistics: () => ({
-      ...numbers(counters),
+      ...readCounters(counters),
       datagramsDropped: sockets.datagrams.dropped(),
       socketsReopened: sockets.datagrams.reopened(),
       streamsOpen: streams.open,
@@ -144,11 +144,11 @@ export const make = Effect.fnUntraced(function*(config: Config) {
       mailbox: Queue.sizeUnsafe(mailbox)
     })
   }
-  yield* show(shell, mailbox, sockets)
+  yield* registerMetrics(shell, mailbox, sockets)
   return shell
 })
 
-const show = (
+const registerMetrics = (
   { counters, swim }: Shell,
   mailbox: Queue.Queue<Mail, Cause.Done>,
   { datagrams }: Sockets
@@ -193,20 +193,20 @@ const contact = Effect.fnUntraced(function*(
 })
 
 /** Builds the packet and stream formats, and a throttled logger for rejected input. */
-const wire = Effect.fnUntraced(function*(
+const makeWire = Effect.fnUntraced(function*(
   config: Config,
   transport: Transport.Transport["Service"],
   clock: Clock.Clock
 ) {
   const codec = yield* WireCodec
   const label = Envelope.label(config.label)
-  const complaints = new LogThrottle()
+  const throttle = new LogThrottle()
   return {
     packet: Sealing.around(Packet.make(codec), yield* sealingOf(label, transport)),
     framing: Sealing.greeted(StreamFrame.make(codec), label),
     greeting: Envelope.greeting(label),
     complain: (reason: string, from: Member.Address): Effect.Effect<void> =>
-      complaints.due(from.host, Alarm.monotonicMillis(clock)) ? Reports.refused(reason, from) : Effect.void
+      throttle.due(from.host, Alarm.monotonicMillis(clock)) ? Reports.logRejection(reason, from) : Effect.void
   }
 })
 
@@ -260,7 +260,7 @@ const launch = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Effec
   const sends = yield* FiberSet.make<void, never>().pipe(Scope.provide(running))
   const send = sendWith(datagrams, { counters: parts.counters, fork: yield* FiberSet.runtime(sends)() })
   yield* FiberSet.run(loops, FiberSet.join(sends))
-  yield* FiberSet.run(loops, turns({ ...parts, alarm, send }))
+  yield* FiberSet.run(loops, runActor({ ...parts, alarm, send }))
   yield* FiberSet.run(loops, read(datagrams, post))
   yield* FiberSet.run(loops, listener.run((socket, remote) => streams.accept(socket, remote)))
   yield* supervise(loops, parts)
@@ -317,7 +317,7 @@ const sealingOf = Effect.fnUntraced(function*(label: Envelope.Label, transport: 
 })
 
 /** Creates the SWIM core, taking its seed and default boot ID from Effect's `Random`. */
-const machine = Effect.fnUntraced(function*(
+const makeCore = Effect.fnUntraced(function*(
   config: Config,
   clock: Clock.Clock,
   packet: Packet.Packet,
@@ -411,7 +411,7 @@ interface Loop extends Parts {
 }
 
 /** The actor loop. Each turn empties the mailbox and then executes the core's outputs. */
-const turns = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void> {
+const runActor = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void> {
   const { actor, clock, counters, mailbox } = loop
   const reports = new Discovery.SeedReports()
   const jumps = new ClockJumps()
@@ -421,8 +421,8 @@ const turns = Effect.fnUntraced(function*(loop: Loop): Effect.fn.Return<void> {
     if (mails.length === 0) return
     counters.turns++
     const now = Alarm.monotonicMillis(clock)
-    const jumped = jumps.look(now, clock.currentTimeMillisUnsafe())
-    if (jumped !== undefined) yield* Reports.clockSet(jumped)
+    const jumped = jumps.check(now, clock.currentTimeMillisUnsafe())
+    if (jumped !== undefined) yield* Reports.logClockJump(jumped)
     const { gaps } = actor.swim
     actor.take(mails, now)
     if (actor.fire(now)) {
@@ -493,7 +493,7 @@ const supervise = Effect.fnUntraced(function*(
   yield* Effect.forkScoped(Effect.catchCause(FiberSet.join(loops), died))
 })
 
-const numbers = (counters: Metrics.Counters) => ({
+const readCounters = (counters: Metrics.Counters) => ({
   datagramsIn: counters.datagramsIn,
   datagramsOut: counters.datagramsOut,
   bytesIn: counters.bytesIn,

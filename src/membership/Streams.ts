@@ -138,7 +138,7 @@ export class Streams {
     if (connection.queued <= this.options.maxBytes) connection.outgoing.push(frame)
     else if (connection.broken === undefined) {
       this.options.counters.reject("stream-too-large")
-      this.breakOff(connection, "stream-too-large")
+      this.abort(connection, "stream-too-large")
     }
   }
 
@@ -163,13 +163,13 @@ export class Streams {
           connection.writing = false
           this.flush(connection)
         },
-        onFailure: (cause) => this.breakOff(connection, reasonOf(cause) ?? "closed")
+        onFailure: (cause) => this.abort(connection, reasonOf(cause) ?? "closed")
       }))
     } else if (connection.ended && (connection.remoteEnded || connection.done)) connection.fiber.interruptUnsafe()
   }
 
   /** Closes a connection immediately, so that a peer cannot hold it open by not reading. */
-  private breakOff(connection: Connection, reason: string): void {
+  private abort(connection: Connection, reason: string): void {
     connection.broken ??= reason
     connection.ended = true
     connection.fiber.interruptUnsafe()
@@ -185,7 +185,7 @@ export class Streams {
         const now = monotonicMillis(clock)
         let next = now + timeoutMs
         for (const connection of this.connections.values()) {
-          if (connection.until <= now) this.breakOff(connection, "timeout")
+          if (connection.until <= now) this.abort(connection, "timeout")
           else next = Math.min(next, connection.until)
         }
         yield* Effect.sleep(Math.ceil(next - now))
@@ -297,7 +297,7 @@ export class Streams {
 const isHandshake = Schema.is(HandshakeFailed)
 
 /** Maps the OS error code of a failed connection attempt to a reason. */
-const unopened = (cause: unknown): string => {
+const dialFailureReason = (cause: unknown): string => {
   switch (typeof cause === "object" && cause !== null && "code" in cause ? cause.code : undefined) {
     case "ENOTFOUND":
     case "EAI_AGAIN":
@@ -323,7 +323,7 @@ const reasonOf = (cause: Cause.Cause<Socket.SocketError>): string | undefined =>
       return reason.code === 1000 ? undefined : "closed"
     case "SocketOpenError":
       if (isHandshake(reason.cause)) return reason.cause.reason === "closed" ? "closed" : "no common cluster key"
-      return reason.kind === "Timeout" ? "open-timeout" : unopened(reason.cause)
+      return reason.kind === "Timeout" ? "open-timeout" : dialFailureReason(reason.cause)
     case "SocketReadError":
       return "reset"
     default:

@@ -22,11 +22,11 @@ export class TransportError extends Schema.TaggedError<TransportError>()("Transp
   detail: Schema.optionalKey(Schema.String)
 }) {
   override get message(): string {
-    return this.detail ?? `${sentences[this.reason]}: ${this.address}`
+    return this.detail ?? `${messages[this.reason]}: ${this.address}`
   }
 }
 
-const sentences = {
+const messages = {
   AddressInUse: "the address is already in use",
   AddressNotAvailable: "this machine does not have the address",
   PermissionDenied: "no permission to listen on the address",
@@ -196,7 +196,7 @@ export const fromDatagramSocket = Effect.fnUntraced(function*(
         const address = toInet(to)
         if (address !== undefined) out.push({ payload, address })
       }
-      const sent = isNonEmpty(out) ? Effect.mapError(writer.writeAll(out), refusal) : Effect.void
+      const sent = isNonEmpty(out) ? Effect.mapError(writer.writeAll(out), toNotSent) : Effect.void
       const nowhere = datagrams.length - out.length
       return nowhere === 0 ? sent : Effect.andThen(sent, new NotSent({ reason: "no-address", count: nowhere }))
     },
@@ -205,7 +205,7 @@ export const fromDatagramSocket = Effect.fnUntraced(function*(
 })
 
 /** The socket reports only the first failure in a batch, so the count is always 1. */
-const refusal = ({ reason }: DatagramSocket.DatagramSocketError): NotSent =>
+const toNotSent = ({ reason }: DatagramSocket.DatagramSocketError): NotSent =>
   new NotSent({
     reason: reason._tag === "DatagramSocketWriteError"
       ? notSent[reason.kind]

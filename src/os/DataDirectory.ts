@@ -40,10 +40,10 @@ const makeOne = async (folder: string): Promise<void> => {
   try {
     await Fs.mkdir(folder, { mode: 0o700 })
   } catch (cause) {
-    if (await isFolder(folder)) return
+    if (await isDirectory(folder)) return
     throw cause
   }
   await sync(Path.dirname(folder))
 }
 
-const isFolder = (path: string): Promise<boolean> => Fs.stat(path).then((found) => found.isDirectory(), () => false)
+const isDirectory = (path: string): Promise<boolean> => Fs.stat(path).then((found) => found.isDirectory(), () => false)

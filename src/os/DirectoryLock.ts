@@ -38,11 +38,11 @@ export class FolderLocked extends Schema.TaggedError<FolderLocked>()("FolderLock
   }
 }
 
-const addressOf = (folder: string): string => Path.join(folder, ".http")
+const addressFile = (folder: string): string => Path.join(folder, ".http")
 
 /** Records the holder's HTTP address, so that `FolderLocked` errors can include it. */
 export const tellAddress = (folder: string, http: string): Effect.Effect<void> =>
-  Effect.ignore(Effect.tryPromise(() => Fs.writeFile(addressOf(folder), http, { mode: 0o600 })))
+  Effect.ignore(Effect.tryPromise(() => Fs.writeFile(addressFile(folder), http, { mode: 0o600 })))
 
 const Holder = Schema.Struct({
   pid: Schema.Finite,
@@ -63,20 +63,20 @@ const attempts = 100
 const readText = (file: string): Promise<string> => Fs.readFile(file, "utf8").catch(() => "")
 
 /** The running process that holds the lock. */
-interface Taken {
+interface LiveHolder {
   /** Undefined if the process is in another container. */
   readonly pid: number | undefined
 }
 
-const livingOf = async (folder: string, holder: Holder): Promise<Taken | undefined> => {
+const findLiveHolder = async (folder: string, holder: Holder): Promise<LiveHolder | undefined> => {
   if (holder.free) return undefined
   if (await ProcessIdentity.isRunning(holder)) return { pid: holder.pid }
-  return holder.socket !== undefined && await LockSocket.answers(folder, holder.socket)
+  return holder.socket !== undefined && await LockSocket.isListening(folder, holder.socket)
     ? { pid: undefined }
     : undefined
 }
 
-const numbersIn = async (folder: string): Promise<Array<number>> =>
+const listLockNumbers = async (folder: string): Promise<Array<number>> =>
   (await Fs.readdir(folder)).flatMap((file) => {
     const match = name.exec(file)
     return match === null ? [] : [Number(match[1])]
@@ -89,7 +89,7 @@ const textOf = (holder: Holder): string => {
 
 let written = 0
 
-const writeAside = async (folder: string, holder: Holder): Promise<string> => {
+const writeTemporary = async (folder: string, holder: Holder): Promise<string> => {
   const file = Path.join(folder, `.lock-${process.pid}-${written++}.tmp`)
   await Fs.rm(file, { force: true })
   await Fs.writeFile(file, textOf(holder), { flag: "wx", mode: 0o600, flush: true }).catch(async (cause: unknown) => {
@@ -101,13 +101,13 @@ const writeAside = async (folder: string, holder: Holder): Promise<string> => {
 
 /** Tries to claim the next lock number. Returns that number, the current holder if it is alive, or undefined after
  * losing a race. */
-const tryTake = async (folder: string, aside: string): Promise<number | Taken | undefined> => {
+const tryTake = async (folder: string, aside: string): Promise<number | LiveHolder | undefined> => {
   const lock = (number: number): string => Path.join(folder, `.lock.${number}`)
-  const highest = (await numbersIn(folder)).at(-1) ?? 0
+  const highest = (await listLockNumbers(folder)).at(-1) ?? 0
   const last = highest > 0 ? Exit.getSuccess(decode(await readText(lock(highest)))) : Option.none()
   const former = Option.getOrUndefined(last)
-  const living = former === undefined ? undefined : await livingOf(folder, former)
-  if (living !== undefined) return living
+  const liveHolder = former === undefined ? undefined : await findLiveHolder(folder, former)
+  if (liveHolder !== undefined) return liveHolder
   const mine = highest + 1
   try {
     await Fs.link(aside, lock(mine))
@@ -115,7 +115,7 @@ const tryTake = async (folder: string, aside: string): Promise<number | Taken | 
     if (SystemError.codeOf(cause) === "EEXIST") return undefined
     throw cause
   }
-  const now = await numbersIn(folder)
+  const now = await listLockNumbers(folder)
   if (now.at(-1) !== mine) {
     await Fs.rm(lock(mine), { force: true })
     return undefined
@@ -125,17 +125,17 @@ const tryTake = async (folder: string, aside: string): Promise<number | Taken | 
   return mine
 }
 
-interface Held {
+interface Lock {
   readonly number: number
   readonly socket: LockSocket.LockSocket | undefined
 }
 
-const take = async (folder: string): Promise<Held | Taken | undefined> => {
+const take = async (folder: string): Promise<Lock | LiveHolder | undefined> => {
   const socket = await LockSocket.open(folder)
   const self: Holder = { ...await ProcessIdentity.own(), free: false }
-  let held: Held | undefined
+  let held: Lock | undefined
   try {
-    const aside = await writeAside(folder, socket === undefined ? self : { ...self, socket: socket.name })
+    const aside = await writeTemporary(folder, socket === undefined ? self : { ...self, socket: socket.name })
     try {
       for (let i = 0; i < attempts; i++) {
         const taken = await tryTake(folder, aside)
@@ -151,16 +151,16 @@ const take = async (folder: string): Promise<Held | Taken | undefined> => {
   }
 }
 
-const free = async (folder: string, { number, socket }: Held): Promise<void> => {
+const release = async (folder: string, { number, socket }: Lock): Promise<void> => {
   try {
-    const aside = await writeAside(folder, { pid: process.pid, started: "", boot: "", free: true })
+    const aside = await writeTemporary(folder, { pid: process.pid, started: "", boot: "", free: true })
     await Fs.rename(aside, Path.join(folder, `.lock.${number}`))
   } finally {
     await socket?.close()
   }
 }
 
-const holding = Effect.fnUntraced(function*(folder: string): Effect.fn.Return<Held, FolderLocked> {
+const lockOrFail = Effect.fnUntraced(function*(folder: string): Effect.fn.Return<Lock, FolderLocked> {
   const refuse = (detail: string, pid?: number, http = "") =>
     new FolderLocked({ folder, pid, detail, ...(http === "" ? {} : { http }) })
   const taken = yield* Effect.tryPromise({
@@ -169,18 +169,18 @@ const holding = Effect.fnUntraced(function*(folder: string): Effect.fn.Return<He
   })
   if (taken === undefined) return yield* refuse("too many processes are trying to lock it")
   if ("number" in taken) {
-    yield* Effect.promise(() => Fs.rm(addressOf(folder), { force: true }).catch(() => {})) // left by the previous holder
+    yield* Effect.promise(() => Fs.rm(addressFile(folder), { force: true }).catch(() => {})) // left by the previous holder
     return taken
   }
   return yield* taken.pid === undefined
     ? refuse("a node in another container is using it; stop that node or use another directory")
-    : refuse("in use", taken.pid, yield* Effect.promise(() => readText(addressOf(folder))))
+    : refuse("in use", taken.pid, yield* Effect.promise(() => readText(addressFile(folder))))
 })
 
 /** Locks the directory until the scope closes. If releasing fails, the next process recovers the lock as it would
  * after a crash. */
 export const acquire = (folder: string): Effect.Effect<void, FolderLocked, Scope.Scope> =>
-  Effect.asVoid(Effect.acquireRelease(holding(folder), (held) =>
-    Effect.promise(() => free(folder, held)).pipe(
+  Effect.asVoid(Effect.acquireRelease(lockOrFail(folder), (held) =>
+    Effect.promise(() => release(folder, held)).pipe(
       Effect.ignoreCause({ log: "Debug", message: "could not release the data directory lock" })
     )))

@@ -15,13 +15,13 @@ type Resolve = (
 export const lookupWith =
   (resolve: Resolve, below: (count: number) => number): Net.LookupFunction => (name, options, callback) =>
     resolve(name, { ...options, all: true }, (error, found) => {
-      const [first, ...rest] = error === null ? turned(found, below) : []
+      const [first, ...rest] = error === null ? rotate(found, below) : []
       if (first === undefined) callback(error ?? notFound(name), "", 0)
       else if (options.all === true) callback(null, [first, ...rest])
       else callback(null, first.address, first.family)
     })
 
-const turned = <A>(found: ReadonlyArray<A>, below: (count: number) => number): ReadonlyArray<A> => {
+const rotate = <A>(found: ReadonlyArray<A>, below: (count: number) => number): ReadonlyArray<A> => {
   const start = found.length > 1 ? below(found.length) : 0
   return [...found.slice(start), ...found.slice(0, start)]
 }

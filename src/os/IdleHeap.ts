@@ -6,14 +6,14 @@
 import * as Vm from "node:vm"
 
 /** Just ahead of V8's first check, 30 seconds after startup. */
-const lookMs = 25_000
+const checkDelayMs = 25_000
 /** A thread counts as idle if its event loop was active for less than this. */
-const mostWork = 1000
+const maxActiveMs = 1000
 
 /** Schedules a single idle check for the calling thread. */
-export const shrink = (afterMs = lookMs): void => {
+export const shrink = (afterMs = checkDelayMs): void => {
   const { active } = performance.eventLoopUtilization()
   setTimeout(() => {
-    if (performance.eventLoopUtilization().active - active < mostWork) new Vm.Script("")
+    if (performance.eventLoopUtilization().active - active < maxActiveMs) new Vm.Script("")
   }, afterMs).unref()
 }

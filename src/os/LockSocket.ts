@@ -16,7 +16,7 @@ export interface LockSocket {
 const pattern = /^\.lock-[0-9a-f-]{36}\.s$/
 
 /** Socket paths are limited to about 100 bytes, so this refers to the directory by file descriptor. */
-const within = (descriptor: number, name: string): string => `/proc/self/fd/${descriptor}/${name}`
+const socketPath = (descriptor: number, name: string): string => `/proc/self/fd/${descriptor}/${name}`
 
 export const open = async (folder: string): Promise<LockSocket | undefined> => {
   if (process.platform !== "linux") return undefined
@@ -25,7 +25,7 @@ export const open = async (folder: string): Promise<LockSocket | undefined> => {
   const server = Net.createServer((connection) => connection.destroy())
   const isOpen = await new Promise<boolean>((resolve) => {
     server.once("error", () => resolve(false))
-    server.listen(within(descriptor, name), () => resolve(true))
+    server.listen(socketPath(descriptor, name), () => resolve(true))
   })
   if (!isOpen) {
     Fs.closeSync(descriptor)
@@ -45,20 +45,20 @@ export const open = async (folder: string): Promise<LockSocket | undefined> => {
   }
 }
 
-const gone: ReadonlySet<string | undefined> = new Set(["ECONNREFUSED", "ENOENT", "ENOTSOCK"])
+const notListeningCodes: ReadonlySet<string | undefined> = new Set(["ECONNREFUSED", "ENOENT", "ENOTSOCK"])
 
 /** Checks whether a process is listening on the socket. A suspended process still counts. */
-export const answers = async (folder: string, name: string): Promise<boolean> => {
+export const isListening = async (folder: string, name: string): Promise<boolean> => {
   if (process.platform !== "linux" || !pattern.test(name)) return false
   const descriptor = Fs.openSync(folder, "r")
-  const connection = Net.connect(within(descriptor, name))
-  const isThere = await new Promise<boolean>((resolve) => {
+  const connection = Net.connect(socketPath(descriptor, name))
+  const isConnected = await new Promise<boolean>((resolve) => {
     connection.once("connect", () => resolve(true))
-    connection.once("error", (error: NodeJS.ErrnoException) => resolve(!gone.has(error.code)))
+    connection.once("error", (error: NodeJS.ErrnoException) => resolve(!notListeningCodes.has(error.code)))
   })
   connection.destroy()
   Fs.closeSync(descriptor)
-  return isThere
+  return isConnected
 }
 
 /** Deletes a socket file left behind by a killed process. */

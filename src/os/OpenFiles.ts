@@ -2,7 +2,7 @@
 import * as Fs from "node:fs"
 import { readdir } from "node:fs/promises"
 
-const folder = process.platform === "linux" ? "/proc/self/fd" : "/dev/fd"
+const descriptorDirectory = process.platform === "linux" ? "/proc/self/fd" : "/dev/fd"
 
 /** Returns the soft limit, or Infinity if it is unlimited or unknown. */
 export const limit = (): number => {
@@ -10,12 +10,12 @@ export const limit = (): number => {
     const line = /^Max open files +(\d+|unlimited)/m.exec(Fs.readFileSync("/proc/self/limits", "utf8"))?.[1]
     return line === undefined || line === "unlimited" ? Infinity : Number(line)
   } catch {
-    return reported()
+    return limitFromReport()
   }
 }
 
 /** Reads the limit from Node's diagnostic report, for systems without `/proc`. */
-const reported = (): number => {
+const limitFromReport = (): number => {
   Reflect.set(process.report, "excludeNetwork", true) // avoids slow reverse DNS lookups
   const report: unknown = process.report.getReport()
   if (typeof report !== "object" || report === null || !("userLimits" in report)) return Infinity
@@ -29,7 +29,7 @@ const reported = (): number => {
 /** Counts open descriptors. Returns undefined on failure, such as when none are left. */
 export const countSync = (): number | undefined => {
   try {
-    return Fs.readdirSync(folder).length - 1
+    return Fs.readdirSync(descriptorDirectory).length - 1
   } catch {
     return undefined
   }
@@ -38,7 +38,7 @@ export const countSync = (): number | undefined => {
 /** Counts open descriptors without blocking the event loop, since listing thousands takes milliseconds. */
 export const count = async (): Promise<number | undefined> => {
   try {
-    return (await readdir(folder)).length - 1
+    return (await readdir(descriptorDirectory)).length - 1
   } catch {
     return undefined
   }

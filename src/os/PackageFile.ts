@@ -7,13 +7,13 @@ import process from "node:process"
 import { pathToFileURL } from "node:url"
 
 /** The locations to resolve the package from. `import.meta.url` alone is not enough, since CommonJS bundles lack it. */
-const places = (own: URL | undefined): ReadonlyArray<string> =>
+const searchRoots = (own: URL | undefined): ReadonlyArray<string> =>
   [own?.href, process.argv[1] === undefined ? undefined : pathToFileURL(process.argv[1]).href]
     .filter((place) => place !== undefined)
     .concat(pathToFileURL(`${process.cwd()}/`).href)
 
 /** Finds the file in the `shoal` package that resolves from `place`. */
-const installed = (place: string, name: string): URL | undefined => {
+const findInstalled = (place: string, name: string): URL | undefined => {
   try {
     const manifest = Module.createRequire(place).resolve("shoal/package.json")
     const { exports }: { readonly exports: Readonly<Record<string, string | { readonly default: string }>> } = JSON
@@ -39,8 +39,8 @@ export const find = (name: string, beside: () => URL): URL => {
   } catch {
     // CommonJS bundles have no `import.meta.url`.
   }
-  for (const place of places(own)) {
-    const found = installed(place, name)
+  for (const place of searchRoots(own)) {
+    const found = findInstalled(place, name)
     if (found !== undefined) return found
   }
   throw new Error(

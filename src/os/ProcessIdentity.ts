@@ -24,16 +24,16 @@ export const parseStat = (stat: string): { readonly state: string; readonly star
 
 const statOf = async (pid: number) => parseStat(await readText(`/proc/${pid}/stat`))
 
-const bootOf = async (): Promise<string> => (await readText("/proc/sys/kernel/random/boot_id")).trim()
+const readBootId = async (): Promise<string> => (await readText("/proc/sys/kernel/random/boot_id")).trim()
 
 export const of = async (pid: number): Promise<ProcessIdentity> => {
   const { started } = await statOf(pid)
-  return { pid, started, boot: await bootOf() }
+  return { pid, started, boot: await readBootId() }
 }
 
 export const own = (): Promise<ProcessIdentity> => of(process.pid)
 
-const runs = (pid: number): boolean => {
+const pidExists = (pid: number): boolean => {
   try {
     process.kill(pid, 0)
     return true
@@ -43,7 +43,7 @@ const runs = (pid: number): boolean => {
 }
 
 export const isRunning = async ({ boot, pid, started }: ProcessIdentity): Promise<boolean> => {
-  if (!runs(pid) || boot !== await bootOf()) return false
+  if (!pidExists(pid) || boot !== await readBootId()) return false
   if (started === "") return true
   const found = await statOf(pid)
   return started === found.started && found.state !== "Z" && found.state !== "X"

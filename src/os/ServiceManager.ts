@@ -81,7 +81,7 @@ export const make = (env: Env, pid: number): Effect.Effect<Manager | undefined, 
     if (socket === undefined) return undefined
     const fork = Effect.runForkWith(yield* Effect.context<never>())
     const shell = yield* Effect.acquireRelease(
-      Effect.sync(() => start({ ...env, NOTIFY_SOCKET: socket }, () => void fork(unheard))),
+      Effect.sync(() => start({ ...env, NOTIFY_SOCKET: socket }, () => void fork(warnNotifyFailed))),
       (child) => Effect.sync(() => child.stdin?.end())
     )
     const watchdogMs = Number(period) / 1000
@@ -91,7 +91,7 @@ export const make = (env: Env, pid: number): Effect.Effect<Manager | undefined, 
     }
   })
 
-const unheard = Effect.logWarning("cannot notify the service manager: systemd-notify is missing or failed")
+const warnNotifyFailed = Effect.logWarning("cannot notify the service manager: systemd-notify is missing or failed")
 
 const start = (env: Env, onFailed: () => void): ChildProcess => {
   const child = spawn("/bin/sh", ["-c", relay], { env, stdio: ["pipe", "ignore", "ignore"], detached: true })

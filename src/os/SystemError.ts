@@ -14,18 +14,18 @@ const fieldOf = (cause: unknown, field: "code" | "path"): string | undefined => 
 export const codeOf = (cause: unknown): string | undefined => fieldOf(cause, "code")
 
 /** Finds the path that blocks access: `path` itself, or its nearest ancestor that this user can stat. */
-const obstacle = (path: string): { readonly path: string; readonly uid: number } | undefined => {
+const findBlockingPath = (path: string): { readonly path: string; readonly uid: number } | undefined => {
   try {
     return { path, uid: Fs.statSync(path).uid }
   } catch {
     const above = Path.dirname(path)
-    return above === path ? undefined : obstacle(above)
+    return above === path ? undefined : findBlockingPath(above)
   }
 }
 
-const foreign = (cause: unknown, folder: string): string => {
+const explainPermission = (cause: unknown, folder: string): string => {
   const own = process.geteuid?.()
-  const found = obstacle(Path.resolve(fieldOf(cause, "path") ?? folder))
+  const found = findBlockingPath(Path.resolve(fieldOf(cause, "path") ?? folder))
   if (own === undefined || found === undefined) return textOf(cause)
   if (found.uid === own) {
     return `user ${own} owns ${found.path} but lacks permission to access it; run \`chmod -R u+rwX ${found.path}\``
@@ -45,7 +45,7 @@ export const ofReading = (cause: unknown, name: string, path: string): string =>
     ? `${name} ${path} does not exist`
     : `${name} ${path} cannot be read: ${ofFile(cause, path)}`
 
-const missing = (path: string): string | undefined => {
+const explainMissing = (path: string): string | undefined => {
   const folder = Path.dirname(Path.resolve(path))
   return Fs.existsSync(folder) ? undefined : `the directory ${folder} does not exist; create it or choose another path`
 }
@@ -55,14 +55,14 @@ export const ofFile = (cause: unknown, path: string): string => {
   switch (codeOf(cause)) {
     case "EACCES":
     case "EPERM":
-      return foreign(cause, path)
+      return explainPermission(cause, path)
     case "ENOSPC":
     case "EDQUOT":
       return `no space left on device; free some space for ${path}`
     case "EROFS":
       return `the file system is read-only; remount it read-write or choose another path`
     case "ENOENT":
-      return missing(path) ?? textOf(cause)
+      return explainMissing(path) ?? textOf(cause)
     case "EMFILE":
     case "ENFILE":
       return noFiles
@@ -72,7 +72,7 @@ export const ofFile = (cause: unknown, path: string): string => {
 }
 
 /** The lowest unprivileged port on a default system. */
-const firstFreePort = 1024
+const firstUnprivilegedPort = 1024
 
 /** Explains a failure to listen, or returns undefined if there is nothing to add to the original error. */
 export const ofListener = (
@@ -88,8 +88,8 @@ export const ofListener = (
   if (code === "EMFILE" || code === "ENFILE") return noFiles
   if (code !== "EACCES") return undefined
   const refused = `no permission to listen on port ${port} of ${host}`
-  return port >= firstFreePort ?
+  return port >= firstUnprivilegedPort ?
     refused :
-    `${refused}; use port ${firstFreePort} or higher, or grant CAP_NET_BIND_SERVICE ` +
+    `${refused}; use port ${firstUnprivilegedPort} or higher, or grant CAP_NET_BIND_SERVICE ` +
     "(AmbientCapabilities= in the systemd unit)"
 }

@@ -52,7 +52,7 @@ const handshakeTimeout = 3000
 export const lingerMs = 5000
 
 /** External pre-shared keys default to SHA-256, so the cipher suite must use it too (RFC 8446, 4.2.11). */
-const common = {
+const tlsOptions = {
   minVersion: "TLSv1.3",
   maxVersion: "TLSv1.3",
   ciphers: "TLS_AES_128_GCM_SHA256"
@@ -65,12 +65,12 @@ export const secured = (options: {
   readonly ring: Keys
   readonly onRefused: (refused: Refused) => void
   /** Fallback keys to try if peers reject the primary key. */
-  readonly others?: Others
+  readonly others?: FallbackKeys
   readonly lingerMs?: number
 }): Tcp => {
   const { onRefused, ring } = options
-  const choice = new Choice(ring, options.others)
-  const open = new Identities()
+  const choice = new KeySelector(ring, options.others)
+  const open = new SocketsByKey()
   ring.onRemoved((id) => {
     setTimeout(() => {
       if (ring.get(id) === undefined) open.close(id)
@@ -79,19 +79,19 @@ export const secured = (options: {
   return {
     identity: () => ring.primary().id,
     createServer: (onConnection) => {
-      const asked = new WeakMap<Tls.TLSSocket, { readonly id: string; readonly known: boolean }>()
+      const offeredKeys = new WeakMap<Tls.TLSSocket, { readonly id: string; readonly known: boolean }>()
       const server = Tls.createServer({
-        ...common,
+        ...tlsOptions,
         noDelay: true,
         handshakeTimeout,
         secureOptions: Crypto.constants.SSL_OP_NO_TICKET,
         pskCallback: (socket, id) => {
           const key = ring.get(id)
-          asked.set(socket, { id, known: key !== undefined })
+          offeredKeys.set(socket, { id, known: key !== undefined })
           return key === undefined ? null : Buffer.from(Redacted.value(key.psk))
         }
       }, (socket) => {
-        const identity = asked.get(socket)?.id ?? ""
+        const identity = offeredKeys.get(socket)?.id ?? ""
         if (ring.get(identity) === undefined) socket.destroy() // the key was removed mid-handshake
         else {
           open.add(identity, socket)
@@ -99,7 +99,7 @@ export const secured = (options: {
         }
       })
       server.on("tlsClientError", (error: NodeJS.ErrnoException, socket) => {
-        const reason = reasonOf(error.code ?? "", asked.get(socket)?.known)
+        const reason = reasonOf(error.code ?? "", offeredKeys.get(socket)?.known)
         if (reason !== undefined) onRefused({ reason, remote: socket.remoteAddress ?? "" })
         if (reason === "handshake-timeout") socket.destroy() // other errors close the socket after a TLS alert
       })
@@ -107,7 +107,7 @@ export const secured = (options: {
     },
     connect: ({ host, port }, onOpen) => {
       const socket = Tls.connect({
-        ...common,
+        ...tlsOptions,
         host,
         port,
         lookup,
@@ -131,7 +131,7 @@ export const secured = (options: {
   }
 }
 
-interface Others {
+interface FallbackKeys {
   readonly keys: () => ReadonlyArray<Key>
   readonly onAccepted: (id: string) => void
 }
@@ -140,14 +140,14 @@ interface Others {
 const trustedMs = 60_000
 
 /** Selects the key for outgoing connections. */
-class Choice {
+class KeySelector {
   readonly #ring: Keys
-  readonly #others: Others | undefined
+  readonly #others: FallbackKeys | undefined
   /** The number of consecutive rejections. */
   #turn = 0
   #acceptedAt = -Infinity
 
-  constructor(ring: Keys, others: Others | undefined) {
+  constructor(ring: Keys, others: FallbackKeys | undefined) {
     this.#ring = ring
     this.#others = others
   }
@@ -181,7 +181,7 @@ const reasonOf = (code: string, known: boolean | undefined): Refused["reason"] |
 }
 
 /** Tracks open sockets by key fingerprint. */
-class Identities {
+class SocketsByKey {
   readonly #sockets = new Map<string, Set<Net.Socket>>()
 
   add(id: string, socket: Net.Socket): void {

@@ -51,12 +51,12 @@ export const make = Effect.fnUntraced(function*<Client>(
       return other
     }
     all.set(peer.bootId, held)
-    const letGo = Effect.suspend(() => {
+    const release = Effect.suspend(() => {
       if (all.get(peer.bootId) === held) all.delete(peer.bootId)
       return Scope.close(holding, Exit.void)
     })
     const ended = Effect.andThen(held.connection.closed, Effect.sleep(closeAfter))
-    yield* Effect.forkIn(Effect.andThen(Effect.timeoutOption(ended, holdFor), letGo), scope)
+    yield* Effect.forkIn(Effect.andThen(Effect.timeoutOption(ended, holdFor), release), scope)
     return held
   })
   return { find, take } satisfies ClientCache<Client>

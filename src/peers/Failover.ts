@@ -25,17 +25,17 @@ interface MethodOptions {
 }
 
 /** An opaque stand-in for the procedure's own errors, which pass through unchanged. */
-interface Unread {
+interface ProcedureError {
   readonly "~shoal/peers/Unread": true
 }
 
-type Fails = Unread | Failure | Peers.PeerUnavailable | RpcClientError
+type CallError = ProcedureError | Failure | Peers.PeerUnavailable | RpcClientError
 
 /** An RPC client method with its types erased. */
 export type Method = (
   payload: unknown,
   options?: MethodOptions
-) => Effect.Effect<unknown, Fails, Scope.Scope> | Stream.Stream<unknown, Fails>
+) => Effect.Effect<unknown, CallError, Scope.Scope> | Stream.Stream<unknown, CallError>
 
 export type Attempt = (server: Server) => Effect.Effect<Method, Peers.PeerUnavailable, Scope.Scope>
 
@@ -49,7 +49,7 @@ interface Call {
 
 /** Whether a failed attempt ends the call or moves on to the next server. */
 type Verdict =
-  | { readonly _tag: "Ended"; readonly cause: Cause.Cause<Fails> }
+  | { readonly _tag: "Ended"; readonly cause: Cause.Cause<CallError> }
   | { readonly _tag: "Next"; readonly reason: string; readonly failure?: Failure }
 
 const isUnavailable = Schema.is(Peers.PeerUnavailable)
@@ -58,7 +58,12 @@ const unknownTag = "Unknown request tag: "
 
 const ended = (error: Failure): Verdict => ({ _tag: "Ended", cause: Cause.fail(error) })
 
-const judge = (target: Target, { peer, schema }: Server, cause: Cause.Cause<Fails>, midStream: boolean): Verdict => {
+const classify = (
+  target: Target,
+  { peer, schema }: Server,
+  cause: Cause.Cause<CallError>,
+  midStream: boolean
+): Verdict => {
   const { isIdempotent, procedure, service } = target
   const about = { service, procedure, member: peer.id }
   const error = Result.getOrUndefined(Cause.findError(cause))
@@ -110,8 +115,8 @@ class Attempts {
   }
 
   /** Records a failed attempt. Succeeds if the next server may be tried, and fails otherwise. */
-  failed(server: Server, cause: Cause.Cause<Fails>, midStream = false): Effect.Effect<void, Fails> {
-    const verdict = judge(this.call.target, server, cause, midStream)
+  failed(server: Server, cause: Cause.Cause<CallError>, midStream = false): Effect.Effect<void, CallError> {
+    const verdict = classify(this.call.target, server, cause, midStream)
     if (verdict._tag === "Ended") return Effect.failCause(verdict.cause)
     this.tried.push({ member: server.peer.id, reason: verdict.reason })
     // Prefer `PeerLost`, because the caller needs to know that the call may have run.
@@ -119,7 +124,7 @@ class Attempts {
     return Effect.void
   }
 
-  readonly over: Effect.Effect<never, Failure> = Effect.suspend(() => {
+  readonly exhausted: Effect.Effect<never, Failure> = Effect.suspend(() => {
     const { announced, target: { service } } = this.call
     if (this.failure !== undefined) return Effect.fail(this.failure)
     const reason = this.tried.length === 0 ? "unserved" : "unreachable"
@@ -131,12 +136,12 @@ class Attempts {
 }
 
 /** Adds failover to a unary procedure. */
-export const calling = (call: Call): Method => (payload, options) =>
+export const makeUnary = (call: Call): Method => (payload, options) =>
   Effect.gen(function*() {
     const attempts = new Attempts(call, yield* call.candidates)
     for (let server = attempts.next(); server !== undefined; server = attempts.next()) {
       const exit = yield* Effect.flatMap(call.attempt(server), (method) =>
-        method(payload, options) as Effect.Effect<unknown, Fails, Scope.Scope>).pipe(
+        method(payload, options) as Effect.Effect<unknown, CallError, Scope.Scope>).pipe(
           Effect.scoped,
           Effect.exit
         )
@@ -145,21 +150,21 @@ export const calling = (call: Call): Method => (payload, options) =>
       }
       yield* attempts.failed(server, exit.cause)
     }
-    return yield* attempts.over
+    return yield* attempts.exhausted
   })
 
 const defaultBuffer = 16
 
 /** Adds failover to a streaming procedure. A stream is never retried after its first element. */
-export const streaming = (call: Call): Method => (payload, options) => {
-  const from = (attempts: Attempts): Stream.Stream<unknown, Fails> => {
+export const makeStreaming = (call: Call): Method => (payload, options) => {
+  const from = (attempts: Attempts): Stream.Stream<unknown, CallError> => {
     const server = attempts.next()
-    if (server === undefined) return Stream.fromEffect(attempts.over)
+    if (server === undefined) return Stream.fromEffect(attempts.exhausted)
     let begun = false
     return Stream.unwrap(
       Effect.map(
         call.attempt(server),
-        (method) => method(payload, { ...options, asQueue: false }) as Stream.Stream<unknown, Fails>
+        (method) => method(payload, { ...options, asQueue: false }) as Stream.Stream<unknown, CallError>
       )
     ).pipe(
       Stream.tap(() =>
@@ -170,7 +175,7 @@ export const streaming = (call: Call): Method => (payload, options) => {
       Stream.catchCause((cause) =>
         Stream.unwrap(
           Effect.as(attempts.failed(server, cause, begun), undefined).pipe(
-            Effect.map(() => begun ? Stream.fromEffect(attempts.over) : from(attempts))
+            Effect.map(() => begun ? Stream.fromEffect(attempts.exhausted) : from(attempts))
           )
         )
       )

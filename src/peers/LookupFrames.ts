@@ -43,29 +43,29 @@ export class Answered {
   }
 }
 
-const asked = 1
-const answered = 2
+const requestKind = 1
+const responseKind = 2
 /** Two bytes for the length and one for the kind. */
 const headBytes = 3
 export const maxBytes = 2 ** 14 - 1
 
 /** Checks whether the byte after the length prefix marks a lookup frame. */
-export const isKind = (byte: number): boolean => byte === asked || byte === answered
+export const isKind = (byte: number): boolean => byte === requestKind || byte === responseKind
 
 const isU32 = (value: string | number): value is number => typeof value === "number" && value >>> 0 === value
 
 /** Frames are sliced from a shared buffer, which is ten times faster than allocating each one. */
-const pieceBytes = 2 ** 15
-let piece = new Uint8Array(0)
+const slabBytes = 2 ** 15
+let slab = new Uint8Array(0)
 let used = 0
 
 const take = (size: number): Uint8Array => {
-  if (used + size > piece.length) {
-    piece = new Uint8Array(pieceBytes)
+  if (used + size > slab.length) {
+    slab = new Uint8Array(slabBytes)
     used = 0
   }
   used += size
-  return piece.subarray(used - size, used)
+  return slab.subarray(used - size, used)
 }
 
 const begin = (kind: number, bodyBytes: number): Uint8Array | undefined => {
@@ -104,7 +104,7 @@ const readText = (bytes: Uint8Array, from: number, to: number): string => text.d
 
 export const encodeLookUp = (request: string | number, { live, version }: LookUp): Uint8Array | undefined => {
   if (!isU32(request) || !isU32(live)) return undefined
-  const bytes = begin(asked, 8 + version.length)
+  const bytes = begin(requestKind, 8 + version.length)
   if (bytes === undefined) return undefined
   const end = writeText(bytes, writeU32(bytes, writeU32(bytes, headBytes, request), live), version)
   return end === undefined ? undefined : bytes
@@ -112,7 +112,7 @@ export const encodeLookUp = (request: string | number, { live, version }: LookUp
 
 export const encodeKnown = (request: string | number, { nodes }: Known): Uint8Array | undefined => {
   if (!isU32(request)) return undefined
-  const bytes = begin(answered, nodes.reduce((sum, { id }) => sum + 7 + id.length, 4))
+  const bytes = begin(responseKind, nodes.reduce((sum, { id }) => sum + 7 + id.length, 4))
   if (bytes === undefined) return undefined
   let at = writeU32(bytes, headBytes, request)
   for (const { bootId, id } of nodes) {
@@ -131,7 +131,7 @@ export const encodeKnown = (request: string | number, { nodes }: Known): Uint8Ar
 export const decode = (bytes: Uint8Array, from: number, to: number): Asked | Answered | undefined => {
   const request = readU32(bytes, from + headBytes)
   let at = from + headBytes + 4
-  if (bytes[from + 2] === asked) {
+  if (bytes[from + 2] === requestKind) {
     if (at + 4 > to) return undefined
     return new Asked(request, { version: readText(bytes, at + 4, to), live: readU32(bytes, at) })
   }

@@ -48,8 +48,7 @@ export class NotAnnounced extends Schema.TaggedError<NotAnnounced>()("NotAnnounc
 }
 
 const causes = {
-  metadata:
-    "this member's metadata is not a JSON object; pass tags to PeerRpc.layer instead of setting raw metadata",
+  metadata: "this member's metadata is not a JSON object; pass tags to PeerRpc.layer instead of setting raw metadata",
   "too-large": "a member's tags and service names must fit in 512 bytes; shorten them",
   twice: "this program already serves that name; merge the groups, or use another name",
   name: "the name must be 1 to 64 bytes long",
@@ -86,13 +85,13 @@ export class PeerNetwork extends Context.Service<PeerNetwork, {
   readonly connections: Peers.Peers["Service"]
 }>()("shoal/peers/PeerNetwork") {}
 
-interface Known {
+interface Entry {
   readonly peer: Peer
   readonly rpc: Address | undefined
   readonly serves: Readonly<Record<string, string>>
 }
 
-const toKnown = ({ address, bootId, id, meta }: Member): Known => {
+const toEntry = ({ address, bootId, id, meta }: Member): Entry => {
   const { rpc, serves = {}, tags = {} } = PeerMeta.read(meta)
   const parsed = rpc === undefined ? undefined : Discovery.parseAddress(rpc)
   return {
@@ -105,7 +104,7 @@ const toKnown = ({ address, bootId, id, meta }: Member): Known => {
 /** Live members by name. Their metadata is decoded lazily, because most nodes never need it. */
 class Directory {
   readonly readers = new Latest()
-  private readonly all = new Map<MemberId, () => Known>()
+  private readonly all = new Map<MemberId, () => Entry>()
   private readonly found = new Map<string, ReadonlyArray<Server>>()
   private own: Member | undefined
 
@@ -126,8 +125,8 @@ class Directory {
   set(member: Member): void {
     this.found.clear()
     const current = member.id === this.own?.id ? this.own : member
-    let known: Known | undefined
-    if (isActive(member.status)) this.all.set(member.id, () => known ??= toKnown(current))
+    let known: Entry | undefined
+    if (isActive(member.status)) this.all.set(member.id, () => known ??= toEntry(current))
     else this.all.delete(member.id)
     this.readers.notify()
   }

@@ -185,7 +185,11 @@ const connect = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
         (found) => (found as Record<string, Failover.Method>)[procedure] ?? neverMade
       )
     const target = { service, procedure, schema, isIdempotent: Context.get(annotations, Idempotent) }
-    return { target, attempt, make: RpcSchema.isStreamSchema(successSchema) ? Failover.streaming : Failover.calling }
+    return {
+      target,
+      attempt,
+      make: RpcSchema.isStreamSchema(successSchema) ? Failover.makeStreaming : Failover.makeUnary
+    }
   })
   const clientFor = (candidates: Effect.Effect<ReadonlyArray<Server>>) => {
     const calls: Record<string, unknown> = {}

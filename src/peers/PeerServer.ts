@@ -48,14 +48,14 @@ const limit = 4096
 const serviceLimit = 3072
 const helloTimeout = "2 seconds"
 
-const unheard = "closed before its hello"
+const closedEarly = "closed before its hello"
 const starting = "not serving yet"
 const notServed = "service not served"
 
 /** The reasons allowed as metric labels. Peers can send arbitrary reasons, so the rest are counted as "other". */
-const counted = new Set([
+const knownReasons = new Set([
   "too many connections",
-  unheard,
+  closedEarly,
   "no hello in time",
   starting,
   "not a shoal peer",
@@ -69,9 +69,9 @@ const counted = new Set([
 ])
 const maxReason = 100
 
-const countedAs = (reason: string): string => {
+const toReasonLabel = (reason: string): string => {
   const [name = ""] = reason.split(":", 1)
-  return counted.has(name) ? name : "other"
+  return knownReasons.has(name) ? name : "other"
 }
 
 type Handler = (socket: Socket.Socket) => Effect.Effect<void>
@@ -97,13 +97,13 @@ export const layer = (options: {
       const accepted: Accepted = { handlers: new Map(), services: 0 }
       const level = yield* LibraryLog.Level
       let open = 0
-      const complaints = new LogThrottle()
+      const throttle = new LogThrottle()
       const refuse = (reason: string, remote: Address) =>
         Effect.gen(function*() {
-          yield* Metric.update(Metric.withAttributes(rejected, { reason: countedAs(reason) }), 1)
+          yield* Metric.update(Metric.withAttributes(rejected, { reason: toReasonLabel(reason) }), 1)
           // Neither case needs a warning: port probes send no hello, and peers that connect during startup will retry.
-          if (reason === unheard || reason === starting) return
-          if (!complaints.due(remote.host, yield* monotonicTime)) return
+          if (reason === closedEarly || reason === starting) return
+          if (!throttle.due(remote.host, yield* monotonicTime)) return
           yield* Effect.annotateLogs(LibraryLog.at(level, Effect.logWarning("refused a peer connection")), {
             reason: reason.slice(0, maxReason),
             from: formatAddress(remote)
@@ -112,20 +112,20 @@ export const layer = (options: {
       const serve = Effect.fnUntraced(function*(socket: Socket.Socket, remote: Address) {
         if (open >= limit) return yield* refuse("too many connections", remote)
         open++
-        yield* greet(options.self, accepted, socket).pipe(
+        yield* handshake(options.self, accepted, socket).pipe(
           Effect.catchTags({
             HelloRejected: (error) => refuse(error.reason, remote),
-            SocketError: () => refuse(unheard, remote)
+            SocketError: () => refuse(closedEarly, remote)
           }),
           Effect.scoped,
           Effect.ensuring(Effect.sync(() => open--))
         )
       })
       yield* Effect.forkScoped(Effect.orDie(listener.run(serve)))
-      const spoken = yield* Peers.serializations
+      const supported = yield* Peers.serializations
       const address = NetAddress.inetAddressFromIpStringUnsafe(listener.address.host, listener.address.port)
       const socketsOf = (service?: string): Sockets =>
-        spoken.map(({ layer, names }) => ({
+        supported.map(({ layer, names }) => ({
           serialization: layer,
           server: SocketServer.SocketServer.of({
             address,
@@ -136,7 +136,7 @@ export const layer = (options: {
     })
   )
 
-const greet = Effect.fnUntraced(function*(self: Peers.Self, accepted: Accepted, socket: Socket.Socket) {
+const handshake = Effect.fnUntraced(function*(self: Peers.Self, accepted: Accepted, socket: Socket.Socket) {
   const { handlers } = accepted
   const reader = yield* socket.reader
   const writer = yield* socket.writer

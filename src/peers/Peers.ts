@@ -90,13 +90,13 @@ export interface Serialization {
 }
 
 /** The name and layout digest of the binary serialization in release 0.1.0. */
-const first = { name: "binary+look-ups/effect-4.1.0", layout: "92eecfecdc835a31" }
+const first = { name: "binary+check-ups/effect-4.1.0", layout: "92eecfecdc835a31" }
 
 /** Lists the serializations in order of preference. The binary format's name includes its layout digest, so nodes
  * with incompatible Effect versions fall back to NDJSON. */
 export const serializationsOf = (layout: string): ReadonlyArray<Serialization> => [
   {
-    names: [`binary+look-ups/${layout}`, ...(layout === first.layout ? [first.name] : [])],
+    names: [`binary+check-ups/${layout}`, ...(layout === first.layout ? [first.name] : [])],
     layer: FrameLimit.layer(FrameParser.layer),
     hasShortFrames: true
   },
@@ -116,7 +116,7 @@ export const serializations: Effect.Effect<ReadonlyArray<Serialization>> = Effec
 )
 
 /** All connections share one liveness timer, so an idle node wakes only once per interval. */
-const lookEvery = "5 seconds"
+const livenessInterval = "5 seconds"
 const helloTimeout = "2 seconds"
 const idleTimeToLive = "60 seconds"
 /** The maximum number of pooled connections. Further attempts fail with `Closed`. */
@@ -177,7 +177,7 @@ const isRefusal = ({ reason }: Socket.SocketError): boolean =>
   reason._tag === "SocketOpenError" && Predicate.hasProperty(reason.cause, "code") &&
   reason.cause.code === "ECONNREFUSED"
 
-const whyOf = (error: Socket.SocketError, { rpc }: Peer): readonly [PeerUnavailable["reason"], string] => {
+const classifyError = (error: Socket.SocketError, { rpc }: Peer): readonly [PeerUnavailable["reason"], string] => {
   const { reason } = error
   if (reason._tag !== "SocketOpenError") return ["Closed", error.message]
   // A failed handshake shows that something is listening, so it is not evidence of a crash.
@@ -188,24 +188,24 @@ const whyOf = (error: Socket.SocketError, { rpc }: Peer): readonly [PeerUnavaila
   return [kind, formatAddress(rpc)]
 }
 
-type Look = Effect.Effect<void>
+type LivenessCheck = Effect.Effect<void>
 
 /** Registers a liveness check for the lifetime of the scope. The check closes `reading` if the peer stops
  * responding. */
-const watchOver = (looks: Set<Look>, { pongs, reading, writer }: {
+const monitorLiveness = (checks: Set<LivenessCheck>, { pongs, reading, writer }: {
   readonly pongs: Pongs
   readonly reading: Scope.Closeable
   readonly writer: Socket.Writer
 }): Effect.Effect<void, never, Scope.Scope> => {
-  const look = Effect.suspend(() => {
+  const check = Effect.suspend(() => {
     const { ping } = pongs
-    const seen = pongs.look()
-    if (seen === "lost") return Scope.close(reading, Exit.void)
-    return seen === "heard" || ping === undefined ? Effect.void : Effect.ignore(writer.write(ping))
+    const status = pongs.check()
+    if (status === "lost") return Scope.close(reading, Exit.void)
+    return status === "heard" || ping === undefined ? Effect.void : Effect.ignore(writer.write(ping))
   })
   return Effect.asVoid(Effect.acquireRelease(
-    Effect.sync(() => looks.add(look)),
-    () => Effect.sync(() => looks.delete(look))
+    Effect.sync(() => checks.add(check)),
+    () => Effect.sync(() => checks.delete(check))
   ))
 }
 
@@ -222,7 +222,7 @@ const protocolOn = (socket: Socket.Socket, { chosen, onEnd, pongs }: {
     Effect.provide(FrameLimit.watched(chosen.layer, { broken: onEnd, pongs }))
   )
 
-const open = Effect.fnUntraced(function*(self: Self, key: string, looks: Set<Look>): Effect.fn.Return<
+const open = Effect.fnUntraced(function*(self: Self, key: string, checks: Set<LivenessCheck>): Effect.fn.Return<
   Connection,
   PeerUnavailable,
   Transport | Scope.Scope
@@ -232,7 +232,7 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, looks: Set<Loo
   const scope = yield* Effect.scope
   const unavailable = (reason: PeerUnavailable["reason"], detail: string) =>
     new PeerUnavailable({ id: peer.id, reason, detail })
-  const fromSocket = (error: Socket.SocketError) => unavailable(...whyOf(error, peer))
+  const fromSocket = (error: Socket.SocketError) => unavailable(...classifyError(error, peer))
   const own = yield* ownHello(self, "control", peer.service)
   const closed = Deferred.makeUnsafe<void>()
   let isOpen = false
@@ -275,7 +275,7 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, looks: Set<Loo
     writer: Effect.succeed(writer)
   })
   const protocol = yield* protocolOn(established, { chosen, onEnd, pongs })
-  yield* watchOver(looks, { pongs, reading, writer })
+  yield* monitorLiveness(checks, { pongs, reading, writer })
   let requests = 0
   return {
     peer,
@@ -304,15 +304,15 @@ export const layer = (self: Self): Layer.Layer<Peers, never, Transport> =>
     Peers,
     Effect.gen(function*() {
       const { dial, identity = () => "" } = yield* Transport
-      const looks = new Set<Look>()
+      const checks = new Set<LivenessCheck>()
       const scope = yield* Effect.scope
-      const lookAtAll = Effect.suspend(() =>
-        Effect.forEach([...looks], (look) => Effect.forkIn(look, scope), { discard: true })
+      const checkAll = Effect.suspend(() =>
+        Effect.forEach([...checks], (check) => Effect.forkIn(check, scope), { discard: true })
       )
-      yield* Effect.forkScoped(Effect.forever(Effect.andThen(Effect.sleep(lookEvery), lookAtAll)))
+      yield* Effect.forkScoped(Effect.forever(Effect.andThen(Effect.sleep(livenessInterval), checkAll)))
       const connections: RcMap.RcMap<string, Connection, PeerUnavailable> = yield* RcMap.make({
         lookup: (key: string) =>
-          Effect.tap(open(self, key, looks), (connection) =>
+          Effect.tap(open(self, key, checks), (connection) =>
             connection.closed.pipe(
               Effect.andThen(Effect.suspend(() => RcMap.invalidate(connections, key))),
               Effect.forkIn(connection.scope)
@@ -344,7 +344,7 @@ export const traced: Effect.Effect<boolean> = Effect.map(Tracer.Tracer, (tracer)
 /** A typed RPC client bound to one connection. */
 export type Client<Rpcs extends Rpc.Any> = RpcClient.RpcClient<Rpcs, RpcClientError.RpcClientError>
 
-interface Made {
+interface CachedClient {
   /** The tracing flag and middleware that the client was built with. */
   readonly around: ReadonlyArray<unknown>
   readonly client: unknown
@@ -352,12 +352,12 @@ interface Made {
 
 /** Caches clients by connection and RPC group. A client lives as long as its connection, so creating one per call
  * would leak. */
-const made = new WeakMap<Connection, Map<unknown, Array<Made>>>()
+const clientCache = new WeakMap<Connection, Map<unknown, Array<CachedClient>>>()
 
-const madeOn = (connection: Connection, group: unknown): Array<Made> => {
-  const groups = made.get(connection) ?? new Map<unknown, Array<Made>>()
+const cachedClients = (connection: Connection, group: unknown): Array<CachedClient> => {
+  const groups = clientCache.get(connection) ?? new Map<unknown, Array<CachedClient>>()
   const all = groups.get(group) ?? []
-  made.set(connection, groups.set(group, all))
+  clientCache.set(connection, groups.set(group, all))
   return all
 }
 
@@ -381,7 +381,7 @@ export const clientsOf = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
     const connection = yield* peers.connect(peer)
     const known = clients.get(connection)
     if (known !== undefined) return known
-    const others = madeOn(connection, group)
+    const others = cachedClients(connection, group)
     const same = others.find((other) => other.around.every((part, i) => part === around[i]))
     const client = same?.client as Client<Rpcs> | undefined ?? (yield* RpcClient.make(group, {
       disableTracing,

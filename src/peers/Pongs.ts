@@ -13,19 +13,19 @@ export class Pongs {
   readonly listeners = new Set<() => void>()
   /** The number of bytes received but not yet decoded. */
   private unread = 0
-  private isHeard = true
-  private isAsked = false
+  private hasActivity = true
+  private wasPinged = false
   private parser: FrameParser.Parser | undefined
-  private one: Uint8Array | undefined
+  private pong: Uint8Array | undefined
   /** An encoded `Ping` message. */
   ping: Uint8Array | string | undefined
 
   /** Inspects an incoming chunk. Returns true if it was consumed and the reader should skip it. */
   takes(bytes: Uint8Array): boolean {
-    const { one, parser, unread } = this
-    this.isHeard = true
+    const { pong: one, parser, unread } = this
+    this.hasActivity = true
     if (one !== undefined && unread === 0 && parser?.isBetween?.() === true && sameBytes(bytes, one)) {
-      this.hear()
+      this.notify()
       return true
     }
     this.unread += bytes.length
@@ -39,30 +39,30 @@ export class Pongs {
 
   /** Reports activity since the last check. The caller should ping a "silent" peer, which becomes "lost" if it stays
    * silent. */
-  look(): "heard" | "silent" | "lost" {
-    const seen = this.isHeard ? "heard" : this.isAsked ? "lost" : "silent"
-    this.isHeard = false
-    this.isAsked = seen === "silent"
+  check(): "heard" | "silent" | "lost" {
+    const seen = this.hasActivity ? "heard" : this.wasPinged ? "lost" : "silent"
+    this.hasActivity = false
+    this.wasPinged = seen === "silent"
     return seen
   }
 
-  private hear(): void {
-    for (const hear of this.listeners) hear()
+  private notify(): void {
+    for (const notify of this.listeners) notify()
   }
 
   /** Wraps the connection's parser to observe incoming messages. */
   watching(parser: FrameParser.Parser): RpcSerialization.Parser {
-    const one = parser.encode(RpcMessage.constPong)
-    this.one = typeof one === "string" ? undefined : one
+    const pong = parser.encode(RpcMessage.constPong)
+    this.pong = typeof pong === "string" ? undefined : pong
     this.parser = parser
     this.ping = parser.encode(RpcMessage.constPing)
     return {
       encode: (message) => parser.encode(message),
       decode: (data) => {
-        this.isHeard = true
+        this.hasActivity = true
         this.read(data.length)
         const messages = parser.decode(data)
-        if (messages.some(isPong)) this.hear()
+        if (messages.some(isPong)) this.notify()
         return messages
       }
     }

@@ -12,16 +12,15 @@ export class TagsRefused extends Schema.TaggedError<TagsRefused>()("TagsRefused"
   detail: Schema.String
 }) {
   override get message(): string {
-    return sentences[this.reason](this.detail)
+    return messages[this.reason](this.detail)
   }
 }
 
-const sentences = {
+const messages = {
   invalid: (detail: string) => `the tags do not match their schema: ${detail}`,
   "too-large": (detail: string) =>
     `the tags are too long: ${detail}; shorten their names and values, or send large values with a broadcast`,
-  metadata: (detail: string) =>
-    `cannot set tags on this member: ${detail}; start it with tags instead of raw metadata`
+  metadata: (detail: string) => `cannot set tags on this member: ${detail}; start it with tags instead of raw metadata`
 }
 
 /** The `tags` option of a member or node: a record of strings, or the result of `Tags.of`. */

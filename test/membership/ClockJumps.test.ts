@@ -14,7 +14,7 @@ describe("ClockJumps", () => {
       [hour + 20, start + 2 * hour + 30_010],
       [hour + 30, start + 2 * hour + 30_020],
       [hour + 40, start + 30_030]
-    ].map(([monotonic = 0, wall = 0]) => jumps.look(monotonic, wall))
+    ].map(([monotonic = 0, wall = 0]) => jumps.check(monotonic, wall))
     assert.deepStrictEqual(seen, [undefined, undefined, undefined, hour, undefined, -2 * hour])
   })
 })

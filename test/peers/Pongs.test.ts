@@ -53,11 +53,11 @@ describe("Pongs", () => {
   it("pings a silent peer once, then reports it as lost", () => {
     const pongs = new Pongs()
     const bytes = new Uint8Array(1)
-    assert.strictEqual(pongs.look(), "heard") // the handshake counts as activity
-    assert.strictEqual(pongs.look(), "silent")
+    assert.strictEqual(pongs.check(), "heard") // the handshake counts as activity
+    assert.strictEqual(pongs.check(), "silent")
     pongs.takes(bytes)
-    assert.strictEqual(pongs.look(), "heard")
-    assert.strictEqual(pongs.look(), "silent")
-    assert.strictEqual(pongs.look(), "lost")
+    assert.strictEqual(pongs.check(), "heard")
+    assert.strictEqual(pongs.check(), "silent")
+    assert.strictEqual(pongs.check(), "lost")
   })
 })

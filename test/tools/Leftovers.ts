@@ -63,14 +63,14 @@ export const processes = (folder: string): ReadonlyArray<Process> => {
 }
 
 /** How long a killed node's children may take to exit on a heavily loaded machine. */
-const patience = 20_000
+const exitTimeoutMs = 20_000
 
 /** Waits for unexpected processes to exit, and returns any that remain. */
 export const wait = async (
   folder: string,
   isExpected: (one: Process) => boolean
 ): Promise<ReadonlyArray<Process>> => {
-  for (const end = performance.now() + patience;;) {
+  for (const end = performance.now() + exitTimeoutMs;;) {
     const left = processes(folder).filter((one) => !isExpected(one))
     if (left.length === 0 || performance.now() > end) return left
     await sleep(100)

@@ -49,7 +49,7 @@ const suites: ReadonlyArray<Suite> = [
 ]
 
 /** Scales up the compatibility scripts' timeouts, so that only a hang reaches them. */
-const patience = { SHOAL_COMPAT_PATIENCE: "10" }
+const compatEnv = { SHOAL_COMPAT_PATIENCE: "10" }
 
 /** The timeout for a hung suite, far above what the slowest one needs. */
 const hangs = 3_600_000
@@ -59,7 +59,7 @@ const run = ({ args, command }: Suite): Promise<readonly [end: string, code: num
     const child = spawn(command, args, {
       cwd: root,
       stdio: ["ignore", "pipe", "inherit"],
-      env: { ...process.env, ...patience }
+      env: { ...process.env, ...compatEnv }
     })
     const limit = setTimeout(() => child.kill("SIGKILL"), hangs)
     let end = ""
