@@ -234,7 +234,10 @@ export const change = (current: Params.Params, options: Changeable): Result.Resu
     return field === undefined
       ? Result.succeed(params)
       : Result.fail(
-        new InvalidConfig({ field, problem: "cannot change while the member is running; restart it with the new value" })
+        new InvalidConfig({
+          field,
+          problem: "cannot change while the member is running; restart it with the new value"
+        })
       )
   })
 }

@@ -60,7 +60,9 @@ const isHello = (value: unknown): value is Hello => {
 /** Encodes a hello. Throws if it exceeds 1 KiB. */
 export const toBytes = (hello: Hello): Uint8Array => {
   const body = new TextEncoder().encode(JSON.stringify(hello))
-  if (body.length > limitBytes) throw new RangeError("the handshake exceeds 1 KiB; shorten the cluster label or node name")
+  if (body.length > limitBytes) {
+    throw new RangeError("the handshake exceeds 1 KiB; shorten the cluster label or node name")
+  }
   const bytes = new Uint8Array(headerBytes + body.length)
   bytes.set(magic)
   bytes[magic.length] = body.length >> 8

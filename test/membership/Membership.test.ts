@@ -398,7 +398,7 @@ describe("Membership on a simulated network", () => {
     assert.include(failure(service.setItem("k".repeat(65), new Uint8Array(1))), "the limit is 64")
     assert.include(failure(service.join(["nowhere"])), `"nowhere"`)
     const many = Array.from({ length: 65 }, (_, i) => `10.0.1.${i}:7946`)
-    assert.include(failure(service.join(many)), "the limit is 64 seeds")
+    assert.include(failure(service.join(many)), "at most 64 seeds")
   })
 
   it("contacts no seeds when a join is rejected", () => {

@@ -14,7 +14,10 @@ describe("SystemError", () => {
 
   it("explains a port that is in use", () => {
     const taken = SystemError.ofListener("EADDRINUSE", { host: "127.0.0.1", port: 8080 })
-    assert.strictEqual(taken, "port 8080 is in use (127.0.0.1); stop the process that is using it or choose another port")
+    assert.strictEqual(
+      taken,
+      "port 8080 is in use (127.0.0.1); stop the process that is using it or choose another port"
+    )
   })
 
   it("lists the available addresses when the requested one is missing", () => {

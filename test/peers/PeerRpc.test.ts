@@ -149,7 +149,10 @@ describe("PeerRpc", () => {
       })
       const { errors, slow } = yield* a.run(Effect.scoped(calls))
       assert.strictEqual(slow, "x by b for a")
-      assert.match(errors[0]?.message ?? "", /the payload of "Resize" in service "images" is 1700\d+ bytes, but the limit is 16 MiB/)
+      assert.match(
+        errors[0]?.message ?? "",
+        /the payload of "Resize" in service "images" is 1700\d+ bytes, but the limit is 16 MiB/
+      )
       assert.match(errors[1]?.message ?? "", /the answer of "Resize" .* split it up/)
     }))
 

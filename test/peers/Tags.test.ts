@@ -51,7 +51,10 @@ describe("Tags", () => {
       const long = yield* a.run(Effect.flip(Place.set({ zone: "x".repeat(600), slots: 4 })))
       assert.match(long.message, /the tags are too long: .* would be 6\d\d bytes, but the limit is 512; shorten/)
       const Port = Tags.define(Schema.Struct({ port: Schema.NumberFromString.check(Schema.isLessThan(65_536)) }))
-      assert.match((yield* a.run(Effect.flip(Port.set({ port: 70_000 })))).message, /do not match their schema: .*port/s)
+      assert.match(
+        (yield* a.run(Effect.flip(Port.set({ port: 70_000 })))).message,
+        /do not match their schema: .*port/s
+      )
       assert.match((yield* old.run(Effect.flip(Place.set({ zone: "eu", slots: 4 })))).message, /is not a JSON object/)
       for (const member of yield* old.members) assert.isTrue(Option.isNone(Place.read(member)))
     }))
