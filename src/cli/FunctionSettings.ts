@@ -7,8 +7,8 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { readFile, stat } from "node:fs/promises"
 import { basename, dirname, join, resolve } from "node:path"
-import type * as Utilities from "rolldown/utils"
 import * as Manifest from "../functions/Manifest.ts"
+import * as JsonText from "../os/JsonText.ts"
 import * as TextFile from "../os/TextFile.ts"
 import * as EnvFile from "./EnvFile.ts"
 import { CommandError } from "./Failure.ts"
@@ -43,12 +43,6 @@ export interface Settings {
   readonly inputs: ReadonlyArray<string>
 }
 
-interface Value {
-  readonly at: number
-  readonly value: unknown
-  readonly fields: ReadonlyMap<string, Value>
-}
-
 /** A validation error at an offset in the file. */
 class Wrong {
   readonly at: number
@@ -57,43 +51,6 @@ class Wrong {
     this.at = at
     this.message = message
   }
-}
-
-type Node = { readonly type: string; readonly start: number; readonly [key: string]: unknown }
-const isNode = (value: unknown): value is Node => typeof value === "object" && value !== null && "type" in value
-
-const none: ReadonlyMap<string, Value> = new Map()
-
-/** Converts a literal in the syntax tree to its value. */
-const valueOf = (node: unknown): Value => {
-  if (!isNode(node)) throw new Wrong(0, "expected a value")
-  const at = node.start
-  if (node.type === "Literal" && !("regex" in node) && !("bigint" in node)) {
-    return { at, value: node["value"], fields: none }
-  }
-  const { argument, elements, operator, properties } = node
-  if (
-    node.type === "UnaryExpression" && operator === "-" && isNode(argument) && typeof argument["value"] === "number"
-  ) {
-    return { at, value: -argument["value"], fields: none }
-  }
-  if (node.type === "ArrayExpression" && Array.isArray(elements)) {
-    return { at, value: elements.map((one) => valueOf(one).value), fields: none }
-  }
-  if (node.type !== "ObjectExpression" || !Array.isArray(properties)) {
-    throw new Wrong(at, "expected a text in quotes, a number, true, false, null, a list or an object")
-  }
-  const inner = new Map<string, Value>()
-  for (const property of properties.filter(isNode)) {
-    const { key, value } = property
-    const name = isNode(key) ? key["value"] ?? key["name"] : undefined
-    if (property["computed"] !== false || property["shorthand"] === true || typeof name !== "string") {
-      throw new Wrong(property.start, `expected "name": value`)
-    }
-    if (inner.has(name)) throw new Wrong(property.start, `"${name}" is there twice`)
-    inner.set(name, { ...valueOf(value), at: property.start })
-  }
-  return { at, value: Object.fromEntries([...inner].map(([name, { value }]) => [name, value])), fields: inner }
 }
 
 /** Computes the case-insensitive Levenshtein distance. */
@@ -110,8 +67,8 @@ const distance = (a: string, b: string): number => {
   return row[b.length] ?? 0
 }
 
-const checkNames = ({ fields }: Value, known: ReadonlyArray<string>): void => {
-  for (const [name, { at }] of fields) {
+const checkNames = ({ fields }: JsonText.Value, known: ReadonlyArray<string>): void => {
+  for (const [name, { at }] of fields ?? []) {
     if (known.includes(name)) continue
     const nearest = [...known].sort((a, b) => distance(name, a) - distance(name, b))[0] ?? ""
     const guess = distance(name, nearest) <= Math.max(2, name.length / 2)
@@ -131,8 +88,8 @@ const Fields = Schema.Struct({
   files: Schema.optionalKey(fields.files)
 })
 
-const check = (root: Value): typeof Fields.Type => {
-  if (root.fields === none && (typeof root.value !== "object" || Array.isArray(root.value))) {
+const check = (root: JsonText.Value): typeof Fields.Type => {
+  if (root.fields === undefined) {
     throw new Wrong(root.at, "expected an object: { \"name\": ... }")
   }
   checkNames(root, Object.keys(fields))
@@ -143,30 +100,10 @@ const check = (root: Value): typeof Fields.Type => {
     const result = Schema.decodeUnknownResult(schema)(value)
     if (Result.isSuccess(result)) continue
     const [cause = ""] = result.failure.message.split("\n")
-    const place = [...inner].find(([key]) => result.failure.message.includes(`["${key}"]`))
+    const place = [...inner ?? []].find(([key]) => result.failure.message.includes(`["${key}"]`))
     throw new Wrong(place?.[1].at ?? at, `"${place === undefined ? name : `${name}.${place[0]}`}": ${cause}`)
   }
   return Result.getOrThrow(Schema.decodeUnknownResult(Fields)(root.value))
-}
-
-/** Parses and validates the file's contents. Throws if they are invalid. */
-const parse = (text: string, { parseSync }: typeof Utilities): typeof Fields.Type => {
-  if (text.trim() === "") throw new Wrong(0, "expected an object: { \"name\": ... }")
-  // The parentheses make the object parse as an expression rather than a block.
-  const { errors: [error], program } = parseSync("function.js", `(${text}\n)`)
-  if (error !== undefined) throw new Wrong(error.labels[0]?.start ?? 1, error.message)
-  const [statement, ...others] = program.body
-  if (others.length > 0 || !isNode(statement) || !isNode(statement["expression"])) {
-    throw new Wrong(0, "expected one object")
-  }
-  const { expression } = statement
-  return check(valueOf(expression.type === "ParenthesizedExpression" ? expression["expression"] : expression))
-}
-
-/** Converts an offset to `line:column`. */
-const placeOf = (text: string, at: number): string => {
-  const before = text.slice(0, Math.max(at - 1, 0)).split(/\r\n|\r|\n/)
-  return `${before.length}:${(before.at(-1)?.length ?? 0) + 1}`
 }
 
 const list = (value: string | ReadonlyArray<string> = []): ReadonlyArray<string> =>
@@ -198,13 +135,15 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
   if (bytes === undefined) return defaults
   const text = TextFile.decode(bytes)
   if (text === undefined) return yield* failed(`${file} is not UTF-8 text: save it as UTF-8`)
-  const parser = yield* Effect.promise(() => import("rolldown/utils"))
+  const invalid = ({ cause, column, line }: JsonText.Mistake) => failed(`${file}:${line}:${column} ${cause}`)
+  const root = JsonText.parse(text, { lenient: true })
+  if ("cause" in root) return yield* invalid(root)
   const found = yield* Effect.try({
-    try: () => parse(text, parser),
+    try: () => check(root),
     catch: (cause) =>
-      failed(
-        cause instanceof Wrong ? `${file}:${placeOf(text, cause.at)} ${cause.message}` : `${file}: ${String(cause)}`
-      )
+      cause instanceof Wrong
+        ? invalid({ ...JsonText.locate(text, cause.at), cause: cause.message })
+        : failed(`${file}: ${String(cause)}`)
   })
   const envFiles = list(found.envFile).map((name) => resolve(folder, name))
   const variables = yield* Effect.forEach(envFiles, EnvFile.read)

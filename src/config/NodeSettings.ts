@@ -269,40 +269,30 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
     }
   })
 
-const FileValue = Schema.Union([Schema.String, Schema.Array(Schema.String)])
-const isValue = Schema.is(FileValue)
-const FileValues = Schema.Record(Schema.String, FileValue)
-const AnyObject = Schema.fromJsonString(Schema.Record(Schema.String, Schema.Unknown))
-const FileText = Schema.fromJsonString(FileValues)
-
-/** Finds the first setting that is neither a string nor an array of strings. */
-const notText = (text: string): string | undefined =>
-  Object.entries(Result.getOrElse(Schema.decodeResult(AnyObject)(text), () => ({})))
-    .find(([, value]) => !isValue(value))?.[0]
+const isValue = Schema.is(Schema.Union([Schema.String, Schema.Array(Schema.String)]))
 
 /** `KeySettings` validates these settings. */
 const keySettings = new Set(["key", "key-file"])
 
 /** Parses a configuration file: a JSON object keyed by flag name, with arrays for repeatable flags. */
 export const parseFile = (path: string, text: string): Result.Result<File, string> => {
-  const mistake = JsonText.mistake(text)
-  if (mistake !== undefined) return Result.fail(`${path}, line ${mistake.line}: ${mistake.cause}`)
-  const values = Schema.decodeResult(FileText)(text)
-  if (Result.isFailure(values)) {
-    const wrong = notText(text)
+  const root = JsonText.parse(text)
+  if ("cause" in root) return Result.fail(`${path}, line ${root.line}: ${root.cause}`)
+  if (root.fields === undefined) {
     return Result.fail(
-      wrong !== undefined ?
-        `${path}: the value of "${wrong}" must be a string or an array of strings` :
-        `${path}: expected a JSON object of settings, such as { "bind": "127.0.0.1:7946", "join": ["127.0.0.1:7947"] }`
+      `${path}: expected a JSON object of settings, such as { "bind": "127.0.0.1:7946", "join": ["127.0.0.1:7947"] }`
     )
   }
-  for (const [name, value] of Object.entries(values.success)) {
+  const values: Record<string, string | ReadonlyArray<string>> = {}
+  for (const [name, { value }] of root.fields) {
+    if (!isValue(value)) return Result.fail(`${path}: the value of "${name}" must be a string or an array of strings`)
+    values[name] = value
     const setting: Setting | undefined = Object.values(settings).find(({ flag }) => flag === name)
     if (keySettings.has(name)) continue
     if (setting === undefined) return Result.fail(`${path}: unknown setting "${name}"`)
     if (typeof value !== "string" && setting.repeated !== true) return Result.fail(`${path}: ${name} takes one value`)
   }
-  return Result.succeed({ path, values: values.success })
+  return Result.succeed({ path, values })
 }
 
 interface Given {

@@ -69,9 +69,9 @@ describe("FunctionSettings", () => {
     [`{ "env": {\n "PORT": 80 } }`, /^function\.json:2:2 "env\.PORT": .*string/i],
     [`{ "limits": { "memoryMb": 1 } }`, /^function\.json:1:15 "limits\.memoryMb": .*MiB from 16 to 16384/],
     [`{ "name": "a"\n "main": "b" }`, /^function\.json:2:2 \S/],
-    [`{ "name": "a", "name": "b" }`, /^function\.json:1:16 "name" is there twice$/],
-    [`{ "name": process.env.NAME }`, /^function\.json:1:11 expected a text in quotes/],
-    [`{}) ; ({}`, /^function\.json:1:1 expected one object$/],
+    [`{ "name": "a", "name": "b" }`, /^function\.json:1:16 duplicate field "name"$/],
+    [`{ "name": process.env.NAME }`, /^function\.json:1:11 a value must be in double quotes/],
+    [`{}) ; ({}`, /^function\.json:1:3 unexpected text after the end/],
     [`[]`, /^function\.json:1:1 expected an object/],
     [``, /^function\.json:1:\d \S/]
   ]

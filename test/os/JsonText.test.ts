@@ -1,5 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
+import { runInNewContext } from "node:vm"
 import * as JsonText from "../../src/os/JsonText.ts"
 
 const isJson = (text: string): boolean => {
@@ -19,13 +20,13 @@ describe("JsonText", () => {
     ["{\n  \"a\": [\n    1,\n  ]\n}", 3, /remove the comma before the closing \]/],
     ["{\n  \"a\": 1,\n\n}", 2, /remove the comma before the closing }/],
     ["{\n  \"a\": 1\n  \"b\": 2\n}", 3, /a comma is missing before/],
-    ["{ \"a\": 1,, \"b\": 2 }", 1, /a comma too many/],
+    ["{ \"a\": 1,, \"b\": 2 }", 1, /unexpected comma/],
     ["{ \"a\" 1 }", 1, /a colon is missing/],
     ["{ \"a\": }", 1, /a value is missing/],
     ["{ a: 1 }", 1, /the name of a setting must be in double quotes/],
     ["{ \"a\": 'b' }", 1, /a value must be in double quotes/],
     ["{ \"a\": \"C:\\x\" }", 1, /not closed, or has a/],
-    ["{ \"a\": 1 } }", 1, /more text after the end/]
+    ["{ \"a\": 1 } }", 1, /unexpected text after the end/]
   ]
   for (const [text, line, cause] of mistakes) {
     it(`names line and cause of ${JSON.stringify(text)}`, () => {
@@ -34,6 +35,18 @@ describe("JsonText", () => {
       assert.match(mistake?.cause ?? "", cause)
     })
   }
+
+  it("reads literals as JavaScript does in lenient mode", () => {
+    const literals = String.raw`'a"\'' "\x41\u0042\u{1F41F}\0\101\q\v" 30_000 0x10 -0b11 010 09 .5 5. 1e+3 [1,] null`
+    for (const literal of [...literals.split(" "), "'a\\\r\nb\t//'"]) {
+      const text = `{ /* a */ $name: ${literal}, // b\n}`
+      const expected: unknown = JSON.parse(JSON.stringify(runInNewContext(`(${text})`)))
+      assert.deepPropertyVal(JsonText.parse(text, { lenient: true }), "value", expected)
+    }
+    for (const text of String.raw`'a "C:\users" "\u{110000}" 5s 1n [,] [a] {a} {a:1,a:2} /*`.split(" ")) {
+      assert.property(JsonText.parse(text, { lenient: true }), "cause", text)
+    }
+  })
 
   const pieces = [
     "{",
@@ -61,7 +74,11 @@ describe("JsonText", () => {
   }, { arbitrary: { runs: 5000, seed: 1 } })
 
   it.prop("finds none in what is JSON, however it is written", [Schema.Json], ([value]) => {
-    assert.isUndefined(JsonText.mistake(JSON.stringify(value)))
+    const text = JSON.stringify(value)
+    assert.isUndefined(JsonText.mistake(text))
+    for (const lenient of [false, true]) {
+      assert.deepPropertyVal(JsonText.parse(text, { lenient }), "value", JSON.parse(text))
+    }
     assert.isUndefined(JsonText.mistake(JSON.stringify(value, undefined, 2)))
   })
 })
