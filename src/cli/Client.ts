@@ -4,9 +4,11 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
 import type { IncomingMessage, request as httpRequest, RequestOptions } from "node:http"
 import type { Readable } from "node:stream"
 import * as Endpoint from "../config/Endpoint.ts"
+import * as HttpBody from "../os/HttpBody.ts"
 import { authenticate } from "./Credentials.ts"
 import { CommandError, UsageError } from "./Failure.ts"
 
@@ -87,22 +89,33 @@ export const send = (server: URL, request: Request): Effect.Effect<IncomingMessa
       })
   )
 
+const streamBody = (message: IncomingMessage): Stream.Stream<Uint8Array, CommandError> => {
+  const chunks: AsyncIterator<Uint8Array> = message[Symbol.asyncIterator]()
+  const pull = Effect.tryPromise({
+    try: () => chunks.next(),
+    catch: (cause) => new CommandError({ message: `the response was interrupted: ${messageOf(cause)}` })
+  })
+  return Stream.ensuring(
+    Stream.unfold(
+      undefined,
+      () => Effect.map(pull, (next) => next.done === true ? undefined : [next.value, undefined] as const)
+    ),
+    Effect.sync(() => message.destroy())
+  )
+}
+
 /** Consumes a response body chunk by chunk, with backpressure. */
 export const forEachChunk = <R>(
   message: IncomingMessage,
   use: (chunk: Uint8Array) => Effect.Effect<void, CommandError, R>
-): Effect.Effect<void, CommandError, R> =>
-  Effect.gen(function*() {
-    const chunks: AsyncIterator<Uint8Array> = message[Symbol.asyncIterator]()
-    while (true) {
-      const next = yield* Effect.tryPromise({
-        try: () => chunks.next(),
-        catch: (cause) => new CommandError({ message: `the response was interrupted: ${messageOf(cause)}` })
-      })
-      if (next.done === true) return
-      yield* use(next.value)
-    }
-  }).pipe(Effect.onInterrupt(() => Effect.sync(() => message.destroy())))
+): Effect.Effect<void, CommandError, R> => Stream.runForEach(streamBody(message), use)
+
+/** Buffers a response, failing if its body exceeds `maxBytes`. */
+export const read = (message: IncomingMessage, maxBytes: number = replyBytes): Effect.Effect<Reply, CommandError> =>
+  HttpBody.read(streamBody(message), {
+    maxBytes,
+    tooLarge: () => new CommandError({ message: `the response exceeds ${maxBytes} bytes` })
+  }).pipe(Effect.map((body) => ({ status: message.statusCode ?? 0, headers: message.headers, body })))
 
 /** Sends a request and buffers the response, regardless of its status. */
 export const call = (
@@ -110,21 +123,8 @@ export const call = (
   request: Request,
   timeout: Duration.Input = "15 seconds"
 ): Effect.Effect<Reply, CommandError> =>
-  Effect.gen(function*() {
-    const message = yield* open(server, request)
-    const parts: Array<Uint8Array> = []
-    let size = 0
-    yield* forEachChunk(message, (chunk) => {
-      parts.push(chunk)
-      size += chunk.byteLength
-      if (size <= replyBytes) return Effect.void
-      message.destroy()
-      return Effect.fail(
-        new CommandError({ message: `the response from ${server.origin} exceeds ${replyBytes} bytes` })
-      )
-    })
-    return { status: message.statusCode ?? 0, headers: message.headers, body: Buffer.concat(parts) }
-  }).pipe(
+  open(server, request).pipe(
+    Effect.flatMap((message) => read(message)),
     Effect.timeoutOrElse({
       duration: timeout,
       orElse: () =>

@@ -72,12 +72,7 @@ const once = (
   Effect.gen(function*() {
     const request = { method: "GET", path } as const
     const message = yield* Client.open(server, request)
-    if (message.statusCode !== 200) {
-      const parts: Array<Uint8Array> = []
-      yield* Client.forEachChunk(message, (chunk) => Effect.sync(() => void parts.push(chunk)))
-      const reply = { status: message.statusCode ?? 0, headers: message.headers, body: Buffer.concat(parts) }
-      return yield* Client.accepted(server, request, reply)
-    }
+    if (message.statusCode !== 200) return yield* Client.accepted(server, request, yield* Client.read(message))
     const split = splitter()
     const { arrived, ended } = watch(server, silence ?? usualSilence)
     const all = Client.forEachChunk(

@@ -3,7 +3,6 @@ import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type { Readable } from "node:stream"
 import type { UpConfig } from "../config/NodeSettings.ts"
-import type { Sent } from "./Upload.ts"
 
 /** The name and bound addresses of a running node. */
 export interface Ready {
@@ -23,6 +22,23 @@ export interface NodeModule {
     onReady: (info: Ready) => void,
     onListening?: (info: Ready) => void
   ) => Effect.Effect<void, { readonly reason: string; readonly message: string }>
+}
+
+/** A function's code and assets, ready to upload. */
+export interface Sent {
+  readonly code: Uint8Array
+  /** The function's assets, if any. */
+  readonly parcel?: Parcel | undefined
+  /** Whether the function requires its assets in order to run. */
+  readonly isNeeded?: boolean | undefined
+}
+
+export interface Parcel {
+  /** The asset index, which is deployed in place of the code. */
+  readonly index: Uint8Array
+  readonly parts: ReadonlyMap<string, Uint8Array>
+  readonly files: number
+  readonly bytes: number
 }
 
 /** The bundler's output for one function. */

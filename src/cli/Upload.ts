@@ -9,27 +9,10 @@ import * as Schema from "effect/Schema"
 import * as Client from "./Client.ts"
 import * as Inspect from "./commands/Inspect.ts"
 import { CommandError } from "./Failure.ts"
-import { Session } from "./Session.ts"
+import { type Sent, Session } from "./Session.ts"
 
 const breadth = 4
 const patience = "60 seconds"
-
-/** A function's code and assets, ready to upload. */
-export interface Sent {
-  readonly code: Uint8Array
-  /** The function's assets, if any. */
-  readonly parcel?: Parcel | undefined
-  /** Whether the function requires its assets in order to run. */
-  readonly isNeeded?: boolean | undefined
-}
-
-export interface Parcel {
-  /** The asset index, which is deployed in place of the code. */
-  readonly index: Uint8Array
-  readonly parts: ReadonlyMap<string, Uint8Array>
-  readonly files: number
-  readonly bytes: number
-}
 
 const Missing = Schema.Struct({ missing: Schema.Array(Schema.String) })
 const Refused = Schema.Struct({ message: Schema.String })

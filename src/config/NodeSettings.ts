@@ -425,7 +425,7 @@ const path = (input: Pick<Input, "flags" | "env" | "file">, key: Key): Result.Re
 const linger = (input: Input): Result.Result<number | undefined, string> => {
   const given = single(input, "linger")
   if (given === undefined) return Result.succeed(undefined)
-  const duration = /^0(ms|s|m)?$/.test(given.text) ? Option.some(Duration.zero) : DurationText.parse(given.text)
+  const duration = DurationText.parse(given.text === "0" ? "0s" : given.text, { allowZero: true })
   return Option.isSome(duration) && Duration.toMillis(duration.value) <= maxLingerMs
     ? Result.succeed(Duration.toMillis(duration.value))
     : Result.fail(`${given.from}: "${given.text}" must be a duration of up to an hour, such as 0s, 500ms or 30s`)

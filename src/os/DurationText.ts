@@ -2,11 +2,11 @@
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
 
-const units = { ms: Duration.millis, s: Duration.seconds, m: Duration.minutes, h: Duration.hours }
+const units = { ms: Duration.millis, s: Duration.seconds, m: Duration.minutes, h: Duration.hours, d: Duration.days }
 
-/** Returns none if the text is invalid or the duration is zero. */
-export const parse = (text: string): Option.Option<Duration.Duration> => {
-  const match = /^(\d{1,9})(ms|s|m|h)$/.exec(text)
-  if (match === null || Number(match[1]) === 0) return Option.none()
+/** Returns none for invalid text, and for zero unless `allowZero` is set. */
+export const parse = (text: string, { allowZero = false } = {}): Option.Option<Duration.Duration> => {
+  const match = /^(\d{1,9})(ms|s|m|h|d)$/.exec(text)
+  if (match === null || (Number(match[1]) === 0 && !allowZero)) return Option.none()
   return Option.some(units[match[2] as keyof typeof units](Number(match[1])))
 }

@@ -18,7 +18,7 @@ import { CommandError, render, toJson, UsageError } from "../Failure.ts"
 import * as FunctionSettings from "../FunctionSettings.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
-import { Session } from "../Session.ts"
+import { type Sent, Session } from "../Session.ts"
 import * as StartupReport from "../StartupReport.ts"
 import type * as Table from "../Table.ts"
 import * as Upload from "../Upload.ts"
@@ -40,7 +40,7 @@ export interface DeployFlags extends Flags, Rollout.StepFlags {
   readonly envFile?: ReadonlyArray<string>
 }
 
-export interface Bundle extends Upload.Sent {
+export interface Bundle extends Sent {
   readonly name: string
   /** The base directory for source locations. */
   readonly folder: string

@@ -28,14 +28,14 @@ export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
   const reply = yield* Client.open(server, request)
   const status = reply.statusCode ?? 0
   if (flags.json) {
-    const body = yield* collect(reply)
+    const { body } = yield* Client.read(reply, collectBytes)
     yield* session.print(`${Formatter.formatJson(summary(reply, body), { space: 2 })}\n`)
     if (status >= 400) return yield* refused(flags.name, { status, body, printed: true })
     return
   }
   // Shoal's own errors go to stderr, whereas a function's error response goes to stdout.
   if (status >= 400 && isJson(reply)) {
-    const body = yield* collect(reply)
+    const { body } = yield* Client.read(reply, collectBytes)
     if (Option.isNone(Client.platformError(body))) yield* session.print(body)
     return yield* refused(flags.name, { status, body, printed: false })
   }
@@ -87,21 +87,6 @@ const headersOf = Effect.fnUntraced(function*(lines: ReadonlyArray<string>) {
 
 /** Size limit for responses that must be buffered before printing. */
 const collectBytes = 16 * 1024 * 1024
-
-const collect = (reply: IncomingMessage): Effect.Effect<Uint8Array, CommandError> =>
-  Effect.gen(function*() {
-    const chunks: Array<Uint8Array> = []
-    let size = 0
-    yield* Client.forEachChunk(reply, (chunk) => {
-      size += chunk.byteLength
-      if (size > collectBytes) {
-        return Effect.fail(new CommandError({ message: `the response exceeds ${collectBytes} bytes` }))
-      }
-      chunks.push(chunk)
-      return Effect.void
-    })
-    return Buffer.concat(chunks)
-  })
 
 const summary = (reply: IncomingMessage, body: Uint8Array) => ({
   status: reply.statusCode ?? 0,

@@ -1,13 +1,13 @@
 /** Parses the start time of a log query: an ISO 8601 timestamp, or a duration before now such as `10m`. PURE. */
 import * as DateTime from "effect/DateTime"
+import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
-
-const units: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
+import * as DurationText from "../../os/DurationText.ts"
 
 /** Returns the time in epoch milliseconds. */
 export const parse = (text: string, now: number): Option.Option<number> => {
-  const ago = /^(\d{1,9})(ms|s|m|h|d)$/.exec(text)
-  if (ago !== null) return Option.some(now - Number(ago[1]) * (units[ago[2] ?? ""] ?? 0))
+  const ago = DurationText.parse(text, { allowZero: true })
+  if (Option.isSome(ago)) return Option.some(now - Duration.toMillis(ago.value))
   return /^\d{4}-\d\d-\d\d/.test(text) ? Option.map(DateTime.make(text), DateTime.toEpochMillis) : Option.none()
 }
 
