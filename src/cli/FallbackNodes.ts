@@ -2,11 +2,13 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as Schemas from "../admin/Schemas.ts"
 import * as Client from "./Client.ts"
+import { pick } from "./Responses.ts"
 
 const Addresses = Schema.Array(Schema.Struct({
   status: Schema.String,
-  metadata: Schema.NullOr(Schema.Struct({ http: Schema.String }))
+  metadata: Schema.NullOr(pick(Schemas.Member.fields.metadata.members[0], "http"))
 }))
 
 /** Lists the URLs of the other live nodes known to `server`. */

@@ -1,13 +1,15 @@
 /** Adds the list of deployed functions to a "not found" error. If the lookup fails, the error is left unchanged. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import * as Schemas from "../admin/Schemas.ts"
 import * as Client from "./Client.ts"
 import { CommandError } from "./Failure.ts"
+import { pick } from "./Responses.ts"
 import { Session } from "./Session.ts"
 
 const shown = 10
 
-const Names = Schema.Array(Schema.Struct({ name: Schema.String }))
+const Names = Schema.Array(pick(Schemas.Listed, "name"))
 
 const remedyOf = (names: ReadonlyArray<string>): string => {
   if (names.length === 0) return "Nothing is deployed yet; `shoal deploy FILE` deploys a function."

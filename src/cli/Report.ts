@@ -2,49 +2,34 @@
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as Schemas from "../admin/Schemas.ts"
+import { pick } from "./Responses.ts"
 import * as Table from "./Table.ts"
 
 export const Member = Schema.Struct({
-  id: Schema.String,
-  address: Schema.String,
+  ...pick(Schemas.Member, "id", "address", "incarnation").fields,
   status: Schema.String,
-  role: Schema.NullOr(Schema.String).pipe(Schema.optional),
-  incarnation: Schema.Finite,
+  role: Schema.optional(Schema.NullOr(Schema.String)),
   /** Epoch milliseconds or an ISO 8601 timestamp. */
   startedAt: Schema.Union([Schema.Finite, Schema.String]),
-  release: Schema.NullOr(Schema.String).pipe(Schema.optional),
+  release: Schema.optional(Schemas.Member.fields.release),
   metadata: Schema.optional(Schema.Unknown)
 })
 export type Member = typeof Member.Type
 export const Members = Schema.Array(Member)
 
 export const Status = Schema.Struct({
-  self: Schema.String,
-  reign: Schema.NullOr(Schema.Struct({ epoch: Schema.Finite, master: Schema.NullOr(Schema.String) })).pipe(
-    Schema.optional
-  ),
+  ...pick(Schemas.Status, "self", "replicas", "members", "functions", "routes", "releases").fields,
+  reign: Schema.optional(Schemas.Status.fields.reign),
   role: Schema.NullOr(Schema.String),
-  replicas: Schema.Array(Schema.String),
-  members: Schema.Struct({ alive: Schema.Finite, suspect: Schema.Finite, dead: Schema.Finite, left: Schema.Finite }),
-  functions: Schema.Finite,
-  routes: Schema.Finite,
   /** Absent before 0.3.0. */
-  replication: Schema.optional(
-    Schema.Struct({ target: Schema.Finite, underReplicated: Schema.Finite, unavailable: Schema.Finite })
-  ),
+  replication: Schema.optional(pick(Schemas.Replication, "target", "underReplicated", "unavailable")),
   /** Active rollouts by function name. Always null before 0.2.0. */
-  rollout: Schema.optional(Schema.NullOr(Schema.Record(Schema.String, Schema.Struct({ share: Schema.Finite })))),
-  /** Whether upgrades are enabled on the node. */
-  releases: Schema.optional(Schema.Boolean)
+  rollout: Schema.optional(Schema.NullOr(Schema.Record(Schema.String, pick(Schemas.Rollout, "share"))))
 })
 export type Status = typeof Status.Type
 
-export const Function = Schema.Struct({
-  name: Schema.String,
-  version: Schema.NullOr(Schema.String),
-  /** The nodes that have a warm instance. */
-  warm: Schema.Array(Schema.String)
-})
+export const Function = pick(Schemas.Listed, "name", "version", "warm")
 export type Function = typeof Function.Type
 export const Functions = Schema.Array(Function)
 

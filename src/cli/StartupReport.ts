@@ -3,10 +3,6 @@
 import type * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 
-/** A successful startup check. */
-export const Started = Schema.Struct({ node: Schema.String, tookMs: Schema.Finite })
-export type Started = typeof Started.Type
-
 const Place = Schema.Struct({ file: Schema.String, line: Schema.Finite, column: Schema.Finite })
 export type Place = typeof Place.Type
 

@@ -6,15 +6,17 @@ import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as Schemas from "../admin/Schemas.ts"
 import * as Client from "./Client.ts"
 import * as Inspect from "./commands/Inspect.ts"
 import { CommandError } from "./Failure.ts"
+import { pick } from "./Responses.ts"
 import { type Sent, Session } from "./Session.ts"
 
 const breadth = 4
 const patience = "60 seconds"
 
-const Missing = Schema.Struct({ missing: Schema.Array(Schema.String) })
+const Missing = pick(Schemas.Missing, "missing")
 const Refused = Schema.Struct({ message: Schema.String })
 
 const noRoute = "this node's version of Shoal does not support function assets; upgrade it and deploy again"

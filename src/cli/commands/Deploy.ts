@@ -9,6 +9,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { readFile } from "node:fs/promises"
 import { dirname, resolve } from "node:path"
+import * as Schemas from "../../admin/Schemas.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import * as Client from "../Client.ts"
@@ -18,6 +19,7 @@ import { CommandError, render, toJson, UsageError } from "../Failure.ts"
 import * as FunctionSettings from "../FunctionSettings.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
+import { pick } from "../Responses.ts"
 import { type Sent, Session } from "../Session.ts"
 import * as StartupReport from "../StartupReport.ts"
 import type * as Table from "../Table.ts"
@@ -54,11 +56,7 @@ export interface Bundle extends Sent {
 
 /** The response to a deploy request. */
 export const Deployed = Schema.Struct({
-  name: Schema.String,
-  version: Schema.String,
-  nodes: Schema.optional(Schema.Unknown),
-  started: Schema.optional(StartupReport.Started),
-  warnings: Schema.optional(Schema.Array(Schema.String)),
+  ...pick(Schemas.Deployed, "name", "version", "started", "warnings").fields,
   /** Set for a canary deploy. Null if the version is already live. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
 })
@@ -192,7 +190,11 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   const bundles = yield* bundleAll(flags.paths, flags)
   const one = Effect.fnUntraced(function*(bundle: Bundle) {
     const wanted = { bundle, name: bundle.name, env, limits, steps }
-    const { deployed, isWhole, value } = yield* quietly(flags.json, `starting ${wanted.name}`, send(server, wanted))
+    const { deployed, isWhole, value } = yield* Progress.unless(
+      flags.json,
+      `starting ${wanted.name}`,
+      send(server, wanted)
+    )
     for (const warning of deployed.warnings ?? []) yield* session.complain(`warning: ${warning}\n`)
     if (!flags.json) {
       yield* session.print(describe(server, deployed, isWhole ? bundle : { ...bundle, parcel: undefined }))
@@ -208,9 +210,6 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
 })
 
 const isName = Schema.is(Manifest.FunctionName)
-
-const quietly = <A, E, R>(json: boolean, what: string, work: Effect.Effect<A, E, R>) =>
-  json ? work : Progress.during(what, work)
 
 /** Captures a failure so that the remaining functions are still deployed, unless the node is unreachable. */
 const attempt = <A, R>(deploying: Effect.Effect<A, CommandError, R>) =>

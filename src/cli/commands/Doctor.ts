@@ -2,22 +2,15 @@
  * unreachable. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
-import * as Schema from "effect/Schema"
+import * as Schemas from "../../admin/Schemas.ts"
 import * as Client from "../Client.ts"
 import { CommandError } from "../Failure.ts"
+import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
 
-const Checkup = Schema.Struct({
-  node: Schema.String,
-  findings: Schema.Array(Schema.Struct({
-    check: Schema.String,
-    isWell: Schema.Boolean,
-    text: Schema.String,
-    remedy: Schema.NullOr(Schema.String)
-  }))
-})
+const Checkup = pick(Schemas.Checkup, "node", "findings")
 
 const tooOld = new CommandError({
   message: "this node's version of Shoal does not support `shoal doctor`",

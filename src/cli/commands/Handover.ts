@@ -1,9 +1,10 @@
 /** `shoal handover --to NODE`: transfers the master role. Any node can accept the request. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
-import * as Schema from "effect/Schema"
+import * as Schemas from "../../admin/Schemas.ts"
 import * as Client from "../Client.ts"
 import { UsageError } from "../Failure.ts"
+import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
 
@@ -11,13 +12,7 @@ export interface Flags extends Inspect.Flags {
   readonly to: string | undefined
 }
 
-const Done = Schema.Struct({
-  from: Schema.NullOr(Schema.String),
-  to: Schema.String,
-  epoch: Schema.Finite,
-  tookMs: Schema.Finite,
-  closedMs: Schema.Finite
-})
+const Done = pick(Schemas.HandedOver, "from", "to", "epoch", "tookMs", "closedMs")
 
 /** Must exceed the cluster's own handover deadline. */
 const patience = "20 seconds"

@@ -8,6 +8,7 @@ import * as Formatter from "effect/Formatter"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { writeFile } from "node:fs/promises"
+import * as Schemas from "../../admin/Schemas.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as Client from "../Client.ts"
@@ -15,6 +16,7 @@ import { Credentials, findLocalToken } from "../Credentials.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as KeyOption from "../KeyOption.ts"
 import * as KeyToken from "../KeyToken.ts"
+import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
@@ -64,12 +66,8 @@ export const token = Effect.fn("Key.token")(function*(flags: Flags) {
   yield* session.print(`${flags.json ? Formatter.formatJson({ token }, { space: 2 }) : token}\n`)
 })
 
-const Held = Schema.Array(Schema.Struct({
-  node: Schema.String,
-  keys: Schema.Array(Schema.Struct({ id: Schema.String, bits: Schema.Int, primary: Schema.Boolean })),
-  problem: Schema.NullOr(Schema.String)
-}))
-const Outcomes = Schema.Array(Schema.Struct({ node: Schema.String, problem: Schema.NullOr(Schema.String) }))
+const Held = Schema.Array(pick(Schemas.NodeKeys, "node", "keys", "problem"))
+const Outcomes = Schema.Array(pick(Schemas.Outcome, "node", "problem"))
 
 export const list = Effect.fn("Key.list")(function*(flags: Flags) {
   const session = yield* Session

@@ -5,12 +5,14 @@ import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Schemas from "../../admin/Schemas.ts"
 import * as ShareText from "../../config/ShareText.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import * as Client from "../Client.ts"
 import { UsageError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
+import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
 import type * as Table from "../Table.ts"
 import { paint } from "../Table.ts"
@@ -60,23 +62,14 @@ export const stepsOf = Effect.fnUntraced(function*(flags: StepFlags) {
   }
 })
 
-const Counts = Schema.Struct({ calls: Schema.Finite, errors: Schema.Finite })
-const Numbers = Schema.Struct({ former: Counts, next: Counts })
+const Numbers = Schemas.Rollout.fields.numbers
 
 export const Rollout = Schema.Struct({
-  name: Schema.String,
-  from: Schema.String,
-  to: Schema.String,
+  ...pick(Schemas.Rollout, "name", "from", "to", "share", "shares", "holdMs", "calls", "byHand", "since", "deadline")
+    .fields,
+  numbers: Numbers,
   phase: Schema.String,
   paused: Schema.NullOr(Schema.String),
-  share: Schema.Finite,
-  shares: Schema.Array(Schema.Finite),
-  holdMs: Schema.Finite,
-  calls: Schema.Finite,
-  byHand: Schema.Boolean,
-  since: Schema.String,
-  deadline: Schema.String,
-  numbers: Numbers,
   verdict: Schema.NullOr(
     Schema.Struct({ outcome: Schema.String, reason: Schema.String, at: Schema.String, numbers: Numbers })
   )
@@ -96,7 +89,7 @@ const pauses: Readonly<Record<string, string>> = {
   "cannot-roll-back": "paused: cannot roll back because the baseline is unavailable"
 }
 
-const countsText = ({ calls, errors }: typeof Counts.Type): string =>
+export const countsText = ({ calls, errors }: Rollout["numbers"]["next"]): string =>
   calls === 0 ? "no calls" : `${errors} of ${calls} calls failed (${(100 * errors / calls).toFixed(1)}%)`
 
 const outcomeOf = ({ from, to, verdict }: Rollout): string => {

@@ -2,11 +2,12 @@
  * into the browser history and process lists. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
-import * as Schema from "effect/Schema"
 import { spawn } from "node:child_process"
 import { platform } from "node:os"
+import * as Schemas from "../../admin/Schemas.ts"
 import * as Client from "../Client.ts"
 import { CommandError } from "../Failure.ts"
+import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
@@ -35,7 +36,7 @@ const show = (url: URL, env: Env): Effect.Effect<boolean> => {
   return Effect.timeoutOrElse(opening, { duration: "3 seconds", orElse: () => Effect.succeed(true) })
 }
 
-const Answer = Schema.Struct({ token: Schema.String })
+const Answer = pick(Schemas.PageToken, "token")
 
 const withoutPage = new CommandError({
   message: "this node's version of Shoal has no dashboard",

@@ -14,6 +14,7 @@ import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
+import { countsText } from "./Rollout.ts"
 import * as Versions from "./Versions.ts"
 
 export interface Flags extends Inspect.Flags {
@@ -29,9 +30,6 @@ const path = "/system/release"
 const actions = ["status", ...Schemas.ReleaseCommand.fields.action.literals]
 /** Allows time to replicate the upgrade record. */
 const patience = "30 seconds"
-
-const countsText = ({ calls, errors }: Upgrade["numbers"]["next"]): string =>
-  calls === 0 ? "no calls" : `${errors} of ${calls} calls failed (${(100 * errors / calls).toFixed(1)}%)`
 
 const nodeColor = (state: string): Table.Color | undefined =>
   state === "failed" ? "red" : state === "serving" ? "green" : undefined

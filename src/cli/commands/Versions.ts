@@ -4,10 +4,12 @@ import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as Schemas from "../../admin/Schemas.ts"
 import * as Client from "../Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
+import { pick } from "../Responses.ts"
 import { Session } from "../Session.ts"
 import * as StartupReport from "../StartupReport.ts"
 import * as Table from "../Table.ts"
@@ -18,20 +20,13 @@ export interface Flags extends Inspect.Flags {
 }
 
 const Described = Schema.Struct({
-  name: Schema.String,
-  aliases: Schema.Record(Schema.String, Schema.NullOr(Schema.String)),
-  versions: Schema.Array(Schema.Struct({
-    version: Schema.String,
-    createdAt: Schema.String,
-    warm: Schema.Array(Schema.String)
-  })),
-  /** Absent before 0.2.0. */
-  previous: Schema.optional(Schema.NullOr(Schema.String))
+  ...pick(Schemas.Described, "name", "aliases", "previous").fields,
+  versions: Schema.Array(pick(Schemas.Described.fields.versions.value, "version", "createdAt", "warm"))
 })
 type Described = typeof Described.Type
 
 /** The rollout fields shown in the version list. */
-const Running = Schema.Struct({ from: Schema.String, to: Schema.String, share: Schema.Finite, phase: Schema.String })
+const Running = Schema.Struct({ ...pick(Schemas.Rollout, "from", "to", "share").fields, phase: Schema.String })
 type Running = typeof Running.Type
 
 /** Lists versions newest first, with their aliases and canary traffic. */
@@ -95,11 +90,7 @@ export const versions = Effect.fn("Versions.versions")(function*(flags: Flags) {
   yield* session.print(`${render(described, Option.getOrUndefined(running), Inspect.style(session))}\n`)
 })
 
-const RolledBack = Schema.Struct({
-  version: Schema.String,
-  former: Schema.NullOr(Schema.String),
-  unconfirmed: Schema.Array(Schema.String)
-})
+const RolledBack = pick(Schemas.RolledBack, "version", "former", "unconfirmed")
 
 /** Must exceed the node's own timeouts for the startup check, replication and acknowledgments. */
 const patience = "40 seconds"
@@ -132,7 +123,7 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
   )
 })
 
-const Erased = Schema.Struct({ version: Schema.String, unconfirmed: Schema.Array(Schema.String) })
+const Erased = pick(Schemas.Erased, "version", "unconfirmed")
 
 export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
   const session = yield* Session
