@@ -3,14 +3,14 @@ import * as Effect from "effect/Effect"
 import * as DeployPath from "../../src/cli/DeployPath.ts"
 
 describe("DeployPath", () => {
-  it.effect("asks for --name where a path has no letter that a name may have", () =>
+  it.effect("asks for --name if no name can be derived from the path", () =>
     Effect.gen(function*() {
       assert.strictEqual(yield* DeployPath.named("a/hello.ts", "hello"), "hello")
       const { message } = yield* Effect.flip(DeployPath.named("日本.ts", ""))
       assert.match(message, /^"日本\.ts" has no letters .*--name NAME$/)
     }))
 
-  it("names each package that is left out once, and who may need it", () => {
+  it("lists each skipped package once, with its importers", () => {
     const line = DeployPath.leftOut([
       { file: "node_modules/knex/lib/dialects/mysql/index.js", message: "Could not resolve 'mysql'" },
       { file: "/home/ann/node_modules/knex/lib/utils.js", message: "Could not resolve 'mysql/lib/pool'" },

@@ -1,4 +1,4 @@
-/** The functions that `npm start` deploys do what their headers say. */
+/** Checks that the example functions deployed by `npm start` behave as documented. */
 import { assert, describe, it } from "@effect/vitest"
 import api from "../../examples/functions/api.ts"
 import counter from "../../examples/functions/counter.ts"
@@ -14,7 +14,7 @@ describe("example functions", () => {
     assert.strictEqual(await hello(at("/")).text(), "Hello, world!\n")
   })
 
-  it("echo passes a body on before it is complete", async () => {
+  it("echo streams the request body", async () => {
     let push = (_: string | undefined) => {}
     const body = new ReadableStream<Uint8Array>({
       start: (controller) => {
@@ -31,18 +31,18 @@ describe("example functions", () => {
     assert.isTrue((await reader?.read())?.done)
   })
 
-  it("echo tells what it was asked when there is no body", async () => {
+  it("echo describes a request that has no body", async () => {
     assert.deepStrictEqual(await echo.fetch(at("/a?b=1")).json(), { method: "GET", path: "/a", query: { b: "1" } })
   })
 
-  it("counter counts on in one instance", async () => {
+  it("counter keeps its count within an instance", async () => {
     const call = async (): Promise<{ readonly count: number; readonly since: string }> =>
       JSON.parse(await (await counter(at("/?ms=0"))).text())
     const first = await call()
     assert.deepStrictEqual(await call(), { count: first.count + 1, since: first.since })
   })
 
-  it("api converts one and many, and says why it refuses", async () => {
+  it("api converts single values and batches, and explains invalid input", async () => {
     assert.strictEqual((await api.fetch(at("/"))).status, 200)
     const boiling = { celsius: 100, fahrenheit: 212, kelvin: 373.15 }
     assert.deepStrictEqual(await (await api.fetch(at("/celsius/100"))).json(), boiling)

@@ -26,7 +26,7 @@ const full = `{
 `
 
 describe("FunctionSettings", () => {
-  it.live("reads all settings, with comments and commas at the end, as editors save them", () =>
+  it.live("reads every setting, allowing comments, trailing commas and common encodings", () =>
     Effect.gen(function*() {
       const texts = [full, `\ufeff${full}`, full.replaceAll("\n", "\r\n"), Buffer.from(`\ufeff${full}`, "utf16le")]
       for (const text of texts) {
@@ -44,7 +44,7 @@ describe("FunctionSettings", () => {
       }
     }))
 
-  it.live("belongs to a folder, and to a file that is called after it", () =>
+  it.live("applies to a directory and its index file, but not to other files", () =>
     Effect.gen(function*() {
       const folder = yield* Folder.of({
         "thumb/function.json": `{ "name": "other" }`,

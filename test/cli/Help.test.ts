@@ -15,7 +15,7 @@ const doc: Help.Doc = {
 }
 
 describe("Help.render", () => {
-  it("puts what flags mean into one column, below names that are too long for it", () => {
+  it("aligns descriptions, moving them below names that are too long", () => {
     assert.strictEqual(
       Help.render(doc, { color: false, isRoot: false, width: 50 }),
       [
@@ -42,12 +42,12 @@ describe("Help.render", () => {
     )
   })
 
-  it("names the version and the completions only with the program itself", () => {
+  it("lists global flags only for the root command", () => {
     assert.include(Help.render(doc, { color: false, isRoot: true }), "--version")
     assert.notInclude(Help.render(doc, { color: false, isRoot: false }), "--version")
   })
 
-  it("marks titles where there are colours, and only there", () => {
+  it("renders headings in bold when color is enabled", () => {
     assert.include(Help.render(doc, { color: true, isRoot: false }), "\u001b[1mUSAGE\u001b[0m")
   })
 })

@@ -1,4 +1,4 @@
-/** The file behind the command, in each place where it can lie: the clone, the built package, the package of a git URL. */
+/** Tests the launcher in a clone, a built package and a package installed from git. */
 import { assert, describe, it } from "@effect/vitest"
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
@@ -7,7 +7,7 @@ import * as Path from "node:path"
 
 const launcher = Path.resolve(import.meta.dirname, "../../src/cli/shoal.js")
 
-/** Runs it among these files, as its name there, on this Node or one that says it is another. */
+/** Runs the launcher in a temporary file tree, optionally faking the Node version. */
 const runAmong = (
   files: Readonly<Record<string, string>>,
   place: string,
@@ -39,7 +39,7 @@ const runAmong = (
 const says = (text: string): string => `console.log("${text}")`
 
 describe("the command's launcher", () => {
-  it("loads the sources in a clone, and built code in both shapes of the package", () => {
+  it("loads the sources in a clone, and built code in both package layouts", () => {
     assert.strictEqual(runAmong({ "src/cli/main.ts": says("sources") }, "src/cli/shoal.js").stdout, "sources\n")
     assert.strictEqual(runAmong({ "cli/main.js": says("package") }, "cli/shoal.js").stdout, "package\n")
     assert.strictEqual(runAmong({ "dist/cli/main.js": says("git") }, "src/cli/shoal.js").stdout, "git\n")
@@ -47,7 +47,7 @@ describe("the command's launcher", () => {
     assert.strictEqual(runAmong(both, "src/cli/shoal.js").stdout, "sources\n")
   })
 
-  it("says on an old Node what helps in a clone, and what helps without one", () => {
+  it("explains how to replace an outdated Node, with or without a clone", () => {
     const clone = runAmong({ "src/cli/main.ts": says("sources") }, "src/cli/shoal.js", "20.20.2")
     assert.strictEqual(clone.status, 1)
     assert.match(
@@ -74,7 +74,7 @@ describe("the command's launcher", () => {
     assert.strictEqual(onWindows("status").stdout, "started\n")
   })
 
-  it("says which package is missing, and what a git URL installed without scripts lacks", () => {
+  it("explains a missing dependency and an unbuilt git install", () => {
     const missing = runAmong({ "src/cli/main.ts": `import "effect/Effect"` }, "src/cli/shoal.js")
     assert.strictEqual(missing.status, 1)
     assert.match(missing.stderr, /^shoal: the package effect is missing; run `npm ci` in \/.*\n$/)

@@ -9,8 +9,8 @@ const talkative = answering(() => ({ body: "x".repeat(100_000) }))
 const node = answering(() => ({ body: { status: "ready" } }))
 const portOf = ({ url }: { readonly url: string }): number => Number(new URL(url).port)
 
-describe("another node on this machine", () => {
-  it.live("is one that says that it is ready", () =>
+describe("LocalFallback", () => {
+  it.live("finds only a Shoal node that is ready", () =>
     Effect.gen(function*() {
       const others = [stranger, starting, talkative].map(portOf)
       assert.isUndefined(yield* LocalFallback.find(others))

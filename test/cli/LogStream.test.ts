@@ -17,7 +17,7 @@ const line = (text: string, at = "2026-01-31T12:00:00.000Z") =>
     })
   }\n`
 
-/** A node that knows the others by their addresses; `log` answers requests for logs. */
+/** Starts a fake node that lists `others` as members and serves logs with `log`. */
 const node = async (others: () => ReadonlyArray<string>, log: (url: string, response: Http.ServerResponse) => void) => {
   const server = Http.createServer((request, response) => {
     const url = request.url ?? ""
@@ -37,7 +37,7 @@ const node = async (others: () => ReadonlyArray<string>, log: (url: string, resp
 }
 
 describe("LogStream", () => {
-  it("leaves a node that is silent, goes past one without a place, and shows no line twice", async () => {
+  it("fails over past silent and overloaded nodes without repeating lines", async () => {
     const asked: Array<string> = []
     let second = ""
     let third = ""
@@ -78,7 +78,7 @@ describe("LogStream", () => {
     ])
   })
 
-  it("says why when there is no node at all", async () => {
+  it("reports an error when no node is reachable", async () => {
     const { address } = await node(() => [], () => {}).then((gone) => {
       gone[Symbol.dispose]()
       return gone

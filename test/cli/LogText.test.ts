@@ -17,7 +17,7 @@ const line = (text: string): Event.Event => ({
 describe("LogText.render", () => {
   const show = (event: Event.Event, named = false) => LogText.render(event, { color: false, named })
 
-  it("begins every line of a text with time, node and level", () => {
+  it("prefixes every line with the time, node and level", () => {
     assert.strictEqual(
       show(line("one\n\ttwo\r\n")),
       "2026-01-31 12:00:00.123Z n1 info  one\n2026-01-31 12:00:00.123Z n1 info      two"
@@ -25,12 +25,12 @@ describe("LogText.render", () => {
     assert.strictEqual(show(line("one"), true), "2026-01-31 12:00:00.123Z n1 hello info  one")
   })
 
-  it("lets nothing that a function prints move the cursor or change a colour", () => {
+  it("sanitizes escape sequences in function output", () => {
     const shown = show(line("\u001b[31m<b>red</b>\u001b[0m \u001b[2J\u0007\u009b\r!"))
     assert.strictEqual(shown, "2026-01-31 12:00:00.123Z n1 info  <b>red</b> ?[2J???!")
   })
 
-  it("says what is missing, and of which node", () => {
+  it("reports dropped lines and node problems", () => {
     assert.strictEqual(
       show({ event: "lost", at, node: "n1", function: "hello", lines: 12 }),
       "2026-01-31 12:00:00.123Z n1 12 lines are missing"

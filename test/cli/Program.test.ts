@@ -22,10 +22,10 @@ const startNode = (name: string, more: ReadonlyArray<string> = []) => {
 
 describe("Program.conclude", () => {
   const quiet = { serving: false, signals: 0 }
-  it("gives 0 for a command that is done", () => {
+  it("returns 0 on success", () => {
     assert.deepStrictEqual(Program.conclude(Exit.void, quiet), { code: 0, line: "" })
   })
-  it("gives 2 for wrong usage and 1 for a failure, each with its line", () => {
+  it("returns 2 for invalid usage and 1 for a failure, with a message", () => {
     assert.deepStrictEqual(Program.conclude(Exit.fail(new UsageError({ message: "no" })), quiet), {
       code: 2,
       line: "shoal: no"
@@ -35,31 +35,31 @@ describe("Program.conclude", () => {
       line: "shoal: no\n       do"
     })
   })
-  it("gives 0 to a node that was asked to end and 1 to any other command that was broken off", () => {
+  it("returns 0 for an interrupted node and 1 for other interrupted commands", () => {
     const broken = Exit.interrupt(1)
     assert.strictEqual(Program.conclude(broken, { serving: true, signals: 1 }).code, 0)
     assert.strictEqual(Program.conclude(broken, { serving: false, signals: 1 }).code, 1)
   })
-  it("names the remedy when the process may open no more files", () => {
+  it("suggests a fix when the open file limit is reached", () => {
     const full = Exit.die(Object.assign(new Error("EMFILE: too many open files"), { code: "EMFILE" }))
     const { code, line } = Program.conclude(full, quiet)
     assert.strictEqual(code, 1)
     assert.match(line, /^shoal: too many open files; raise the limit \(ulimit -n, .*\)$/)
   })
-  it("does not call a folder that is gone a defect", () => {
+  it("does not report a deleted working directory as a bug", () => {
     const gone = Object.assign(new Error("ENOENT: process.cwd failed"), { code: "ENOENT", syscall: "uv_cwd" })
     const { code, line } = Program.conclude(Exit.failCause(Cause.die(gone)), quiet)
     assert.strictEqual(code, 1)
     assert.match(line, /^shoal: the working directory no longer exists.*$/)
   })
-  it("calls a defect what it is", () => {
+  it("reports a defect as an internal error", () => {
     const { code, line } = Program.conclude(Exit.failCause(Cause.die(new Error("bug"))), quiet)
     assert.strictEqual(code, 1)
     assert.match(line, /internal error[\s\S]*bug/)
   })
 })
 
-describe("wrong usage", () => {
+describe("invalid usage", () => {
   const wrong: ReadonlyArray<readonly [ReadonlyArray<string>, RegExp]> = [
     [["memebrs"], /unknown command "memebrs" \(did you mean members\?\)/],
     [["members", "--jsno"], /unknown flag --jsno for "shoal members" \(did you mean --json\?\)/],
@@ -89,7 +89,7 @@ describe("wrong usage", () => {
 })
 
 describe("--json", () => {
-  it("prints an object also for wrong usage and for what cannot be done", async () => {
+  it("prints usage errors and failures as JSON", async () => {
     const wrong = await Spawned.run(["members", "--server", "nowhere", "--json"])
     assert.strictEqual(wrong.code, 2)
     assert.deepInclude(JSON.parse(wrong.stdout), { component: "cli", reason: "usage", retryable: false })
@@ -101,7 +101,7 @@ describe("--json", () => {
       message: "cannot reach http://127.0.0.1:9: connection refused"
     })
   })
-  it("prints an object per line where a command prints events", async () => {
+  it("prints one object per line for streaming commands", async () => {
     const { code, stdout } = await Spawned.run(["dev", "--nodes", "0", "--json"])
     assert.strictEqual(code, 2)
     assert.deepInclude(JSON.parse(stdout.trimEnd().split("\n").at(-1) ?? ""), { event: "failed", reason: "usage" })
@@ -117,7 +117,7 @@ describe("help", () => {
     assert.notInclude(stdout, "\u001b[")
     assert.notInclude(stdout, "die-with-parent")
   })
-  it("of the real entry prints the version without loading a node", async () => {
+  it("prints the version from the real entry point without loading a node", async () => {
     const { code, stdout } = await Spawned.run(["--version"], { entry: Command.source })
     assert.strictEqual(code, 0)
     assert.match(stdout, /^shoal \d+\.\d+\.\d+\n$/)
@@ -131,7 +131,7 @@ describe("client commands", () => {
     assert.match(stderr, /cannot reach http:\/\/127\.0\.0\.1:9: connection refused\n.*shoal up.*--server URL/)
   })
 
-  it("serve a whole life of a function on one node", async () => {
+  it("cover a function's whole lifecycle on one node", async () => {
     const node = startNode("life")
     const { http } = await node.ready
     const env = { SHOAL_SERVER: `http://${http}` }
@@ -175,7 +175,7 @@ describe("client commands", () => {
     assert.strictEqual((await node.ended).code, 0)
   })
 
-  it("exit 1 with the node's reason when it refuses", async () => {
+  it("exit 1 with the node's reason for rejecting a request", async () => {
     const node = startNode("refusing")
     const env = { SHOAL_SERVER: `http://${(await node.ready).http}` }
     writeFileSync(join(folder, "broken.ts"), "\n  SYNTAX ERROR\n")
@@ -218,13 +218,13 @@ describe("shoal up", () => {
     assert.strictEqual((await node.ended).code, 0)
   })
 
-  it("serves on when nobody reads its log any more, and leaves in good order", async () => {
+  it("keeps serving after its log pipe closes, and shuts down gracefully", async () => {
     const args = [...nodeArgs("unread"), "--data-dir", join(folder, "unread", "data"), "--log-level", "trace"]
     const node = Spawned.start(args, { entry: Spawned.realEntry })
     const { http } = JSON.parse((await node.until(/^\{.*"ready".*\}$/m))[0]) as { readonly http: string }
     node.child.stdout?.destroy()
     node.child.stderr?.destroy()
-    // each deploy is written to the log
+    // Each deploy writes to the log.
     for (const name of ["one", "two", "three"]) {
       const bundle = Buffer.from("export default () => new Response()").toString("base64")
       const answer = await fetch(`http://${http}/system/functions`, {
@@ -251,11 +251,11 @@ describe("shoal up", () => {
     assert.notMatch(stderr, /debugger/i)
   })
 
-  it("ends at once on the second signal, with exit 1", async () => {
+  it("exits immediately with 1 on a second signal", async () => {
     const node = startNode("stuck", ["--tag", "stuck=yes"])
     await node.ready
     node.child.kill("SIGTERM")
-    // what comes soon after the first signal counts as the same one
+    // Signals in quick succession count as one.
     let isOver = false
     void node.ended.then(() => isOver = true)
     while (!isOver) {

@@ -14,7 +14,7 @@ const member = (id: string, more: Partial<Report.Member> = {}): Report.Member =>
 })
 
 describe("Report", () => {
-  it("lists members in the order people count in", () => {
+  it("lists members in natural order", () => {
     const text = Report.members([member("n10"), member("n9", { role: "master", startedAt: 1_000 })], plain)
     assert.strictEqual(
       text,
@@ -26,11 +26,11 @@ describe("Report", () => {
     )
   })
 
-  it("shows a dash for what a member does not tell", () => {
+  it("shows a dash for missing fields", () => {
     assert.match(Report.members([member("a", { role: null, release: null })], plain), /a +- +alive .* -$/)
   })
 
-  it("shows no role of a member that is gone", () => {
+  it("hides the role of an inactive member", () => {
     const text = Report.members([member("a", { status: "left" }), member("b", { status: "dead" })], plain)
     assert.notInclude(text, "worker")
   })
@@ -45,7 +45,7 @@ describe("Report", () => {
     routes: 1
   }
 
-  it("tells the reign, and counts only what there is", () => {
+  it("shows the master and omits zero counts", () => {
     assert.strictEqual(
       Report.status(status, plain),
       [
@@ -58,7 +58,7 @@ describe("Report", () => {
     )
   })
 
-  it("says so when there is no reign", () => {
+  it("reports when there is no master", () => {
     assert.include(Report.status({ ...status, reign: null, replicas: [] }, plain), "no known master")
   })
 

@@ -1,17 +1,17 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as StartupReport from "../../src/cli/StartupReport.ts"
 
-describe("Start.excerpt", () => {
+describe("StartupReport.excerpt", () => {
   const text = `first\n\tconst settings = JSON.parse(readFileSync("/nowhere/settings.json", "utf8"))\n`
 
-  it("marks the column of the line", () => {
+  it("puts a caret under the column", () => {
     assert.deepStrictEqual(StartupReport.excerpt({ file: "a.ts", line: 2, column: 24 }, text), [
       `2 | const settings = JSON.parse(readFileSync("/nowhere/settings.json", "utf8"))`,
       "                          ^"
     ])
   })
 
-  it("keeps the mark below what it means when the line is wider than the terminal", () => {
+  it("keeps the caret aligned when cropping a long line", () => {
     for (let column = 2; column <= 75; column++) {
       const [shown = "", mark = ""] = StartupReport.excerpt({ file: "a.ts", line: 2, column }, text, 40)
       assert.isAtMost(shown.length, 40)
@@ -19,7 +19,7 @@ describe("Start.excerpt", () => {
     }
   })
 
-  it("shows nothing of a line that is not there", () => {
+  it("returns nothing for a line that does not exist", () => {
     assert.deepStrictEqual(StartupReport.excerpt({ file: "a.ts", line: 9, column: 1 }, text), [])
     assert.deepStrictEqual(StartupReport.excerpt({ file: "a.ts", line: 3, column: 1 }, text), [])
   })

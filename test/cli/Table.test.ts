@@ -7,14 +7,14 @@ describe("Table", () => {
     ["longer", { text: "dead", color: "red" }, ""]
   ]
 
-  it("aligns columns two spaces apart and pads nothing at the end", () => {
+  it("separates columns by two spaces, without trailing padding", () => {
     assert.strictEqual(
       Table.render(["NAME", "STATUS", "T"], rows, { color: false }),
       "NAME    STATUS  T\nn1      alive   x\nlonger  dead"
     )
   })
 
-  it("colours without moving a column", () => {
+  it("keeps colored cells aligned", () => {
     const plain = Table.render(["NAME", "STATUS", "T"], rows, { color: false })
     const colored = Table.render(["NAME", "STATUS", "T"], rows, { color: true })
     assert.include(colored, "\u001b[32malive")
@@ -22,13 +22,13 @@ describe("Table", () => {
     assert.strictEqual(stripped, plain)
   })
 
-  it("cuts lines at the width of the terminal", () => {
+  it("truncates lines to the terminal width", () => {
     for (const line of Table.render(["NAME", "STATUS", "T"], rows, { color: false, width: 10 }).split("\n")) {
       assert.isAtMost(line.length, 10)
     }
   })
 
-  it("lets no cell move the cursor", () => {
+  it("sanitizes control characters in cells", () => {
     assert.strictEqual(Table.render(["A"], [["a\u001b[2Jb\nc"]], { color: false }), "A\na?[2Jb?c")
   })
 })

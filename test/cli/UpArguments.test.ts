@@ -5,7 +5,7 @@ import { upFlags } from "../../src/cli/definitions/Nodes.ts"
 import * as UpArguments from "../../src/cli/UpArguments.ts"
 import { settings } from "../../src/config/NodeSettings.ts"
 
-/** What the parser of the whole command line makes of them. */
+/** Parses the arguments with the full parser. */
 const whole = (args: ReadonlyArray<string>) =>
   Effect.gen(function*() {
     const seen: Array<object> = []
@@ -46,7 +46,7 @@ const left: ReadonlyArray<ReadonlyArray<string>> = [
 
 describe("UpArguments", () => {
   for (const args of understood) {
-    it.effect(`reads "${args.join(" ").slice(0, 60)}" as the whole parser does`, () =>
+    it.effect(`reads "${args.join(" ").slice(0, 60)}" as the full parser does`, () =>
       Effect.gen(function*() {
         const flags = UpArguments.read(args)
         assert.isDefined(flags)
@@ -54,7 +54,7 @@ describe("UpArguments", () => {
       }))
   }
   for (const args of left) {
-    it(`leaves "${args.join(" ")}" to the whole parser`, () => {
+    it(`leaves "${args.join(" ")}" to the full parser`, () => {
       assert.isUndefined(UpArguments.read(args))
     })
   }

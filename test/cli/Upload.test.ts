@@ -14,7 +14,7 @@ const parcel: Parcel = {
   bytes: 100
 }
 
-/** What a node is asked, and what it answers to the first question. */
+/** Runs a fake node that records requests and returns the given response to the first. */
 const withNode = <A, E>(
   answer: readonly [status: number, body: unknown],
   use: (server: URL, asked: ReadonlyArray<string>) => Effect.Effect<A, E, Session>
@@ -45,7 +45,7 @@ const old = [409, {
 }] as const
 
 describe("Upload", () => {
-  it.live("sends the parts that are missing, then names the index", () =>
+  it.live("uploads the missing parts and returns the index", () =>
     withNode([200, { missing: ["bb"] }], (server, asked) =>
       Effect.gen(function*() {
         assert.strictEqual(yield* Upload.upload(server, { code, parcel, isNeeded: true }), parcel.index)
@@ -55,14 +55,14 @@ describe("Upload", () => {
         ])
       })).pipe(Effect.provideService(Session, Sessions.make().session)))
 
-  it.live("sends nothing for a function without files", () =>
+  it.live("uploads nothing for a function without assets", () =>
     withNode(old, (server, asked) =>
       Effect.gen(function*() {
         assert.strictEqual(yield* Upload.upload(server, { code }), code)
         assert.deepStrictEqual(asked, [])
       })).pipe(Effect.provideService(Session, Sessions.make().session)))
 
-  it.live("leaves out files that only packages ask for where a node cannot take them, and says so", () =>
+  it.live("skips optional assets with a warning if the node does not support them", () =>
     Effect.gen(function*() {
       const { printed, session } = Sessions.make()
       const sent = (answer: readonly [number, unknown], isNeeded: boolean) =>

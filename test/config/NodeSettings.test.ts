@@ -14,7 +14,7 @@ const failure = (flags: NodeSettings.Flags, env: Record<string, string> = {}): s
 }
 
 describe("NodeSettings", () => {
-  it("needs no flag at all for a first node", () => {
+  it("needs no flags for a first node", () => {
     assert.deepStrictEqual(
       resolve(),
       Result.succeed({
@@ -114,7 +114,7 @@ describe("NodeSettings", () => {
     )
   })
 
-  it("prefers a flag to its variable, and a list of flags replaces the list of the variable", () => {
+  it("prefers flags to environment variables, replacing lists rather than merging them", () => {
     const resolved = resolve({ name: "flag", join: ["127.0.0.1:9"] }, { SHOAL_NAME: "env", SHOAL_JOIN: "127.0.0.1:8" })
     assert.isTrue(Result.isSuccess(resolved))
     if (Result.isSuccess(resolved)) {
@@ -173,12 +173,12 @@ describe("NodeSettings", () => {
     [{ release: "" }, {}, /^--release: /]
   ]
   for (const [flags, env, why] of refused) {
-    it(`refuses ${JSON.stringify({ ...flags, ...env }).slice(0, 60)} and names the place`, () => {
+    it(`rejects ${JSON.stringify({ ...flags, ...env }).slice(0, 60)} and names the setting`, () => {
       assert.match(failure(flags, env), why)
     })
   }
 
-  it("makes a valid name of any host name", () => {
+  it("derives a valid node name from any host name", () => {
     for (const [hostname, name] of [["Ada's Mac", "Ada-s-Mac-7946"], ["", "node-7946"], ["-x", "x-7946"]] as const) {
       const resolved = resolve({}, {}, hostname)
       assert.isTrue(Result.isSuccess(resolved))
@@ -186,7 +186,7 @@ describe("NodeSettings", () => {
     }
   })
 
-  it("takes from a file what neither a flag nor a variable gives", () => {
+  it("falls back to the configuration file", () => {
     const file = NodeSettings.parseFile(
       "shoal.json",
       "{ \"name\": \"file\", \"label\": \"file\", \"release\": \"file\", \"join\": [\"127.0.0.1:1\"], \"tag\": \"a=1\" }"
@@ -237,7 +237,7 @@ describe("NodeSettings", () => {
 })
 
 describe("with a cluster key", () => {
-  it("listens wherever it is told to", () => {
+  it("allows non-loopback addresses", () => {
     const resolved = NodeSettings.resolve({
       flags: { bind: "0.0.0.0:7946", advertise: "10.0.0.1:7946", http: "[::]:80", rpc: "10.0.0.1:0" },
       env: {},
@@ -250,7 +250,7 @@ describe("with a cluster key", () => {
     if (Result.isSuccess(resolved)) assert.deepStrictEqual(resolved.success.bind, { host: "0.0.0.0", port: 7946 })
   })
 
-  it("asks for an address that other members reach", () => {
+  it("requires a reachable advertise address", () => {
     const refusal = (flags: NodeSettings.Flags) =>
       Result.match(NodeSettings.resolve({ flags, env: {}, hostname: "box", home: "/", version: "1", keyed: true }), {
         onSuccess: () => "",
@@ -269,7 +269,7 @@ describe("with a cluster key", () => {
     assert.strictEqual(refusal({ bind: "[::]:7000", advertise: "10.0.0.1:7000" }), "")
   })
 
-  it("lets other nodes reach control and data where they reach gossip", () => {
+  it("binds RPC and data to the gossip host by default", () => {
     const keyed = (flags: NodeSettings.Flags) =>
       Result.getOrThrow(
         NodeSettings.resolve({ flags, env: {}, hostname: "box", home: "/home/ada", version: "1", keyed: true })
@@ -281,7 +281,7 @@ describe("with a cluster key", () => {
     assert.deepStrictEqual([given.rpc.host, given.data.host], ["10.78.0.1", "127.0.0.1"])
   })
 
-  it("finds the address of an interface or in a subnet", () => {
+  it("resolves an interface name or subnet to an address", () => {
     const addresses: Record<string, string> = { eth0: "10.1.2.3", "10.0.0.0/8": "10.1.2.3", "fd00::/8": "fd00::3" }
     const hosts = (flags: NodeSettings.Flags) =>
       Result.map(
@@ -307,7 +307,7 @@ describe("with a cluster key", () => {
     )
   })
 
-  it("needs a folder for the data only where the user has no home for the default", () => {
+  it("requires --data-dir only if the user has no home directory", () => {
     const homeless = (flags: NodeSettings.Flags) =>
       NodeSettings.resolve({ flags, env: {}, hostname: "box", home: undefined, version: "1" })
     assert.match(

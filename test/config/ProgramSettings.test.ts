@@ -9,7 +9,7 @@ const resolve = (settings: Partial<Settings>) => ProgramSettings.resolve({ name:
 const at = (port: number, host = "127.0.0.1") => ({ host, port })
 
 describe("ProgramSettings", () => {
-  it("needs only a name, and has the defaults of the command", () => {
+  it("requires only a name and uses the CLI's defaults", () => {
     assert.deepStrictEqual(Result.getOrThrow(resolve({})), {
       name: "n1",
       bind: at(7946),
@@ -26,7 +26,7 @@ describe("ProgramSettings", () => {
     })
   })
 
-  it("takes addresses as text or in parts, and puts those for other nodes beside the first", () => {
+  it("accepts string or object addresses, and defaults RPC and data to the gossip host", () => {
     const given = Result.getOrThrow(
       resolve({ bind: "10.0.0.1:7946", http: "[::1]:80", data: at(9), advertise: "1.2.3.4:5" })
     )

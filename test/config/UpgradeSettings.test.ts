@@ -35,7 +35,7 @@ describe("UpgradeSettings", () => {
     })
   })
 
-  it("takes every kind of source as people write it", () => {
+  it("accepts every kind of source", () => {
     const sources = [
       "./releases",
       "/srv/shoal-1.2.3.tgz",
@@ -55,7 +55,7 @@ describe("UpgradeSettings", () => {
     }
   })
 
-  it("gives a release with several long shares the time for them", () => {
+  it("extends the default deadline to fit long canary steps", () => {
     const plan = accepted({ releaseShares: "1%, 10% 50%,100%", releaseHold: "1h" })?.plan
     assert.deepStrictEqual(plan?.shares, [100, 1000, 5000])
     assert.strictEqual(plan?.deadlineMs, 6 * 3_600_000)
@@ -84,13 +84,13 @@ describe("UpgradeSettings", () => {
     [{ infrastructure: "command:" }, /^--infrastructure: /]
   ]
   for (const [given, why] of refused) {
-    it(`refuses ${JSON.stringify(given)} and names the place`, () => {
+    it(`rejects ${JSON.stringify(given)} and names the setting`, () => {
       const resolved = resolve({ releases: "npm:shoal", ...given })
       assert.match(Result.isFailure(resolved) ? resolved.failure : "accepted", why)
     })
   }
 
-  it("refuses a private key without repeating it", () => {
+  it("rejects a private key without echoing it", () => {
     for (const releaseKey of [privateKey, pem("PRIVATE", privateKey), "release.key"]) {
       const resolved = resolve({ releases: "npm:shoal", releaseKey })
       const why = Result.isFailure(resolved) ? resolved.failure : "accepted"
@@ -99,7 +99,7 @@ describe("UpgradeSettings", () => {
     }
   })
 
-  it("asks for a source where only another setting is given", () => {
+  it("requires a source if any other upgrade setting is given", () => {
     const resolved = resolve({ releasePolicy: "any" })
     assert.deepStrictEqual(
       resolved,

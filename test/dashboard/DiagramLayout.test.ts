@@ -12,7 +12,7 @@ const cluster = (size: number): ReadonlyArray<Member> =>
   }))
 
 describe("DiagramLayout", () => {
-  it("lets the master swim ahead, and keeps all fish inside and apart", () => {
+  it("puts the master in front and keeps fish in bounds without overlap", () => {
     for (const size of [1, 2, 5, 9, 16, 40]) {
       const fish = DiagramLayout.of(cluster(size))
       assert.lengthOf(fish, size)
@@ -27,7 +27,7 @@ describe("DiagramLayout", () => {
     }
   })
 
-  it("lays those that failed on the ground, and leaves out those that left", () => {
+  it("puts failed members at the bottom and omits those that left", () => {
     const [a, b, c, d] = cluster(4)
     if (a === undefined || b === undefined || c === undefined || d === undefined) throw new Error("there are four")
     const fish = DiagramLayout.of([a, { ...b, status: "dead", role: null }, { ...c, status: "left", role: null }, d])

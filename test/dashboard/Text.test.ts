@@ -5,8 +5,8 @@ import * as Text from "../../src/dashboard/Text.ts"
 const members = (...status: ReadonlyArray<Schemas.Member["status"]>) =>
   status.map((status, at) => ({ id: `n${at + 1}`, status }))
 
-describe("what the page says", () => {
-  it("of nodes: who has failed comes before who is not answering", () => {
+describe("dashboard text", () => {
+  it("reports failed nodes ahead of unresponsive ones", () => {
     const text = (...status: ReadonlyArray<Schemas.Member["status"]>) => Text.health(members(...status)).text
     assert.strictEqual(text("alive"), "One node, healthy.")
     assert.strictEqual(text("alive", "alive", "left"), "Two nodes, all healthy.")
@@ -15,7 +15,7 @@ describe("what the page says", () => {
     assert.strictEqual(text("dead", "dead", "dead", "dead"), "n1, n2 and 2 more have failed.")
   })
 
-  it("of masters: since when, and why", () => {
+  it("says when and why the master took over", () => {
     const one = { epoch: 2, master: "n2", at: 0, former: "n1" }
     const text = (cause: Schemas.Reign["cause"]) => Text.reign({ ...one, cause }, 1000).replace(/\d\d:\d\d/, "TIME")
     assert.strictEqual(text("failed"), "n2 has been master since TIME, because n1 failed")
@@ -24,7 +24,7 @@ describe("what the page says", () => {
     assert.match(Text.began({ ...one, cause: "left" }, 1e9), /^\S.*\d\d:\d\d n2 became master, because n1 left$/)
   })
 
-  it("of figures: as much as fits", () => {
+  it("abbreviates numbers", () => {
     assert.deepStrictEqual([0, 9999, 12_345, 345_678, 4_100_000].map(Text.amount), [
       "0",
       "9999",
@@ -36,14 +36,14 @@ describe("what the page says", () => {
     assert.deepStrictEqual([-5, 59_000, 3_600_000, 2e8].map(Text.age), ["0 s", "59 s", "1 h", "2 days"])
   })
 
-  it("of a line: the text without colours", () => {
+  it("strips colors from log lines", () => {
     assert.strictEqual(
       Text.written("\u001b[1;31m<b>red</b>\u001b[0m\tone\ntwo \u001b[2J\u0007"),
       "<b>red</b>\tone\ntwo ?[2J?"
     )
   })
 
-  it("of a file: the name that `shoal deploy` gives it", () => {
+  it("derives the same function name as `shoal deploy`", () => {
     const names = ["hello.ts", "Greet_You.mts", "a b.c.js", "--.js", `${"x".repeat(80)}.js`, "<b>.js"]
     assert.deepStrictEqual(names.map(Text.functionName), ["hello", "greet-you", "a-b-c", "", "x".repeat(63), "b"])
   })

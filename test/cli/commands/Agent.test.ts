@@ -23,7 +23,7 @@ interface Shown {
 
 describe("shoal agent", () => {
   it(
-    "joins, prints what changes, keeps the members file current and leaves when it is ended",
+    "joins, prints changes, updates the members file and leaves on shutdown",
     async () => {
       const file = join(folder, "members.json")
       const read = (): Array<Shown> => JSON.parse(readFileSync(file, "utf8"))
@@ -48,7 +48,7 @@ describe("shoal agent", () => {
     }
   )
 
-  it("ends with 1 and the reason when the members file cannot be written", async () => {
+  it("exits 1 with the reason if the members file cannot be written", async () => {
     const { code, stderr } = await start("lost", ["--members-file", join(folder, "no", "such", "folder")]).ended
     assert.strictEqual(code, 1)
     assert.match(stderr, /^shoal: lost cannot run: cannot write the members file /m)

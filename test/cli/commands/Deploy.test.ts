@@ -50,7 +50,7 @@ const answers: Record<string, readonly [number, Readonly<Record<string, unknown>
     message: "n2 cannot find out whether crowded starts: 64 instances run already"
   }]
 }
-/** Answers deploys by the name of the function. */
+/** A fake node whose response depends on the function name. */
 const node = answering(({ body }) => {
   const { service } = JSON.parse(body.toString())
   const [status, answer] = answers[service] ?? [200, { name: service, version: "abcdef0123456789", nodes: ["n1"] }]
@@ -80,7 +80,7 @@ const run = Effect.fnUntraced(function*(paths: ReadonlyArray<string>, more: Part
 })
 
 describe("shoal deploy", () => {
-  it.effect("names the node on which the version was started, and the time that took", () =>
+  it.effect("reports where the version started and how long it took", () =>
     Effect.gen(function*() {
       const { error, stdout } = yield* run([write("quick.ts", "export default () => new Response()")])
       assert.isUndefined(error)
@@ -90,13 +90,13 @@ describe("shoal deploy", () => {
       )
     }))
 
-  it.effect("says nothing of a start when the node does not, as those of release 0.1.0", () =>
+  it.effect("omits startup details for a 0.1.0 node", () =>
     Effect.gen(function*() {
       const { stdout } = yield* run([write("plain.ts", "")])
       assert.strictEqual(stdout, `deployed plain (abcdef012345, 0 bytes)\n${node.url}/function/plain\n`)
     }))
 
-  it.effect("gives the reason, the line of the source and the last lines of a version that does not start", () =>
+  it.effect("shows the error, source line and output of a version that fails to start", () =>
     Effect.gen(function*() {
       const path = write("broken.ts", "import fs from \"node:fs\"\r\n\tconst settings = read()\r\n")
       const { error, line, stdout } = yield* run([path])
@@ -113,7 +113,7 @@ describe("shoal deploy", () => {
       ])
     }))
 
-  it.effect("prints with --json what the node answered, also when it refused", () =>
+  it.effect("prints the node's response with --json, including errors", () =>
     Effect.gen(function*() {
       const done = yield* run([write("quick.ts", "")], { json: true })
       assert.deepStrictEqual(JSON.parse(done.stdout), answers["quick"]?.[1])
@@ -123,7 +123,7 @@ describe("shoal deploy", () => {
       if (refused.error !== undefined) assert.deepInclude(Failure.toJson(refused.error), answers["broken"]?.[1] ?? {})
     }))
 
-  it.effect("says which names a function can have, before it asks a node", () =>
+  it.effect("validates the function name before contacting a node", () =>
     Effect.gen(function*() {
       const { line } = yield* run([write("quick.ts", "")], { name: "<script>", server: "http://127.0.0.1:1" })
       assert.strictEqual(
@@ -132,7 +132,7 @@ describe("shoal deploy", () => {
       )
     }))
 
-  it.effect("does not call a function broken that the node had no place for", () =>
+  it.effect("does not blame the function when the node is at capacity", () =>
     Effect.gen(function*() {
       const { line } = yield* run([write("crowded.ts", "")])
       assert.match(
@@ -142,7 +142,7 @@ describe("shoal deploy", () => {
       assert.match(line, /Try again/)
     }))
 
-  it.effect("deploys several at once, and those that start also when others do not", () =>
+  it.effect("deploys the remaining functions when one fails to start", () =>
     Effect.gen(function*() {
       const paths = [write("broken.ts", ""), write("plain.ts", ""), write("quick.ts", "")]
       const { line, stderr, stdout } = yield* run(paths)
@@ -159,7 +159,7 @@ describe("shoal deploy", () => {
       ])
     }))
 
-  it.effect("deploys none of several when one does not compile, and names all that do not", () =>
+  it.effect("reports every compile error and deploys nothing", () =>
     Effect.gen(function*() {
       const wrong = ["one.ts", "two.ts"].map((name) => write(name, "SYNTAX ERROR"))
       const { line, stdout } = yield* run([write("plain.ts", ""), ...wrong])
@@ -167,7 +167,7 @@ describe("shoal deploy", () => {
       assert.match(line, /one\.ts:1:1 unexpected token\n.*two\.ts:1:1 unexpected token/)
     }))
 
-  it.effect("takes no single name for several functions, nor two functions of one name", () =>
+  it.effect("rejects duplicate names, and --name with multiple paths", () =>
     Effect.gen(function*() {
       const both = yield* run([write("plain.ts", ""), write("quick.ts", "")], { name: "one" })
       assert.match(both.line, /--name/)

@@ -12,7 +12,7 @@ const peer = (id: string, ahead: number): Peer => ({
   closed: []
 })
 
-/** The cluster of the example in the docs. */
+/** The cluster used in the documentation's example. */
 const facts: Facts = {
   self: "n1",
   master: "n1",
@@ -35,7 +35,7 @@ const facts: Facts = {
 }
 
 describe("shoal doctor", () => {
-  it("reads as the docs show it", () => {
+  it("matches the documented output", () => {
     const page = Fs.readFileSync(new URL("../../../docs/operations/troubleshooting.md", import.meta.url), "utf8")
     const shown = /```\n\$ shoal doctor\n([^]*?)\n```/.exec(page)?.[1]
     assert.strictEqual(Doctor.render({ node: "n1", findings: Findings.of(facts) }, { color: false }), shown)

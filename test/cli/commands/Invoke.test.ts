@@ -12,7 +12,7 @@ import * as Spawned from "../fixtures/Spawned.ts"
 const folder = mkdtempSync(join(tmpdir(), "shoal-cli-invoke-"))
 const received: Array<{ readonly request: Http.IncomingMessage; readonly digest: string; readonly size: number }> = []
 
-/** Says "first" at once and "last" after the whole request has come. */
+/** Sends "first" immediately and "last" after receiving the whole request. */
 const server = Http.createServer((request, response) => {
   const hash = createHash("sha256")
   let size = 0
@@ -43,7 +43,7 @@ const invoke = async (...args: ReadonlyArray<string>) => {
 }
 
 describe("shoal invoke", () => {
-  it("sends a file as it is, with its length and type", async () => {
+  it("sends a file unchanged, with its length and content type", async () => {
     const file = join(folder, "data.bin")
     const bytes = Buffer.alloc(3_000_000, Uint8Array.from([1, 255, 3, 0, 5]))
     writeFileSync(file, bytes)
@@ -57,7 +57,7 @@ describe("shoal invoke", () => {
     assert.strictEqual(call?.request.method, "POST")
   })
 
-  it("passes stdin on as it comes, and shows the answer as it comes", async () => {
+  it("streams both stdin and the response", async () => {
     const child = spawn(process.execPath, [
       Spawned.fixture,
       "invoke",
@@ -71,7 +71,7 @@ describe("shoal invoke", () => {
     ])
     const ended = new Promise((resolve) => child.once("exit", resolve))
     child.stdin.write("{\"first\":")
-    // Only now the rest: nothing waits for the end of stdin.
+    // The response must start before stdin ends.
     const first = await new Promise<string>((resolve) => child.stdout.setEncoding("utf8").once("data", resolve))
     assert.strictEqual(first, "first\n")
     child.stdin.end("1}")
@@ -81,7 +81,7 @@ describe("shoal invoke", () => {
     assert.strictEqual(call?.request.method, "PUT")
   })
 
-  it("sends headers, and exits 1 with the whole answer on stdout when the status is 400 or more", async () => {
+  it("sends headers, and prints the body and exits 1 for an error status", async () => {
     const headers = ["-H", "X-Status: 418", "-H", "Accept:text/plain", "-H", "X-Team: a", "--header", "x-team: b"]
     const { call, code, stderr, stdout } = await invoke(...headers)
     assert.deepStrictEqual([code, stdout], [1, "first\nlast\n"])
@@ -89,7 +89,7 @@ describe("shoal invoke", () => {
     assert.deepInclude(call?.request.headers, { accept: "text/plain", "x-team": "a, b" })
   })
 
-  it("refuses what cannot be sent, before anything is", async () => {
+  it("rejects invalid arguments before sending anything", async () => {
     const wrong: ReadonlyArray<readonly [ReadonlyArray<string>, RegExp]> = [
       [["--data", "@missing.json"], /no such file: missing\.json/],
       [["--data", `@${folder}`], /is a directory/],
@@ -104,13 +104,13 @@ describe("shoal invoke", () => {
     }
   })
 
-  it("sends a text that begins with @ and names no file", async () => {
+  it("sends @word as text if there is no such file", async () => {
     const { call, code, stderr } = await invoke("--data", "@ada")
     assert.deepStrictEqual([code, call?.size], [0, 4])
     assert.match(stderr, /no file named ada; sending @ada as text/)
   })
 
-  it("names the type of a body by its content", () => {
+  it("detects the content type from the body", () => {
     const type = (text: string) => typeOf(Buffer.from(text))
     assert.strictEqual(type("{\"a\":1}"), "application/json")
     assert.strictEqual(type(`[${"1,".repeat(40_000)}`), "application/json")

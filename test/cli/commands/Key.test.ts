@@ -28,7 +28,7 @@ interface Asked {
   readonly body: string
 }
 
-/** A node that answers everything with `reply` and remembers what it was asked. */
+/** Runs a fake node that records requests and always returns `reply`. */
 const withServer = async <A>(reply: unknown, use: (url: string, asked: Array<Asked>) => Promise<A>): Promise<A> => {
   const asked: Array<Asked> = []
   const server = Http.createServer((request, response) => {
@@ -59,7 +59,7 @@ const inFolder = async <A>(use: (folder: string) => Promise<A>): Promise<A> => {
 }
 
 describe("shoal key", () => {
-  it("generates keys that can be read, none twice, and writes them for their owner alone", () =>
+  it("generates unique, valid keys and writes owner-only files", () =>
     inFolder(async (folder) => {
       const [a, b] = [await run(["key", "generate"]), await run(["key", "generate", "--bits", "128"])]
       assert.match(a.stdout, /^[A-Za-z0-9+/]{43}=\n$/)
@@ -73,7 +73,7 @@ describe("shoal key", () => {
       assert.strictEqual((await run(["key", "generate", "--bits", "64"])).code, 2)
     }))
 
-  it("shows fingerprints only, and which members could not be asked", () =>
+  it("lists only fingerprints, and reports unreachable members", () =>
     withServer([
       {
         node: "n1",
@@ -93,7 +93,7 @@ describe("shoal key", () => {
       assert.include(stderr, "n3: no answer in time")
     }))
 
-  it("sends a new key wrapped with the key it was given, never in clear", () =>
+  it("encrypts a new key with the current one before sending it", () =>
     withServer([{ node: "n1", problem: null }], async (server, asked) => {
       const done = await run(["key", "install", two, "--server", server], { SHOAL_KEY: one })
       assert.strictEqual(done.code, 0, done.stderr)
@@ -113,7 +113,7 @@ describe("shoal key", () => {
       assert.include(stderr, "n2 (no answer in time)")
     }))
 
-  it("takes the new key from a file, and one source only", () =>
+  it("reads the new key from a file, and requires exactly one source", () =>
     withServer([{ node: "n1", problem: null }], (server, asked) =>
       inFolder(async (folder) => {
         const file = Path.join(folder, "new.key")
@@ -139,7 +139,7 @@ describe("KeyOption", () => {
       )
     )
 
-  it("prefers a flag to its variable and that to the configuration file", async () => {
+  it("prefers flags, then environment variables, then the configuration file", async () => {
     assert.deepStrictEqual(await read({}), [])
     assert.deepStrictEqual(await read({}, {}, { key: two }), [two])
     assert.deepStrictEqual(await read({}, { SHOAL_KEY: one }, { key: two }), [one])
@@ -159,7 +159,7 @@ describe("KeyOption", () => {
       assert.notInclude(failed, "secret words")
     }))
 
-  it("never repeats a key that is given where a file is expected, however it is written", async () => {
+  it("never echoes a key passed as a file path, in any encoding", async () => {
     const hex = Buffer.alloc(32, 0xab).toString("hex")
     for (const given of [one, two, hex, one.slice(0, -5), `"${one}"`, `${one}\n${two}`, one.replaceAll("B", "-")]) {
       for (
@@ -179,7 +179,7 @@ describe("KeyOption", () => {
     assert.include(await read({ keyFile: "/etc/shoal/cluster.key" }).then(() => "", String), "/etc/shoal/cluster.key")
   })
 
-  it("refuses an empty file, and reads one that another system has saved", () =>
+  it("rejects an empty file and reads files saved on other platforms", () =>
     inFolder(async (folder) => {
       const file = Path.join(folder, "keys")
       for (const text of ["", "\n \r\n", "\ufeff"]) {
@@ -192,7 +192,7 @@ describe("KeyOption", () => {
       assert.deepStrictEqual(await read({ keyFile: file }), [one, two])
     }))
 
-  it("warns when every user can read the key file, and says how to change that", () =>
+  it("warns about a world-readable key file and suggests a fix", () =>
     inFolder(async (folder) => {
       const file = Path.join(folder, "keys")
       await writeFile(file, one)

@@ -8,7 +8,7 @@ import * as Sessions from "../fixtures/Sessions.ts"
 const none = { follow: false, level: undefined, call: undefined, since: undefined, tail: undefined }
 
 describe("shoal logs", () => {
-  it.effect("says what is wrong with its arguments, before it asks a node", () =>
+  it.effect("validates arguments before contacting a node", () =>
     Effect.gen(function*() {
       const refused = (flags: Partial<Logs.LogsFlags>) =>
         Logs.logs({ ...none, name: undefined, server: "http://127.0.0.1:1", json: false, ...flags }).pipe(

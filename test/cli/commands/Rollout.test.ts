@@ -49,7 +49,7 @@ const run = Effect.fnUntraced(function*(flags: Omit<Rollout.Flags, "server" | "j
 })
 
 describe("shoal rollout", () => {
-  it.effect("shows shares, calls and errors of both versions, and what comes next", () =>
+  it.effect("shows traffic, calls and errors for both versions, and the next step", () =>
     Effect.gen(function*() {
       assert.deepStrictEqual((yield* run({ action: undefined })).split("\n"), [
         "hello     9e9e9e9e9e9e receives 10% of traffic",
@@ -61,7 +61,7 @@ describe("shoal rollout", () => {
       assert.deepStrictEqual(JSON.parse(yield* run({ action: "status" }, true)), growing)
     }))
 
-  it.effect("sends what a person says, and refuses what has no meaning before it asks", () =>
+  it.effect("sends valid actions and rejects invalid ones locally", () =>
     Effect.gen(function*() {
       asked.length = 0
       yield* run({ action: "promote", share: "30 %" })
@@ -84,7 +84,7 @@ describe("shoal rollout", () => {
       assert.lengthOf(asked, 2)
     }))
 
-  it("says why it ended, with the numbers that were decisive", () => {
+  it("shows why a rollout ended, with the deciding counts", () => {
     const text = Rollout.describe(returned, { color: false })
     assert.match(text, /^hello +b1b1b1b1b1b1 receives all traffic because the canary failed significantly more often/)
     assert.match(text, /canary +9e9e9e9e9e9e: 20 of 100 calls failed \(20\.0%\)/)
@@ -94,9 +94,9 @@ describe("shoal rollout", () => {
   })
 })
 
-describe("the steps of a deploy", () => {
+describe("canary flags", () => {
   const steps = (flags: Rollout.StepFlags) => Effect.result(Rollout.stepsOf(flags))
-  it.effect("are read as people type them", () =>
+  it.effect("accept common percentage formats", () =>
     Effect.gen(function*() {
       const shares = Effect.fnUntraced(function*(share: string) {
         const read = yield* steps({ share })
@@ -117,7 +117,7 @@ describe("the steps of a deploy", () => {
       assert.deepStrictEqual(all._tag === "Success" ? all.success : all.failure.message, expected)
     }))
 
-  it.effect("are refused without a share, and absent without any flag", () =>
+  it.effect("require --share, and produce no plan when omitted", () =>
     Effect.gen(function*() {
       assert.deepInclude(yield* steps({ byHand: false }), { _tag: "Success", success: undefined })
       for (const flags of [{ hold: "1m" }, { calls: "5" }, { deadline: "1h" }, { byHand: true }]) {

@@ -12,7 +12,7 @@ const words = (text: string): ReadonlyArray<string> => text.split(" ")
 const simulate = (...args: ReadonlyArray<string>): Promise<Spawned.Ended> => Spawned.run(["simulate", ...args])
 
 describe("shoal simulate", () => {
-  it("prints a table, the same for the same seed", async () => {
+  it("prints the same table for the same seed", async () => {
     const args = ["--nodes", "5", "--seed", "7", "--runs", "3"]
     const first = await simulate(...args)
     assert.strictEqual(first.code, 0, first.stderr)
@@ -23,7 +23,7 @@ describe("shoal simulate", () => {
     assert.strictEqual((await simulate(...args)).stdout, first.stdout)
   })
 
-  it("prints JSON, with settings, loss and scenario as told", async () => {
+  it("prints JSON for the given settings, loss rate and scenario", async () => {
     const told = words("--scenario partition --duration 30s --loss 5% --set pushPullInterval=5000 --json")
     const ended = await simulate(...told)
     const data = JSON.parse(ended.stdout)
@@ -35,7 +35,7 @@ describe("shoal simulate", () => {
     assert.isTrue(data.convergence.some(({ views }: { views: number }) => views === 2))
   })
 
-  it("writes pictures", async () => {
+  it("writes plots", async () => {
     for (const [name, start] of [["a/plot.svg", "<svg "], ["plot.html", "<!doctype html>"]] as const) {
       const file = Path.join(folder, name)
       assert.strictEqual((await simulate("--nodes", "4", "--plot", file)).code, 0)
@@ -48,7 +48,7 @@ describe("shoal simulate", () => {
     for (const name of ["crash", "flood", "rolling-restart", "slow", "storm"]) assert.include(stdout, `\n${name} `)
   })
 
-  it("runs a plan of the user's, and shrinks, keeps and replays what fails", async () => {
+  it("runs a custom plan, then shrinks, saves and replays its failure", async () => {
     const plan = JSON.parse(Fs.readFileSync(Path.join(import.meta.dirname, "../fixtures/never-heals.json"), "utf8"))
     const file = Path.join(folder, "plan.json")
     Fs.writeFileSync(file, JSON.stringify(plan))

@@ -6,7 +6,7 @@ import * as Ui from "../../../src/cli/commands/Ui.ts"
 import { Session } from "../../../src/cli/Session.ts"
 import * as Sessions from "../fixtures/Sessions.ts"
 
-/** A node that answers everything with one status and body. */
+/** Starts a fake node that always returns the same response. */
 const node = (status: number, answer: unknown) =>
   Effect.acquireRelease(
     Effect.promise(async () => {
@@ -30,7 +30,7 @@ const run = (server: string, json: boolean) => {
 }
 
 describe("shoal ui", () => {
-  it.live("prints the address and the token, which is not part of the address", () =>
+  it.live("prints the URL and the token separately", () =>
     Effect.gen(function*() {
       const { asked, url } = yield* node(200, { token: "secret" })
       const { stdout } = yield* run(url, false)
@@ -43,7 +43,7 @@ describe("shoal ui", () => {
       assert.deepStrictEqual(asked, ["POST /system/token", "POST /system/token"])
     }))
 
-  it.live("says when the node is too old to have a page", () =>
+  it.live("reports when the node is too old to have a dashboard", () =>
     Effect.gen(function*() {
       const answer = { component: "admin", reason: "not-found", callId: "", retryable: false }
       const { url } = yield* node(404, answer)
@@ -51,7 +51,7 @@ describe("shoal ui", () => {
       assert.include(error.message, "has no dashboard")
     }))
 
-  it("opens a browser only where somebody can see it", () => {
+  it("does not open a browser on a headless system", () => {
     assert.deepStrictEqual(Ui.opener("linux", { DISPLAY: ":0" }), ["xdg-open"])
     assert.deepStrictEqual(Ui.opener("linux", { WAYLAND_DISPLAY: "wayland-0" }), ["xdg-open"])
     assert.isUndefined(Ui.opener("linux", { DISPLAY: "" }))

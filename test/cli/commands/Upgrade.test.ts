@@ -1,4 +1,4 @@
-/** The command against the route that nodes have, on a record in memory. */
+/** Tests the command against the real admin route, backed by an in-memory upgrade record. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { beforeEach } from "vitest"
@@ -12,7 +12,7 @@ import { answering, type Asked } from "../fixtures/Answering.ts"
 import * as Sessions from "../fixtures/Sessions.ts"
 
 let memory = MemoryUpgrades.make()
-/** What happens before each answer. */
+/** State changes to apply, one before each response. */
 let events: Array<() => void> = []
 
 const answer = ({ body, method, url }: Asked) => {
@@ -46,8 +46,8 @@ const run = (action?: string, more: Partial<Upgrade.Flags> = {}) => {
 
 const launch = { id: "0".repeat(16), replaces: "b", name: "b.b", version: "0.3.0", at: MemoryUpgrades.start }
 
-describe("shoal release", () => {
-  it.live("says what was found, and how to begin with it", () =>
+describe("shoal upgrade", () => {
+  it.live("shows an available release and how to apply it", () =>
     Effect.gen(function*() {
       assert.deepStrictEqual((yield* run()).split("\n"), [
         "running  0.2.0",
@@ -58,7 +58,7 @@ describe("shoal release", () => {
       ])
     }))
 
-  it.live("shows steps, nodes, calls, what comes next and what a person can do", () =>
+  it.live("shows progress, nodes, calls, the next step and the available commands", () =>
     Effect.gen(function*() {
       yield* run("apply", { version: "0.3.0" })
       const failed = { ...launch, name: "c.b", state: "failed", detail: "x" } as const
@@ -85,7 +85,7 @@ describe("shoal release", () => {
       assert.strictEqual(JSON.parse(yield* run("status", { json: true })).release.to, "0.3.0")
     }))
 
-  it.live("shows whoever follows it after a command only what is new, and what a pause waits for", () =>
+  it.live("follows only new steps after an action, and lists the options when paused", () =>
     Effect.gen(function*() {
       yield* run("apply")
       const over = () => memory.change(({ release }) => ({ release: { ...release, phase: "over" } }))
@@ -101,7 +101,7 @@ describe("shoal release", () => {
       ])
     }))
 
-  it.live("follows a release to its end, and fails when it was given up", () =>
+  it.live("follows an upgrade to completion and fails if it is aborted", () =>
     Effect.gen(function*() {
       yield* run("apply")
       const at = MemoryUpgrades.start + 120_000
@@ -127,7 +127,7 @@ describe("shoal release", () => {
       assert.strictEqual(Failure.exitCode(error), 1)
     }))
 
-  it.live("passes on why a node refuses, and refuses what has no meaning before it asks", () =>
+  it.live("reports the node's errors and rejects invalid actions locally", () =>
     Effect.gen(function*() {
       const failure = (action: string, more?: Partial<Upgrade.Flags>) =>
         Effect.map(Effect.flip(run(action, more)), ({ error }) => [Failure.exitCode(error), Failure.render(error)])
@@ -140,7 +140,7 @@ describe("shoal release", () => {
       assert.match(String(yield* failure("abort", { version: "1" })), /^2,shoal: "1": only `apply` takes a version/)
     }))
 
-  it.live("names the remedy for a node of an older release", () =>
+  it.live("suggests a fix when the node is too old", () =>
     Effect.gen(function*() {
       for (const follow of [false, true]) {
         const { error } = yield* Effect.flip(run("status", { server: old.url, follow }))

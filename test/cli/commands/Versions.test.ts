@@ -23,7 +23,7 @@ const missing = (component: string, message: string) => ({ component, reason: "n
 let phase = "over"
 let names: ReadonlyArray<string> = []
 
-/** A node whose `old` functions are on one of an older release. */
+/** A fake node that behaves like an older release for the function `old`. */
 const node = answering(({ body, method, url }) => {
   if (url === "/system/functions/hello" && method === "GET") return { body: described }
   if (url === "/system/functions/hello/rollout") return { body: { from: green, to: blue, share: 10, phase } }
@@ -66,7 +66,7 @@ describe("shoal remove NAME@VERSION", () => {
 })
 
 describe("shoal versions", () => {
-  it.effect("lists the newest first, with what uses them and where a rollback goes", () =>
+  it.effect("lists versions newest first, with their aliases and the rollback target", () =>
     Effect.gen(function*() {
       const { stdout } = yield* run((flags) => Versions.versions({ ...flags, name: "hello" }))
       assert.deepStrictEqual(stdout.split("\n"), [
@@ -83,7 +83,7 @@ describe("shoal versions", () => {
       assert.deepStrictEqual(JSON.parse(json.stdout), described)
     }))
 
-  it.effect("refuses what is no name before it asks", () =>
+  it.effect("validates the function name before contacting a node", () =>
     Effect.gen(function*() {
       for (const name of ["", "Hello", "a/b", "../x"]) {
         const error = yield* Effect.flip(run((flags) => Versions.versions({ ...flags, name })))
@@ -93,7 +93,7 @@ describe("shoal versions", () => {
 })
 
 describe("shoal rollback", () => {
-  it.effect("says what serves and what served", () =>
+  it.effect("reports the restored and replaced versions", () =>
     Effect.gen(function*() {
       assert.strictEqual(
         (yield* run(rollback("hello"))).stdout,
@@ -104,14 +104,14 @@ describe("shoal rollback", () => {
       assert.deepInclude(JSON.parse(stdout), { version: blue, former: green })
     }))
 
-  it.effect("takes the version with the name too, and names nodes that did not confirm", () =>
+  it.effect("accepts NAME@VERSION and lists nodes that did not confirm", () =>
     Effect.gen(function*() {
       const { stderr, stdout } = yield* run(rollback("hello@b1"))
       assert.match(stdout, /rolled back hello to b1 from/)
       assert.match(stderr, /n3 did not confirm it in time/)
     }))
 
-  it.effect("tells a node of an older release from an unknown function", () =>
+  it.effect("distinguishes an outdated node from an unknown function", () =>
     Effect.gen(function*() {
       const old = Failure.render(yield* Effect.flip(run(rollback("old"))))
       assert.match(old, /does not support this command\n\s+Choose a newer node with --server URL/)

@@ -49,7 +49,7 @@ describe("shoal dev", () => {
     assert.isFalse(existsSync(ready.dataDir))
   })
 
-  it("leaves no process behind when it is killed itself", async () => {
+  it("leaves no processes behind when killed", async () => {
     const dev = startDev(["--nodes", "2"])
     const ready = await dev.ready
     const pids = pidsOf(dev.stdout())
@@ -59,7 +59,7 @@ describe("shoal dev", () => {
     rmSync(ready.dataDir, { recursive: true })
   })
 
-  it("reports a node that dies, with its last lines, and goes on with the others", async () => {
+  it("reports a crashed node with its last output and keeps the others running", async () => {
     const dev = startDev(["--nodes", "2"])
     await dev.ready
     const [, second] = only(dev.stdout(), "started")
@@ -78,7 +78,7 @@ describe("shoal dev", () => {
     assert.strictEqual((await dev.ended).code, 0)
   })
 
-  it("kills a node that does not finish leaving, and everything is over within 5 seconds", async () => {
+  it("kills a node that hangs during shutdown, and exits within 5 seconds", async () => {
     const dev = startDev(["--nodes", "2"], { FAKE_STUCK: "n2" })
     await dev.ready
     using asked = stopwatch()
@@ -90,7 +90,7 @@ describe("shoal dev", () => {
     assert.deepStrictEqual(pidsOf(dev.stdout()).filter(Spawned.isRunning), [])
   })
 
-  it("exits 1 with the place when a file does not compile, and leaves no node behind", async () => {
+  it("exits 1 with the location of a compile error, leaving no nodes behind", async () => {
     const dataDir = join(folder, "broken-run")
     const dev = Spawned.start([
       "dev",
@@ -111,7 +111,7 @@ describe("shoal dev", () => {
     for (const name of members) assert.match(name, /^member-/)
   })
 
-  it("exits 2 when two files make functions of one name", async () => {
+  it("exits 2 when two files have the same function name", async () => {
     mkdirSync(join(folder, "again"))
     writeFileSync(join(folder, "again", "hello.ts"), "")
     const files = [join(folder, "hello.ts"), join(folder, "again", "hello.ts")]
@@ -120,7 +120,7 @@ describe("shoal dev", () => {
     assert.match(stderr, /would both be deployed as "hello"/)
   })
 
-  it("exits 1 when a node does not start, with what the node said", async () => {
+  it("exits 1 with the node's output when it fails to start", async () => {
     const first = startDev(["--nodes", "1"])
     const port = new URL(`http://${only((await first.ready, first.stdout()), "started")[0]?.http}`).port
     const taken = await Spawned.run(["dev", "--nodes", "1", "--port", port])
@@ -130,7 +130,7 @@ describe("shoal dev", () => {
     await first.ended
   })
 
-  it("ends with exit 1 when no node is left", async () => {
+  it("exits 1 when all nodes have exited", async () => {
     const dev = startDev(["--nodes", "1"])
     await dev.ready
     process.kill(pidsOf(dev.stdout())[0] ?? 0, "SIGKILL")
@@ -139,7 +139,7 @@ describe("shoal dev", () => {
     assert.match(stderr, /all nodes have exited/)
   })
 
-  it("writes one line per change when nothing asks for JSON", async () => {
+  it("prints one line per change without --json", async () => {
     const dev = Spawned.start(["dev", "--port", "0", "--nodes", "1", join(folder, "hello.ts")])
     await dev.until(/function {2}hello .* is warm on n1\n/)
     dev.child.kill("SIGTERM")
@@ -150,8 +150,8 @@ describe("shoal dev", () => {
   })
 })
 
-describe("shoal dev below npm", () => {
-  it("ends when the shell that npm put between is gone", async () => {
+describe("shoal dev run by npm", () => {
+  it("exits when npm's intermediate shell exits", async () => {
     const script = `"${process.execPath}" "${Spawned.fixture}" dev --json --port 0 --nodes 1; exit $?`
     const dev = Spawned.startCommand("/bin/sh", ["-c", script], { npm_lifecycle_event: "start" })
     await dev.until(/"ready".*\n/)

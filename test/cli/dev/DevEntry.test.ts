@@ -7,7 +7,7 @@ import { join } from "node:path"
 import { pathToFileURL } from "node:url"
 import * as DevEntry from "../../../src/cli/dev/DevEntry.ts"
 
-/** A package of its own in a temporary folder. */
+/** Creates a package in a temporary directory. */
 const makePackage = Effect.acquireRelease(
   Effect.sync(() => {
     const root = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), "shoal-entry-")))
@@ -27,7 +27,7 @@ const makePackage = Effect.acquireRelease(
 const output = (file: string) => spawnSync(process.execPath, [file, "argument"], { encoding: "utf8" }).stdout.trim()
 
 describe("DevEntry", () => {
-  it.effect("makes one JavaScript file that behaves like the source and knows the source's address", () =>
+  it.effect("builds a bundle that behaves like the source and preserves its module URL", () =>
     Effect.gen(function*() {
       const { entry } = yield* makePackage
       const prepared = yield* DevEntry.prepare(entry)
@@ -35,7 +35,7 @@ describe("DevEntry", () => {
       assert.strictEqual(output(prepared), `hello ${pathToFileURL(entry).href} argument`)
     }))
 
-  it.effect("builds once for one state of the sources, and anew after a change", () =>
+  it.effect("reuses the bundle until the sources change", () =>
     Effect.gen(function*() {
       const { cache, entry, root } = yield* makePackage
       const first = yield* DevEntry.prepare(entry)
@@ -65,7 +65,7 @@ describe("DevEntry", () => {
       assert.deepStrictEqual(fs.readdirSync(cache), [])
     }))
 
-  it.effect("bundles a thread with the one that starts it", () =>
+  it.effect("bundles worker threads too", () =>
     Effect.gen(function*() {
       const { entry, root } = yield* makePackage
       const started = "const other = () => new URL(\"./Other.ts\", import.meta.url)\nnew Worker(other())"
@@ -76,7 +76,7 @@ describe("DevEntry", () => {
       assert.strictEqual(output(prepared), "hello")
     }))
 
-  it.effect("takes JavaScript as it is", () =>
+  it.effect("uses a JavaScript entry point unchanged", () =>
     Effect.gen(function*() {
       assert.strictEqual(yield* DevEntry.prepare("/somewhere/main.js"), "/somewhere/main.js")
     }))

@@ -16,7 +16,7 @@ import * as Sessions from "../fixtures/Sessions.ts"
 const folder = fs.mkdtempSync(join(tmpdir(), "shoal-dev-functions-"))
 afterAll(() => fs.rmSync(folder, { recursive: true, force: true }))
 
-/** Follows a file over a cluster that starts whatever does not say otherwise. */
+/** Watches a file and deploys it to a fake cluster, where its contents determine the outcome. */
 const follow = Effect.fnUntraced(function*(name: string, text: string, bundler: BundlerModule = FakeBundler) {
   const path = join(folder, `${name}.ts`)
   const save = (next: string) => Effect.sync(() => fs.writeFileSync(path, next))
@@ -44,8 +44,8 @@ const follow = Effect.fnUntraced(function*(name: string, text: string, bundler: 
   return { save, next, deploys }
 })
 
-describe("a function of shoal dev", () => {
-  it.live("is deployed again when its file is saved, and not when nothing in it changed", () =>
+describe("a function in shoal dev", () => {
+  it.live("is redeployed on save only if it changed", () =>
     Effect.gen(function*() {
       const { deploys, next, save } = yield* follow("saved", "one")
       yield* save("two")
@@ -56,7 +56,7 @@ describe("a function of shoal dev", () => {
       assert.deepStrictEqual(yield* Queue.takeAll(deploys), ["two", "three"])
     }).pipe(Effect.scoped))
 
-  it.live("is told broken when it does not start or compile, and live once it is mended", () =>
+  it.live("is reported as broken if it fails to compile or start, and as live once fixed", () =>
     Effect.gen(function*() {
       const { deploys, next, save } = yield* follow("mended", "good")
       yield* save("throws")
@@ -68,7 +68,7 @@ describe("a function of shoal dev", () => {
       assert.deepStrictEqual(yield* Queue.takeAll(deploys), ["throws", "good"])
     }).pipe(Effect.scoped))
 
-  it.live("is tried again when it is saved again, and not by itself", () =>
+  it.live("is retried only when saved again", () =>
     Effect.gen(function*() {
       const { deploys, next, save } = yield* follow("again", "good")
       yield* save("throws")
@@ -80,7 +80,7 @@ describe("a function of shoal dev", () => {
       assert.deepStrictEqual(yield* Queue.takeAll(deploys), ["throws", "throws", "good"])
     }).pipe(Effect.scoped))
 
-  it.live("is deployed again when a file that travels with its code is saved", () =>
+  it.live("is redeployed when an asset changes", () =>
     Effect.gen(function*() {
       const code = new Uint8Array(1)
       const { next, save } = yield* follow("files", "one", {
@@ -95,7 +95,7 @@ describe("a function of shoal dev", () => {
       assert.strictEqual(yield* next, "two")
     }).pipe(Effect.scoped))
 
-  it.live("does not wait for a version that hangs when the next one is saved", () =>
+  it.live("abandons a hanging deploy on the next save", () =>
     Effect.gen(function*() {
       const { deploys, next, save } = yield* follow("hanging", "one")
       yield* save("hangs")
@@ -104,7 +104,7 @@ describe("a function of shoal dev", () => {
       assert.strictEqual(yield* next, "works")
     }).pipe(Effect.scoped))
 
-  it.live("comes back with its file", () =>
+  it.live("recovers when its deleted file is restored", () =>
     Effect.gen(function*() {
       const { next, save } = yield* follow("returning", "one")
       fs.rmSync(join(folder, "returning.ts"))

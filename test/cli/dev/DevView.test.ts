@@ -34,7 +34,7 @@ const processes = ["n1", "n2"].map((name, index) => ({
   running: true
 }))
 
-describe("DevView.said", () => {
+describe("DevView.fromLog", () => {
   const at = "2026-01-31T12:00:00.000Z"
   const said = (
     line: { readonly text: string; readonly function: string | null; readonly fields?: Record<string, string> }
@@ -49,7 +49,7 @@ describe("DevView.said", () => {
       ...line
     }))
 
-  it("shows what a function wrote and why it failed, each line with the function's name and its node", () => {
+  it("prefixes function output and errors with the function and node names", () => {
     assert.strictEqual(said({ function: "hello", text: "hi \u001b[31m" }), "hello     n1 | hi ?[31m")
     assert.strictEqual(
       said({ function: "hello", text: "Error: oh\n    at hello.ts:1:2" }),
@@ -57,7 +57,7 @@ describe("DevView.said", () => {
     )
   })
 
-  it("shows what a node logs, with its details", () => {
+  it("shows node logs with their fields", () => {
     assert.strictEqual(
       said({ function: "x", text: "no space", fields: { disk: "full" } }),
       "log       n1 | error: no space disk=full function=x"
@@ -73,7 +73,7 @@ describe("DevView.said", () => {
 })
 
 describe("DevView.changes", () => {
-  it("tells everything at the first look", () => {
+  it("reports everything in the first snapshot", () => {
     assert.deepStrictEqual(DevView.changes(undefined, snapshot()).map(DevView.describe), [
       "reign     n1 is master, epoch 1",
       "member    n1 is alive, master",
@@ -82,11 +82,11 @@ describe("DevView.changes", () => {
     ])
   })
 
-  it("tells nothing when nothing changed", () => {
+  it("reports nothing if nothing changed", () => {
     assert.deepStrictEqual(DevView.changes(snapshot(), snapshot()), [])
   })
 
-  it("tells a failure, the new reign, and a function that moved or went away", () => {
+  it("reports a failed node, a new master, and moved or removed functions", () => {
     const after = snapshot({
       epoch: 2,
       master: "n2",
@@ -102,7 +102,7 @@ describe("DevView.changes", () => {
     ])
   })
 
-  it("tells a restart under the same name", () => {
+  it("reports a restart under the same name", () => {
     const after = snapshot({ members: [member("n1", "master"), member("n2", "worker", "alive", 9_000)] })
     assert.deepStrictEqual(DevView.changes(snapshot(), after), [
       { event: "member", id: "n2", status: "alive", role: "worker" }
@@ -111,7 +111,7 @@ describe("DevView.changes", () => {
 })
 
 describe("DevView.frame", () => {
-  it("shows who rules, every node with its process, and what is warm where", () => {
+  it("shows the master and each node's process and warm functions", () => {
     assert.strictEqual(
       DevView.frame(snapshot(), processes, { color: false, height: 20 }),
       [
@@ -123,7 +123,7 @@ describe("DevView.frame", () => {
     )
   })
 
-  it("gives a dead member no role and an ended process no id", () => {
+  it("hides a dead member's role and an exited process's PID", () => {
     const dead = snapshot({ members: [member("n1", "master"), member("n2", "worker", "dead")], functions: [] })
     const ended = processes.map((process) => ({ ...process, running: process.name === "n1" }))
     assert.match(
@@ -137,7 +137,7 @@ describe("DevView.frame", () => {
     assert.match(DevView.frame(more, processes, { color: false, height: 20 }), /guest +worker +alive +00:00:03Z +- +-$/)
   })
 
-  it("shows what serves and what came of the last save, also when those differ", () => {
+  it("shows both the live version and the result of the last save", () => {
     const saves = new Map<string, DevView.Save>([
       ["hello", {
         event: "broken",
@@ -158,12 +158,12 @@ describe("DevView.frame", () => {
     )
   })
 
-  it("does without the least important columns on a narrow terminal", () => {
+  it("drops the least important columns on a narrow terminal", () => {
     const [, head = ""] = DevView.frame(snapshot(), processes, { color: false, height: 20, width: 40 }).split("\n")
     assert.strictEqual(head, "NODE  ROLE    STATUS  HTTP")
   })
 
-  it("fits into the height of the terminal", () => {
+  it("fits the terminal height", () => {
     const text = DevView.frame(snapshot(), processes, { color: false, height: 3 })
     assert.strictEqual(text.split("\n").length, 3)
     assert.match(text, /and 2 more$/)

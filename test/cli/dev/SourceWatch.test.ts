@@ -21,7 +21,7 @@ const folderOf = (files: Readonly<Record<string, string>>): string => {
   return folder
 }
 
-/** Lets time pass, and what waits for the disk go on. */
+/** Advances the clock while letting disk I/O complete. */
 const pass = Effect.fnUntraced(function*(steps: number) {
   for (let step = 0; step < steps; step++) {
     yield* TestClock.adjust("20 millis")
@@ -29,7 +29,7 @@ const pass = Effect.fnUntraced(function*(steps: number) {
   }
 })
 
-/** Whether a change of the files is noticed, and only that. */
+/** Checks that the watcher fires after a change, and not before. */
 const notices = Effect.fnUntraced(
   function*(files: ReadonlyArray<string>, change: () => void) {
     const watch = yield* SourceWatch.make
@@ -77,7 +77,7 @@ describe("SourceWatch", () => {
     })
   }
 
-  it.effect("notices a link that leads elsewhere, and a change behind one", () =>
+  it.effect("detects a retargeted symlink and a change to its target", () =>
     Effect.gen(function*() {
       const folder = folderOf({ "one/a.ts": "a", "two/a.ts": "a" })
       const link = join(folder, "current")
@@ -89,7 +89,7 @@ describe("SourceWatch", () => {
       })
     }))
 
-  it.effect("notices one among hundreds, and one of a package, whose folder reports nothing", () =>
+  it.effect("detects a change among hundreds of files, and inside node_modules", () =>
     Effect.gen(function*() {
       const names = Array.from({ length: 400 }, (_, at) => `lib/${at % 20}/${at}.ts`)
       const dependency = "node_modules/dep/index.js"
@@ -113,7 +113,7 @@ describe("SourceWatch", () => {
       yield* Fiber.join(changed)
     }).pipe(Effect.scoped))
 
-  it.effect("says when other files are followed than before", () =>
+  it.effect("reports when the set of watched files changes", () =>
     Effect.gen(function*() {
       const folder = folderOf({ "a.ts": "a", "b.ts": "b" })
       const watch = yield* SourceWatch.make
