@@ -193,7 +193,7 @@ describe("client commands", () => {
     }
     writeFileSync(join(folder, "refused.ts"), "")
     const refused = await Spawned.run(["deploy", join(folder, "refused.ts")], { env })
-    assert.match(refused.stderr, /too few copies \(fake: not-durable, call ID c-1\)\n.*may be tried again/)
+    assert.match(refused.stderr, /too few copies \(fake: not-durable, call ID c-1\)\n.*Try again/)
     node.child.kill("SIGTERM")
     assert.strictEqual((await node.ended).code, 0)
   })

@@ -220,7 +220,7 @@ describe("NodeSettings", () => {
         ["{", /^f, line 1: the closing } is missing/],
         ["{\r\n  // first\r\n}", /^f, line 2: JSON has no comments/],
         ["{\n  \"bind\": \"127.0.0.1:1\",\n}", /^f, line 2: remove the comma before the closing }/],
-        ["{ \"bind\": 1 }", /^f: the value of "bind" must be a text in double quotes/],
+        ["{ \"bind\": 1 }", /^f: the value of "bind" must be a string/],
         ["{ \"bnid\": \"x\" }", /^f: unknown setting "bnid"/],
         ["{ \"bind\": [\"127.0.0.1:1\"] }", /^f: bind takes one value/],
         ["{ \"bind\": \"x\" }", /^f: bind: "x" is not HOST:PORT/]

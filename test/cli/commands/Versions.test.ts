@@ -108,7 +108,7 @@ describe("shoal rollback", () => {
     Effect.gen(function*() {
       const { stderr, stdout } = yield* run(rollback("hello@b1"))
       assert.match(stdout, /rolled back hello to b1 from/)
-      assert.match(stderr, /n3 did not confirm it in time/)
+      assert.match(stderr, /n3 did not confirm the rollback in time/)
     }))
 
   it.effect("distinguishes an outdated node from an unknown function", () =>
