@@ -17,17 +17,17 @@ export interface CallBody {
 }
 
 /** The default chunk size of a file stream. */
-const pieceBytes = 64 * 1024
+const chunkBytes = 64 * 1024
 
 const text = "text/plain; charset=utf-8"
 
 /** Detects the content type from the first chunk, so the same bytes get the same type from a file, a pipe or an
  * argument. */
-export const typeOf = (first: Uint8Array): string => {
+export const detectContentType = (first: Uint8Array): string => {
   try {
     const start = new TextDecoder("utf-8", { fatal: true }).decode(first, { stream: true })
     if (Option.isSome(Client.parseJson(first))) return "application/json"
-    return first.length >= pieceBytes && /^\s*[[{]/.test(start) ? "application/json" : text
+    return first.length >= chunkBytes && /^\s*[[{]/.test(start) ? "application/json" : text
   } catch {
     return "application/octet-stream"
   }
@@ -36,15 +36,15 @@ export const typeOf = (first: Uint8Array): string => {
 /** Returns the first chunk without consuming it. */
 const peek = (stream: Readable): Effect.Effect<Uint8Array, UsageError> =>
   Effect.callback((resume) => {
-    const look = () => {
+    const onReadable = () => {
       const chunk: Uint8Array | null = stream.read()
-      if (chunk === null) return stream.readableEnded ? undefined : void stream.once("readable", look)
-      stream.off("end", nothing)
+      if (chunk === null) return stream.readableEnded ? undefined : void stream.once("readable", onReadable)
+      stream.off("end", onEnd)
       stream.unshift(chunk)
       resume(Effect.succeed(chunk))
     }
-    const nothing = () => resume(Effect.succeed(new Uint8Array(0)))
-    stream.once("readable", look).once("end", nothing)
+    const onEnd = () => resume(Effect.succeed(new Uint8Array(0)))
+    stream.once("readable", onReadable).once("end", onEnd)
     stream.once("error", ({ message }) => resume(Effect.fail(new UsageError({ message: `--data: ${message}` }))))
   })
 
@@ -54,12 +54,12 @@ const looksLikePath = (name: string): boolean => /[\\/]|\.\w{1,8}$/.test(name)
 
 export const read = Effect.fnUntraced(function*(data: string): Effect.fn.Return<CallBody, UsageError, Session> {
   const session = yield* Session
-  const asText: CallBody = { body: data, contentType: typeOf(new TextEncoder().encode(data)) }
+  const asText: CallBody = { body: data, contentType: detectContentType(new TextEncoder().encode(data)) }
   if (!data.startsWith("@") || data === "@") return asText
   const name = data.slice(1)
   if (name === "-") {
     const body = session.input()
-    return { body, contentType: typeOf(yield* peek(body)) }
+    return { body, contentType: detectContentType(yield* peek(body)) }
   }
   const found = yield* Effect.option(Effect.tryPromise({
     try: () => fs.access(name, constants.F_OK).then(() => fs.stat(name)),
@@ -67,11 +67,11 @@ export const read = Effect.fnUntraced(function*(data: string): Effect.fn.Return<
   }))
   if (Option.isNone(found)) {
     if (looksLikePath(name)) return yield* new UsageError({ message: `--data: no such file: ${name}` })
-    yield* session.complain(`shoal: no file named ${name}; sending ${data} as text\n`)
+    yield* session.printError(`shoal: no file named ${name}; sending ${data} as text\n`)
     return asText
   }
   if (found.value.isDirectory()) return yield* new UsageError({ message: `--data: ${name} is a directory` })
   const body = createReadStream(name)
-  const contentType = typeOf(yield* peek(body))
+  const contentType = detectContentType(yield* peek(body))
   return { body, contentType, ...(found.value.isFile() ? { length: found.value.size } : {}) }
 })

@@ -34,10 +34,10 @@ export interface FlagText {
 
 /** Declares an optional string flag. `default` only appears in the help; the command must apply it. */
 export const text = (spec: FlagText): Flag.Flag<string | undefined> =>
-  Flag.map(Flag.optional(described(spec)), Option.getOrUndefined)
+  Flag.map(Flag.optional(describeFlag(spec)), Option.getOrUndefined)
 
 /** Declares a repeatable string flag. */
-export const texts = (spec: FlagText): Flag.Flag<ReadonlyArray<string>> => Flag.atLeast(described(spec), 0)
+export const texts = (spec: FlagText): Flag.Flag<ReadonlyArray<string>> => Flag.atLeast(describeFlag(spec), 0)
 
 /** Declares a boolean flag. */
 export const toggle = (flag: string, description: string): Flag.Flag<boolean> =>
@@ -50,7 +50,7 @@ export const optionalArgument = (name: string, description: string): Argument.Ar
     Argument.map(Option.getOrUndefined)
   )
 
-const described = (spec: FlagText): Flag.Flag<string> => {
+const describeFlag = (spec: FlagText): Flag.Flag<string> => {
   const notes = [
     ...(spec.default === undefined ? [] : [`default: ${spec.default}`]),
     ...(spec.env === undefined ? [] : [`env: ${spec.env}`])
@@ -112,9 +112,9 @@ const describe = (error: CliError.NonShowHelpErrors, path: ReadonlyArray<string>
   const command = path.join(" ")
   switch (error._tag) {
     case "UnrecognizedOption":
-      return `unknown flag ${error.option} for "${command}"${guess(error.suggestions)}`
+      return `unknown flag ${error.option} for "${command}"${formatSuggestion(error.suggestions)}`
     case "UnknownSubcommand":
-      return `unknown command "${error.subcommand}"${guess(error.suggestions)}`
+      return `unknown command "${error.subcommand}"${formatSuggestion(error.suggestions)}`
     case "MissingOption":
       return `flag --${error.option} is missing`
     case "MissingArgument":
@@ -134,7 +134,7 @@ const describe = (error: CliError.NonShowHelpErrors, path: ReadonlyArray<string>
   }
 }
 
-const guess = (suggestions: ReadonlyArray<string>): string =>
+const formatSuggestion = (suggestions: ReadonlyArray<string>): string =>
   suggestions[0] === undefined ? "" : ` (did you mean ${suggestions[0]}?)`
 
 const firstLine = (text: string): string => text.split("\n", 1)[0] ?? ""

@@ -45,13 +45,13 @@ export interface Request {
   readonly headers?: Readonly<Record<string, string>>
 }
 
-export interface Reply {
+export interface BufferedResponse {
   readonly status: number
   readonly headers: IncomingMessage["headers"]
   readonly body: Uint8Array
 }
 
-const replyBytes = 64 * 1024 * 1024
+const maxResponseBytes = 64 * 1024 * 1024
 
 /** Sends an authenticated request and returns once the response headers arrive. Interruption closes the connection. */
 export const open = (server: URL, request: Request): Effect.Effect<IncomingMessage, CommandError> =>
@@ -111,7 +111,10 @@ export const forEachChunk = <R>(
 ): Effect.Effect<void, CommandError, R> => Stream.runForEach(streamBody(message), use)
 
 /** Buffers a response, failing if its body exceeds `maxBytes`. */
-export const read = (message: IncomingMessage, maxBytes: number = replyBytes): Effect.Effect<Reply, CommandError> =>
+export const read = (
+  message: IncomingMessage,
+  maxBytes: number = maxResponseBytes
+): Effect.Effect<BufferedResponse, CommandError> =>
   HttpBody.read(streamBody(message), {
     maxBytes,
     tooLarge: () => new CommandError({ message: `the response exceeds ${maxBytes} bytes` })
@@ -122,7 +125,7 @@ export const call = (
   server: URL,
   request: Request,
   timeout: Duration.Input = "15 seconds"
-): Effect.Effect<Reply, CommandError> =>
+): Effect.Effect<BufferedResponse, CommandError> =>
   open(server, request).pipe(
     Effect.flatMap((message) => read(message)),
     Effect.timeoutOrElse({
@@ -143,12 +146,16 @@ export const json = (server: URL, request: Request, timeout?: Duration.Input): E
   Effect.flatMap(call(server, request, timeout), (reply) => {
     const value = parseJson(reply.body)
     if (reply.status >= 200 && reply.status < 300 && Option.isSome(value)) return Effect.succeed(value.value)
-    return Effect.fail(refused(server, request, reply))
+    return Effect.fail(toResponseError(server, request, reply))
   })
 
 /** Fails with the node's error unless the status is 2xx. */
-export const accepted = (server: URL, request: Request, reply: Reply): Effect.Effect<void, CommandError> =>
-  reply.status >= 200 && reply.status < 300 ? Effect.void : Effect.fail(refused(server, request, reply))
+export const ensureSuccess = (
+  server: URL,
+  request: Request,
+  reply: BufferedResponse
+): Effect.Effect<void, CommandError> =>
+  reply.status >= 200 && reply.status < 300 ? Effect.void : Effect.fail(toResponseError(server, request, reply))
 
 const PlatformError = Schema.Struct({
   component: Schema.String,
@@ -176,7 +183,7 @@ const remedies: Readonly<Record<string, string>> = {
 }
 
 /** Failures inside a function, whose details are only available in the logs. */
-const ofFunction = new Set(["handler-error", "crashed", "out-of-memory", "over-cpu", "timeout"])
+const functionFailures = new Set(["handler-error", "crashed", "out-of-memory", "over-cpu", "timeout"])
 
 /** Converts a node's error into a `CommandError`. Set `printed` if the error has already been written to stdout. */
 export const failure = (
@@ -184,7 +191,7 @@ export const failure = (
   body: Uint8Array,
   { prefix = "", printed = false }: { readonly prefix?: string; readonly printed?: boolean } = {}
 ): CommandError => {
-  const remedy = ofFunction.has(error.reason) && error.callId !== undefined
+  const remedy = functionFailures.has(error.reason) && error.callId !== undefined
     ? `\`shoal logs --call ${error.callId}\` shows the cause.`
     : error.retryable === true && error.reason !== "not-ready" // That error includes its own advice.
     ? "Try again, or use another node with --server URL."
@@ -198,7 +205,7 @@ export const failure = (
   })
 }
 
-const refused = (server: URL, request: Request, reply: Reply): CommandError => {
+const toResponseError = (server: URL, request: Request, reply: BufferedResponse): CommandError => {
   const error = platformError(reply.body)
   if (Option.isSome(error)) return failure(error.value, reply.body)
   const type = reply.headers["content-type"] ?? "no content type"
@@ -221,8 +228,8 @@ const otherPorts = [8081, 8082, 8083, 8084]
 
 const unreachable = (server: URL, error: NodeJS.ErrnoException): Effect.Effect<never, CommandError> =>
   Effect.gen(function*() {
-    const isUsual = server.origin === defaultServer && error.code === "ECONNREFUSED"
-    const other = isUsual
+    const isDefault = server.origin === defaultServer && error.code === "ECONNREFUSED"
+    const other = isDefault
       ? yield* Effect.flatMap(Effect.promise(() => import("./LocalFallback.ts")), ({ find }) => find(otherPorts))
       : undefined
     return yield* new CommandError({

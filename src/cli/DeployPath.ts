@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import { UsageError } from "./Failure.ts"
 
 /** Fails if no function name was given and none could be derived from the path. */
-export const named = (
+export const requireName = (
   path: string,
   name: string,
   remedy = "name it with --name NAME"
@@ -17,7 +17,9 @@ const ownerOf = (file: string): string | undefined =>
   /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(`/${file.replaceAll("\\", "/")}`)?.[1]
 
 /** Formats one warning for all conditionally imported packages that are not installed. */
-export const leftOut = (warnings: ReadonlyArray<{ readonly file: string; readonly message: string }>): string => {
+export const formatSkippedPackages = (
+  warnings: ReadonlyArray<{ readonly file: string; readonly message: string }>
+): string => {
   const packages = [...new Set(warnings.map(({ message }) => packageOf(message) ?? message))].sort()
   const owners = [...new Set(warnings.map(({ file }) => ownerOf(file) ?? file))].sort()
   return `shoal: skipped packages that are not installed: ${packages.join(", ")} (imported conditionally by ${

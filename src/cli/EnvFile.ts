@@ -117,7 +117,7 @@ export const read = Effect.fn("EnvFile.read")(function*(file: string) {
   if (Result.isFailure(parsed)) return yield* new CommandError({ message: describe(parsed.failure) })
   const session = yield* Effect.serviceOption(Session)
   if (Option.isSome(session)) {
-    for (const warning of parsed.success.warnings) yield* session.value.complain(`warning: ${describe(warning)}\n`)
+    for (const warning of parsed.success.warnings) yield* session.value.printError(`warning: ${describe(warning)}\n`)
   }
   return parsed.success.variables
 })

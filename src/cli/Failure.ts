@@ -32,7 +32,7 @@ export const exitCode = (error: UsageError | CommandError): 1 | 2 => error._tag 
 /** Formats an error for stderr, with the remedy on a separate line. */
 export const render = (error: UsageError | CommandError): string => {
   const remedy = error._tag === "CommandError" && error.remedy !== undefined ? `\n${error.remedy}` : ""
-  return `shoal: ${plain(error.message + remedy).replaceAll("\n", "\n       ")}`
+  return `shoal: ${sanitize(error.message + remedy).replaceAll("\n", "\n       ")}`
 }
 
 /** Formats an error for --json, using the same fields as errors from the HTTP API. */
@@ -54,11 +54,11 @@ export const toJson = (error: UsageError | CommandError): Readonly<Record<string
 }
 
 /** Converts a node's fatal error into a CLI error. */
-export const ofNode = (name: string) => (error: { readonly reason: string; readonly message: string }) => {
+export const fromNode = (name: string) => (error: { readonly reason: string; readonly message: string }) => {
   const message = `${name} cannot run: ${error.message}`
   return error.reason === "configuration" ? new UsageError({ message }) : new CommandError({ message })
 }
 
 /** Strips escape sequences and control characters, but keeps the newlines in multi-line errors. */
-const plain = (text: string): string =>
+const sanitize = (text: string): string =>
   text.replace(/\u001b\[[0-?]*[ -/]*[@-~]/g, "").replace(/[\u0000-\u0009\u000b-\u001f\u007f]/g, " ").trimEnd()

@@ -12,7 +12,7 @@ const Addresses = Schema.Array(Schema.Struct({
 }))
 
 /** Lists the URLs of the other live nodes known to `server`. */
-export const of = (server: URL) =>
+export const discover = (server: URL) =>
   Effect.gen(function*() {
     const value = yield* Client.json(server, { method: "GET", path: "/system/members" }, "2 seconds")
     const members = Option.getOrElse(Schema.decodeUnknownOption(Addresses)(value), (): typeof Addresses.Type => [])
@@ -23,7 +23,7 @@ export const of = (server: URL) =>
   }).pipe(Effect.orElseSucceed((): ReadonlyArray<URL> => []))
 
 /** Returns the first server that is ready. */
-export const ready = (servers: ReadonlyArray<URL>): Effect.Effect<Option.Option<URL>> =>
+export const findReady = (servers: ReadonlyArray<URL>): Effect.Effect<Option.Option<URL>> =>
   Effect.findFirst(servers, isReady)
 
 const isReady = (server: URL) =>

@@ -13,7 +13,7 @@ import * as TextFile from "../os/TextFile.ts"
 import * as EnvFile from "./EnvFile.ts"
 import { CommandError } from "./Failure.ts"
 
-const Texts = Schema.Union([Schema.String, Schema.Array(Schema.String)])
+const StringOrList = Schema.Union([Schema.String, Schema.Array(Schema.String)])
 
 const fields = {
   $schema: Schema.String,
@@ -23,12 +23,12 @@ const fields = {
   main: Schema.String,
   env: Manifest.Environment,
   /** Env files to load. Variables in `env` take precedence. */
-  envFile: Texts,
+  envFile: StringOrList,
   limits: Manifest.PartialLimits,
   /** Packages to exclude from the bundle. */
-  external: Texts,
+  external: StringOrList,
   /** Paths or globs of assets to deploy in addition to those that the code references. */
-  files: Texts
+  files: StringOrList
 }
 
 export interface Settings {
@@ -44,7 +44,7 @@ export interface Settings {
 }
 
 /** A validation error at an offset in the file. */
-class Wrong {
+class ValidationError {
   readonly at: number
   readonly message: string
   constructor(at: number, message: string) {
@@ -74,7 +74,7 @@ const checkNames = ({ fields }: JsonText.Value, known: ReadonlyArray<string>): v
     const guess = distance(name, nearest) <= Math.max(2, name.length / 2)
       ? `did you mean "${nearest}"?`
       : `expected one of ${known.join(", ")}`
-    throw new Wrong(at, `unknown field "${name}": ${guess}`)
+    throw new ValidationError(at, `unknown field "${name}": ${guess}`)
   }
 }
 
@@ -90,7 +90,7 @@ const Fields = Schema.Struct({
 
 const check = (root: JsonText.Value): typeof Fields.Type => {
   if (root.fields === undefined) {
-    throw new Wrong(root.at, "expected an object: { \"name\": ... }")
+    throw new ValidationError(root.at, "expected an object: { \"name\": ... }")
   }
   checkNames(root, Object.keys(fields))
   const limits = root.fields.get("limits")
@@ -101,7 +101,7 @@ const check = (root: JsonText.Value): typeof Fields.Type => {
     if (Result.isSuccess(result)) continue
     const [cause = ""] = result.failure.message.split("\n")
     const place = [...inner ?? []].find(([key]) => result.failure.message.includes(`["${key}"]`))
-    throw new Wrong(place?.[1].at ?? at, `"${place === undefined ? name : `${name}.${place[0]}`}": ${cause}`)
+    throw new ValidationError(place?.[1].at ?? at, `"${place === undefined ? name : `${name}.${place[0]}`}": ${cause}`)
   }
   return Result.getOrThrow(Schema.decodeUnknownResult(Fields)(root.value))
 }
@@ -111,7 +111,7 @@ const list = (value: string | ReadonlyArray<string> = []): ReadonlyArray<string>
 
 /** Finds the directory whose `function.json` applies: the path itself, or the parent of an index, handler or main
  * file. */
-const folderOf = (path: string): Promise<string | undefined> =>
+const findDirectory = (path: string): Promise<string | undefined> =>
   stat(path).then(
     (found) =>
       found.isDirectory() ? path : /^(index|handler|main)\.[^.]+$/.test(basename(path)) ? dirname(path) : undefined,
@@ -121,9 +121,9 @@ const folderOf = (path: string): Promise<string | undefined> =>
 /** Reads a function's settings, or returns the defaults if it has no `function.json`. */
 export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
   const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], inputs: [] }
-  const folder = yield* Effect.promise(() => folderOf(path))
-  if (folder === undefined) return defaults
-  const file = join(folder, "function.json")
+  const directory = yield* Effect.promise(() => findDirectory(path))
+  if (directory === undefined) return defaults
+  const file = join(directory, "function.json")
   const failed = (message: string) => new CommandError({ message, reason: "not-bundled" })
   const bytes = yield* Effect.tryPromise({
     try: () =>
@@ -141,19 +141,19 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
   const found = yield* Effect.try({
     try: () => check(root),
     catch: (cause) =>
-      cause instanceof Wrong
+      cause instanceof ValidationError
         ? invalid({ ...JsonText.locate(text, cause.at), cause: cause.message })
         : failed(`${file}: ${String(cause)}`)
   })
-  const envFiles = list(found.envFile).map((name) => resolve(folder, name))
+  const envFiles = list(found.envFile).map((name) => resolve(directory, name))
   const variables = yield* Effect.forEach(envFiles, EnvFile.read)
   const settings: Settings = {
     ...(found.name === undefined ? {} : { name: found.name }),
-    path: found.main === undefined || folder !== path ? path : join(folder, found.main),
+    path: found.main === undefined || directory !== path ? path : join(directory, found.main),
     env: Object.assign({}, ...variables, found.env),
     limits: found.limits ?? {},
     external: list(found.external).map((name) => name.trim()),
-    files: list(found.files).map((name) => resolve(folder, name)),
+    files: list(found.files).map((name) => resolve(directory, name)),
     inputs: [file, ...envFiles]
   }
   return settings

@@ -22,8 +22,8 @@ export interface Doc {
 type Row = readonly [name: string, text: string]
 
 /** Names longer than this get their description on the next line. */
-const widestName = 24
-const widest = 100
+const maxNameWidth = 24
+const maxWidth = 100
 
 const textOf = (description: Option.Option<string>): string => Option.getOrElse(description, () => "")
 
@@ -32,7 +32,7 @@ const wrap = (text: string, width: number): ReadonlyArray<string> =>
   Table.wrap(text.replace(/\b(default|env): (?=\S)/g, "$1:\u00a0"), width).map((line) => line.replaceAll("\u00a0", " "))
 
 const list = (rows: ReadonlyArray<Row>, width: number): ReadonlyArray<string> => {
-  const column = 4 + Math.max(0, ...rows.map(([name]) => name.length).filter((length) => length <= widestName))
+  const column = 4 + Math.max(0, ...rows.map(([name]) => name.length).filter((length) => length <= maxNameWidth))
   return rows.flatMap(([name, text]) => {
     const lines = wrap(text, Math.max(20, width - column)).map((line) => " ".repeat(column) + line)
     if (name.length + 4 > column) return [`  ${name}`, ...lines]
@@ -43,7 +43,7 @@ const list = (rows: ReadonlyArray<Row>, width: number): ReadonlyArray<string> =>
 
 /** Hides commands that have no description. `isRoot` adds the global flags. */
 export const render = (doc: Doc, style: Table.Style & { readonly isRoot: boolean }): string => {
-  const width = Math.min(style.width ?? widest, widest)
+  const width = Math.min(style.width ?? maxWidth, maxWidth)
   const section = (title: string, lines: ReadonlyArray<string>): ReadonlyArray<string> =>
     lines.length === 0 ? [] : ["", Table.paint(title, "bold", style), ...lines]
   const commands =

@@ -7,14 +7,14 @@ import { CommandError } from "./Failure.ts"
 import { pick } from "./Responses.ts"
 import { Session } from "./Session.ts"
 
-const shown = 10
+const maxNames = 10
 
 const Names = Schema.Array(pick(Schemas.Listed, "name"))
 
 const remedyOf = (names: ReadonlyArray<string>): string => {
   if (names.length === 0) return "Nothing is deployed yet; `shoal deploy FILE` deploys a function."
-  const listed = names.slice(0, shown).join(", ")
-  return names.length > shown ? `Deployed: ${listed} and more; see \`shoal functions\`.` : `Deployed: ${listed}.`
+  const listed = names.slice(0, maxNames).join(", ")
+  return names.length > maxNames ? `Deployed: ${listed} and more; see \`shoal functions\`.` : `Deployed: ${listed}.`
 }
 
 const components = new Set<unknown>(["catalog", "router"])
@@ -27,7 +27,7 @@ export const explain = <E>(error: E, flags: { readonly server: string | undefine
     const { env } = yield* Session
     const names = yield* Client.serverUrl(flags.server, env).pipe(
       Effect.flatMap((server) =>
-        Client.json(server, { method: "GET", path: `/system/functions?limit=${shown + 1}` }, "2 seconds")
+        Client.json(server, { method: "GET", path: `/system/functions?limit=${maxNames + 1}` }, "2 seconds")
       ),
       Effect.flatMap(Schema.decodeUnknownEffect(Names)),
       Effect.option

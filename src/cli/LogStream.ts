@@ -23,30 +23,30 @@ export interface Options {
 }
 
 /** Number of recent lines to remember for deduplication after a failover. */
-const remembered = 5000
+const dedupeWindow = 5000
 const overlapMs = 5000
-const longestLine = 4 * 1024 * 1024
+const maxLineLength = 4 * 1024 * 1024
 
 const decode = Schema.decodeOption(Schema.fromJsonString(Event.Event))
 /** Creates a function that splits chunks into lines, buffering any incomplete line. */
-const splitter = () => {
+const makeLineSplitter = () => {
   const decoder = new TextDecoder()
   let rest = ""
   return (chunk: Uint8Array): ReadonlyArray<string> => {
     const lines = (rest + decoder.decode(chunk, { stream: true })).split("\n")
-    rest = (lines.pop() ?? "").slice(0, longestLine)
+    rest = (lines.pop() ?? "").slice(0, maxLineLength)
     return lines.filter((line) => line !== "")
   }
 }
 
 /** Nodes send an empty line every 15 seconds as a heartbeat. */
-const usualSilence = "40 seconds"
-const pause = "500 millis"
+const defaultIdleTimeout = "40 seconds"
+const reconnectDelay = "500 millis"
 
 /** Creates a watchdog that fails if no data arrives during a whole `silence` interval. */
-const watch = (server: URL, silence: Duration.Input) => {
+const makeWatchdog = (server: URL, silence: Duration.Input) => {
   let isSilent = true
-  const look = Effect.suspend(() => {
+  const checkIdle = Effect.suspend(() => {
     const wasSilent = isSilent
     isSilent = true
     return wasSilent
@@ -56,11 +56,11 @@ const watch = (server: URL, silence: Duration.Input) => {
   const arrived = Effect.sync(() => {
     isSilent = false
   })
-  return { arrived, ended: Effect.forever(Effect.andThen(Effect.sleep(silence), look)) }
+  return { arrived, ended: Effect.forever(Effect.andThen(Effect.sleep(silence), checkIdle)) }
 }
 
 /** Streams logs from a single node until the response ends. */
-const once = (
+const readFromNode = (
   server: URL,
   { path, silence, use }: {
     readonly path: string
@@ -72,9 +72,9 @@ const once = (
   Effect.gen(function*() {
     const request = { method: "GET", path } as const
     const message = yield* Client.open(server, request)
-    if (message.statusCode !== 200) return yield* Client.accepted(server, request, yield* Client.read(message))
-    const split = splitter()
-    const { arrived, ended } = watch(server, silence ?? usualSilence)
+    if (message.statusCode !== 200) return yield* Client.ensureSuccess(server, request, yield* Client.read(message))
+    const split = makeLineSplitter()
+    const { arrived, ended } = makeWatchdog(server, silence ?? defaultIdleTimeout)
     const all = Client.forEachChunk(
       message,
       (chunk) => Effect.andThen(arrived, Effect.forEach(split(chunk), use, { discard: true }))
@@ -83,7 +83,7 @@ const once = (
   })
 
 /** Deduplicates events and tracks the timestamp to resume from. */
-const follower = ({ onEvent, query }: Options) => {
+const makeCursor = ({ onEvent, query }: Options) => {
   const seen = new Set<string>()
   let last: number | undefined
   const use = (json: string) => {
@@ -94,15 +94,15 @@ const follower = ({ onEvent, query }: Options) => {
       last = Math.max(last ?? 0, Date.parse(event.at))
       seen.add(json)
       const [oldest = ""] = seen
-      if (seen.size > remembered) seen.delete(oldest)
+      if (seen.size > dedupeWindow) seen.delete(oldest)
     }
     return onEvent(event, json)
   }
   const path = () => {
-    const { tail, ...lasting } = query
+    const { tail, ...filters } = query
     const wanted = last !== undefined
-      ? { ...lasting, since: Since.format(last - overlapMs) }
-      : { ...lasting, ...(tail === undefined ? {} : { tail }) }
+      ? { ...filters, since: Since.format(last - overlapMs) }
+      : { ...filters, ...(tail === undefined ? {} : { tail }) }
     return `/system/logs?${new URLSearchParams(wanted).toString()}`
   }
   return { use, path }
@@ -110,18 +110,18 @@ const follower = ({ onEvent, query }: Options) => {
 
 export const read = (options: Options): Effect.Effect<void, CommandError> =>
   Effect.gen(function*() {
-    const { onMove, query, silence = usualSilence } = options
-    const { path, use } = follower(options)
+    const { onMove, query, silence = defaultIdleTimeout } = options
+    const { path, use } = makeCursor(options)
     if (query["follow"] === undefined) {
-      return yield* once(options.server, { path: path(), silence: undefined, use })
+      return yield* readFromNode(options.server, { path: path(), silence: undefined, use })
     }
     let server = options.server
     while (true) {
-      const known = yield* FallbackNodes.of(server)
-      const ended = yield* Effect.result(once(server, { path: path(), silence, use }))
+      const known = yield* FallbackNodes.discover(server)
+      const ended = yield* Effect.result(readFromNode(server, { path: path(), silence, use }))
       if (Result.isFailure(ended) && isFinal(ended.failure)) return yield* ended.failure
-      yield* Effect.sleep(pause)
-      const next = yield* FallbackNodes.ready([...known, server])
+      yield* Effect.sleep(reconnectDelay)
+      const next = yield* FallbackNodes.findReady([...known, server])
       if (Option.isNone(next)) {
         return yield* Result.isFailure(ended)
           ? ended.failure

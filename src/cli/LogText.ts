@@ -5,10 +5,10 @@ import * as Table from "./Table.ts"
 
 const colors: Readonly<Record<string, Table.Color>> = { error: "red", warn: "yellow", debug: "dim", trace: "dim" }
 
-const painting = /\u001b\[[0-9;]*m/g
+const colorCodes = /\u001b\[[0-9;]*m/g
 
 /** Strips color codes and replaces other control characters. */
-export const clean = (text: string): string => Table.clean(text.replaceAll(painting, "").replaceAll("\t", "    "))
+export const clean = (text: string): string => Table.clean(text.replaceAll(colorCodes, "").replaceAll("\t", "    "))
 
 const fieldsOf = (fields: Readonly<Record<string, string>>): string =>
   Object.entries(fields).map(([key, value]) => ` ${key}=${value}`).join("")

@@ -45,7 +45,7 @@ export const run = (options: Options): void => {
         if (inArguments) process.title = "shoal"
       }),
     hostname: hostname(),
-    home: homeOf(),
+    home: findHome(),
     terminal: {
       interactive,
       color,
@@ -54,7 +54,7 @@ export const run = (options: Options): void => {
     },
     input: () => process.stdin,
     print: (text) => write(process.stdout, text),
-    complain: (text) => write(process.stderr, text),
+    printError: (text) => write(process.stderr, text),
     loadNode: (dataDir) => Effect.promise(() => options.loadNode(dataDir)),
     loadBundler: Effect.promise(options.loadBundler),
     serving: Effect.sync(() => {
@@ -86,14 +86,14 @@ export const run = (options: Options): void => {
     if (state.signals > 0 && now - state.firstAt < sameSignalMillis) return
     state.signals += 1
     state.firstAt = now
-    if (state.signals > 1) endNow("shoal: received a second signal; exiting immediately\n")
+    if (state.signals > 1) exitNow("shoal: received a second signal; exiting immediately\n")
     fiber.interruptUnsafe()
   }
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, onSignal)
   if (process.env["npm_lifecycle_event"] !== undefined) {
     // A service manager signals the parent too, so the parent's exit must not count as a second signal.
     const left = Effect.sync(() => state.signals === 0 ? onSignal() : undefined)
-    Effect.runFork(Effect.andThen(orphaned(process.ppid), left))
+    Effect.runFork(Effect.andThen(awaitParentExit(process.ppid), left))
   }
   fiber.addObserver((exit) => {
     keepAlive.interruptUnsafe()
@@ -116,7 +116,7 @@ const commandOf = (options: RunOptions) => {
 }
 
 /** `homedir` throws for users without a passwd entry, which are common in containers. */
-const homeOf = (): string | undefined => {
+const findHome = (): string | undefined => {
   try {
     return homedir() || undefined
   } catch {
@@ -130,7 +130,7 @@ export const conclude = (
   state: { readonly serving: boolean; readonly signals: number }
 ): { readonly code: 0 | 1 | 2; readonly line: string } => {
   if (exit._tag === "Success") return { code: 0, line: "" }
-  const expected = expectedOf(exit)
+  const expected = findExpectedError(exit)
   if (expected !== undefined) return { code: exitCode(expected), line: render(expected) }
   const error = exit.cause.reasons.find(Cause.isFailReason)?.error
   if (error !== undefined && error instanceof Error) return { code: 1, line: `shoal: ${error.message}` }
@@ -139,7 +139,7 @@ export const conclude = (
 }
 
 /** Extracts the user-facing error, if any. Bugs yield undefined. */
-const expectedOf = (exit: Exit.Exit<void, unknown>): UsageError | CommandError | undefined => {
+const findExpectedError = (exit: Exit.Exit<void, unknown>): UsageError | CommandError | undefined => {
   if (exit._tag === "Success") return undefined
   const error = exit.cause.reasons.find(Cause.isFailReason)?.error
   if (isExpected(error)) return error
@@ -147,11 +147,11 @@ const expectedOf = (exit: Exit.Exit<void, unknown>): UsageError | CommandError |
     Cause.isDieReason(reason) && /^E[MN]FILE$/.test(SystemError.codeOf(reason.defect) ?? "")
   )
   if (lacksFiles) return new CommandError({ message: SystemError.noFiles })
-  const isFolderGone = exit.cause.reasons.some((reason) =>
+  const isCwdDeleted = exit.cause.reasons.some((reason) =>
     Cause.isDieReason(reason) && reason.defect instanceof Error && "syscall" in reason.defect
     && reason.defect.syscall === "uv_cwd"
   )
-  return isFolderGone
+  return isCwdDeleted
     ? new CommandError({ message: "the working directory no longer exists; change to another directory" })
     : undefined
 }
@@ -161,7 +161,7 @@ const streams = new Set(["up", "agent", "dev", "logs"])
 
 /** Formats a failure for --json, unless the command has already printed it. */
 const asJson = (exit: Exit.Exit<void, unknown>, args: ReadonlyArray<string>): string => {
-  const error = expectedOf(exit)
+  const error = findExpectedError(exit)
   if (error?._tag === "CommandError" && error.printed === true) return ""
   const fields = error !== undefined
     ? toJson(error)
@@ -177,13 +177,13 @@ const write = (stream: NodeJS.WriteStream, text: string | Uint8Array): Effect.Ef
     stream.write(text, () => resume(Effect.void))
   })
 
-const endNow = (line: string): never => {
+const exitNow = (line: string): never => {
   process.stderr.write(line)
   return process.exit(1)
 }
 
 /** Waits for the parent to exit. npm runs commands in a shell, which exits on SIGTERM without forwarding the signal. */
-const orphaned = (parent: number): Effect.Effect<void> =>
+const awaitParentExit = (parent: number): Effect.Effect<void> =>
   Effect.suspend(() => process.ppid === parent ? Effect.sleep("500 millis") : Effect.void).pipe(
     Effect.repeat({ until: () => process.ppid !== parent })
   )

@@ -4,13 +4,13 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import { Session } from "./Session.ts"
 
-const moment = "700 millis"
+const initialDelay = "700 millis"
 const clear = "\r\u001b[K"
 
 /** A function is called again for each redraw. */
 type Label = string | (() => string)
 
-export const during = <A, E, R>(what: Label, work: Effect.Effect<A, E, R>): Effect.Effect<A, E, R | Session> =>
+export const during = <A, E, R>(label: Label, work: Effect.Effect<A, E, R>): Effect.Effect<A, E, R | Session> =>
   Effect.gen(function*() {
     const { print, terminal } = yield* Session
     if (!terminal.interactive) return yield* work
@@ -19,10 +19,13 @@ export const during = <A, E, R>(what: Label, work: Effect.Effect<A, E, R>): Effe
     const draw = Effect.gen(function*() {
       const seconds = Math.round((yield* Clock.currentTimeMillis) - began) / 1000
       state.shown = true
-      const text = `${typeof what === "string" ? what : what()} ... ${seconds.toFixed(0)} s`
+      const text = `${typeof label === "string" ? label : label()} ... ${seconds.toFixed(0)} s`
       yield* print(`${clear}${text.slice(0, Math.max(0, (terminal.columns() || 80) - 1))}`)
     })
-    const drawing = Effect.andThen(Effect.sleep(moment), Effect.forever(Effect.andThen(draw, Effect.sleep("1 second"))))
+    const drawing = Effect.andThen(
+      Effect.sleep(initialDelay),
+      Effect.forever(Effect.andThen(draw, Effect.sleep("1 second")))
+    )
     return yield* Effect.acquireUseRelease(
       Effect.forkChild(drawing),
       () => work,
@@ -32,6 +35,6 @@ export const during = <A, E, R>(what: Label, work: Effect.Effect<A, E, R>): Effe
 
 export const unless = <A, E, R>(
   quiet: boolean,
-  what: Label,
+  label: Label,
   work: Effect.Effect<A, E, R>
-): Effect.Effect<A, E, R | Session> => quiet ? work : during(what, work)
+): Effect.Effect<A, E, R | Session> => quiet ? work : during(label, work)

@@ -25,15 +25,15 @@ export interface NodeModule {
 }
 
 /** A function's code and assets, ready to upload. */
-export interface Sent {
+export interface Artifact {
   readonly code: Uint8Array
   /** The function's assets, if any. */
-  readonly parcel?: Parcel | undefined
+  readonly parcel?: AssetPack | undefined
   /** Whether the function requires its assets in order to run. */
   readonly isNeeded?: boolean | undefined
 }
 
-export interface Parcel {
+export interface AssetPack {
   /** The asset index, which is deployed in place of the code. */
   readonly index: Uint8Array
   readonly parts: ReadonlyMap<string, Uint8Array>
@@ -42,7 +42,7 @@ export interface Parcel {
 }
 
 /** The bundler's output for one function. */
-export interface Bundled extends Sent {
+export interface Bundled extends Artifact {
   /** Warnings about optional packages that are not installed. */
   readonly warnings?: ReadonlyArray<{ readonly file: string; readonly message: string }>
   /** The entry point. Source locations are relative to its directory. */
@@ -84,7 +84,7 @@ export class Session extends Context.Service<Session, {
   /** Writes to stdout and waits for the write to complete. */
   readonly print: (text: string | Uint8Array) => Effect.Effect<void>
   /** Writes to stderr. */
-  readonly complain: (text: string) => Effect.Effect<void>
+  readonly printError: (text: string) => Effect.Effect<void>
   readonly loadNode: (dataDir: string) => Effect.Effect<NodeModule>
   readonly loadBundler: Effect.Effect<BundlerModule>
   /** Marks the command as long-running, so that stopping it with a signal exits with 0. */

@@ -3,38 +3,39 @@
 import type * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 
-const Place = Schema.Struct({ file: Schema.String, line: Schema.Finite, column: Schema.Finite })
-export type Place = typeof Place.Type
+const SourceLocation = Schema.Struct({ file: Schema.String, line: Schema.Finite, column: Schema.Finite })
+export type SourceLocation = typeof SourceLocation.Type
 
 /** A failed startup check. The version was not deployed. */
-export const Failed = Schema.Struct({
+export const StartupFailure = Schema.Struct({
   reason: Schema.Literal("start-failed"),
   name: Schema.String,
   version: Schema.String,
   node: Schema.String,
   /** The error message, without a stack trace. */
   error: Schema.String,
-  source: Schema.NullOr(Place),
+  source: Schema.NullOr(SourceLocation),
   remedy: Schema.NullOr(Schema.String),
   /** The function's last lines of output. */
   lines: Schema.Array(Schema.String),
   /** The version that is still live, if any. */
   serving: Schema.NullOr(Schema.String)
 })
-export type Failed = typeof Failed.Type
+export type StartupFailure = typeof StartupFailure.Type
 
 /** Decodes an error response as a failed startup check, if it is one. */
-export const failed = (answer: unknown): Option.Option<Failed> => Schema.decodeUnknownOption(Failed)(answer)
+export const decodeFailure = (answer: unknown): Option.Option<StartupFailure> =>
+  Schema.decodeUnknownOption(StartupFailure)(answer)
 
 /** Formats a duration as `43 ms` or `1.2 s`. */
 export const duration = (millis: number): string =>
   millis < 1000 ? `${Math.round(millis)} ms` : `${(millis / 1000).toFixed(1)} s`
 
 /** Maximum lines of function output to print. The rest is available with --json and in the node's log. */
-const shownLines = 10
+const maxOutputLines = 10
 
 /** Extracts the offending line from the source `text`, cropped to `width`, with a caret under the column. */
-export const excerpt = ({ column, line }: Place, text: string, width = 100): ReadonlyArray<string> => {
+export const excerpt = ({ column, line }: SourceLocation, text: string, width = 100): ReadonlyArray<string> => {
   const code = text.split(/\r?\n/)[line - 1]
   if (code === undefined || code.trim() === "") return []
   const number = `${line} | `
@@ -48,7 +49,11 @@ export const excerpt = ({ column, line }: Place, text: string, width = 100): Rea
 }
 
 /** Formats a failure with its source excerpt. Omits the function's output if the caller already displays it. */
-export const describe = (start: Failed, code: ReadonlyArray<string>, isHeard = false): ReadonlyArray<string> => {
+export const describe = (
+  start: StartupFailure,
+  code: ReadonlyArray<string>,
+  omitOutput = false
+): ReadonlyArray<string> => {
   const { error, lines, name, node, remedy, serving, source } = start
   const [first = "", ...more] = error.split("\n")
   return [
@@ -58,7 +63,9 @@ export const describe = (start: Failed, code: ReadonlyArray<string>, isHeard = f
       ? []
       : [`at ${source.file}:${source.line}:${source.column}`, ...code.map((text) => `  ${text}`)]),
     ...(remedy === null ? [] : [remedy]),
-    ...(lines.length === 0 || isHeard ? [] : ["Output:", ...lines.slice(-shownLines).map((text) => `  ${text}`)]),
+    ...(lines.length === 0 || omitOutput
+      ? []
+      : ["Output:", ...lines.slice(-maxOutputLines).map((text) => `  ${text}`)]),
     serving === null ? `${name} was not deployed.` : `Version ${serving.slice(0, 12)} is still serving.`
   ]
 }

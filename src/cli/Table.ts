@@ -17,7 +17,7 @@ export const paint = (text: string, color: Color | undefined, style: Style): str
   style.color && color !== undefined && text !== "" ? `\u001b[${codes[color]}m${text}\u001b[0m` : text
 
 /** Minimum visible width of the last column. */
-const leastLast = 8
+const minLastWidth = 8
 
 /** Renders a header and rows. If the table is too wide, drops the `dispensable` columns in order before truncating
  * lines. */
@@ -30,11 +30,11 @@ export const render = (
   const lines = [head.map((title): Cell => ({ text: title, color: "dim" })), ...rows]
   const widths = head.map((_, column) => Math.max(...lines.map((line) => Array.from(textOf(line[column])).length)))
   const [first, ...others] = dispensable
-  const whole = widths.reduce(
-    (sum, width, at) => sum + (at < widths.length - 1 ? width + 2 : Math.min(width, leastLast)),
+  const totalWidth = widths.reduce(
+    (sum, width, at) => sum + (at < widths.length - 1 ? width + 2 : Math.min(width, minLastWidth)),
     0
   )
-  if (first === undefined || style.width === undefined || whole <= style.width) {
+  if (first === undefined || style.width === undefined || totalWidth <= style.width) {
     return lines.map((line) => renderLine(line, widths, style)).join("\n")
   }
   const at = head.indexOf(first)

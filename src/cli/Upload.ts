@@ -11,31 +11,34 @@ import * as Client from "./Client.ts"
 import * as Inspect from "./commands/Inspect.ts"
 import { CommandError } from "./Failure.ts"
 import { pick } from "./Responses.ts"
-import { type Sent, Session } from "./Session.ts"
+import { type Artifact, Session } from "./Session.ts"
 
-const breadth = 4
-const patience = "60 seconds"
+const uploadConcurrency = 4
+const requestTimeout = "60 seconds"
 
 const Missing = pick(Schemas.Missing, "missing")
-const Refused = Schema.Struct({ message: Schema.String })
+const ErrorResponse = Schema.Struct({ message: Schema.String })
 
-const noRoute = "this node's version of Shoal does not support function assets; upgrade it and deploy again"
+const unsupportedMessage = "this node's version of Shoal does not support function assets; upgrade it and deploy again"
 
 /** Returns the reason if the cluster does not accept assets. */
-const refusal = (reply: Client.Reply): string | undefined => {
-  if (reply.status === 404) return noRoute
+const findRejection = (reply: Client.BufferedResponse): string | undefined => {
+  if (reply.status === 404) return unsupportedMessage
   if (reply.status !== 409) return undefined
-  const said = Client.parseJson(reply.body)
-  return said._tag === "Some" && Schema.is(Refused)(said.value) ? said.value.message : noRoute
+  const body = Client.parseJson(reply.body)
+  return body._tag === "Some" && Schema.is(ErrorResponse)(body.value) ? body.value.message : unsupportedMessage
 }
 
 const send = (server: URL, digest: string, body: Uint8Array) => {
   const request = { method: "PUT", path: `/system/files/${digest}`, body } as const
-  return Effect.flatMap(Client.call(server, request, patience), (reply) => Client.accepted(server, request, reply))
+  return Effect.flatMap(
+    Client.call(server, request, requestTimeout),
+    (reply) => Client.ensureSuccess(server, request, reply)
+  )
 }
 
 /** Uploads any missing parts and returns the bytes to send in the deploy request. */
-export const upload = Effect.fn("Upload.upload")(function*(server: URL, { code, isNeeded, parcel }: Sent) {
+export const upload = Effect.fn("Upload.upload")(function*(server: URL, { code, isNeeded, parcel }: Artifact) {
   if (parcel === undefined) return code
   const request = {
     method: "POST",
@@ -43,20 +46,20 @@ export const upload = Effect.fn("Upload.upload")(function*(server: URL, { code, 
     contentType: "application/json",
     body: Formatter.formatJson({ digests: [...parcel.parts.keys()] })
   } as const
-  const reply = yield* Client.call(server, request, patience)
-  const refused = refusal(reply)
+  const reply = yield* Client.call(server, request, requestTimeout)
+  const refused = findRejection(reply)
   if (refused !== undefined) {
     if (isNeeded !== false) return yield* new CommandError({ message: refused, retryable: true })
     const session = yield* Session
-    yield* session.complain(
+    yield* session.printError(
       `shoal: deployed without ${parcel.files - 1} files that a package may need: ${refused}\n`
     )
     return code
   }
-  yield* Client.accepted(server, request, reply)
+  yield* Client.ensureSuccess(server, request, reply)
   const { missing } = yield* Inspect.decode(Missing, Option.getOrUndefined(Client.parseJson(reply.body)), "the upload")
   yield* Effect.forEach(missing, (digest) => send(server, digest, parcel.parts.get(digest) ?? new Uint8Array(0)), {
-    concurrency: breadth,
+    concurrency: uploadConcurrency,
     discard: true
   })
   return parcel.index

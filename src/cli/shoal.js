@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-/** The file behind the command `shoal`, in a clone and in the package alike. JavaScript that every Node can read, because an
- * old one must reach the line that says so; for that reason it imports only what old ones have. */
+/** The `shoal` launcher, for both a clone and the installed package. It avoids recent syntax and APIs so that an outdated
+ * Node can still print the version error. */
 import { existsSync } from "node:fs"
 import { fileURLToPath } from "node:url"
 
@@ -34,7 +34,7 @@ if (isClone && import.meta.url.includes("/node_modules/")) {
   )
 }
 
-/** Sources in a clone, beside this file in the built package, in `dist` in a package that npm made of a git URL. */
+/** The entry point is TypeScript in a clone, a sibling file in the built package, and under `dist` in a git install. */
 const main = ["./main.ts", "./main.js"].map(at).find((url) => existsSync(url)) ?? at("../../dist/cli/main.js")
 try {
   await import(main.href)

@@ -16,18 +16,18 @@ import { SettingsError } from "./SettingsError.ts"
 
 /** SHOAL_KEY is unset so that functions and event handlers cannot inherit it. It is saved here in case the layer is
  * rebuilt. */
-let taken: string | undefined
+let savedKey: string | undefined
 
 type Variables = Readonly<Record<string, string | undefined>>
 
 const variables: Effect.Effect<Variables, SettingsError> = Effect.gen(function*() {
   const env = { ...process.env }
-  taken = env["SHOAL_KEY"] ?? taken
+  savedKey = env["SHOAL_KEY"] ?? savedKey
   Reflect.deleteProperty(process.env, "SHOAL_KEY")
   const { mapUnsafe } = yield* Effect.context()
   // Skip the default provider, which caches the environment on first use.
   const given = mapUnsafe.has(ConfigProvider.ConfigProvider.key) ? yield* provided : {}
-  return { ...env, SHOAL_KEY: taken, ...given }
+  return { ...env, SHOAL_KEY: savedKey, ...given }
 })
 
 const settings: ReadonlyArray<Pick<NodeSettings.Setting, "env" | "lines">> = [

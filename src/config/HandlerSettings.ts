@@ -32,25 +32,25 @@ export const settings = {
   }
 } as const
 
-interface Given {
+interface RawValue {
   readonly text: string
   readonly from: string
 }
 
 const maxHandlers = 32
-const defaultLimit = Duration.minutes(1)
-const longestLimit = Duration.days(1)
+const defaultTimeout = Duration.minutes(1)
+const maxTimeout = Duration.days(1)
 const maxNameBytes = 64
 
 const known = `${Events.names.join(", ")}, user:NAME or *`
 
 export const resolve = (
-  given: (key: keyof typeof settings) => ReadonlyArray<Given>
+  given: (key: keyof typeof settings) => ReadonlyArray<RawValue>
 ): Result.Result<Handler.Settings | undefined, string> =>
   Result.gen(function*() {
     const on = given("on").filter(({ text }) => text !== "")
     const serf = given("eventHandler").filter(({ text }) => text !== "")
-    const limitMs = yield* limit(given("handlerTimeout").at(-1))
+    const limitMs = yield* parseTimeout(given("handlerTimeout").at(-1))
     const from = [...on, ...serf][maxHandlers]?.from
     if (from !== undefined) return yield* Result.fail(`${from}: more than ${maxHandlers} event handlers`)
     const handlers = yield* Result.all([
@@ -60,16 +60,16 @@ export const resolve = (
     return handlers.length === 0 ? undefined : { handlers, limitMs }
   })
 
-const limit = (given: Given | undefined): Result.Result<number, string> => {
-  if (given === undefined) return Result.succeed(Duration.toMillis(defaultLimit))
+const parseTimeout = (given: RawValue | undefined): Result.Result<number, string> => {
+  if (given === undefined) return Result.succeed(Duration.toMillis(defaultTimeout))
   const duration = DurationText.parse(given.text)
-  return Option.isSome(duration) && Duration.isLessThanOrEqualTo(duration.value, longestLimit)
+  return Option.isSome(duration) && Duration.isLessThanOrEqualTo(duration.value, maxTimeout)
     ? Result.succeed(Duration.toMillis(duration.value))
     : Result.fail(`${given.from}: "${given.text}" must be a duration of up to a day, such as 30s or 10m`)
 }
 
 /** Parses `EVENT[,EVENT]=COMMAND`. A Serf handler may omit the events to run on all of them. */
-const handler = ({ from, text }: Given, form: Handler.Handler["form"]): Result.Result<Handler.Handler, string> => {
+const handler = ({ from, text }: RawValue, form: Handler.Handler["form"]): Result.Result<Handler.Handler, string> => {
   const at = text.indexOf("=")
   if (at === -1 && form === "serf") return Result.succeed({ events: Events.names, messages: [], command: text, form })
   const command = text.slice(at + 1).trim()
@@ -84,7 +84,7 @@ const handler = ({ from, text }: Given, form: Handler.Handler["form"]): Result.R
     if (event !== undefined) events.add(event)
     else if (name === "*") Events.names.forEach((one) => events.add(one))
     else if (isMessage(name)) messages.add(name.slice("user:".length))
-    else return Result.fail(`${from}: ${refusal(name)}`)
+    else return Result.fail(`${from}: ${explainUnknownEvent(name)}`)
   }
   return Result.succeed({ events: [...events], messages: [...messages], command, form })
 }
@@ -94,7 +94,7 @@ const isMessage = (name: string): boolean => {
   return bytes > 0 && bytes <= maxNameBytes
 }
 
-const refusal = (name: string): string => {
+const explainUnknownEvent = (name: string): string => {
   if (name === "user" || name === "user:") return `"${name}" requires a message name, such as user:deploy`
   if (/^query(:|$)/.test(name)) return `"${name}": queries are not supported; remove this handler`
   return `unknown event "${name}"; use ${known}`

@@ -221,19 +221,19 @@ export interface Input {
 export const resolve = (input: Input): Result.Result<UpConfig, string> =>
   Result.gen(function*() {
     const bind = yield* listener(input, "bind", "127.0.0.1:7946")
-    const beside = Endpoint.format({ ...bind, port: 0 }) // RPC and data default to the gossip host.
-    const advertise = yield* target(input, bind)
+    const peerDefault = Endpoint.format({ ...bind, port: 0 }) // RPC and data default to the gossip host.
+    const advertise = yield* resolveAdvertise(input, bind)
     const http = yield* listener(input, "http", "127.0.0.1:8080")
-    const rpc = yield* listener(input, "rpc", beside)
-    const data = yield* listener(input, "data", beside)
+    const rpc = yield* listener(input, "rpc", peerDefault)
+    const data = yield* listener(input, "data", peerDefault)
     const join = yield* seeds(input)
     const name = yield* nodeName(input, bind)
-    const dataDir = yield* folder(input, name)
+    const dataDir = yield* resolveDataDir(input, name)
     const profile = yield* choice(input, "profile", profiles, "lan")
     const logLevel = yield* choice(input, "logLevel", logLevels, "info")
     const tags = yield* tagsOf(input)
-    const release = yield* word(input, "release", input.version)
-    const label = yield* word(input, "label", "shoal")
+    const release = yield* parseIdentifier(input, "release", input.version)
+    const label = yield* parseIdentifier(input, "label", "shoal")
     const membersFile = yield* path(input, "membersFile")
     const keepAliveMs = yield* keepAlive(input)
     const fastHttp = yield* choice(input, "fastHttp", ["on", "off"], "on")
@@ -241,8 +241,8 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
     const trustProxy = yield* proxies(input)
     const lingerMs = yield* linger(input)
     const datagramBytes = yield* datagramSize(input)
-    const handlers = yield* HandlerSettings.resolve((key) => many(input, key))
-    const releases = yield* UpgradeSettings.resolve((key) => single(input, key), input.textOf ?? (() => undefined))
+    const handlers = yield* HandlerSettings.resolve((key) => getAll(input, key))
+    const releases = yield* UpgradeSettings.resolve((key) => getLast(input, key), input.textOf ?? (() => undefined))
     return {
       name,
       bind,
@@ -295,13 +295,13 @@ export const parseFile = (path: string, text: string): Result.Result<File, strin
   return Result.succeed({ path, values })
 }
 
-interface Given {
+interface RawValue {
   readonly text: string
   /** The flag, variable or file to mention in errors. */
   readonly from: string
 }
 
-const many = ({ env, file, flags }: Pick<Input, "flags" | "env" | "file">, key: Key): ReadonlyArray<Given> => {
+const getAll = ({ env, file, flags }: Pick<Input, "flags" | "env" | "file">, key: Key): ReadonlyArray<RawValue> => {
   const setting: Setting = settings[key]
   const given = list(flags[key])
   if (given.length > 0) return given.map((text) => ({ text: text.trim(), from: `--${setting.flag}` }))
@@ -316,16 +316,17 @@ const many = ({ env, file, flags }: Pick<Input, "flags" | "env" | "file">, key: 
 const list = (value: string | ReadonlyArray<string> | undefined): ReadonlyArray<string> =>
   value === undefined ? [] : typeof value === "string" ? [value] : value
 
-const single = (input: Pick<Input, "flags" | "env" | "file">, key: Key): Given | undefined => many(input, key).at(-1)
+const getLast = (input: Pick<Input, "flags" | "env" | "file">, key: Key): RawValue | undefined =>
+  getAll(input, key).at(-1)
 
-const endpoint = (given: Given): Result.Result<Endpoint.Endpoint, string> =>
+const endpoint = (given: RawValue): Result.Result<Endpoint.Endpoint, string> =>
   Result.mapError(Endpoint.parse(given.text), (why) => {
     const isFolder = given.from === "--data" && given.text.includes("/")
     return `${given.from}: ${why}${isFolder ? "; did you mean --data-dir?" : ""}`
   })
 
 /** Parses a local address whose host may be an interface name or a subnet. */
-const own = ({ addressOn }: Input, given: Given): Result.Result<Endpoint.Endpoint, string> => {
+const parseLocalAddress = ({ addressOn }: Input, given: RawValue): Result.Result<Endpoint.Endpoint, string> => {
   const [, bracketed, plain, port = ""] = /^(?:\[([^[\]]+)\]|([^[\]:]+)):(\d{1,5})$/.exec(given.text) ?? []
   const place = bracketed ?? plain ?? ""
   const isSubnet = place.includes("/") && isNetwork(place)
@@ -336,8 +337,8 @@ const own = ({ addressOn }: Input, given: Given): Result.Result<Endpoint.Endpoin
 }
 
 const listener = (input: Input, key: "bind" | "http" | "rpc" | "data", fallback: string) => {
-  const given = single(input, key) ?? { text: fallback, from: `--${settings[key].flag}` }
-  return Result.flatMap(own(input, given), (at): Result.Result<Endpoint.Endpoint, string> => {
+  const given = getLast(input, key) ?? { text: fallback, from: `--${settings[key].flag}` }
+  return Result.flatMap(parseLocalAddress(input, given), (at): Result.Result<Endpoint.Endpoint, string> => {
     if (!Endpoint.isLoopback(at.host) && input.keyed !== true) {
       return Result.fail(
         `${given.from}: ${at.host} is reachable from other machines, so the node needs a cluster key; create one with ` +
@@ -349,7 +350,7 @@ const listener = (input: Input, key: "bind" | "http" | "rpc" | "data", fallback:
   })
 }
 
-const connectable = (given: Given, parsed = endpoint(given)): Result.Result<Endpoint.Endpoint, string> =>
+const connectable = (given: RawValue, parsed = endpoint(given)): Result.Result<Endpoint.Endpoint, string> =>
   Result.flatMap(
     parsed,
     (at) =>
@@ -361,8 +362,11 @@ const connectable = (given: Given, parsed = endpoint(given)): Result.Result<Endp
 /** Whether the host is a wildcard address, which can be bound but not advertised. */
 const isUnspecified = ({ host }: Endpoint.Endpoint): boolean => host === "0.0.0.0" || /^[0:]+$/.test(host)
 
-const target = (input: Input, bind: Endpoint.Endpoint): Result.Result<Endpoint.Endpoint | undefined, string> => {
-  const given = single(input, "advertise")
+const resolveAdvertise = (
+  input: Input,
+  bind: Endpoint.Endpoint
+): Result.Result<Endpoint.Endpoint | undefined, string> => {
+  const given = getLast(input, "advertise")
   const example = `such as eth0:${bind.port || 7946} or 10.0.0.0/8:${bind.port || 7946}`
   if (given === undefined) {
     return isUnspecified(bind)
@@ -370,7 +374,7 @@ const target = (input: Input, bind: Endpoint.Endpoint): Result.Result<Endpoint.E
       : Result.succeed(undefined)
   }
   return Result.flatMap(
-    connectable(given, own(input, given)),
+    connectable(given, parseLocalAddress(input, given)),
     (at) => {
       if (isUnspecified(at)) {
         return Result.fail(`${given.from}: other members cannot reach ${at.host}; use a specific address, ${example}`)
@@ -383,7 +387,7 @@ const target = (input: Input, bind: Endpoint.Endpoint): Result.Result<Endpoint.E
 }
 
 const seeds = (input: Input): Result.Result<ReadonlyArray<string>, string> => {
-  const given = many(input, "join").filter(({ text }) => text !== "")
+  const given = getAll(input, "join").filter(({ text }) => text !== "")
   if (given.length > 64) {
     return Result.fail(`${given[0]?.from}: ${given.length} addresses given, but at most 64 are allowed`)
   }
@@ -393,7 +397,7 @@ const seeds = (input: Input): Result.Result<ReadonlyArray<string>, string> => {
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/
 
 const nodeName = (input: Input, bind: Endpoint.Endpoint): Result.Result<string, string> => {
-  const given = single(input, "name")
+  const given = getLast(input, "name")
   if (given !== undefined) {
     return namePattern.test(given.text) ? Result.succeed(given.text) : Result.fail(
       `${given.from}: "${given.text}" is not a valid node name; use 1 to 63 letters, digits, dots, dashes or underscores`
@@ -406,7 +410,7 @@ const nodeName = (input: Input, bind: Endpoint.Endpoint): Result.Result<string, 
   return Result.succeed(`${host === "" ? "node" : host}-${bind.port}`)
 }
 
-const folder = (input: Input, name: string): Result.Result<string, string> =>
+const resolveDataDir = (input: Input, name: string): Result.Result<string, string> =>
   Result.flatMap(path(input, "dataDir"), (given) => {
     if (given !== undefined) return Result.succeed(given)
     return input.home === undefined
@@ -417,13 +421,13 @@ const folder = (input: Input, name: string): Result.Result<string, string> =>
   })
 
 const path = (input: Pick<Input, "flags" | "env" | "file">, key: Key): Result.Result<string | undefined, string> => {
-  const given = single(input, key)
+  const given = getLast(input, key)
   if (given === undefined) return Result.succeed(undefined)
   return given.text === "" ? Result.fail(`${given.from}: the path must not be empty`) : Result.succeed(given.text)
 }
 
 const linger = (input: Input): Result.Result<number | undefined, string> => {
-  const given = single(input, "linger")
+  const given = getLast(input, "linger")
   if (given === undefined) return Result.succeed(undefined)
   const duration = DurationText.parse(given.text === "0" ? "0s" : given.text, { allowZero: true })
   return Option.isSome(duration) && Duration.toMillis(duration.value) <= maxLingerMs
@@ -432,7 +436,7 @@ const linger = (input: Input): Result.Result<number | undefined, string> => {
 }
 
 const datagramSize = (input: Input): Result.Result<number | undefined, string> => {
-  const given = single(input, "datagramSize")
+  const given = getLast(input, "datagramSize")
   if (given === undefined) return Result.succeed(undefined)
   const bytes = /^\d{4,5}$/.test(given.text) ? Number(given.text) : 0
   return bytes >= 1200 && bytes <= 65_507
@@ -442,10 +446,10 @@ const datagramSize = (input: Input): Result.Result<number | undefined, string> =
 
 /** Whether a setting was set explicitly by a flag, a variable or the file. */
 export const isGiven = (input: Pick<Input, "flags" | "env" | "file">, key: Key): boolean =>
-  single(input, key) !== undefined
+  getLast(input, key) !== undefined
 
 const choice = <const A extends string>(input: Input, key: Key, options: ReadonlyArray<A>, fallback: A) => {
-  const given = single(input, key)
+  const given = getLast(input, key)
   if (given === undefined) return Result.succeed(fallback)
   const found = options.find((option) => option === given.text)
   return found === undefined
@@ -459,7 +463,7 @@ const tagBytes = 256
 const tagsOf = (input: Input): Result.Result<Record<string, string>, string> => {
   const tags: Record<string, string> = {}
   let size = 0
-  for (const { from, text } of many(input, "tag")) {
+  for (const { from, text } of getAll(input, "tag")) {
     if (text === "") continue
     const at = text.indexOf("=")
     const key = text.slice(0, at)
@@ -473,13 +477,13 @@ const tagsOf = (input: Input): Result.Result<Record<string, string>, string> => 
   return Result.succeed(tags)
 }
 
-const longestKeepAlive = Duration.days(1)
+const maxKeepAlive = Duration.days(1)
 
 const keepAlive = (input: Input): Result.Result<number | undefined, string> => {
-  const given = single(input, "keepAlive")
+  const given = getLast(input, "keepAlive")
   if (given === undefined) return Result.succeed(undefined)
   const duration = DurationText.parse(given.text)
-  return Option.isSome(duration) && Duration.isLessThanOrEqualTo(duration.value, longestKeepAlive)
+  return Option.isSome(duration) && Duration.isLessThanOrEqualTo(duration.value, maxKeepAlive)
     ? Result.succeed(Duration.toMillis(duration.value))
     : Result.fail(`${given.from}: "${given.text}" must be a duration of up to a day, such as 75s or 10m`)
 }
@@ -487,12 +491,12 @@ const keepAlive = (input: Input): Result.Result<number | undefined, string> => {
 /** Whether the text is an IP address or a subnet such as `10.0.0.0/8`. */
 const isNetwork = (text: string): boolean => {
   const [address = "", bits, ...more] = text.split("/")
-  const most = Endpoint.isIPv4(address) ? 32 : Endpoint.isIPv6(address) ? 128 : -1
-  return most > 0 && more.length === 0 && (bits === undefined || (/^\d{1,3}$/.test(bits) && Number(bits) <= most))
+  const maxBits = Endpoint.isIPv4(address) ? 32 : Endpoint.isIPv6(address) ? 128 : -1
+  return maxBits > 0 && more.length === 0 && (bits === undefined || (/^\d{1,3}$/.test(bits) && Number(bits) <= maxBits))
 }
 
 const proxies = (input: Input): Result.Result<ReadonlyArray<string> | undefined, string> => {
-  const given = many(input, "trustProxy").filter(({ text }) => text !== "")
+  const given = getAll(input, "trustProxy").filter(({ text }) => text !== "")
   const wrong = given.find(({ text }) => text !== "loopback" && text !== "none" && !isNetwork(text))
   if (wrong !== undefined) {
     return Result.fail(
@@ -502,8 +506,8 @@ const proxies = (input: Input): Result.Result<ReadonlyArray<string> | undefined,
   return Result.succeed(given.length === 0 ? undefined : given.map(({ text }) => text))
 }
 
-const word = (input: Input, key: "release" | "label", fallback: string): Result.Result<string, string> => {
-  const given = single(input, key)
+const parseIdentifier = (input: Input, key: "release" | "label", fallback: string): Result.Result<string, string> => {
+  const given = getLast(input, key)
   if (given === undefined) return Result.succeed(fallback)
   return /^[\x21-\x7e]{1,64}$/.test(given.text)
     ? Result.succeed(given.text)

@@ -17,31 +17,31 @@ export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsE
   Result.gen(function*() {
     const { advertise, data, keys = [], rpc, tags = {}, ...rest } = settings
     const bind = yield* address("bind", settings.bind ?? { host: loopback, port: 7946 })
-    const beside = { host: bind.host, port: 0 }
+    const peerDefault = { host: bind.host, port: 0 }
     return {
       ...rest,
       bind,
       ...(advertise === undefined ? {} : { advertise: yield* address("advertise", advertise) }),
       http: yield* address("http", settings.http ?? { host: loopback, port: 8080 }),
-      rpc: yield* address("rpc", rpc ?? beside),
-      data: yield* address("data", data ?? beside),
-      keys: yield* Result.mapError(secrets(keys), (problem) => refused("keys", problem)),
+      rpc: yield* address("rpc", rpc ?? peerDefault),
+      data: yield* address("data", data ?? peerDefault),
+      keys: yield* Result.mapError(secrets(keys), (problem) => toSettingsError("keys", problem)),
       join: settings.join ?? [],
-      dataDir: settings.dataDir ?? (yield* folder(settings.name)),
+      dataDir: settings.dataDir ?? (yield* resolveDataDir(settings.name)),
       profile: settings.profile ?? "lan",
-      tags: yield* Result.mapError(TagOptions.texts(tags), ({ message }) => refused("tags", message)),
+      tags: yield* Result.mapError(TagOptions.texts(tags), ({ message }) => toSettingsError("tags", message)),
       release: settings.release ?? "0",
       label: settings.label ?? "shoal"
     }
   })
 
-const refused = (setting: keyof NodeConfig, problem: string): SettingsError =>
+const toSettingsError = (setting: keyof NodeConfig, problem: string): SettingsError =>
   new SettingsError({ reason: "usage", message: `setting "${setting}": ${problem}` })
 
 const address = (setting: keyof NodeConfig, given: Address | string): Result.Result<Address, SettingsError> => {
   if (typeof given !== "string") return Result.succeed(given)
   return Result.mapBoth(Endpoint.parse(given.trim()), {
-    onFailure: (problem) => refused(setting, problem),
+    onFailure: (problem) => toSettingsError(setting, problem),
     onSuccess: (at) => at.host.toLowerCase() === "localhost" ? { ...at, host: loopback } : at
   })
 }
@@ -54,17 +54,22 @@ export const secrets = (keys: ReadonlyArray<Key>): Result.Result<ReadonlyArray<C
   }))
 
 /** Returns the default data directory, `~/.shoal/NAME`. */
-const folder = (name: string): Result.Result<string, SettingsError> => {
-  const home = homeOf()
-  if (home === "") return Result.fail(refused("dataDir", "specify a directory; the default requires a home directory"))
+const resolveDataDir = (name: string): Result.Result<string, SettingsError> => {
+  const home = findHome()
+  if (home === "") {
+    return Result.fail(toSettingsError("dataDir", "specify a directory; the default requires a home directory"))
+  }
   return /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(name)
     ? Result.succeed(Path.join(home, ".shoal", name))
     : Result.fail(
-      refused("dataDir", `specify a directory; the node name "${name.slice(0, 128)}" is not a valid directory name`)
+      toSettingsError(
+        "dataDir",
+        `specify a directory; the node name "${name.slice(0, 128)}" is not a valid directory name`
+      )
     )
 }
 
-const homeOf = (): string => {
+const findHome = (): string => {
   try {
     return homedir()
   } catch {

@@ -69,12 +69,12 @@ export const settings = {
   }
 } as const
 
-interface Given {
+interface RawValue {
   readonly text: string
   readonly from: string
 }
 
-type Find = (key: keyof typeof settings) => Given | undefined
+type Find = (key: keyof typeof settings) => RawValue | undefined
 
 const keys = [
   "releasePolicy",
@@ -103,11 +103,11 @@ export const resolve = (
         `${lone.from}: requires a release source, such as --releases npm:shoal`
       )
     }
-    const source = yield* sourceOf(given)
-    const policy = yield* policyOf(find("releasePolicy"))
-    const key = yield* keyOf(find("releaseKey"), readText)
-    const plan = yield* planOf(find)
-    const infrastructure = yield* infrastructureOf(find("infrastructure"))
+    const source = yield* parseSource(given)
+    const policy = yield* parsePolicy(find("releasePolicy"))
+    const key = yield* parseKey(find("releaseKey"), readText)
+    const plan = yield* parsePlan(find)
+    const infrastructure = yield* parseInfrastructure(find("infrastructure"))
     return {
       source,
       policy,
@@ -117,7 +117,7 @@ export const resolve = (
     }
   })
 
-const sourceOf = ({ from, text }: Given): Result.Result<string, string> => {
+const parseSource = ({ from, text }: RawValue): Result.Result<string, string> => {
   const fail = (why: string) => Result.fail(`${from}: ${why}`)
   if (text === "") return fail("specify a directory, a URL, npm:NAME or oci://HOST/REPOSITORY")
   if (text.length > 1000) return fail("must not exceed 1000 characters")
@@ -152,7 +152,7 @@ const sourceOf = ({ from, text }: Given): Result.Result<string, string> => {
 
 const levels = ["patch", "minor", "any"] as const
 
-const policyOf = (given: Given | undefined): Result.Result<Releases["policy"], string> => {
+const parsePolicy = (given: RawValue | undefined): Result.Result<Releases["policy"], string> => {
   const words = new Set(given?.text.split(/[\s,;]+/).filter((word) => word !== ""))
   const unknown = [...words].find((word) => ![...levels, "announce", "prerelease"].includes(word))
   if (unknown !== undefined) {
@@ -168,8 +168,8 @@ const policyOf = (given: Given | undefined): Result.Result<Releases["policy"], s
 }
 
 /** Accepts a key or the path of a key file. Errors never echo the value, which could be the private key. */
-const keyOf = (
-  given: Given | undefined,
+const parseKey = (
+  given: RawValue | undefined,
   readText: (path: string) => string | undefined
 ): Result.Result<string | undefined, string> => {
   if (given === undefined || given.text === "none") return Result.succeed(undefined)
@@ -188,7 +188,7 @@ const keyOf = (
   )
 }
 
-const planOf = (find: Find): Result.Result<RolloutState.Plan, string> =>
+const parsePlan = (find: Find): Result.Result<RolloutState.Plan, string> =>
   Result.gen(function*() {
     const given = find("releaseShares")
     const percents = given === undefined
@@ -199,15 +199,15 @@ const planOf = (find: Find): Result.Result<RolloutState.Plan, string> =>
         `${given?.from}: expected 1 to ${RolloutState.maxShares} steps below 100%, such as 10%`
       )
     }
-    const holdMs = yield* durationOf(find("releaseHold"), 60_000)
+    const holdMs = yield* parseDuration(find("releaseHold"), 60_000)
     const calls = find("releaseCalls")
     if (calls !== undefined && !/^(0|[1-9]\d{0,8})$/.test(calls.text)) {
       return yield* Result.fail(`${calls.from}: "${calls.text}" is not a whole number`)
     }
-    const least = percents.length * holdMs
+    const totalHoldMs = percents.length * holdMs
     const deadline = find("releaseDeadline")
-    const deadlineMs = yield* durationOf(deadline, Math.min(longestMs, Math.max(3_600_000, 2 * least)))
-    if (deadlineMs <= least) {
+    const deadlineMs = yield* parseDuration(deadline, Math.min(maxDurationMs, Math.max(3_600_000, 2 * totalHoldMs)))
+    if (deadlineMs <= totalHoldMs) {
       return yield* Result.fail(
         `${deadline?.from ?? find("releaseHold")?.from}: the deadline must exceed the total hold time of all steps`
       )
@@ -221,19 +221,19 @@ const planOf = (find: Find): Result.Result<RolloutState.Plan, string> =>
     }
   })
 
-const longestMs = Duration.toMillis("31 days")
+const maxDurationMs = Duration.toMillis("31 days")
 
-const durationOf = (given: Given | undefined, fallback: number): Result.Result<number, string> => {
+const parseDuration = (given: RawValue | undefined, fallback: number): Result.Result<number, string> => {
   if (given === undefined) return Result.succeed(fallback)
   const duration = DurationText.parse(given.text)
-  return Option.isSome(duration) && Duration.toMillis(duration.value) <= longestMs
+  return Option.isSome(duration) && Duration.toMillis(duration.value) <= maxDurationMs
     ? Result.succeed(Duration.toMillis(duration.value))
     : Result.fail(`${given.from}: "${given.text}" must be a duration of up to 31 days, such as 30s, 5m or 2h`)
 }
 
 const kinds = ["processes", "in-place", "docker", "kubernetes"] as const
 
-const infrastructureOf = (given: Given | undefined): Result.Result<Releases["infrastructure"], string> => {
+const parseInfrastructure = (given: RawValue | undefined): Result.Result<Releases["infrastructure"], string> => {
   if (given === undefined) return Result.succeed(undefined)
   const kind = kinds.find((one) => one === given.text)
   if (kind !== undefined) return Result.succeed(kind)

@@ -7,7 +7,7 @@ import * as Polling from "./Polling.ts"
 import { changed } from "./State.ts"
 import * as Text from "./Text.ts"
 
-interface Answer {
+interface CallResult {
   readonly status: number
   readonly headers: ReadonlyArray<readonly [string, string]>
   readonly text: string
@@ -20,25 +20,25 @@ interface Answer {
 const maxText = 200_000
 
 let method = "GET"
-let answer: Answer | undefined
+let result: CallResult | undefined
 let problem: string | undefined
-let calling: AbortController | undefined
+let activeCall: AbortController | undefined
 
 export const reset = (): void => {
-  calling?.abort()
-  calling = answer = problem = undefined
+  activeCall?.abort()
+  activeCall = result = problem = undefined
   method = "GET"
 }
 
 /** Reads a proxied response: one JSON line with the status and headers, followed by the body. */
 const read = async (response: Response, beganAt: number, isCurrent: () => boolean): Promise<void> => {
   const decoder = new TextDecoder()
-  let head: Pick<Answer, "status" | "headers"> | undefined
+  let head: Pick<CallResult, "status" | "headers"> | undefined
   let text = ""
   let bytes = 0
   const show = (isOver: boolean) => {
     if (head === undefined || !isCurrent()) return
-    answer = { ...head, text, bytes, tookMs: performance.now() - beganAt, isOver }
+    result = { ...head, text, bytes, tookMs: performance.now() - beganAt, isOver }
     changed()
   }
   for await (const chunk of response.body ?? []) {
@@ -46,7 +46,7 @@ const read = async (response: Response, beganAt: number, isCurrent: () => boolea
     if (text.length < maxText) text += decoder.decode(chunk, { stream: true })
     const end = head === undefined ? text.indexOf("\n") : -1
     if (end >= 0) {
-      head = JSON.parse(text.slice(0, end)) as Pick<Answer, "status" | "headers">
+      head = JSON.parse(text.slice(0, end)) as Pick<CallResult, "status" | "headers">
       bytes -= new TextEncoder().encode(text.slice(0, end + 1)).length
       text = text.slice(end + 1)
     }
@@ -62,8 +62,8 @@ const call = async (name: string, form: HTMLFormElement): Promise<void> => {
     const value = fields.get(name)
     return typeof value === "string" ? value : ""
   }
-  const own = calling = new AbortController()
-  answer = problem = undefined
+  const own = activeCall = new AbortController()
+  result = problem = undefined
   changed()
   const beganAt = performance.now()
   const body = field("body")
@@ -80,12 +80,12 @@ const call = async (name: string, form: HTMLFormElement): Promise<void> => {
         body: Client.base64(new TextEncoder().encode(body))
       }
     })
-    await read(response, beganAt, () => calling === own)
+    await read(response, beganAt, () => activeCall === own)
   } catch (error) {
-    if (calling === own) problem = error instanceof Error ? error.message : String(error)
+    if (activeCall === own) problem = error instanceof Error ? error.message : String(error)
   }
-  if (calling !== own) return
-  calling = undefined
+  if (activeCall !== own) return
+  activeCall = undefined
   changed()
   void Polling.refresh()
 }
@@ -103,7 +103,7 @@ const isJson = (text: string): boolean => {
 const pretty = (text: string): string =>
   /^\s*[[{]/.test(text) && isJson(text) ? JSON.stringify(JSON.parse(text), null, 2) : text
 
-const answered = ({ bytes, headers, isOver, status, text, tookMs }: Answer): Element => {
+const renderResult = ({ bytes, headers, isOver, status, text, tookMs }: CallResult): Element => {
   const header = (name: string) => headers.find(([other]) => other.toLowerCase() === name)?.[1]
   const node = header("x-shoal-node")
   const start = header("x-shoal-start")
@@ -177,8 +177,8 @@ export const view = ({ name }: Schemas.Listed): Element =>
       "div",
       { role: "status" },
       problem !== undefined && h("p", { class: "bad" }, problem),
-      answer === undefined
-        ? calling !== undefined && h("p", { class: "quiet" }, "Calling …")
-        : answered(answer)
+      result === undefined
+        ? activeCall !== undefined && h("p", { class: "quiet" }, "Calling …")
+        : renderResult(result)
     )
   )

@@ -2,7 +2,7 @@
  * Requests omit cookies and the referrer, and never follow redirects. */
 
 /** A failed request. `status` is 0 if the node did not respond. */
-export class Trouble extends Error {
+export class RequestError extends Error {
   readonly status: number
   readonly answer: Readonly<Record<string, unknown>>
 
@@ -15,18 +15,18 @@ export class Trouble extends Error {
 
 let token = ""
 
-export const use = (given: string): void => {
+export const setToken = (given: string): void => {
   token = given
 }
 
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === "object" && value !== null
 
-const troubleOf = async (response: Response): Promise<Trouble> => {
+const toRequestError = async (response: Response): Promise<RequestError> => {
   const answer: unknown = await response.json().catch(() => undefined)
   const fields = isObject(answer) ? answer : {}
   const { message } = fields
-  return new Trouble(
+  return new RequestError(
     response.status,
     typeof message === "string" ? message : `The node returned status ${response.status}.`,
     fields
@@ -55,21 +55,21 @@ export const open = async (path: string, { body, method = "GET", signal }: Optio
     signal: signal ?? null
   }).catch((error: unknown) => {
     if (signal?.aborted === true) throw error
-    throw new Trouble(0, "The node is not responding.")
+    throw new RequestError(0, "The node is not responding.")
   })
-  if (!response.ok) throw await troubleOf(response)
+  if (!response.ok) throw await toRequestError(response)
   return response
 }
 
-const patience = 10_000
+const timeoutMs = 10_000
 
 /** Fetches a JSON response and its pagination cursor. */
-export const ask = async <A>(
+export const fetchJson = async <A>(
   path: string,
   options: Options = {}
 ): Promise<{ readonly value: A; readonly next: string | null }> => {
-  const response = await open(path, { signal: AbortSignal.timeout(patience), ...options }).catch((error: unknown) => {
-    throw error instanceof Trouble ? error : new Trouble(0, "The node is not responding.")
+  const response = await open(path, { signal: AbortSignal.timeout(timeoutMs), ...options }).catch((error: unknown) => {
+    throw error instanceof RequestError ? error : new RequestError(0, "The node is not responding.")
   })
   return { value: await response.json() as A, next: response.headers.get("x-shoal-next") }
 }

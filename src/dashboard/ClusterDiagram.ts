@@ -19,10 +19,10 @@ export const fish = (name: string): Element =>
 
 const percent = (share: number): string => `${(share * 100).toFixed(2)}%`
 
-export type Swimmer = Pick<Schemas.Member, "id" | "role" | "status" | "release">
+export type DiagramMember = Pick<Schemas.Member, "id" | "role" | "status" | "release">
 
 /** Highlights the nodes that run `arriving`, the target version of an upgrade. */
-export const view = (members: ReadonlyArray<Swimmer>, isBusy: boolean, arriving?: string): Element => {
+export const view = (members: ReadonlyArray<DiagramMember>, isBusy: boolean, arriving?: string): Element => {
   const byId = new Map(members.map((member) => [member.id, member]))
   return h(
     "div",

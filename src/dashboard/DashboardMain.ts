@@ -21,7 +21,7 @@ const busy = 5
 const unlock = (text: string): void => {
   const token = text.trim().replace(/^token:?\s*/i, "")
   if (token === "") return
-  Client.use(/^[\w-]{1,100}$/.test(token) ? token : "-")
+  Client.setToken(/^[\w-]{1,100}$/.test(token) ? token : "-")
   state.phase = "opening"
   changed()
   void Polling.refresh()
@@ -29,7 +29,7 @@ const unlock = (text: string): void => {
 
 /** The token input is not a password field, because browsers would save it and autofill it into pages that functions
  * serve. */
-const lock = (): Element =>
+const renderLogin = (): Element =>
   h(
     "form",
     {
@@ -70,14 +70,14 @@ const lock = (): Element =>
 const welcome = ["master", "replica", "replica", "worker", "worker", "worker", "worker"].map((
   role,
   at
-): ClusterDiagram.Swimmer => ({
+): ClusterDiagram.DiagramMember => ({
   id: String(at),
   role: role as "worker",
   release: null,
   status: "alive"
 }))
 
-const sums = (cluster: Cluster, rate: number): Element => {
+const renderTotals = (cluster: Cluster, rate: number): Element => {
   const errors = cluster.functions.reduce((sum, { calls }) => sum + (calls?.errors ?? 0), 0)
   const figures = [
     [rate < 10 ? rate.toFixed(1) : Text.amount(Math.round(rate)), "calls per second"],
@@ -92,7 +92,7 @@ const sums = (cluster: Cluster, rate: number): Element => {
 
 const banner = (): ReadonlyArray<Child> => {
   const { cluster, trouble } = state
-  if (cluster === undefined) return [lock(), ClusterDiagram.view(welcome, false)]
+  if (cluster === undefined) return [renderLogin(), ClusterDiagram.view(welcome, false)]
   const { members, status } = cluster
   const health = Text.health(members)
   const missingCopies = Text.missingCopies(status.replication)
@@ -117,7 +117,7 @@ const banner = (): ReadonlyArray<Child> => {
         h("p", { class: "trouble", role: "alert" }, `${trouble} Showing its last known state; retrying.`)
     ),
     ClusterDiagram.view(members, calls >= busy, Upgrade.arriving(cluster)),
-    status.functions > 0 && sums(cluster, calls)
+    status.functions > 0 && renderTotals(cluster, calls)
   ]
 }
 
@@ -139,7 +139,7 @@ const view = (): ReadonlyArray<Child> => {
     h(
       "div",
       { class: isOpen ? "water" : "water deep" },
-      ...isOpen ? banner() : [lock(), ClusterDiagram.view(welcome, false)]
+      ...isOpen ? banner() : [renderLogin(), ClusterDiagram.view(welcome, false)]
     ),
     isOpen && Upgrade.view(cluster),
     isOpen &&

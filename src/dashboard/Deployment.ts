@@ -15,29 +15,29 @@ export const example = `export default (request) => {
 
 const maxBytes = 16 * 1024 * 1024
 /** Allows time for the node's startup check. */
-const patience = 60_000
+const timeoutMs = 60_000
 
 const texts = (value: unknown): ReadonlyArray<string> =>
-  Array.isArray(value) ? value.map(String).slice(-6).map(Text.written) : typeof value === "string" ? [value] : []
+  Array.isArray(value) ? value.map(String).slice(-6).map(Text.sanitize) : typeof value === "string" ? [value] : []
 
 const send = async (file: string, code: Uint8Array): Promise<void> => {
   const service = Text.functionName(file)
-  const bad = (title: string, ...lines: ReadonlyArray<string>) => Toasts.say({ kind: "bad", title, lines })
+  const bad = (title: string, ...lines: ReadonlyArray<string>) => Toasts.show({ kind: "bad", title, lines })
   if (!/\.[cm]?[jt]s$/.test(file)) return void bad(`${file} is not a .js or .ts file`)
   if (service === "") return void bad(`${file} has no letter or digit in its name`)
   if (code.length > maxBytes) return void bad(`${file} is larger than ${Text.size(maxBytes)}`)
-  const id = Toasts.say({ kind: "busy", title: `Starting ${service} …`, lines: [] })
+  const id = Toasts.show({ kind: "busy", title: `Starting ${service} …`, lines: [] })
   try {
-    await Client.ask("system/functions", {
+    await Client.fetchJson("system/functions", {
       method: "POST",
-      signal: AbortSignal.timeout(patience),
+      signal: AbortSignal.timeout(timeoutMs),
       body: { service, bundle: Client.base64(code), ...(/\.[cm]?ts$/.test(file) ? { typescript: true } : {}) }
     })
-    Toasts.say({ kind: "good", title: `${service} is live`, lines: [] }, id)
+    Toasts.show({ kind: "good", title: `${service} is live`, lines: [] }, id)
     setTimeout(() => Toasts.dismiss(id), 6000)
   } catch (error) {
-    const { answer = {}, message } = error as Partial<Client.Trouble> & Error
-    Toasts.say({ kind: "bad", title: message, lines: [...texts(answer["remedy"]), ...texts(answer["lines"])] }, id)
+    const { answer = {}, message } = error as Partial<Client.RequestError> & Error
+    Toasts.show({ kind: "bad", title: message, lines: [...texts(answer["remedy"]), ...texts(answer["lines"])] }, id)
   }
   await Polling.refresh()
 }
@@ -74,7 +74,7 @@ export const start = (): void => {
   })
 }
 
-export const chooser = (): Element =>
+export const renderFilePicker = (): Element =>
   h(
     "label",
     { class: "choose", title: "Or drop it anywhere on this page" },

@@ -16,12 +16,12 @@ export interface Fish {
 }
 
 /** Maximum number of fish per column. */
-const abreast = 5
+const maxPerColumn = 5
 const ranks = { master: 0, replica: 1, worker: 2 }
 const rankOf = ({ role }: Member): number => role === null ? 3 : ranks[role]
 
 /** Derives a small, stable offset from the node name. */
-const swerve = (id: string, salt: number): number => {
+const jitter = (id: string, salt: number): number => {
   let hash = salt
   for (let at = 0; at < id.length; at++) hash = (hash * 31 + id.charCodeAt(at)) % 9973
   return hash / 9973 - 0.5
@@ -40,7 +40,7 @@ export const of = (members: ReadonlyArray<Member>): ReadonlyArray<Fish> => {
   const columns: Array<Array<Member>> = []
   for (const member of swimming) {
     const last = columns.at(-1)
-    if (last === undefined || last.length >= Math.min(columns.length, abreast)) columns.push([member])
+    if (last === undefined || last.length >= Math.min(columns.length, maxPerColumn)) columns.push([member])
     else last.push(member)
   }
   const width = Math.min(0.24, 0.86 / Math.max(1, columns.length))
@@ -50,8 +50,8 @@ export const of = (members: ReadonlyArray<Member>): ReadonlyArray<Fish> => {
       id,
       room: width,
       scale,
-      x: 0.5 + width * ((columns.length - 1) / 2 - behind) + swerve(id, 7) * width * 0.22,
-      y: 0.5 + (at - (column.length - 1) / 2) * (column.length < 3 ? 0.36 : 0.92 / column.length) + swerve(id, 3) * 0.05
+      x: 0.5 + width * ((columns.length - 1) / 2 - behind) + jitter(id, 7) * width * 0.22,
+      y: 0.5 + (at - (column.length - 1) / 2) * (column.length < 3 ? 0.36 : 0.92 / column.length) + jitter(id, 3) * 0.05
     }))
   )
   return [...fish, ...ground(failed)]

@@ -12,7 +12,7 @@ import * as Toasts from "./Toasts.ts"
 const tabs: ReadonlyArray<readonly [Tab, string]> = [["call", "Call"], ["log", "Log"], ["versions", "Versions"]]
 
 const describe = async (name: string): Promise<void> => {
-  const { value } = await Client.ask<Schemas.Described>(`system/functions/${name}`)
+  const { value } = await Client.fetchJson<Schemas.Described>(`system/functions/${name}`)
   if (state.chosen !== name) return
   state.described = value
   changed()
@@ -38,43 +38,43 @@ export const toggle = (name: string): void => {
 const rollBack = async (name: string, version: string): Promise<void> => {
   const path = `system/functions/${name}/rollback`
   const short = version.slice(0, 12)
-  const id = Toasts.say({ kind: "busy", title: `Starting ${short} …`, lines: [] })
+  const id = Toasts.show({ kind: "busy", title: `Starting ${short} …`, lines: [] })
   try {
-    await Client.ask(path, { method: "POST", body: { version }, signal: AbortSignal.timeout(patience) })
-    Toasts.say({ kind: "good", title: `Rolled ${name} back to ${short}`, lines: [] }, id)
+    await Client.fetchJson(path, { method: "POST", body: { version }, signal: AbortSignal.timeout(timeoutMs) })
+    Toasts.show({ kind: "good", title: `Rolled ${name} back to ${short}`, lines: [] }, id)
     setTimeout(() => Toasts.dismiss(id), 6000)
   } catch (error) {
-    Toasts.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] }, id)
+    Toasts.show({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] }, id)
   }
   await Promise.all([Polling.refresh(), describe(name).catch(() => {})])
 }
 
 /** Allows time for the node's startup check. */
-const patience = 60_000
+const timeoutMs = 60_000
 
-const tell = async (name: string, action: "promote" | "abort"): Promise<void> => {
+const sendAction = async (name: string, action: "promote" | "abort"): Promise<void> => {
   try {
-    await Client.ask(`system/functions/${name}/rollout`, {
+    await Client.fetchJson(`system/functions/${name}/rollout`, {
       method: "POST",
       body: { action },
-      signal: AbortSignal.timeout(patience)
+      signal: AbortSignal.timeout(timeoutMs)
     })
   } catch (error) {
-    Toasts.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
+    Toasts.show({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
   }
   await Promise.all([Polling.refresh(), describe(name).catch(() => {})])
 }
 
 /** Renders a version's traffic status and available actions. */
-const standing = ({ name, rollout, version: live }: Schemas.Listed, version: string): ReadonlyArray<Element> => {
+const renderStatus = ({ name, rollout, version: live }: Schemas.Listed, version: string): ReadonlyArray<Element> => {
   const short = version.slice(0, 12)
   const link = (label: string, title: string, click: () => void) =>
     h("button", { type: "button", class: "link", "aria-label": title, on: { click } }, label)
   if (version === rollout?.version) {
     return [
       h("em", {}, Text.share(rollout)),
-      link("Promote", `Promote version ${short}`, () => void tell(name, "promote")),
-      link("Abort", `Abort the rollout of version ${short}`, () => void tell(name, "abort"))
+      link("Promote", `Promote version ${short}`, () => void sendAction(name, "promote")),
+      link("Abort", `Abort the rollout of version ${short}`, () => void sendAction(name, "abort"))
     ]
   }
   return version === live
@@ -93,7 +93,7 @@ const versions = (one: Schemas.Listed): Element => {
         "li",
         { key: version },
         h("code", {}, version.slice(0, 12)),
-        ...standing(one, version),
+        ...renderStatus(one, version),
         h("span", {}, new Date(createdAt).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "short" })),
         h("span", {}, Text.size(size)),
         env.length > 0 && h("span", {}, env.join(", ")),

@@ -8,10 +8,10 @@ import { type Cluster, maxRates, rates, state } from "./State.ts"
 import * as Text from "./Text.ts"
 
 /** The search box appears when there are more functions than this. */
-const few = 12
+const searchThreshold = 12
 
 /** Draws a sparkline of calls per second. */
-const line = (name: string): Element => {
+const renderSparkline = (name: string): Element => {
   const values = rates.get(name) ?? []
   const top = Math.max(1, ...values)
   const points = values.map((value, at) =>
@@ -39,7 +39,7 @@ const figures = ({ calls }: Schemas.Listed): ReadonlyArray<Child> => {
 }
 
 /** Draws one dot per live node, filled if the function is warm there. */
-const warmth = ({ warm }: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
+const renderWarmNodes = ({ warm }: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
   const text = warm.length === 0 ? "not warm; the next call starts it" : `warm on ${warm.toSorted().join(", ")}`
   return h(
     "span",
@@ -70,9 +70,9 @@ const row = (one: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
         one.name,
         one.rollout && h("small", {}, ` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
       ),
-      line(one.name),
+      renderSparkline(one.name),
       h("span", { class: "figures" }, ...figures(one)),
-      warmth(one, nodes)
+      renderWarmNodes(one, nodes)
     ),
     isOpen && FunctionPanel.view(one)
   )
@@ -121,8 +121,8 @@ export const view = ({ functions, members, next, status }: Cluster): Element => 
       "header",
       {},
       h("h2", { id: "functions" }, "Functions"),
-      status.functions > few && find,
-      Deployment.chooser()
+      status.functions > searchThreshold && find,
+      Deployment.renderFilePicker()
     ),
     status.functions === 0
       ? empty()

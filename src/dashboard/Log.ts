@@ -24,7 +24,7 @@ let lines: ReadonlyArray<Line> = []
 let problem: string | undefined
 let reading: AbortController | undefined
 
-const take = (text: string): void => {
+const appendLines = (text: string): void => {
   const more = text.split("\n").filter((line) => line !== "").map((line) => JSON.parse(line) as Line)
   if (more.length === 0) return
   lines = [...lines, ...more].slice(-maxLines)
@@ -44,7 +44,7 @@ const read = async (own: AbortController): Promise<void> => {
     const text = rest + decoder.decode(chunk, { stream: true })
     const end = text.lastIndexOf("\n") + 1
     rest = text.slice(end)
-    take(text.slice(0, end))
+    appendLines(text.slice(0, end))
   }
 }
 
@@ -54,7 +54,7 @@ const begin = (): void => {
   const again = (error: unknown) => {
     if (reading !== own) return
     reading = undefined
-    const status = error instanceof Client.Trouble ? error.status : 0
+    const status = error instanceof Client.RequestError ? error.status : 0
     problem = status === 404 ? "This function has no logs." : error instanceof Error ? error.message : undefined
     changed()
     if (status !== 404) setTimeout(() => reading === undefined && begin(), retryMs)
@@ -82,13 +82,13 @@ export const stop = (): void => {
 export const start = (): void =>
   document.addEventListener("visibilitychange", () => document.hidden ? pause() : reading === undefined && begin())
 
-const view1 = ({ at, event, level, lines, node, problem, text }: Line): Element =>
+const renderLine = ({ at, event, level, lines, node, problem, text }: Line): Element =>
   h(
     "li",
     { class: event === "line" ? level : "note" },
     h("time", { datetime: at, title: `${at} on ${node}` }, new Date(at).toTimeString().slice(0, 8)),
     event === "line"
-      ? Text.written(text ?? "")
+      ? Text.sanitize(text ?? "")
       : event === "lost"
       ? `${lines} lines were lost here`
       : `${node}: ${problem}`
@@ -101,5 +101,5 @@ export const view = (): Element =>
     problem !== undefined && h("p", { class: "bad" }, problem),
     lines.length === 0
       ? h("p", { class: "quiet" }, "No logs yet. New lines will appear here.")
-      : h("ol", { tabindex: "0", role: "log", "aria-label": "Log" }, ...lines.map(view1).reverse())
+      : h("ol", { tabindex: "0", role: "log", "aria-label": "Log" }, ...lines.map(renderLine).reverse())
   )

@@ -12,15 +12,15 @@ const order = (a: Schemas.Member, b: Schemas.Member): number => a.id.localeCompa
 
 const forget = async (name: string): Promise<void> => {
   try {
-    await Client.ask("system/forget", { method: "POST", body: { name } })
+    await Client.fetchJson("system/forget", { method: "POST", body: { name } })
   } catch (error) {
-    Toasts.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
+    Toasts.show({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
   }
   await Polling.refresh()
 }
 
 /** Renders the Forget button. A forgotten member can still rejoin. */
-const forgetting = (id: string): Element =>
+const renderForgetButton = (id: string): Element =>
   h("button", {
     type: "button",
     class: "link",
@@ -31,15 +31,19 @@ const forgetting = (id: string): Element =>
 
 const row = (member: Schemas.Member, self: string, now: number): Element => {
   const { id, release, role, startedAt, status } = member
-  const isHere = status === "alive" || status === "suspect"
+  const isActive = status === "alive" || status === "suspect"
   return h(
     "tr",
     { key: id, class: status },
     h("th", { scope: "row" }, h("i", { class: "dot" }), id, id === self && h("small", {}, " this node")),
-    h("td", { class: role === "master" ? "master" : undefined }, isHere ? role ?? "member" : "–"),
+    h("td", { class: role === "master" ? "master" : undefined }, isActive ? role ?? "member" : "–"),
     h("td", {}, health[status]),
     h("td", {}, release ?? "–"),
-    h("td", { class: "number" }, isHere ? Text.age(now - startedAt) : status === "dead" ? forgetting(id) : "–")
+    h(
+      "td",
+      { class: "number" },
+      isActive ? Text.age(now - startedAt) : status === "dead" ? renderForgetButton(id) : "–"
+    )
   )
 }
 
@@ -64,7 +68,7 @@ export const view = ({ members, status }: Cluster): Element => {
       "details",
       {},
       h("summary", {}, "Master history"),
-      h("ol", {}, ...reigns.map((one) => h("li", { key: String(one.epoch) }, Text.began(one, now))))
+      h("ol", {}, ...reigns.map((one) => h("li", { key: String(one.epoch) }, Text.describeMasterChange(one, now))))
     )
   )
 }

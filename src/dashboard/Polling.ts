@@ -4,12 +4,12 @@ import * as Client from "./Client.ts"
 import { changed, type Cluster, maxRates, rates, state } from "./State.ts"
 
 const interval = 2000
-const longest = 15_000
+const maxBackoffMs = 15_000
 /** Maximum number of functions to list. */
 export const maxListed = 100
 
 let timer: ReturnType<typeof setTimeout> | undefined
-let isAsking = false
+let isPolling = false
 let failures = 0
 
 /** Builds a cursor just before the first name with this prefix. `~` sorts after every valid name character. */
@@ -22,19 +22,19 @@ const after = (from: string): string =>
 
 const load = async (): Promise<Cluster> => {
   const [status, members, functions] = await Promise.all([
-    Client.ask<Schemas.Status>("system/status"),
-    Client.ask<ReadonlyArray<Schemas.Member>>("system/members"),
-    Client.ask<ReadonlyArray<Schemas.Listed>>(`system/functions?limit=${maxListed}${after(state.from)}`)
+    Client.fetchJson<Schemas.Status>("system/status"),
+    Client.fetchJson<ReadonlyArray<Schemas.Member>>("system/members"),
+    Client.fetchJson<ReadonlyArray<Schemas.Listed>>(`system/functions?limit=${maxListed}${after(state.from)}`)
   ])
   const { next, value } = functions
   const release = status.value.releases === true
-    ? (await Client.ask<Schemas.ReleaseStatus>("system/release")).value
+    ? (await Client.fetchJson<Schemas.ReleaseStatus>("system/release")).value
     : undefined
   return { status: status.value, members: members.value, functions: value, release, next, at: performance.now() }
 }
 
 /** Computes call rates from two consecutive snapshots. */
-const learnRates = (before: Cluster | undefined, now: Cluster): void => {
+const updateRates = (before: Cluster | undefined, now: Cluster): void => {
   const totals = new Map(before?.functions.map(({ calls, name }) => [name, calls?.total]))
   const names = new Set(now.functions.map(({ name }) => name))
   for (const name of rates.keys()) if (!names.has(name)) rates.delete(name)
@@ -48,11 +48,11 @@ const learnRates = (before: Cluster | undefined, now: Cluster): void => {
   }
 }
 
-const onTrouble = (error: unknown): void => {
-  const status = error instanceof Client.Trouble ? error.status : 0
+const onError = (error: unknown): void => {
+  const status = error instanceof Client.RequestError ? error.status : 0
   const message = error instanceof Error ? error.message : String(error)
   if (status === 403) {
-    Client.use("")
+    Client.setToken("")
     Object.assign(state, {
       phase: "locked",
       refusal: state.phase === "open"
@@ -65,21 +65,21 @@ const onTrouble = (error: unknown): void => {
 
 /** Polls immediately and schedules the next poll. */
 export const refresh = async (): Promise<void> => {
-  if (isAsking || state.phase === "locked" || document.hidden) return
+  if (isPolling || state.phase === "locked" || document.hidden) return
   clearTimeout(timer)
-  isAsking = true
+  isPolling = true
   try {
     const cluster = await load()
-    learnRates(state.cluster, cluster)
+    updateRates(state.cluster, cluster)
     Object.assign(state, { cluster, phase: "open", trouble: undefined, refusal: undefined })
     failures = 0
   } catch (error) {
     failures++
-    onTrouble(error)
+    onError(error)
   }
-  isAsking = false
+  isPolling = false
   changed()
-  timer = setTimeout(() => void refresh(), Math.min(longest, interval * 2 ** Math.min(failures, 3)))
+  timer = setTimeout(() => void refresh(), Math.min(maxBackoffMs, interval * 2 ** Math.min(failures, 3)))
 }
 
 export const start = (): void => document.addEventListener("visibilitychange", () => void refresh())

@@ -1,13 +1,13 @@
 /** Text formatting for the dashboard. PURE. */
 import type * as Schemas from "../admin/Schemas.ts"
 
-const listed = (names: ReadonlyArray<string>): string =>
+const formatList = (names: ReadonlyArray<string>): string =>
   names.length < 3 ? names.join(" and ") : `${names.slice(0, 2).join(", ")} and ${names.length - 2} more`
 
 const small = ["No", "One", "Two", "Three", "Four", "Five", "Six", "Seven", "Eight", "Nine", "Ten"]
 
 /** Spells out a small number for the start of a sentence. */
-const counted = (count: number): string => small[count] ?? String(count)
+const spellCount = (count: number): string => small[count] ?? String(count)
 
 export interface Health {
   readonly isWell: boolean
@@ -22,15 +22,17 @@ export const health = (members: ReadonlyArray<Pick<Schemas.Member, "id" | "statu
   const of = (status: Schemas.Member["status"]) =>
     members.filter((member) => member.status === status).map(({ id }) => id)
   const [dead, suspect, alive] = [of("dead"), of("suspect"), of("alive")]
-  if (dead.length > 0) return { isWell: false, text: `${listed(dead)} ${dead.length === 1 ? "has" : "have"} failed.` }
+  if (dead.length > 0) {
+    return { isWell: false, text: `${formatList(dead)} ${dead.length === 1 ? "has" : "have"} failed.` }
+  }
   if (suspect.length > 0) {
-    return { isWell: false, text: `${listed(suspect)} ${suspect.length === 1 ? "is" : "are"} not responding.` }
+    return { isWell: false, text: `${formatList(suspect)} ${suspect.length === 1 ? "is" : "are"} not responding.` }
   }
   const count = alive.length
-  return { isWell: true, text: count === 1 ? "One node, healthy." : `${counted(count)} nodes, all healthy.` }
+  return { isWell: true, text: count === 1 ? "One node, healthy." : `${spellCount(count)} nodes, all healthy.` }
 }
 
-const because = ({ cause, former }: Schemas.Reign): string => {
+const describeCause = ({ cause, former }: Schemas.Reign): string => {
   const other = former ?? "the former master"
   switch (cause) {
     case "first":
@@ -66,20 +68,20 @@ export const clock = (at: number, now: number): string => (now - at < 20 * 3_600
 export const reign = (one: Schemas.Reign, now: number): string =>
   one.cause === "joined"
     ? `${one.master} is master`
-    : `${one.master} has been master since ${clock(one.at, now)}${because(one)}`
+    : `${one.master} has been master since ${clock(one.at, now)}${describeCause(one)}`
 
 /** Formats an entry in the master history. */
-export const began = (one: Schemas.Reign, now: number): string =>
+export const describeMasterChange = (one: Schemas.Reign, now: number): string =>
   one.cause === "joined"
     ? `${one.master} was master when this node joined`
-    : `${clock(one.at, now)} ${one.master} became master${because(one)}`
+    : `${clock(one.at, now)} ${one.master} became master${describeCause(one)}`
 
 /** Describes a canary's share of traffic. */
 export const share = ({ isPaused, share }: NonNullable<Schemas.Listed["rollout"]>): string =>
   `${share}% of traffic${isPaused ? ", paused" : ""}`
 
 /** Strips color codes from function output and replaces other control characters with `?`. */
-export const written = (text: string): string =>
+export const sanitize = (text: string): string =>
   text.replace(/\u001b\[[0-9;]*m/g, "").replace(/[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f]/g, "?")
 
 /** Formats a count as `950`, `12.3k` or `4.1M`. */

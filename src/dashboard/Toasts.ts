@@ -9,7 +9,7 @@ const maxNotices = 4
 let lastId = 0
 
 /** Shows a toast and returns its ID. Pass an existing ID to replace that toast. */
-export const say = (notice: Omit<Notice, "id">, id = ++lastId): number => {
+export const show = (notice: Omit<Notice, "id">, id = ++lastId): number => {
   const others = state.notices.filter((other) => other.id !== id)
   state.notices = [...others, { ...notice, id }].slice(-maxNotices)
   changed()

@@ -18,11 +18,11 @@ export const arriving = ({ release }: Cluster): string | undefined =>
     ? release.release.to
     : undefined
 
-const tell = async (action: Action): Promise<void> => {
+const sendAction = async (action: Action): Promise<void> => {
   try {
-    await Client.ask("system/release", { method: "POST", body: { action } })
+    await Client.fetchJson("system/release", { method: "POST", body: { action } })
   } catch (error) {
-    Toasts.say({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
+    Toasts.show({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
   }
   await Polling.refresh()
 }
@@ -40,14 +40,14 @@ const names: Readonly<Record<Action, string>> = {
 const button = ({ action, does }: UpgradeText.Choice): Element =>
   h(
     "button",
-    { key: action, type: "button", class: "choose", title: does, on: { click: () => void tell(action) } },
+    { key: action, type: "button", class: "choose", title: does, on: { click: () => void sendAction(action) } },
     names[action]
   )
 
 const time = (iso: string): string => Text.clock(Date.parse(iso), Date.now())
 
 /** Draws one fish per node running a version. Nodes that are still starting are faded. */
-const school = (
+const renderGroup = (
   version: string,
   kind: string,
   members: ReadonlyArray<Schemas.Member>,
@@ -116,8 +116,8 @@ const upgrade = (release: Schemas.Upgrade, { members }: Cluster): ReadonlyArray<
     UpgradeText.isRunning(release) && h(
       "div",
       { class: "schools" },
-      school(from, "old", of(from), []),
-      school(to, "new", of(to), starting.map(({ name }) => name))
+      renderGroup(from, "old", of(from), []),
+      renderGroup(to, "new", of(to), starting.map(({ name }) => name))
     ),
     (phase === "growing" || phase === "paused") && share(release),
     ...failed.map(({ detail, name, replaces }) =>
@@ -136,20 +136,20 @@ export const view = (cluster: Cluster): Child => {
   const { release: status } = cluster
   if (status === undefined) return false
   const { failed, found, problem, release } = status
-  const isGivenUp = failed.some(({ version }) => version === found)
-  const isTold = release !== null && !(release.phase === "over" && release.final)
-  if (!isTold && found === null && problem === null) return false
+  const wasAborted = failed.some(({ version }) => version === found)
+  const isVisible = release !== null && !(release.phase === "over" && release.final)
+  if (!isVisible && found === null && problem === null) return false
   return h(
     "section",
     { key: "release", class: "release", "aria-labelledby": "release" },
-    ...isTold && release !== null ? upgrade(release, cluster) : [],
+    ...isVisible && release !== null ? upgrade(release, cluster) : [],
     found !== null && arriving(cluster) === undefined &&
       h(
         "header",
         { key: "found" },
-        h("h2", { id: isTold ? undefined : "release" }, `Shoal ${found} is available.`),
-        isGivenUp && h("span", { class: "quiet" }, "The last attempt was aborted."),
-        button({ action: isGivenUp ? "retry" : "apply", does: `gradually upgrades all nodes to ${found}` })
+        h("h2", { id: isVisible ? undefined : "release" }, `Shoal ${found} is available.`),
+        wasAborted && h("span", { class: "quiet" }, "The last attempt was aborted."),
+        button({ action: wasAborted ? "retry" : "apply", does: `gradually upgrades all nodes to ${found}` })
       ),
     problem !== null && h("p", { key: "problem", class: "bad" }, `Cannot check for new releases: ${problem}`)
   )

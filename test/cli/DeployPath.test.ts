@@ -5,13 +5,13 @@ import * as DeployPath from "../../src/cli/DeployPath.ts"
 describe("DeployPath", () => {
   it.effect("asks for --name if no name can be derived from the path", () =>
     Effect.gen(function*() {
-      assert.strictEqual(yield* DeployPath.named("a/hello.ts", "hello"), "hello")
-      const { message } = yield* Effect.flip(DeployPath.named("日本.ts", ""))
+      assert.strictEqual(yield* DeployPath.requireName("a/hello.ts", "hello"), "hello")
+      const { message } = yield* Effect.flip(DeployPath.requireName("日本.ts", ""))
       assert.match(message, /^"日本\.ts" has no letters .*--name NAME$/)
     }))
 
   it("lists each skipped package once, with its importers", () => {
-    const line = DeployPath.leftOut([
+    const line = DeployPath.formatSkippedPackages([
       { file: "node_modules/knex/lib/dialects/mysql/index.js", message: "Could not resolve 'mysql'" },
       { file: "/home/ann/node_modules/knex/lib/utils.js", message: "Could not resolve 'mysql/lib/pool'" },
       { file: "../node_modules/@scope/driver/index.js", message: "Could not resolve '@native/add-on/binding'" },

@@ -2,12 +2,12 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
-import { type Parcel, Session } from "../../src/cli/Session.ts"
+import { type AssetPack, Session } from "../../src/cli/Session.ts"
 import * as Upload from "../../src/cli/Upload.ts"
 import * as Sessions from "./fixtures/Sessions.ts"
 
 const code = Buffer.from("code")
-const parcel: Parcel = {
+const parcel: AssetPack = {
   index: Buffer.from("index"),
   parts: new Map([["aa", Buffer.from("part a")], ["bb", Buffer.from("part b")]]),
   files: 3,

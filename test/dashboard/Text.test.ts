@@ -21,7 +21,10 @@ describe("dashboard text", () => {
     assert.strictEqual(text("failed"), "n2 has been master since TIME, because n1 failed")
     assert.strictEqual(text("handover"), "n2 has been master since TIME: n1 handed over to it")
     assert.strictEqual(text("joined"), "n2 is master")
-    assert.match(Text.began({ ...one, cause: "left" }, 1e9), /^\S.*\d\d:\d\d n2 became master, because n1 left$/)
+    assert.match(
+      Text.describeMasterChange({ ...one, cause: "left" }, 1e9),
+      /^\S.*\d\d:\d\d n2 became master, because n1 left$/
+    )
   })
 
   it("abbreviates numbers", () => {
@@ -38,7 +41,7 @@ describe("dashboard text", () => {
 
   it("strips colors from log lines", () => {
     assert.strictEqual(
-      Text.written("\u001b[1;31m<b>red</b>\u001b[0m\tone\ntwo \u001b[2J\u0007"),
+      Text.sanitize("\u001b[1;31m<b>red</b>\u001b[0m\tone\ntwo \u001b[2J\u0007"),
       "<b>red</b>\tone\ntwo ?[2J?"
     )
   })

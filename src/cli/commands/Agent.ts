@@ -10,7 +10,7 @@ import * as Agent from "../../node/Agent.ts"
 import * as Interfaces from "../../os/Interfaces.ts"
 import * as TextFile from "../../os/TextFile.ts"
 import type { Member } from "../../swim/Member.ts"
-import { ofNode, UsageError } from "../Failure.ts"
+import { fromNode, UsageError } from "../Failure.ts"
 import * as KeyOption from "../KeyOption.ts"
 import { Session } from "../Session.ts"
 import { configuration, logger } from "./Up.ts"
@@ -47,19 +47,19 @@ export const agent = Effect.fn("Agent.agent")(function*(flags: AgentFlags) {
   yield* session.serving
   const print = flags.json
     ? (event: Line) => session.print(`${Formatter.formatJson(event)}\n`)
-    : (event: Line) => session.print(`${sentence(event)}\n`)
+    : (event: Line) => session.print(`${formatEvent(event)}\n`)
   const hooks: Agent.Hooks = {
     onReady: ({ gossip, name }) => print({ event: "ready", name, gossip }),
     onChange: (change) => Effect.forEach(lines(change), print, { discard: true })
   }
   yield* Effect.andThen(KeyOption.inspect(flags, env, file?.values), Agent.run(config, hooks)).pipe(
-    Effect.mapError(ofNode(config.name)),
+    Effect.mapError(fromNode(config.name)),
     Effect.provideService(References.MinimumLogLevel, NodeSettings.severities[config.logLevel]),
     Effect.provide(logger)
   )
 })
 
-type Shown = ReturnType<typeof MembersFile.describe>
+type MemberInfo = ReturnType<typeof MembersFile.describe>
 
 type Line =
   | { readonly event: "ready"; readonly name: string; readonly gossip: string }
@@ -75,7 +75,7 @@ type Line =
       | "forgotten"
       | "replaced"
   }
-    & Shown
+    & MemberInfo
 
 const events = {
   Joined: "joined",
@@ -100,7 +100,7 @@ const lines = (change: Change): ReadonlyArray<Line> => {
   return [line(events[change._tag], change.member)]
 }
 
-const sentence = (event: Line): string =>
+const formatEvent = (event: Line): string =>
   event.event === "ready"
     ? `${event.name} is ready: gossip ${event.gossip}`
     : `${event.event.padEnd(9)} ${event.id} ${event.address} ${event.status}`

@@ -58,13 +58,13 @@ const download = Effect.fnUntraced(function*(server: URL) {
   const { headers, statusCode: status = 0 } = response
   if (status !== 200) {
     const reply = { status, headers, body: yield* Stream.mkUint8Array(Stream.take(body, 16)) }
-    yield* Effect.mapError(Client.accepted(server, request, reply), explainOldNode)
+    yield* Effect.mapError(Client.ensureSuccess(server, request, reply), explainOldNode)
   }
   return body
 })
 
 export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file, ...flags }: Flags) {
-  const { complain, env, print } = yield* Session
+  const { printError, env, print } = yield* Session
   if (file === "-" || file === "") return yield* new UsageError({ message: "expected a file name, such as backup.tar" })
   const server = yield* Client.serverUrl(flags.server, env)
   const output = yield* BackupFile.create(file)
@@ -88,7 +88,7 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
     })
   }
   const bytes = yield* output.commit
-  if (missing.length > 0) yield* complain(`shoal: the backup is incomplete: ${incomplete}\n`)
+  if (missing.length > 0) yield* printError(`shoal: the backup is incomplete: ${incomplete}\n`)
   const { createdAt, functions: { size: functions } } = inventory
   const versions = [...inventory.functions.values()].reduce((sum, entry) => sum + entry.versions, 0)
   const details = `${BackupFile.count(versions, "version")}, ${BackupFile.size(bytes)}`

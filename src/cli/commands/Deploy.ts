@@ -20,7 +20,7 @@ import * as FunctionSettings from "../FunctionSettings.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
 import { pick } from "../Responses.ts"
-import { type Sent, Session } from "../Session.ts"
+import { type Artifact, Session } from "../Session.ts"
 import * as StartupReport from "../StartupReport.ts"
 import type * as Table from "../Table.ts"
 import * as Upload from "../Upload.ts"
@@ -42,7 +42,7 @@ export interface DeployFlags extends Flags, Rollout.StepFlags {
   readonly envFile?: ReadonlyArray<string>
 }
 
-export interface Bundle extends Sent {
+export interface Bundle extends Artifact {
   readonly name: string
   /** The base directory for source locations. */
   readonly folder: string
@@ -71,7 +71,7 @@ export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, externa
     bundler.bundle(settings.path, { external: [...external, ...settings.external], files: settings.files }),
     ({ message }) => new CommandError({ message, reason: "not-bundled" })
   )
-  const warning = warnings.length === 0 ? "" : DeployPath.leftOut(warnings)
+  const warning = warnings.length === 0 ? "" : DeployPath.formatSkippedPackages(warnings)
   const bundle: Bundle = {
     name: settings.name ?? bundler.nameOf(path),
     ...sent,
@@ -102,19 +102,21 @@ export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
     })
   }
   const bundles = results.filter(Result.isSuccess).map(({ success }) => success)
-  const { complain } = yield* Session
-  yield* Effect.forEach(bundles, ({ warning }) => warning === "" ? Effect.void : complain(warning), { discard: true })
+  const { printError } = yield* Session
+  yield* Effect.forEach(bundles, ({ warning }) => warning === "" ? Effect.void : printError(warning), { discard: true })
   const names = yield* Effect.forEach(
     bundles,
-    (bundle, at) => DeployPath.named(paths[at] ?? "", name ?? bundle.name, remedy)
+    (bundle, at) => DeployPath.requireName(paths[at] ?? "", name ?? bundle.name, remedy)
   )
-  const twice = names.findIndex((name, index) => names.indexOf(name) < index)
-  if (twice === -1) return bundles.map((bundle, at) => ({ ...bundle, name: names[at] ?? bundle.name }))
-  const first = paths[names.indexOf(names[twice] ?? "")]
-  return yield* new UsageError({ message: `${first} and ${paths[twice]} would both be deployed as "${names[twice]}"` })
+  const duplicate = names.findIndex((name, index) => names.indexOf(name) < index)
+  if (duplicate === -1) return bundles.map((bundle, at) => ({ ...bundle, name: names[at] ?? bundle.name }))
+  const first = paths[names.indexOf(names[duplicate] ?? "")]
+  return yield* new UsageError({
+    message: `${first} and ${paths[duplicate]} would both be deployed as "${names[duplicate]}"`
+  })
 })
 
-export interface Wanted {
+export interface DeployRequest {
   readonly bundle: Bundle
   readonly name: string
   readonly env: Readonly<Record<string, string>>
@@ -122,14 +124,14 @@ export interface Wanted {
   /** The rollout plan. Without one, the version receives all traffic immediately. */
   readonly steps?: Readonly<Record<string, unknown>> | undefined
   /** Whether the caller already displays function output, so that errors can omit it. */
-  readonly isHeard?: boolean
+  readonly omitOutput?: boolean
 }
 
 /** Must exceed the node's own timeouts for the startup check and replication. */
-const patience = "40 seconds"
+const requestTimeout = "40 seconds"
 
 /** Deploys a bundle and waits until the version has started and the cluster has acknowledged it. */
-export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Wanted) {
+export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: DeployRequest) {
   const code = yield* Upload.upload(server, wanted.bundle)
   const env = { ...wanted.bundle.settings.env, ...wanted.env }
   const limits = { ...wanted.bundle.settings.limits, ...wanted.limits }
@@ -142,9 +144,9 @@ export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Want
   })
   const request = { method: "POST", path: "/system/functions", body, contentType: "application/json" } as const
   const value = yield* Effect.catchIf(
-    Client.json(server, request, patience),
-    ({ answer }) => Option.isSome(StartupReport.failed(answer)),
-    (error) => explained(error, wanted)
+    Client.json(server, request, requestTimeout),
+    ({ answer }) => Option.isSome(StartupReport.decodeFailure(answer)),
+    (error) => addSourceExcerpt(error, wanted)
   )
   const isWhole = code !== wanted.bundle.code
   return { value, isWhole, deployed: yield* Inspect.decode(Deployed, value, "the deploy") }
@@ -154,30 +156,32 @@ export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Want
 const margin = 12
 
 /** Adds the offending source line to a startup error. */
-const explained = Effect.fnUntraced(function*(error: CommandError, { bundle: { folder }, isHeard }: Wanted) {
-  const start = StartupReport.failed(error.answer)
-  if (Option.isNone(start)) return yield* error
-  const { source } = start.value
-  const text = source === null
-    ? Option.none()
-    : yield* Effect.option(Effect.tryPromise(() => readFile(resolve(folder, source.file), "utf8")))
-  const { terminal } = yield* Session
-  const width = terminal.interactive ? (terminal.columns() || 80) - margin : undefined
-  const code = source === null || Option.isNone(text) ? [] : StartupReport.excerpt(source, text.value, width)
-  return yield* new CommandError({
-    message: StartupReport.describe(start.value, code, isHeard).join("\n"),
-    reason: start.value.reason,
-    ...(error.answer === undefined ? {} : { answer: error.answer })
-  })
-})
+const addSourceExcerpt = Effect.fnUntraced(
+  function*(error: CommandError, { bundle: { folder }, omitOutput }: DeployRequest) {
+    const start = StartupReport.decodeFailure(error.answer)
+    if (Option.isNone(start)) return yield* error
+    const { source } = start.value
+    const text = source === null
+      ? Option.none()
+      : yield* Effect.option(Effect.tryPromise(() => readFile(resolve(folder, source.file), "utf8")))
+    const { terminal } = yield* Session
+    const width = terminal.interactive ? (terminal.columns() || 80) - margin : undefined
+    const code = source === null || Option.isNone(text) ? [] : StartupReport.excerpt(source, text.value, width)
+    return yield* new CommandError({
+      message: StartupReport.describe(start.value, code, omitOutput).join("\n"),
+      reason: start.value.reason,
+      ...(error.answer === undefined ? {} : { answer: error.answer })
+    })
+  }
+)
 
 export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
   const files = yield* Effect.forEach(flags.envFile ?? [], EnvFile.read)
-  const env = Object.assign({}, ...files, yield* envOf(flags.env))
-  const limits = yield* limitsOf(flags)
-  const steps = yield* Rollout.stepsOf(flags)
+  const env = Object.assign({}, ...files, yield* parseEnv(flags.env))
+  const limits = yield* parseLimits(flags)
+  const steps = yield* Rollout.parsePlan(flags)
   if (flags.name !== undefined && flags.paths.length > 1) {
     return yield* new UsageError({ message: `--name: cannot use the same name for ${flags.paths.length} functions` })
   }
@@ -188,24 +192,26 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
     })
   }
   const bundles = yield* bundleAll(flags.paths, flags)
-  const one = Effect.fnUntraced(function*(bundle: Bundle) {
-    const wanted = { bundle, name: bundle.name, env, limits, steps }
+  const deployOne = Effect.fnUntraced(function*(bundle: Bundle) {
+    const deployment = { bundle, name: bundle.name, env, limits, steps }
     const { deployed, isWhole, value } = yield* Progress.unless(
       flags.json,
-      `starting ${wanted.name}`,
-      send(server, wanted)
+      `starting ${deployment.name}`,
+      send(server, deployment)
     )
-    for (const warning of deployed.warnings ?? []) yield* session.complain(`warning: ${warning}\n`)
+    for (const warning of deployed.warnings ?? []) yield* session.printError(`warning: ${warning}\n`)
     if (!flags.json) {
       yield* session.print(describe(server, deployed, isWhole ? bundle : { ...bundle, parcel: undefined }))
-      if (steps !== undefined) yield* session.print(`${begun(deployed, Inspect.style(session))}\n`)
+      if (steps !== undefined) yield* session.print(`${describeRollout(deployed, Inspect.style(session))}\n`)
     }
     return value
   })
   const [only, ...others] = bundles
   if (only === undefined) return
-  if (others.length > 0) return yield* several(yield* Effect.forEach(bundles, (each) => attempt(one(each))), flags.json)
-  const value = yield* one(only)
+  if (others.length > 0) {
+    return yield* reportResults(yield* Effect.forEach(bundles, (each) => attempt(deployOne(each))), flags.json)
+  }
+  const value = yield* deployOne(only)
   if (flags.json) yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
 })
 
@@ -221,7 +227,7 @@ const attempt = <A, R>(deploying: Effect.Effect<A, CommandError, R>) =>
   )
 
 /** Reports on multiple deploys: prints every result in path order with --json, and only the failures otherwise. */
-const several = Effect.fnUntraced(
+const reportResults = Effect.fnUntraced(
   function*(results: ReadonlyArray<Result.Result<unknown, CommandError>>, json: boolean) {
     const session = yield* Session
     const failures = results.filter(Result.isFailure)
@@ -229,7 +235,7 @@ const several = Effect.fnUntraced(
       const values = results.map((result) => Result.isSuccess(result) ? result.success : toJson(result.failure))
       yield* session.print(`${Formatter.formatJson(values, { space: 2 })}\n`)
     } else {
-      yield* Effect.forEach(failures, ({ failure }) => session.complain(`${render(failure)}\n`), { discard: true })
+      yield* Effect.forEach(failures, ({ failure }) => session.printError(`${render(failure)}\n`), { discard: true })
     }
     if (failures.length === 0) return
     return yield* new CommandError({
@@ -242,7 +248,7 @@ const several = Effect.fnUntraced(
 )
 
 /** Describes the new rollout, or explains why none was needed. */
-const begun = ({ name, rollout, version }: Deployed, style: Table.Style): string => {
+const describeRollout = ({ name, rollout, version }: Deployed, style: Table.Style): string => {
   if (rollout === undefined) return `${name} has no previous version, so this one receives all traffic`
   return rollout === null
     ? `${Report.shortVersion(version)} already receives all traffic`
@@ -260,7 +266,7 @@ const describe = (server: URL, { name, started, version }: Deployed, { code, par
   return `deployed ${name} (${Report.shortVersion(version)}, ${code.byteLength} bytes${files})${where}\n${url.href}\n`
 }
 
-const envOf = (given: ReadonlyArray<string>): Effect.Effect<Record<string, string>, UsageError> => {
+const parseEnv = (given: ReadonlyArray<string>): Effect.Effect<Record<string, string>, UsageError> => {
   const env: Record<string, string> = {}
   for (const text of given) {
     const match = /^([A-Za-z_][A-Za-z0-9_]*)=([\s\S]*)$/.exec(text)
@@ -270,7 +276,7 @@ const envOf = (given: ReadonlyArray<string>): Effect.Effect<Record<string, strin
   return Effect.succeed(env)
 }
 
-const limitsOf = (flags: DeployFlags): Effect.Effect<Record<string, number>, UsageError> =>
+const parseLimits = (flags: DeployFlags): Effect.Effect<Record<string, number>, UsageError> =>
   Effect.gen(function*() {
     const limits: Record<string, number> = {}
     const set = (flag: string, limit: keyof Manifest.Limits, value: number) => {

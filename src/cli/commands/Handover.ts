@@ -12,10 +12,10 @@ export interface Flags extends Inspect.Flags {
   readonly to: string | undefined
 }
 
-const Done = pick(Schemas.HandedOver, "from", "to", "epoch", "tookMs", "closedMs")
+const HandoverResult = pick(Schemas.HandedOver, "from", "to", "epoch", "tookMs", "closedMs")
 
 /** Must exceed the cluster's own handover deadline. */
-const patience = "20 seconds"
+const requestTimeout = "20 seconds"
 
 export const handover = Effect.fn("Handover.handover")(function*(flags: Flags) {
   const session = yield* Session
@@ -24,15 +24,15 @@ export const handover = Effect.fn("Handover.handover")(function*(flags: Flags) {
     return yield* new UsageError({ message: "--to: specify the new master; `shoal members` lists the candidates" })
   }
   const server = yield* Client.serverUrl(flags.server, session.env)
-  if (!flags.json && session.terminal.interactive) yield* session.complain(`handing over to ${to} ...\n`)
+  if (!flags.json && session.terminal.interactive) yield* session.printError(`handing over to ${to} ...\n`)
   const value = yield* Client.json(server, {
     method: "POST",
     path: "/system/handover",
     body: Formatter.formatJson({ to }),
     contentType: "application/json"
-  }, patience)
+  }, requestTimeout)
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const done = yield* Inspect.decode(Done, value, "/system/handover")
+  const done = yield* Inspect.decode(HandoverResult, value, "/system/handover")
   yield* session.print(
     `${done.to} is master in reign ${done.epoch}, handed over by ${
       done.from ?? "no node"

@@ -34,12 +34,12 @@ export const decode = <A, I>(
       })
   )
 
-const ask = <A, I>(
+const makeCommand = <A, I>(
   path: string,
   schema: Schema.Codec<A, I>,
   render: (value: A, style: Table.Style) => string
 ) =>
-  Effect.fn("Inspect.ask")(function*(flags: Flags) {
+  Effect.fn("Inspect.run")(function*(flags: Flags) {
     const session = yield* Session
     const server = yield* Client.serverUrl(flags.server, session.env)
     const value = yield* Client.json(server, { method: "GET", path })
@@ -48,6 +48,6 @@ const ask = <A, I>(
     yield* session.print(`${render(decoded, style(session))}\n`)
   })
 
-export const members = ask("/system/members", Report.Members, Report.members)
-export const status = ask("/system/status", Report.Status, Report.status)
-export const functions = ask("/system/functions", Report.Functions, Report.functions)
+export const members = makeCommand("/system/members", Report.Members, Report.members)
+export const status = makeCommand("/system/status", Report.Status, Report.status)
+export const functions = makeCommand("/system/functions", Report.Functions, Report.functions)

@@ -24,20 +24,20 @@ const methods = ["GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"] as 
 export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
-  const request = yield* requestOf(flags)
+  const request = yield* buildRequest(flags)
   const reply = yield* Client.open(server, request)
   const status = reply.statusCode ?? 0
   if (flags.json) {
-    const { body } = yield* Client.read(reply, collectBytes)
+    const { body } = yield* Client.read(reply, maxBufferedBytes)
     yield* session.print(`${Formatter.formatJson(summary(reply, body), { space: 2 })}\n`)
-    if (status >= 400) return yield* refused(flags.name, { status, body, printed: true })
+    if (status >= 400) return yield* failWithStatus(flags.name, { status, body, printed: true })
     return
   }
   // Shoal's own errors go to stderr, whereas a function's error response goes to stdout.
   if (status >= 400 && isJson(reply)) {
-    const { body } = yield* Client.read(reply, collectBytes)
+    const { body } = yield* Client.read(reply, maxBufferedBytes)
     if (Option.isNone(Client.platformError(body))) yield* session.print(body)
-    return yield* refused(flags.name, { status, body, printed: false })
+    return yield* failWithStatus(flags.name, { status, body, printed: false })
   }
   let lastByte = 0x0a
   yield* Client.forEachChunk(reply, (chunk) => {
@@ -45,12 +45,12 @@ export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
     return session.print(chunk)
   })
   if (session.terminal.interactive && lastByte !== 0x0a) yield* session.print("\n")
-  if (status >= 400) return yield* refused(flags.name, { status, body: new Uint8Array(0), printed: false })
+  if (status >= 400) return yield* failWithStatus(flags.name, { status, body: new Uint8Array(0), printed: false })
 })
 
 const isJson = ({ headers }: IncomingMessage): boolean => String(headers["content-type"]).includes("json")
 
-const requestOf = Effect.fnUntraced(function*(flags: InvokeFlags) {
+const buildRequest = Effect.fnUntraced(function*(flags: InvokeFlags) {
   if (!namePattern.test(flags.name)) {
     return yield* new UsageError({ message: `"${flags.name}" is not NAME, NAME:ALIAS or NAME@VERSION` })
   }
@@ -60,15 +60,15 @@ const requestOf = Effect.fnUntraced(function*(flags: InvokeFlags) {
     return yield* new UsageError({ message: `--method: "${flags.method}" is not one of ${methods.join(", ")}` })
   }
   const path = flags.path === undefined || flags.path === "" ? "" : flags.path.replace(/^(?=[^/?])/, "/")
-  const headers = yield* headersOf(flags.header)
+  const headers = yield* parseHeaders(flags.header)
   const request: Client.Request = { method, path: `/function/${flags.name}${path}`, headers }
   return flags.data === undefined ? request : { ...request, ...(yield* CallBody.read(flags.data)) }
 })
 
 /** Headers that the HTTP client sets itself. */
-const ours = new Set(["connection", "content-length", "transfer-encoding"])
+const reservedHeaders = new Set(["connection", "content-length", "transfer-encoding"])
 
-const headersOf = Effect.fnUntraced(function*(lines: ReadonlyArray<string>) {
+const parseHeaders = Effect.fnUntraced(function*(lines: ReadonlyArray<string>) {
   const headers: Record<string, string> = {}
   for (const line of lines) {
     const [, name = "", value = ""] = /^([!#$%&'*+.^_`|~0-9A-Za-z-]+):[ \t]*([\t\x20-\x7e\x80-\xff]*)$/.exec(line) ?? []
@@ -76,7 +76,7 @@ const headersOf = Effect.fnUntraced(function*(lines: ReadonlyArray<string>) {
       return yield* new UsageError({ message: `--header: "${line}" is not a header such as "X-Team: shop"` })
     }
     const key = name.toLowerCase()
-    if (ours.has(key)) {
+    if (reservedHeaders.has(key)) {
       return yield* new UsageError({ message: `--header: ${name} is set automatically and cannot be overridden` })
     }
     const before = headers[key]
@@ -86,7 +86,7 @@ const headersOf = Effect.fnUntraced(function*(lines: ReadonlyArray<string>) {
 })
 
 /** Size limit for responses that must be buffered before printing. */
-const collectBytes = 16 * 1024 * 1024
+const maxBufferedBytes = 16 * 1024 * 1024
 
 const summary = (reply: IncomingMessage, body: Uint8Array) => ({
   status: reply.statusCode ?? 0,
@@ -102,7 +102,7 @@ const summary = (reply: IncomingMessage, body: Uint8Array) => ({
     : new TextDecoder().decode(body)
 })
 
-const refused = (
+const failWithStatus = (
   name: string,
   { body, printed, status }: { readonly status: number; readonly body: Uint8Array; readonly printed: boolean }
 ): Effect.Effect<never, CommandError> => {

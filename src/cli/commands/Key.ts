@@ -26,7 +26,7 @@ interface Flags extends KeyOption.Flags {
   readonly json: boolean
 }
 
-const bitsOf = { "128": 16, "192": 24, "256": 32 } as const
+const keyBytes = { "128": 16, "192": 24, "256": 32 } as const
 
 export const generate = Effect.fn("Key.generate")(function*(flags: {
   readonly bits: string | undefined
@@ -37,7 +37,7 @@ export const generate = Effect.fn("Key.generate")(function*(flags: {
   if (bits !== "128" && bits !== "192" && bits !== "256") {
     return yield* new UsageError({ message: `--bits: "${bits}" is not one of 128, 192, 256` })
   }
-  const text = `${yield* KeyToken.generate(bitsOf[bits])}\n`
+  const text = `${yield* KeyToken.generate(keyBytes[bits])}\n`
   if (out === undefined) return yield* session.print(text)
   yield* Effect.tryPromise({
     try: () => writeFile(out, text, { mode: 0o600, flag: "wx" }),
@@ -66,7 +66,7 @@ export const token = Effect.fn("Key.token")(function*(flags: Flags) {
   yield* session.print(`${flags.json ? Formatter.formatJson({ token }, { space: 2 }) : token}\n`)
 })
 
-const Held = Schema.Array(pick(Schemas.NodeKeys, "node", "keys", "problem"))
+const Keyrings = Schema.Array(pick(Schemas.NodeKeys, "node", "keys", "problem"))
 const Outcomes = Schema.Array(pick(Schemas.Outcome, "node", "problem"))
 
 export const list = Effect.fn("Key.list")(function*(flags: Flags) {
@@ -74,17 +74,22 @@ export const list = Effect.fn("Key.list")(function*(flags: Flags) {
   const server = yield* Client.serverUrl(flags.server, session.env)
   const value = yield* Client.json(server, { method: "GET", path: "/system/keys" })
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const held = yield* Inspect.decode(Held, value, "/system/keys")
-  const asked = held.filter(({ problem }) => problem === null)
-  const ids = [...new Set(asked.flatMap(({ keys }) => keys.map(({ id }) => id)))].sort()
+  const keyrings = yield* Inspect.decode(Keyrings, value, "/system/keys")
+  const reachable = keyrings.filter(({ problem }) => problem === null)
+  const ids = [...new Set(reachable.flatMap(({ keys }) => keys.map(({ id }) => id)))].sort()
   const rows = ids.map((id) => {
-    const found = asked.flatMap(({ keys }) => keys.filter((key) => key.id === id))
+    const found = reachable.flatMap(({ keys }) => keys.filter((key) => key.id === id))
     const used = found.filter(({ primary }) => primary).length
-    return [id, String(found[0]?.bits ?? ""), `${found.length} of ${asked.length}`, `${used} of ${asked.length}`]
+    return [
+      id,
+      String(found[0]?.bits ?? ""),
+      `${found.length} of ${reachable.length}`,
+      `${used} of ${reachable.length}`
+    ]
   })
   yield* session.print(`${Table.render(["KEY", "BITS", "INSTALLED", "USED BY"], rows, Inspect.style(session))}\n`)
-  for (const { node, problem } of held) {
-    if (problem !== null) yield* session.complain(`shoal: ${Table.clean(`${node}: ${problem}`)}\n`)
+  for (const { node, problem } of keyrings) {
+    if (problem !== null) yield* session.printError(`shoal: ${Table.clean(`${node}: ${problem}`)}\n`)
   }
 })
 
@@ -118,7 +123,7 @@ const step = Effect.fn("Key.step")(function*(
 export const install = Effect.fn("Key.install")(function*(
   flags: Flags & { readonly newKey: string | undefined; readonly from: string | undefined }
 ) {
-  const { complain, env } = yield* Session
+  const { printError, env } = yield* Session
   if ((flags.newKey === undefined) === (flags.from === undefined)) {
     return yield* new UsageError({ message: "pass the new key either as an argument or in a file with --from FILE" })
   }
@@ -126,7 +131,7 @@ export const install = Effect.fn("Key.install")(function*(
   const secret = ClusterKey.parse(text)
   if (Result.isFailure(secret)) return yield* new UsageError({ message: secret.failure })
   const doubt = ClusterKey.doubt(secret.success)
-  if (doubt !== undefined) yield* complain(`shoal: warning: ${doubt}\n`)
+  if (doubt !== undefined) yield* printError(`shoal: warning: ${doubt}\n`)
   const body = yield* KeyToken.installBody(secret.success, flags, env)
   const id = yield* KeyToken.fingerprint(secret.success)
   yield* step(flags, { method: "POST", path: "/system/keys", body }, `installed ${id}`)

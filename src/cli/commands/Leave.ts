@@ -9,7 +9,7 @@ export const leave = Effect.fn("Leave.leave")(function*(flags: Flags) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
   const request = { method: "POST", path: "/system/leave" } as const
-  yield* Client.accepted(server, request, yield* Client.call(server, request))
+  yield* Client.ensureSuccess(server, request, yield* Client.call(server, request))
   yield* session.print(
     flags.json
       ? `${Formatter.formatJson({ server: server.origin, leaving: true })}\n`

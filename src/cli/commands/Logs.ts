@@ -37,9 +37,9 @@ export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
       isEmpty = false
       return session.print(`${flags.json ? json : LogText.render(event, style)}\n`)
     },
-    onMove: ({ origin }) => session.complain(`shoal: the node closed the log stream; reconnecting to ${origin}\n`)
+    onMove: ({ origin }) => session.printError(`shoal: the node closed the log stream; reconnecting to ${origin}\n`)
   })
-  if (isEmpty && !flags.json) yield* session.complain("shoal: no matching log lines\n")
+  if (isEmpty && !flags.json) yield* session.printError("shoal: no matching log lines\n")
 })
 
 const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, since, tail }: LogsFlags) {

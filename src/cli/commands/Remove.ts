@@ -17,7 +17,7 @@ export const remove = Effect.fn("Remove.remove")(function*(flags: Flags & { read
     body,
     contentType: "application/json"
   })
-  yield* Client.accepted(server, { method: "DELETE", path: "/system/functions" }, reply)
+  yield* Client.ensureSuccess(server, { method: "DELETE", path: "/system/functions" }, reply)
   yield* session.print(
     flags.json ? `${Formatter.formatJson({ name: flags.name, removed: true })}\n` : `removed ${flags.name}\n`
   )

@@ -157,7 +157,7 @@ const report = Effect.fnUntraced(function*({ flags, rows, warnings }: Run) {
       `${Table.render(["NAME", "RESULT", "LIVE IN BACKUP", "VERSIONS"], cells, Inspect.style(session))}\n`
     )
   }
-  for (const warning of warnings) yield* session.complain(`shoal: ${warning}\n`)
+  for (const warning of warnings) yield* session.printError(`shoal: ${warning}\n`)
 })
 
 export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {

@@ -28,10 +28,10 @@ export interface StepFlags {
 }
 
 /** Reports an invalid --share value as a usage error. */
-const given = <A>(share: Result.Result<A, string>): Effect.Effect<A, UsageError> =>
+const checkShare = <A>(share: Result.Result<A, string>): Effect.Effect<A, UsageError> =>
   Effect.mapError(Effect.fromResult(share), (why) => new UsageError({ message: `--share: ${why}` }))
 
-const millisOf = Effect.fnUntraced(function*(flag: string, text: string | undefined) {
+const parseMillis = Effect.fnUntraced(function*(flag: string, text: string | undefined) {
   if (text === undefined) return undefined
   const duration = DurationText.parse(text)
   if (Option.isSome(duration)) return Duration.toMillis(duration.value)
@@ -39,7 +39,7 @@ const millisOf = Effect.fnUntraced(function*(flag: string, text: string | undefi
 })
 
 /** Parses the canary flags into a rollout plan. Returns undefined for an immediate deploy. */
-export const stepsOf = Effect.fnUntraced(function*(flags: StepFlags) {
+export const parsePlan = Effect.fnUntraced(function*(flags: StepFlags) {
   const { byHand = false, calls, deadline, hold, share } = flags
   if (share === undefined) {
     const lone = Object.entries({ hold, calls, deadline, "by-hand": byHand || undefined })
@@ -47,12 +47,12 @@ export const stepsOf = Effect.fnUntraced(function*(flags: StepFlags) {
     if (lone === undefined) return undefined
     return yield* new UsageError({ message: `--${lone[0]}: requires --share, for example --share 10%` })
   }
-  const shares = yield* given(ShareText.parseAll(share))
+  const shares = yield* checkShare(ShareText.parseAll(share))
   if (shares.length === 0) return undefined
   if (calls !== undefined && !/^[1-9]\d{0,8}$/.test(calls)) {
     return yield* new UsageError({ message: `--calls: "${calls}" is not a positive integer` })
   }
-  const [holdMs, deadlineMs] = [yield* millisOf("hold", hold), yield* millisOf("deadline", deadline)]
+  const [holdMs, deadlineMs] = [yield* parseMillis("hold", hold), yield* parseMillis("deadline", deadline)]
   return {
     shares,
     ...(holdMs === undefined ? {} : { holdMs }),
@@ -89,7 +89,7 @@ const pauses: Readonly<Record<string, string>> = {
   "cannot-roll-back": "paused: cannot roll back because the baseline is unavailable"
 }
 
-export const countsText = ({ calls, errors }: Rollout["numbers"]["next"]): string =>
+export const formatCounts = ({ calls, errors }: Rollout["numbers"]["next"]): string =>
   calls === 0 ? "no calls" : `${errors} of ${calls} calls failed (${(100 * errors / calls).toFixed(1)}%)`
 
 const outcomeOf = ({ from, to, verdict }: Rollout): string => {
@@ -102,7 +102,7 @@ const outcomeOf = ({ from, to, verdict }: Rollout): string => {
 }
 
 /** Describes the next step and the commands available to the operator. */
-const outlook = ({ byHand, calls, deadline, name, paused, phase, shares, share }: Rollout): string => {
+const describeNextStep = ({ byHand, calls, deadline, name, paused, phase, shares, share }: Rollout): string => {
   const further = shares.find((one) => one > share)
   const next = further === undefined ? "100%" : `${further}%`
   const until = `the deadline is ${Report.time(deadline)}`
@@ -128,9 +128,9 @@ export const describe = (rollout: Rollout, style: Table.Style): string => {
   const { former, next } = isOver && verdict !== null ? verdict.numbers : numbers
   const lines: ReadonlyArray<readonly [string, string]> = [
     [name, state],
-    ["canary", `${Report.shortVersion(to)}: ${countsText(next)}`],
-    ["baseline", `${Report.shortVersion(from)}: ${countsText(former)}`],
-    ...(isOver ? [] : [["next", outlook(rollout)] as const])
+    ["canary", `${Report.shortVersion(to)}: ${formatCounts(next)}`],
+    ["baseline", `${Report.shortVersion(from)}: ${formatCounts(former)}`],
+    ...(isOver ? [] : [["next", describeNextStep(rollout)] as const])
   ]
   const width = Math.max(...lines.map(([title]) => title.length)) + 2
   return lines.map(([title, text]) => `${paint(title.padEnd(width), "dim", style)}${text}`).join("\n")
@@ -145,7 +145,7 @@ export interface Flags extends Inspect.Flags {
 const actions = ["status", "promote", "pause", "resume", "abort"]
 
 /** Allows time for every node to acknowledge the change. */
-const patience = "30 seconds"
+const requestTimeout = "30 seconds"
 
 export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {
   const session = yield* Session
@@ -153,7 +153,7 @@ export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {
   if (!actions.includes(action)) {
     return yield* new UsageError({ message: `"${action}" is not one of ${actions.join(", ")}` })
   }
-  const share = flags.share === undefined ? undefined : yield* given(ShareText.parse(flags.share))
+  const share = flags.share === undefined ? undefined : yield* checkShare(ShareText.parse(flags.share))
   if (share !== undefined && action !== "promote") {
     return yield* new UsageError({ message: "--share: can only be used with `promote`" })
   }
@@ -163,8 +163,8 @@ export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {
   const request: Client.Request = action === "status"
     ? { method: "GET", path }
     : { method: "POST", path, body, contentType: "application/json" }
-  const asking = Effect.mapError(Client.json(server, request, patience), Versions.needsNewer)
-  const value = yield* json ? asking : Progress.during(`waiting for the rollout status of ${name}`, asking)
+  const send = Effect.mapError(Client.json(server, request, requestTimeout), Versions.explainOldNode)
+  const value = yield* json ? send : Progress.during(`waiting for the rollout status of ${name}`, send)
   if (json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
   const decoded = yield* Inspect.decode(Rollout, value, "the rollout request")
   yield* session.print(`${describe(decoded, Inspect.style(session))}\n`)

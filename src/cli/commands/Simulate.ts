@@ -46,25 +46,25 @@ type Simulator = Effect.Success<typeof load>
 type Plan = Simulator["Scenarios"]["all"][number] extends { readonly plan: (request: never) => infer P } ? P : never
 type Experiment = InstanceType<Simulator["Experiment"]["Experiment"]>
 
-const most = { nodes: 20_000, runs: 1_000_000, count: 1_000_000 }
-const showEvery = 200
+const limits = { nodes: 20_000, runs: 1_000_000, count: 1_000_000 }
+const progressIntervalMs = 200
 const absent: Effect.Effect<undefined> = Effect.as(Effect.void, undefined)
 
-const whole = (
+const parseInteger = (
   flag: "nodes" | "seed" | "runs" | "count",
   text: string | undefined
 ): Effect.Effect<number | undefined, UsageError> => {
   if (text === undefined) return absent
-  const least = flag === "nodes" ? 2 : flag === "seed" ? 0 : 1
-  const highest = flag === "seed" ? 4_294_967_295 : most[flag]
+  const min = flag === "nodes" ? 2 : flag === "seed" ? 0 : 1
+  const max = flag === "seed" ? 4_294_967_295 : limits[flag]
   const value = Number(text)
-  return /^\d+$/.test(text) && value >= least && value <= highest
+  return /^\d+$/.test(text) && value >= min && value <= max
     ? Effect.succeed(value)
-    : Effect.fail(new UsageError({ message: `--${flag}: "${text}" is not a whole number from ${least} to ${highest}` }))
+    : Effect.fail(new UsageError({ message: `--${flag}: "${text}" is not a whole number from ${min} to ${max}` }))
 }
 
 /** Parses a loss rate such as `0.2` or `20%`. */
-const share = (text: string): Effect.Effect<number, UsageError> => {
+const parseLoss = (text: string): Effect.Effect<number, UsageError> => {
   const match = /^(\d+(?:\.\d+)?|\.\d+)(%?)$/.exec(text)
   const value = Number(match?.[1]) / (match?.[2] === "%" ? 100 : 1)
   return value >= 0 && value < 1
@@ -128,9 +128,9 @@ const readPlan = Effect.fnUntraced(function*(simulator: Simulator, file: string)
 })
 
 /** Returns the first seed, a function that builds each seed's plan, and the flags that reproduce a run. */
-const planned = Effect.fnUntraced(function*(simulator: Simulator, flags: Flags) {
+const buildPlan = Effect.fnUntraced(function*(simulator: Simulator, flags: Flags) {
   const { Plan, Scenarios } = simulator
-  const seed = yield* whole("seed", flags.seed)
+  const seed = yield* parseInteger("seed", flags.seed)
   if (flags.plan !== undefined) {
     const plan = yield* readPlan(simulator, flags.plan)
     const first = seed ?? plan.seed
@@ -140,12 +140,12 @@ const planned = Effect.fnUntraced(function*(simulator: Simulator, flags: Flags) 
   const name = yield* oneOf("scenario", flags.scenario ?? "crash", scenarios)
   const scenario = Scenarios.find(name ?? "crash")
   if (scenario === undefined) return yield* new UsageError({ message: "--scenario: no scenarios are available" })
-  const nodes = yield* whole("nodes", flags.nodes)
+  const nodes = yield* parseInteger("nodes", flags.nodes)
   const profile = yield* oneOf("profile", flags.profile, Plan.Profile.literals)
   const settings = yield* oneOf("settings", flags.settings, Plan.Settings.literals)
-  const loss = flags.loss === undefined ? undefined : yield* share(flags.loss)
+  const loss = flags.loss === undefined ? undefined : yield* parseLoss(flags.loss)
   const duration = yield* millis(flags.duration)
-  const count = yield* whole("count", flags.count)
+  const count = yield* parseInteger("count", flags.count)
   const params = yield* settingsOf(flags.set)
   const network = loss === undefined ? undefined : { loss }
   const request = { nodes, profile, settings, duration, count, params, network }
@@ -179,17 +179,17 @@ const progressLine = ({ progress }: Experiment): string => {
 /** Runs the experiment in slices, showing progress on stderr if `live` is set. */
 const drive = Effect.fnUntraced(function*(experiment: Experiment, live: boolean) {
   const session = yield* Session
-  let shown = -showEvery
+  let shown = -progressIntervalMs
   while (!experiment.advance()) {
     const now = yield* Clock.currentTimeMillis
-    if (live && now - shown >= showEvery) {
+    if (live && now - shown >= progressIntervalMs) {
       shown = now
       const line = progressLine(experiment).slice(0, Math.max(20, session.terminal.columns() - 1))
-      yield* session.complain(`\r\u001b[K${line}`)
+      yield* session.printError(`\r\u001b[K${line}`)
     }
     yield* Effect.yieldNow
   }
-  if (live) yield* session.complain("\r\u001b[K")
+  if (live) yield* session.printError("\r\u001b[K")
 })
 
 const write = (flag: string, file: string, text: string): Effect.Effect<void, CommandError> =>
@@ -252,7 +252,7 @@ const explain = Effect.fnUntraced(function*(simulator: Simulator, experiment: Ex
       lines.push(`reproduce: shoal simulate --plan ${file}`)
     }
   }
-  yield* session.complain(`${lines.join("\n")}\n`)
+  yield* session.printError(`${lines.join("\n")}\n`)
   const { runs } = experiment.series
   return yield* new CommandError({ message: `an invariant was violated in ${failures.length} of ${runs} runs` })
 })
@@ -262,8 +262,8 @@ export const simulate = Effect.fn("Simulate.simulate")(function*(flags: Flags) {
   const simulator = yield* load
   if (flags.list) return yield* printList(simulator, flags.json)
   const kind = flags.plot === undefined ? undefined : yield* plotKind(flags.plot)
-  const { again, plan, seed } = yield* planned(simulator, flags)
-  const runs = (yield* whole("runs", flags.runs)) ?? 1
+  const { again, plan, seed } = yield* buildPlan(simulator, flags)
+  const runs = (yield* parseInteger("runs", flags.runs)) ?? 1
   const problem = simulator.Plan.problem(plan(seed))
   if (problem !== undefined) {
     const flag = flags.plan === undefined ? (problem.startsWith("params.") ? "--set: " : "") : `--plan: ${flags.plan}: `

@@ -18,12 +18,12 @@ type Env = Readonly<Record<string, string | undefined>>
 export const opener = (system: string, env: Env): readonly [command: string, ...args: Array<string>] | undefined => {
   if (system === "darwin") return ["open"]
   if (system === "win32") return ["explorer"]
-  const isSeen = [env["DISPLAY"], env["WAYLAND_DISPLAY"]].some((display) => display !== undefined && display !== "")
-  return isSeen || env["WSL_DISTRO_NAME"] !== undefined ? ["xdg-open"] : undefined
+  const hasDisplay = [env["DISPLAY"], env["WAYLAND_DISPLAY"]].some((display) => display !== undefined && display !== "")
+  return hasDisplay || env["WSL_DISTRO_NAME"] !== undefined ? ["xdg-open"] : undefined
 }
 
 /** Opens the URL in a browser and returns whether that succeeded. */
-const show = (url: URL, env: Env): Effect.Effect<boolean> => {
+const openBrowser = (url: URL, env: Env): Effect.Effect<boolean> => {
   const [command, ...args] = opener(platform(), env) ?? []
   if (command === undefined) return Effect.succeed(false)
   const opening = Effect.callback<boolean>((resume) => {
@@ -36,9 +36,9 @@ const show = (url: URL, env: Env): Effect.Effect<boolean> => {
   return Effect.timeoutOrElse(opening, { duration: "3 seconds", orElse: () => Effect.succeed(true) })
 }
 
-const Answer = pick(Schemas.PageToken, "token")
+const TokenResponse = pick(Schemas.PageToken, "token")
 
-const withoutPage = new CommandError({
+const noDashboard = new CommandError({
   message: "this node's version of Shoal has no dashboard",
   remedy: "Choose a newer node with --server URL; `shoal members` shows each node's version."
 })
@@ -48,11 +48,11 @@ export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly
   const { env, print } = session
   const server = yield* Client.serverUrl(flags.server, env)
   const value = yield* Client.json(server, { method: "POST", path: "/system/token" }).pipe(
-    Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? withoutPage : error)
+    Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? noDashboard : error)
   )
-  const { token } = yield* Inspect.decode(Answer, value, "/system/token")
+  const { token } = yield* Inspect.decode(TokenResponse, value, "/system/token")
   const url = new URL("/ui", server)
-  const opened = !flags.noOpen && (yield* show(url, env))
+  const opened = !flags.noOpen && (yield* openBrowser(url, env))
   if (flags.json) return yield* print(`${Formatter.formatJson({ url: url.href, token, opened }, { space: 2 })}\n`)
   const dim = (text: string) => Table.paint(text, "dim", Inspect.style(session))
   yield* print(

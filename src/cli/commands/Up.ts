@@ -10,7 +10,7 @@ import * as ConfigurationFile from "../../config/ConfigurationFile.ts"
 import * as NodeSettings from "../../config/NodeSettings.ts"
 import * as Interfaces from "../../os/Interfaces.ts"
 import * as TextFile from "../../os/TextFile.ts"
-import { fromSettings, ofNode, UsageError } from "../Failure.ts"
+import { fromNode, fromSettings, UsageError } from "../Failure.ts"
 import * as KeyOption from "../KeyOption.ts"
 import * as LogFormat from "../LogFormat.ts"
 import { type Ready, Session } from "../Session.ts"
@@ -25,7 +25,7 @@ export interface UpFlags extends NodeSettings.Flags, KeyOption.Flags {
 export const logger = Logger.layer([Logger.withConsoleError(LogFormat.logfmt)])
 
 /** How long an orphaned node may take to shut down gracefully. */
-const orphanLimit = "2 seconds"
+const orphanTimeout = "2 seconds"
 
 export const up = Effect.fn("Up.up")(function*(flags: UpFlags) {
   const session = yield* Session
@@ -49,19 +49,19 @@ export const up = Effect.fn("Up.up")(function*(flags: UpFlags) {
   const node = yield* session.loadNode(config.dataDir)
   yield* session.serving
   const fork = Effect.runForkWith(yield* Effect.context<never>())
-  const say = (event: "listening" | "ready") => (node: Ready) => {
+  const announce = (event: "listening" | "ready") => (node: Ready) => {
     const line = flags.json ? Formatter.formatJson({ event, ...node, pid: session.pid }) : describe(node)
     if (flags.json || event === "ready") fork(session.print(`${line}\n`))
   }
   const running = Effect.andThen(
     KeyOption.inspect(flags, env, file?.values),
-    node.run(config, say("ready"), say("listening"))
+    node.run(config, announce("ready"), announce("listening"))
   ).pipe(
-    Effect.mapError(ofNode(config.name)),
+    Effect.mapError(fromNode(config.name)),
     Effect.provideService(References.MinimumLogLevel, NodeSettings.severities[config.logLevel]),
     Effect.provide(logger)
   )
-  yield* flags.dieWithParent ? Effect.raceFirst(running, orphaned(session)) : running
+  yield* flags.dieWithParent ? Effect.raceFirst(running, awaitParentExit(session)) : running
 })
 
 export const configuration = (path: string | undefined) => Effect.mapError(ConfigurationFile.read(path), fromSettings)
@@ -71,8 +71,8 @@ const describe = (ready: Ready): string =>
 
 const withScheme = (address: string): string => address.startsWith("http") ? address : `http://${address}`
 
-const orphaned = (session: Session["Service"]): Effect.Effect<void> =>
+const awaitParentExit = (session: Session["Service"]): Effect.Effect<void> =>
   Effect.andThen(
     session.parentGone,
-    Effect.forkDetach(Effect.andThen(Effect.sleep(orphanLimit), session.abandon))
+    Effect.forkDetach(Effect.andThen(Effect.sleep(orphanTimeout), session.abandon))
   )

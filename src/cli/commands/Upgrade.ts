@@ -14,7 +14,7 @@ import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
 import * as Table from "../Table.ts"
 import * as Inspect from "./Inspect.ts"
-import { countsText } from "./Rollout.ts"
+import { formatCounts } from "./Rollout.ts"
 import * as Versions from "./Versions.ts"
 
 export interface Flags extends Inspect.Flags {
@@ -29,7 +29,7 @@ type Upgrade = Schemas.Upgrade
 const path = "/system/release"
 const actions = ["status", ...Schemas.ReleaseCommand.fields.action.literals]
 /** Allows time to replicate the upgrade record. */
-const patience = "30 seconds"
+const requestTimeout = "30 seconds"
 
 const nodeColor = (state: string): Table.Color | undefined =>
   state === "failed" ? "red" : state === "serving" ? "green" : undefined
@@ -69,14 +69,14 @@ const upgradeLines = (upgrade: Upgrade): ReadonlyArray<readonly [string, string]
   return [
     [isRunning ? "upgrade" : "last", UpgradeText.standing(upgrade)],
     ...(isCounted
-      ? [["canary", `${to}: ${countsText(next)}`], ["baseline", `${from}: ${countsText(former)}`]] as const
+      ? [["canary", `${to}: ${formatCounts(next)}`], ["baseline", `${from}: ${formatCounts(former)}`]] as const
       : []),
     ["next", UpgradeText.next(upgrade, Report.time)],
     ...choicesOf(upgrade).map((text) => ["", text] as const)
   ]
 }
 
-const beginning = ({ failed, found }: Status): string =>
+const suggestAction = ({ failed, found }: Status): string =>
   failed.some(({ version }) => version === found)
     ? "the last attempt was aborted; run `shoal upgrade retry` to try again"
     : "run `shoal upgrade apply` to install it"
@@ -89,7 +89,7 @@ export const describe = (status: Status, style: Table.Style): string => {
     ["running", running],
     ["source", `${source ?? "none"} (${policy})`],
     ...(problem === null ? [] : [["problem", problem] as const]),
-    ...(found === null || isBusy ? [] : [["found", `${found}; ${beginning(status)}`] as const]),
+    ...(found === null || isBusy ? [] : [["found", `${found}; ${suggestAction(status)}`] as const]),
     ...(release === null ? [["upgrade", "none yet"] as const] : upgradeLines(release)),
     ...failed.filter(({ version }) => version !== release?.to).map(({ at, reason, version }) =>
       ["aborted", `${version} at ${Report.time(at)}: ${reason}`] as const
@@ -106,31 +106,31 @@ export const describe = (status: Status, style: Table.Style): string => {
   return parts.join("\n\n")
 }
 
-const pause = "1 second"
+const pollInterval = "1 second"
 /** The cluster may be briefly unreachable while its nodes are being replaced. */
-const mostSilent = 30
+const maxAttempts = 30
 
 /** Creates an effect that fetches the status, retrying and failing over to other nodes. */
-const asker = (first: URL) => {
+const makePoller = (first: URL) => {
   let server = first
   let known: ReadonlyArray<URL> = []
-  const ask = Effect.gen(function*() {
+  const poll = Effect.gen(function*() {
     let failure: CommandError | undefined
-    for (let tries = 0; tries < mostSilent; tries++) {
+    for (let tries = 0; tries < maxAttempts; tries++) {
       const answer = yield* Effect.result(Client.json(server, { method: "GET", path }, "5 seconds"))
       if (Result.isSuccess(answer)) {
-        if (known.length === 0 || tries > 0) known = yield* FallbackNodes.of(server)
+        if (known.length === 0 || tries > 0) known = yield* FallbackNodes.discover(server)
         return answer.success
       }
       failure = answer.failure
       if (failure.answer !== undefined && failure.retryable !== true) return yield* failure
-      yield* Effect.sleep(pause)
-      const next = yield* FallbackNodes.ready([server, ...known])
+      yield* Effect.sleep(pollInterval)
+      const next = yield* FallbackNodes.findReady([server, ...known])
       server = Option.getOrElse(next, () => server)
     }
     return yield* failure ?? new CommandError({ message: `${server.origin} is not responding` })
   })
-  return ask
+  return poll
 }
 
 /** Fails the command if the upgrade finished without being promoted. */
@@ -151,11 +151,11 @@ const keyOf = ({ at, text }: Upgrade["steps"][number]): string => `${at} ${text}
 const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before: Status | undefined) {
   const session = yield* Session
   const style = Inspect.style(session)
-  const ask = asker(server)
+  const poll = makePoller(server)
   const seen = new Set(before?.release?.steps.slice(0, -1).map(keyOf))
   let last = ""
   while (true) {
-    const value = yield* ask
+    const value = yield* poll
     const status = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the upgrade request")
     const { release } = status
     if (isJson) {
@@ -172,7 +172,7 @@ const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before:
       last = standing
     } else yield* session.print("no upgrade is in progress\n")
     if (release === null || !UpgradeText.isRunning(release)) return yield* conclude(status)
-    yield* Effect.sleep(pause)
+    yield* Effect.sleep(pollInterval)
   }
 })
 
@@ -180,8 +180,8 @@ export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
   const session = yield* Session
   const { action = "status", json, version } = flags
   if (!actions.includes(action)) {
-    const meant = /^v?\d+\./.test(action) ? `; did you mean \`shoal upgrade apply ${action}\`?` : ""
-    return yield* new UsageError({ message: `"${action}" is not one of ${actions.join(", ")}${meant}` })
+    const hint = /^v?\d+\./.test(action) ? `; did you mean \`shoal upgrade apply ${action}\`?` : ""
+    return yield* new UsageError({ message: `"${action}" is not one of ${actions.join(", ")}${hint}` })
   }
   if (version !== undefined && action !== "apply") {
     return yield* new UsageError({ message: `"${version}": only \`apply\` takes a version` })
@@ -193,14 +193,14 @@ export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
     const request: Client.Request = action === "status"
       ? { method: "GET", path }
       : { method: "POST", path, body, contentType: "application/json" }
-    const asking = Effect.mapError(Client.json(server, request, patience), Versions.needsNewer)
-    const value = yield* json ? asking : Progress.during("waiting for the cluster", asking)
+    const send = Effect.mapError(Client.json(server, request, requestTimeout), Versions.explainOldNode)
+    const value = yield* json ? send : Progress.during("waiting for the cluster", send)
     if (!flags.follow && json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
     before = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the upgrade request")
     if (!flags.follow) return yield* session.print(`${describe(before, Inspect.style(session))}\n`)
   }
   yield* Effect.mapError(
     follow(server, json, before),
-    (error) => error._tag === "CommandError" ? Versions.needsNewer(error) : error
+    (error) => error._tag === "CommandError" ? Versions.explainOldNode(error) : error
   )
 })

@@ -19,18 +19,18 @@ export interface Flags extends Inspect.Flags {
   readonly name: string
 }
 
-const Described = Schema.Struct({
+const FunctionDetails = Schema.Struct({
   ...pick(Schemas.Described, "name", "aliases", "previous").fields,
   versions: Schema.Array(pick(Schemas.Described.fields.versions.value, "version", "createdAt", "warm"))
 })
-type Described = typeof Described.Type
+type FunctionDetails = typeof FunctionDetails.Type
 
 /** The rollout fields shown in the version list. */
-const Running = Schema.Struct({ ...pick(Schemas.Rollout, "from", "to", "share").fields, phase: Schema.String })
-type Running = typeof Running.Type
+const ActiveRollout = Schema.Struct({ ...pick(Schemas.Rollout, "from", "to", "share").fields, phase: Schema.String })
+type ActiveRollout = typeof ActiveRollout.Type
 
 /** Lists versions newest first, with their aliases and canary traffic. */
-const render = (described: Described, running: Running | undefined, style: Table.Style): string => {
+const render = (described: FunctionDetails, running: ActiveRollout | undefined, style: Table.Style): string => {
   const { aliases, name, previous, versions } = described
   const usersOf = (version: string) => [
     // Hide the `rollout` alias, which outlives the rollout.
@@ -65,7 +65,7 @@ export const pathOf = (name: string): Effect.Effect<string, UsageError> =>
   )
 
 /** Explains the 404 that an older node returns for a route it does not have. */
-export const needsNewer = (error: CommandError): CommandError =>
+export const explainOldNode = (error: CommandError): CommandError =>
   error.answer?.["component"] === "admin" && error.answer["reason"] === "not-found"
     ? new CommandError({
       message: "this node's version of Shoal does not support this command",
@@ -79,12 +79,12 @@ export const versions = Effect.fn("Versions.versions")(function*(flags: Flags) {
   const server = yield* Client.serverUrl(flags.server, session.env)
   const value = yield* Client.json(server, { method: "GET", path: yield* pathOf(flags.name) })
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
-  const described = yield* Inspect.decode(Described, value, "the version lookup")
+  const described = yield* Inspect.decode(FunctionDetails, value, "the version lookup")
   const rollout = yield* Effect.option(
     Client.json(server, { method: "GET", path: `${yield* pathOf(flags.name)}/rollout` })
   )
   const running = Option.filter(
-    Option.flatMap(rollout, Schema.decodeUnknownOption(Running)),
+    Option.flatMap(rollout, Schema.decodeUnknownOption(ActiveRollout)),
     ({ phase }) => phase !== "over"
   )
   yield* session.print(`${render(described, Option.getOrUndefined(running), Inspect.style(session))}\n`)
@@ -93,7 +93,7 @@ export const versions = Effect.fn("Versions.versions")(function*(flags: Flags) {
 const RolledBack = pick(Schemas.RolledBack, "version", "former", "unconfirmed")
 
 /** Must exceed the node's own timeouts for the startup check, replication and acknowledgments. */
-const patience = "40 seconds"
+const requestTimeout = "40 seconds"
 
 /** Accepts `NAME@VERSION` as shorthand for `NAME --to VERSION`. */
 export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & { readonly to: string | undefined }) {
@@ -103,10 +103,11 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
   const { to = at } = flags
   const path = `${yield* pathOf(name)}/rollback`
   const body = Formatter.formatJson(to === undefined ? {} : { version: to })
-  const asking = Client.json(server, { method: "POST", path, body, contentType: "application/json" }, patience).pipe(
-    Effect.mapError((error) => notStarted(needsNewer(error)))
-  )
-  const value = yield* flags.json ? asking : Progress.during(`rolling back ${name}`, asking)
+  const send = Client.json(server, { method: "POST", path, body, contentType: "application/json" }, requestTimeout)
+    .pipe(
+      Effect.mapError((error) => explainStartupFailure(explainOldNode(error)))
+    )
+  const value = yield* flags.json ? send : Progress.during(`rolling back ${name}`, send)
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
   const { former, unconfirmed, version } = yield* Inspect.decode(RolledBack, value, "the rollback")
   const target = Report.shortVersion(version)
@@ -116,7 +117,7 @@ export const rollback = Effect.fn("Versions.rollback")(function*(flags: Flags & 
       : `rolled back ${name} to ${target}${former === null ? "" : ` from ${Report.shortVersion(former)}`}\n`
   )
   if (unconfirmed.length === 0) return
-  yield* session.complain(
+  yield* session.printError(
     `shoal: ${
       unconfirmed.join(", ")
     } did not confirm the rollback in time and may serve the replaced version until reconnected\n`
@@ -136,19 +137,19 @@ export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
       message: `"${prefix}" is not a version: give at least 6 digits of one that \`shoal versions ${name}\` lists`
     })
   }
-  const value = yield* Effect.mapError(Client.json(server, { method: "DELETE", path }, patience), needsNewer)
+  const value = yield* Effect.mapError(Client.json(server, { method: "DELETE", path }, requestTimeout), explainOldNode)
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value)}\n`)
   const { unconfirmed, version } = yield* Inspect.decode(Erased, value, "the removal")
   yield* session.print(
     `erased ${name}@${Report.shortVersion(version)}; code that no other version uses is deleted in about 10 minutes\n`
   )
   if (unconfirmed.length === 0) return
-  yield* session.complain(`shoal: ${unconfirmed.join(", ")} did not confirm and will erase it after reconnecting\n`)
+  yield* session.printError(`shoal: ${unconfirmed.join(", ")} did not confirm and will erase it after reconnecting\n`)
 })
 
 /** Formats a failed startup check the same way as `shoal deploy` does. */
-const notStarted = (error: CommandError): CommandError => {
-  const start = StartupReport.failed(error.answer)
+const explainStartupFailure = (error: CommandError): CommandError => {
+  const start = StartupReport.decodeFailure(error.answer)
   return Option.isNone(start) ? error : new CommandError({
     message: StartupReport.describe(start.value, []).join("\n"),
     reason: start.value.reason,

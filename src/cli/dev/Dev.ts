@@ -50,9 +50,9 @@ interface Node {
 }
 
 const maxNodes = 32
-const startLimit = Duration.seconds(30)
-const settleLimit = Duration.seconds(15)
-const lookEvery = "500 millis"
+const startTimeout = Duration.seconds(30)
+const formationTimeout = Duration.seconds(15)
+const pollInterval = "500 millis"
 
 export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
   const session = yield* Session
@@ -61,8 +61,8 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
   yield* session.serving
   return yield* Effect.scoped(Effect.gen(function*() {
     const screen = yield* DevScreen.make(flags.json)
-    const folder = yield* dataFolder(flags.dataDir)
-    const releases = flags.upgrade ? yield* releasesIn(folder) : undefined
+    const folder = yield* makeDataDirectory(flags.dataDir)
+    const releases = flags.upgrade ? yield* makeReleaseDirectory(folder) : undefined
     // Bundle while the nodes start, so that a compile error aborts startup early.
     const [bundles, nodes] = yield* Effect.all(
       [
@@ -71,21 +71,23 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
       ],
       { concurrency: "unbounded" }
     )
-    yield* settled(nodes)
-    const around: DevFunctions.Around = { deploy: deploying(nodes), show: screen.show }
-    const live = yield* Effect.forEach(bundles, (bundle) => DevFunctions.deploy(around, bundle), { concurrency: 4 })
+    yield* awaitCluster(nodes)
+    const dependencies: DevFunctions.Dependencies = { deploy: makeDeployer(nodes), show: screen.show }
+    const live = yield* Effect.forEach(bundles, (bundle) => DevFunctions.deploy(dependencies, bundle), {
+      concurrency: 4
+    })
     const names = bundles.map(({ name }) => name)
     const millis = (yield* Clock.currentTimeMillis) - started
     yield* screen.show({ event: "ready", nodes: nodes.length, millis, dataDir: folder, urls: urls(nodes, names) })
     const following = bundles.map((bundle, at) =>
-      DevFunctions.follow(around, { bundle, path: flags.files[at] ?? "" }, live[at] === true)
+      DevFunctions.follow(dependencies, { bundle, path: flags.files[at] ?? "" }, live[at] === true)
     )
     const { logLevel } = options
     const logs = follow(nodes, { screen, logLevel, since: started })
     const upgrade = releases === undefined
       ? []
       : [
-        upgrading({
+        runUpgrade({
           entry: yield* DevEntry.prepare(session.entry),
           releases,
           running: session.version,
@@ -94,14 +96,20 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
           areReplaced: () => nodes.every(({ process, ready }) => process.name !== ready.name)
         })
       ]
-    return yield* Effect.raceAllFirst([watch(nodes, screen), ends(nodes, screen), logs, ...following, ...upgrade])
+    return yield* Effect.raceAllFirst([
+      watch(nodes, screen),
+      reportExits(nodes, screen),
+      logs,
+      ...following,
+      ...upgrade
+    ])
   }))
 })
 
 const optionsOf = (flags: DevFlags) =>
   Effect.gen(function*() {
-    const count = yield* whole("--nodes", flags.nodes ?? "3", 1, maxNodes)
-    const port = yield* whole("--port", flags.port ?? "8080", 0, 65_535)
+    const count = yield* parseInteger("--nodes", flags.nodes ?? "3", 1, maxNodes)
+    const port = yield* parseInteger("--port", flags.port ?? "8080", 0, 65_535)
     const logLevel = NodeSettings.logLevels.find((level) => level === (flags.logLevel ?? "warn"))
     if (logLevel === undefined) {
       return yield* new UsageError({
@@ -111,18 +119,18 @@ const optionsOf = (flags: DevFlags) =>
     const { env, forget } = yield* Session
     const keys = yield* KeyOption.read(flags, env)
     yield* forget(["SHOAL_KEY"], flags.key !== undefined)
-    return { count, port, insist: flags.port !== undefined, logLevel, key: keys[0] }
+    return { count, port, isPortRequired: flags.port !== undefined, logLevel, key: keys[0] }
   })
 
-const whole = (flag: string, text: string, least: number, most: number): Effect.Effect<number, UsageError> => {
+const parseInteger = (flag: string, text: string, min: number, max: number): Effect.Effect<number, UsageError> => {
   const value = /^\d{1,6}$/.test(text) ? Number(text) : Number.NaN
-  return value >= least && value <= most
+  return value >= min && value <= max
     ? Effect.succeed(value)
-    : Effect.fail(new UsageError({ message: `${flag}: "${text}" is not a whole number from ${least} to ${most}` }))
+    : Effect.fail(new UsageError({ message: `${flag}: "${text}" is not a whole number from ${min} to ${max}` }))
 }
 
 /** Creates the parent of the nodes' data directories. A temporary directory is removed when the scope closes. */
-const dataFolder = (given: string | undefined): Effect.Effect<string, CommandError, Scope.Scope> =>
+const makeDataDirectory = (given: string | undefined): Effect.Effect<string, CommandError, Scope.Scope> =>
   given === undefined
     ? Effect.acquireRelease(
       attempt(() => fs.mkdtemp(path.join(tmpdir(), "shoal-dev-")), "cannot create a temporary directory"),
@@ -138,7 +146,7 @@ const attempt = <A>(run: () => Promise<A>, what: string): Effect.Effect<A, Comma
   })
 
 /** Creates an empty release source directory, discarding anything left by an earlier run. */
-const releasesIn = (folder: string): Effect.Effect<string, CommandError> => {
+const makeReleaseDirectory = (folder: string): Effect.Effect<string, CommandError> => {
   const releases = path.join(folder, "releases")
   return Effect.as(
     attempt(
@@ -150,7 +158,7 @@ const releasesIn = (folder: string): Effect.Effect<string, CommandError> => {
 }
 
 /** Runs the upgrade demo and then keeps the cluster running. */
-const upgrading = (options: DevUpgrade.Options): Effect.Effect<never, CommandError> =>
+const runUpgrade = (options: DevUpgrade.Options): Effect.Effect<never, CommandError> =>
   Effect.andThen(DevUpgrade.run(options), Effect.never)
 
 interface StartOptions {
@@ -159,7 +167,7 @@ interface StartOptions {
   readonly count: number
   readonly port: number
   /** Whether --port was given explicitly, which makes it an error if that port is in use. */
-  readonly insist: boolean
+  readonly isPortRequired: boolean
   readonly logLevel: string
   readonly key: Secret | undefined
   readonly folder: string
@@ -205,7 +213,7 @@ const startNodes = (options: StartOptions) =>
           (process) => Effect.sync(() => processes.push(process))
         ))
         const ready = yield* Effect.timeoutOrElse(process.ready, {
-          duration: startLimit,
+          duration: startTimeout,
           orElse: () => Effect.fail(new CommandError({ message: `${name} was not ready after 30 s` }))
         })
         yield* options.screen.show({
@@ -229,16 +237,16 @@ const environment = (env: Readonly<Record<string, string | undefined>>, key: Sec
   ...(key === undefined ? {} : { SHOAL_KEY: format(key) })
 })
 
-const httpPorts = ({ count, insist, port }: StartOptions): Effect.Effect<ReadonlyArray<number>, CommandError> =>
+const httpPorts = ({ count, isPortRequired, port }: StartOptions): Effect.Effect<ReadonlyArray<number>, CommandError> =>
   Effect.gen(function*() {
     const wanted = Array.from({ length: count }, (_, index) => port === 0 ? 0 : port + index)
-    const refused = yield* Effect.forEach(wanted, refusalOf)
-    if (insist && refused[0] !== undefined) return yield* new CommandError({ message: `--port: ${refused[0]}` })
+    const refused = yield* Effect.forEach(wanted, checkPort)
+    if (isPortRequired && refused[0] !== undefined) return yield* new CommandError({ message: `--port: ${refused[0]}` })
     return wanted.map((candidate, index) => refused[index] === undefined ? candidate : 0)
   })
 
 /** Returns the reason if the port cannot be bound. */
-const refusalOf = (port: number): Effect.Effect<string | undefined> =>
+const checkPort = (port: number): Effect.Effect<string | undefined> =>
   port > 65_535 ? Effect.succeed("the port is out of range") : Effect.callback((resume) => {
     const host = "127.0.0.1"
     const server = createServer()
@@ -263,7 +271,7 @@ const server = (node: Node): URL =>
   new URL(node.ready.http.startsWith("http") ? node.ready.http : `http://${node.ready.http}`)
 
 /** Waits until all nodes see each other and agree on a master. */
-const settled = (nodes: ReadonlyArray<Node>): Effect.Effect<void, CommandError> =>
+const awaitCluster = (nodes: ReadonlyArray<Node>): Effect.Effect<void, CommandError> =>
   Effect.gen(function*() {
     const statuses = yield* Effect.forEach(nodes, (node) => status(server(node)), { concurrency: "unbounded" })
     const masters = new Set(statuses.map((value) => value.reign?.master ?? undefined))
@@ -274,7 +282,7 @@ const settled = (nodes: ReadonlyArray<Node>): Effect.Effect<void, CommandError> 
     Effect.repeat({ until: (done) => done, schedule: Schedule.spaced("50 millis") }),
     Effect.asVoid,
     Effect.timeoutOrElse({
-      duration: settleLimit,
+      duration: formationTimeout,
       orElse: () =>
         Effect.fail(new CommandError({ message: "the nodes started but did not form a cluster within 15 s" }))
     })
@@ -287,17 +295,17 @@ const status = (server: URL) =>
   )
 
 /** Deploys through the first running node, retrying transient failures. */
-const deploying = (nodes: ReadonlyArray<Node>) => (bundle: Deploy.Bundle) =>
+const makeDeployer = (nodes: ReadonlyArray<Node>) => (bundle: Deploy.Bundle) =>
   Effect.suspend(() => {
     const node = nodes.find(({ process }) => process.isRunning())
     if (node === undefined) return Effect.fail(new CommandError({ message: "all nodes have exited" }))
-    return Deploy.send(server(node), { bundle, name: bundle.name, env: {}, limits: {}, isHeard: true })
+    return Deploy.send(server(node), { bundle, name: bundle.name, env: {}, limits: {}, omitOutput: true })
   }).pipe(
     Effect.map(({ deployed }) => deployed),
-    Effect.retry({ while: isPassing, schedule: Schedule.spaced("200 millis"), times: 50 })
+    Effect.retry({ while: isTransient, schedule: Schedule.spaced("200 millis"), times: 50 })
   )
 
-const isPassing = ({ reason, retryable }: CommandError): boolean => retryable === true || reason === "unreachable"
+const isTransient = ({ reason, retryable }: CommandError): boolean => retryable === true || reason === "unreachable"
 
 /** Returns an example URL for each function, spread across the nodes. */
 const urls = (nodes: ReadonlyArray<Node>, names: ReadonlyArray<string>): ReadonlyArray<string> =>
@@ -309,7 +317,7 @@ const urls = (nodes: ReadonlyArray<Node>, names: ReadonlyArray<string>): Readonl
 /** Polls the cluster and updates the screen until interrupted. */
 const watch = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.Effect<never> =>
   Effect.forever(Effect.gen(function*() {
-    const snapshot = yield* look(nodes.filter((node) => node.process.isRunning()))
+    const snapshot = yield* fetchSnapshot(nodes.filter((node) => node.process.isRunning()))
     yield* screen.update(
       snapshot,
       nodes.map(({ process, ready }) => ({
@@ -319,11 +327,11 @@ const watch = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.
         running: process.isRunning()
       }))
     )
-    yield* Effect.sleep(lookEvery)
+    yield* Effect.sleep(pollInterval)
   }))
 
 /** Fetches a snapshot from the first node that responds in time. */
-const look = (nodes: ReadonlyArray<Node>): Effect.Effect<DevView.Snapshot | undefined> =>
+const fetchSnapshot = (nodes: ReadonlyArray<Node>): Effect.Effect<DevView.Snapshot | undefined> =>
   Effect.gen(function*() {
     for (const node of nodes) {
       const get = (path: string) => Client.json(server(node), { method: "GET", path }, "1 second")
@@ -365,8 +373,8 @@ const follow = (
       query: { follow: "true", since: Since.format(last.at) },
       onMove: () => Effect.void,
       onEvent: (event) => {
-        const said = DevView.said(event)
-        return said.event === "log" && rank(said.level) < rank(logLevel) ? Effect.void : screen.show(said)
+        const entry = DevView.fromLog(event)
+        return entry.event === "log" && rank(entry.level) < rank(logLevel) ? Effect.void : screen.show(entry)
       }
     })
   })
@@ -378,19 +386,19 @@ const follow = (
       yield* screen.show({ event: "log", node: "-", level: "warn", message: problem, fields: {} })
     }
     last.problem = problem
-    yield* Effect.sleep(lookEvery)
+    yield* Effect.sleep(pollInterval)
   }))
 }
 
 /** Reports each node's exit, and fails once all have exited. */
-const ends = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.Effect<never, CommandError> =>
+const reportExits = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen): Effect.Effect<never, CommandError> =>
   Effect.forEach(nodes, ({ process }) =>
     Effect.flatMap(process.ended, (how) =>
       screen.show({
         event: "ended",
         name: process.name,
         pid: process.pid,
-        how: DevProcess.describeEnd(how),
+        how: DevProcess.describeExit(how),
         expected: how.code === 0,
         lines: process.lines()
       })), { concurrency: "unbounded", discard: true }).pipe(

@@ -19,11 +19,11 @@ export const prepare = (entry: string): Effect.Effect<string> => {
   return Effect.gen(function*() {
     const root = yield* packageRoot(path.dirname(entry))
     const cache = path.join(root, "node_modules", ".cache", "shoal")
-    const folder = path.join(cache, yield* stateOf(root, entry))
+    const folder = path.join(cache, yield* computeCacheKey(root, entry))
     const bundled = path.join(folder, "main.mjs")
     if (yield* exists(bundled)) return bundled
     yield* attempt(() => fs.mkdir(cache, { recursive: true }))
-    yield* forgetOld(cache)
+    yield* pruneCache(cache)
     const building = yield* attempt(() => fs.mkdtemp(path.join(cache, "building-")))
     yield* Effect.onError(build(entry, building), () => remove(building))
     // A concurrent `shoal dev` may have won the race with an identical bundle.
@@ -52,7 +52,7 @@ const packageRoot = (folder: string): Effect.Effect<string, NotBundled> =>
   })
 
 /** Computes the cache key from the sources, the entry point's directory and the lockfile. */
-const stateOf = (root: string, entry: string): Effect.Effect<string, NotBundled> =>
+const computeCacheKey = (root: string, entry: string): Effect.Effect<string, NotBundled> =>
   Effect.gen(function*() {
     const folders = [path.join(root, "src"), path.dirname(entry)]
     const lists = yield* Effect.forEach(
@@ -73,7 +73,7 @@ const stateOf = (root: string, entry: string): Effect.Effect<string, NotBundled>
     return hash.digest("hex").slice(0, 16)
   })
 
-const forgetOld = (cache: string): Effect.Effect<void, NotBundled> =>
+const pruneCache = (cache: string): Effect.Effect<void, NotBundled> =>
   Effect.gen(function*() {
     const names = yield* attempt(() => fs.readdir(cache))
     const dated = yield* Effect.forEach(names, (name) =>

@@ -18,18 +18,18 @@ export interface Source {
   readonly bundle: Deploy.Bundle
 }
 
-export interface Around {
+export interface Dependencies {
   readonly deploy: (bundle: Deploy.Bundle) => Effect.Effect<Deploy.Deployed, CommandError, Session>
   readonly show: (event: DevView.Event) => Effect.Effect<void>
 }
 
 /** Editors may save in several steps, so wait this long before reporting a compile error. */
-const moment = "250 millis"
+const errorDebounce = "250 millis"
 /** Failed builds are retried without a save, in case a missing package has been installed. */
-const again = "1 second"
+const retryInterval = "1 second"
 
 /** Deploys a function, shows the result and returns whether the version is live. */
-export const deploy = ({ deploy, show }: Around, bundle: Deploy.Bundle): Effect.Effect<boolean, never, Session> =>
+export const deploy = ({ deploy, show }: Dependencies, bundle: Deploy.Bundle): Effect.Effect<boolean, never, Session> =>
   Effect.matchEffect(deploy(bundle), {
     onSuccess: ({ name, started, version }) =>
       Effect.as(
@@ -42,11 +42,11 @@ export const deploy = ({ deploy, show }: Around, bundle: Deploy.Bundle): Effect.
         }),
         true
       ),
-    onFailure: (error) => Effect.as(show(brokenOf(bundle.name, error)), false)
+    onFailure: (error) => Effect.as(show(toBrokenEvent(bundle.name, error)), false)
   })
 
-const brokenOf = (name: string, error: CommandError): DevView.Event => {
-  const start = Option.getOrUndefined(StartupReport.failed(error.answer))
+const toBrokenEvent = (name: string, error: CommandError): DevView.Event => {
+  const start = Option.getOrUndefined(StartupReport.decodeFailure(error.answer))
   if (start === undefined) {
     return { event: "broken", name, reason: error.reason ?? "failed", message: error.message }
   }
@@ -58,47 +58,49 @@ const brokenOf = (name: string, error: CommandError): DevView.Event => {
 const contentOf = ({ code, parcel }: Deploy.Bundle): Uint8Array => parcel?.index ?? code
 
 /** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
-export const follow = Effect.fnUntraced(function*(around: Around, { bundle: first, path }: Source, isLive: boolean) {
-  const watch = yield* SourceWatch.make
-  const { name } = first
-  const last: { content: Uint8Array | undefined; isLive: boolean } = { content: contentOf(first), isLive }
-  let reported = ""
-  /** Newly discovered inputs may have changed between being read and being watched. */
-  let isNew = yield* watch.follow([path, ...first.inputs])
-  let isSaved = false
-  while (true) {
-    if (!isSaved && !isNew) {
-      yield* watch.changed
-      isSaved = true
+export const follow = Effect.fnUntraced(
+  function*(dependencies: Dependencies, { bundle: first, path }: Source, isLive: boolean) {
+    const watch = yield* SourceWatch.make
+    const { name } = first
+    const last: { content: Uint8Array | undefined; isLive: boolean } = { content: contentOf(first), isLive }
+    let reported = ""
+    /** Newly discovered inputs may have changed between being read and being watched. */
+    let isNew = yield* watch.follow([path, ...first.inputs])
+    let isSaved = false
+    while (true) {
+      if (!isSaved && !isNew) {
+        yield* watch.changed
+        isSaved = true
+      }
+      const built = yield* Effect.result(Deploy.bundle(path))
+      if (Result.isFailure(built)) {
+        const { failure } = built
+        isSaved = true
+        if (Option.isSome(yield* Effect.timeoutOption(watch.changed, errorDebounce))) continue
+        if (failure.message !== reported) yield* dependencies.show(toBrokenEvent(name, failure))
+        reported = failure.message
+        last.content = undefined
+        yield* Effect.timeoutOption(watch.changed, retryInterval)
+        continue
+      }
+      const bundle = { ...built.success, name }
+      const content = contentOf(bundle)
+      const isSame = last.content !== undefined && Buffer.compare(last.content, content) === 0
+      // Saving an unchanged file retries a version that failed to start.
+      const isDone = isSame && (last.isLive || !isSaved)
+      isNew = yield* watch.follow([path, ...bundle.inputs])
+      isSaved = false
+      reported = ""
+      if (isDone) continue
+      last.content = content
+      last.isLive = false
+      yield* dependencies.show({ event: "saved", name })
+      const done = yield* Effect.raceFirst(
+        Effect.asSome(deploy(dependencies, bundle)),
+        Effect.as(watch.changed, Option.none<boolean>())
+      )
+      if (Option.isNone(done)) isSaved = true
+      else last.isLive = done.value
     }
-    const built = yield* Effect.result(Deploy.bundle(path))
-    if (Result.isFailure(built)) {
-      const { failure } = built
-      isSaved = true
-      if (Option.isSome(yield* Effect.timeoutOption(watch.changed, moment))) continue
-      if (failure.message !== reported) yield* around.show(brokenOf(name, failure))
-      reported = failure.message
-      last.content = undefined
-      yield* Effect.timeoutOption(watch.changed, again)
-      continue
-    }
-    const bundle = { ...built.success, name }
-    const content = contentOf(bundle)
-    const isSame = last.content !== undefined && Buffer.compare(last.content, content) === 0
-    // Saving an unchanged file retries a version that failed to start.
-    const isDone = isSame && (last.isLive || !isSaved)
-    isNew = yield* watch.follow([path, ...bundle.inputs])
-    isSaved = false
-    reported = ""
-    if (isDone) continue
-    last.content = content
-    last.isLive = false
-    yield* around.show({ event: "saved", name })
-    const done = yield* Effect.raceFirst(
-      Effect.asSome(deploy(around, bundle)),
-      Effect.as(watch.changed, Option.none<boolean>())
-    )
-    if (Option.isNone(done)) isSaved = true
-    else last.isLive = done.value
   }
-})
+)

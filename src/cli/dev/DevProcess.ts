@@ -13,7 +13,7 @@ import { CommandError } from "../Failure.ts"
 import type { Ready } from "../Session.ts"
 
 /** A process's exit status. Exactly one field is non-null. */
-export interface Ended {
+export interface ExitStatus {
   readonly code: number | null
   readonly signal: string | null
 }
@@ -24,7 +24,7 @@ export interface DevProcess {
   readonly pid: number
   /** Waits for the node to report its addresses. Fails if it exits first. */
   readonly ready: Effect.Effect<Ready, CommandError>
-  readonly ended: Effect.Effect<Ended>
+  readonly ended: Effect.Effect<ExitStatus>
   readonly isRunning: () => boolean
   /** Returns the most recent stderr lines, oldest first. */
   readonly lines: () => ReadonlyArray<string>
@@ -49,10 +49,10 @@ const keptLines = 20
 const keptColumns = 500
 
 /** How long to wait for remaining output after the process exits. */
-const lastLines = "200 millis"
+const flushDelay = "200 millis"
 
 /** Keeps the total shutdown time of `shoal dev` under 5 seconds. */
-const patience = "4 seconds"
+const stopTimeout = "4 seconds"
 
 /** Also accepts the earlier `listening` event, so that other nodes can start without waiting for this one to be
  * ready. */
@@ -67,13 +67,13 @@ const ReadyLine = Schema.fromJsonString(Schema.Struct({
 }))
 
 /** Replacement nodes are not our children, so their exit must be detected by polling. */
-const lookEvery = "100 millis"
+const pollInterval = "100 millis"
 
 /** Starts a node. The caller is responsible for stopping it. */
 export const start = (options: Options): Effect.Effect<DevProcess, CommandError> =>
   Effect.gen(function*() {
     const ready = yield* Deferred.make<Ready, CommandError>()
-    const ended = yield* Deferred.make<Ended>()
+    const ended = yield* Deferred.make<ExitStatus>()
     const lines: Array<string> = []
     const state = { name: options.name, pid: 0, running: true }
     /** Replacement processes that the node started during an upgrade. */
@@ -87,7 +87,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
     const { stdin } = child
     // Prevent Node from closing stdin when the child exits, because a replacement inherits the pipe.
     Object.assign(child, { stdin: null })
-    const end = (how: Ended) => {
+    const end = (how: ExitStatus) => {
       state.running = false
       stdin.destroy()
       Deferred.doneUnsafe(ready, Effect.fail(startFailure(options.name, how, lines)))
@@ -102,7 +102,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
         const { name: former } = state
         Object.assign(state, { name: next.name, pid: mark.pid, running: true })
         yield* options.onReplaced({ former, name: next.name, pid: mark.pid })
-        yield* Effect.repeat(Effect.delay(isRunning, lookEvery), { while: (running) => running })
+        yield* Effect.repeat(Effect.delay(isRunning, pollInterval), { while: (running) => running })
       }
     })
     child.on("error", (error) => {
@@ -114,7 +114,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
     child.on("exit", (code, signal) => {
       state.running = successors.length > 0
       fork(
-        Effect.sleep(lastLines).pipe(
+        Effect.sleep(flushDelay).pipe(
           Effect.andThen(replaced),
           Effect.andThen(Effect.sync(() => end({ code, signal })))
         )
@@ -143,7 +143,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
       if (!state.running) return false
       signal(state.pid, "SIGTERM")
       for (const { mark } of successors) signal((yield* Effect.promise(() => mark)).pid, "SIGTERM")
-      const left = yield* Effect.timeoutOption(Deferred.await(ended), patience)
+      const left = yield* Effect.timeoutOption(Deferred.await(ended), stopTimeout)
       if (Option.isSome(left)) return false
       signal(-pid, "SIGKILL")
       yield* Effect.timeoutOption(Deferred.await(ended), "500 millis")
@@ -164,12 +164,12 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
     }
   })
 
-export const describeEnd = ({ code, signal }: Ended): string =>
+export const describeExit = ({ code, signal }: ExitStatus): string =>
   signal === null ? `exited with code ${code ?? 0}` : `was killed by ${signal}`
 
-const startFailure = (name: string, how: Ended, lines: ReadonlyArray<string>): CommandError =>
+const startFailure = (name: string, how: ExitStatus, lines: ReadonlyArray<string>): CommandError =>
   new CommandError({
-    message: [`${name} ${describeEnd(how)} before it was ready`, ...lines.map((line) => `  ${name} | ${line}`)].join(
+    message: [`${name} ${describeExit(how)} before it was ready`, ...lines.map((line) => `  ${name} | ${line}`)].join(
       "\n"
     )
   })

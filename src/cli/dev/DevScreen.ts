@@ -17,7 +17,7 @@ export interface DevScreen {
   readonly close: Effect.Effect<void>
 }
 
-const usualRows = 24
+const defaultRows = 24
 
 export const make = (json: boolean): Effect.Effect<DevScreen, never, Session> =>
   Effect.gen(function*() {
@@ -51,7 +51,7 @@ export const make = (json: boolean): Effect.Effect<DevScreen, never, Session> =>
         state.snapshot = snapshot ?? state.snapshot
         if (!draws) return yield* Effect.forEach(events, show, { discard: true })
         // The row count is 0 if the terminal size is unknown.
-        const style = { ...Inspect.style(session), height: (session.terminal.rows() || usualRows) - 1 }
+        const style = { ...Inspect.style(session), height: (session.terminal.rows() || defaultRows) - 1 }
         const frame = DevView.frame(snapshot, processes, style, saves)
         if (frame !== state.frame || steps.length > 0) yield* redraw(steps.map(DevView.describe), frame)
       })

@@ -24,14 +24,14 @@ export const settings = (releases: string): Readonly<Record<string, string>> => 
 const probe = "upgrade-probe"
 const code = `export default () => new Response("ok\\n")\n`
 
-const callEvery = "20 millis"
+const callInterval = "20 millis"
 /** Calls that exceed this timeout count as lost. */
-const patience = "30 seconds"
-const lookEvery = "500 millis"
+const callTimeout = "30 seconds"
+const pollInterval = "500 millis"
 /** How many times to poll for the old processes to exit. */
-const looks = 20
+const maxExitPolls = 20
 
-interface Counted {
+interface CallStats {
   calls: number
   lost: number
   slowestMs: number
@@ -50,18 +50,18 @@ export interface Options {
 }
 
 /** Calls the nodes round-robin, counting anything but a 200 response as a lost call. */
-const calling = (servers: ReadonlyArray<URL>, counted: Counted): Effect.Effect<never> =>
+const generateLoad = (servers: ReadonlyArray<URL>, counted: CallStats): Effect.Effect<never> =>
   Effect.forever(Effect.gen(function*() {
     const server = servers[counted.calls++ % servers.length]
     if (server === undefined) return
     const call = Effect.gen(function*() {
-      const asked = Effect.result(Client.call(server, { method: "GET", path: `/function/${probe}` }, patience))
-      const [took, answer] = yield* Effect.timed(asked)
+      const request = Effect.result(Client.call(server, { method: "GET", path: `/function/${probe}` }, callTimeout))
+      const [took, answer] = yield* Effect.timed(request)
       counted.slowestMs = Math.max(counted.slowestMs, Math.round(Duration.toMillis(took)))
       if (answer._tag === "Failure" || answer.success.status !== 200) counted.lost++
     })
     yield* Effect.forkChild(call)
-    yield* Effect.sleep(callEvery)
+    yield* Effect.sleep(callInterval)
   }))
 
 /** Fetches the upgrade status from the first node that responds. */
@@ -74,13 +74,13 @@ const statusOf = (servers: ReadonlyArray<URL>) =>
   )
 
 /** Waits for the upgrade to `version` to finish. */
-const over = (servers: ReadonlyArray<URL>, version: string): Effect.Effect<Schemas.Upgrade> =>
+const awaitUpgrade = (servers: ReadonlyArray<URL>, version: string): Effect.Effect<Schemas.Upgrade> =>
   Effect.gen(function*() {
     while (true) {
       const status = yield* Effect.option(statusOf(servers))
       const release = status._tag === "Some" ? status.value.release : null
       if (release !== null && release.to === version && release.phase === "over") return release
-      yield* Effect.sleep(lookEvery)
+      yield* Effect.sleep(pollInterval)
     }
   })
 
@@ -94,16 +94,16 @@ export const run = Effect.fn("DevUpgrade.run")(function*(options: Options) {
   // A reused data directory remembers the previous upgrade, so pick a version above that one.
   const { release: last } = yield* statusOf(servers)
   const version = NextRelease.versionAfter(running, last === null ? [] : [last.from, last.to])
-  const counted: Counted = { calls: 0, lost: 0, slowestMs: 0 }
+  const stats: CallStats = { calls: 0, lost: 0, slowestMs: 0 }
   const began = yield* Clock.currentTimeMillis
   const releasing = Effect.andThen(
     NextRelease.release({ entry, releases, running, version }),
-    over(servers, version)
+    awaitUpgrade(servers, version)
   )
-  const { from, to, verdict } = yield* Effect.raceFirst(releasing, calling(servers, counted))
+  const { from, to, verdict } = yield* Effect.raceFirst(releasing, generateLoad(servers, stats))
   const millis = (yield* Clock.currentTimeMillis) - began
   if (verdict?.outcome !== "returned") {
-    yield* Effect.repeat(Effect.sleep(lookEvery), { until: areReplaced, times: looks })
+    yield* Effect.repeat(Effect.sleep(pollInterval), { until: areReplaced, times: maxExitPolls })
   }
   yield* screen.show({
     event: "released",
@@ -111,6 +111,6 @@ export const run = Effect.fn("DevUpgrade.run")(function*(options: Options) {
     to,
     outcome: verdict?.outcome ?? "promoted",
     millis,
-    ...counted
+    ...stats
   })
 })

@@ -50,7 +50,7 @@ export type Event =
     readonly reason: string
     readonly message: string
     readonly node?: string
-    readonly source?: StartupReport.Place | null
+    readonly source?: StartupReport.SourceLocation | null
     /** The function's last lines of output. */
     readonly lines?: ReadonlyArray<string>
     readonly serving?: string | null
@@ -116,7 +116,7 @@ export type Event =
   | { readonly event: "left"; readonly killed: ReadonlyArray<string> }
 
 /** Converts a cluster log event to a display event. */
-export const said = (log: LogEvent.Event): Event => {
+export const fromLog = (log: LogEvent.Event): Event => {
   const { node } = log
   switch (log.event) {
     case "line":
@@ -289,7 +289,7 @@ export const frame = (
   const shown = <A>(line: ReadonlyArray<A>): ReadonlyArray<A> => line.filter((_, column) => column !== spare)
   const lines = [
     Table.paint(title, "bold", style),
-    ...(snapshot.release === undefined ? [] : standing(snapshot.release, style)),
+    ...(snapshot.release === undefined ? [] : renderUpgrade(snapshot.release, style)),
     ...Table.render(shown(head), rows.map(shown), style, leastImportant).split("\n"),
     ...functionTable(snapshot, saves, style)
   ]
@@ -298,7 +298,7 @@ export const frame = (
 }
 
 /** Wraps the upgrade status explicitly, because terminal wrapping would throw off the line count used for redrawing. */
-const standing = (
+const renderUpgrade = (
   release: Schemas.Upgrade,
   { width = Number.POSITIVE_INFINITY }: Table.Style
 ): ReadonlyArray<string> => {

@@ -17,43 +17,43 @@ export interface SourceWatch {
 }
 
 /** Bounds on the poll interval in milliseconds. The interval grows with the time that a scan takes. */
-const leastPause = 250
-const mostPause = 2000
+const minPollMs = 250
+const maxPollMs = 2000
 const pauseFactor = 20
 
 /** Files are considered stable once two scans this far apart match. */
-const rest = 20
+const settleMs = 20
 /** How long to wait for a missing or empty file, which is probably still being written. */
-const absence = 300
+const missingGraceMs = 300
 /** Stop waiting after this long, even if the files keep changing. */
-const longest = 2000
+const maxSettleMs = 2000
 
 /** Maximum number of directory watchers. Other directories, and node_modules, rely on polling. */
-const maxFolders = 256
+const maxWatchers = 256
 
-interface Look {
+interface Snapshot {
   /** Each file's inode, size and timestamps, in path order. */
   readonly marks: ReadonlyArray<string>
   /** Files that are missing or empty. */
   readonly absent: ReadonlySet<string>
 }
 
-const markOf = (file: string): Promise<{ readonly mark: string; readonly isAbsent: boolean }> =>
+const statFile = (file: string): Promise<{ readonly mark: string; readonly isAbsent: boolean }> =>
   fs.promises.stat(file).then(
     ({ ctimeMs, ino, mtimeMs, size }) => ({ mark: `${ino} ${size} ${mtimeMs} ${ctimeMs}`, isAbsent: size === 0 }),
     () => ({ mark: "", isAbsent: true })
   )
 
-const look = (paths: ReadonlyArray<string>): Effect.Effect<Look> =>
-  Effect.map(Effect.promise(() => Promise.all(paths.map(markOf))), (found) => ({
+const scan = (paths: ReadonlyArray<string>): Effect.Effect<Snapshot> =>
+  Effect.map(Effect.promise(() => Promise.all(paths.map(statFile))), (found) => ({
     marks: found.map(({ mark }) => mark),
     absent: new Set(paths.filter((_, at) => found[at]?.isAbsent === true))
   }))
 
-const isSame = (a: Look, b: Look): boolean => a.marks.every((mark, at) => mark === b.marks[at])
+const isSame = (a: Snapshot, b: Snapshot): boolean => a.marks.every((mark, at) => mark === b.marks[at])
 
 /** Whether any file has disappeared or been emptied since the earlier scan. */
-const isPartial = (before: Look, now: Look): boolean => [...now.absent].some((file) => !before.absent.has(file))
+const isPartial = (before: Snapshot, now: Snapshot): boolean => [...now.absent].some((file) => !before.absent.has(file))
 
 const isPackage = (path: string): boolean => /(?:^|[/\\])node_modules(?:[/\\]|$)/.test(path)
 
@@ -67,11 +67,11 @@ export const make: Effect.Effect<SourceWatch, never, Scope.Scope> = Effect.gen(f
   yield* Effect.addFinalizer(() => Effect.sync(close))
   let files: ReadonlyArray<string> = []
   let paths: ReadonlyArray<string> = []
-  let seen: Look = { marks: [], absent: new Set() }
+  let seen: Snapshot = { marks: [], absent: new Set() }
 
   const listen = (folders: ReadonlyArray<string>) => {
     close()
-    for (const folder of folders.slice(0, maxFolders)) {
+    for (const folder of folders.slice(0, maxWatchers)) {
       try {
         const watcher = fs.watch(folder, { persistent: false }, () => void Queue.offerUnsafe(reports, undefined))
         watchers.push(watcher.on("error", () => watcher.close()))
@@ -89,19 +89,19 @@ export const make: Effect.Effect<SourceWatch, never, Scope.Scope> = Effect.gen(f
     listen(folders)
     files = next
     paths = [...next, ...folders]
-    if (isOther) seen = yield* look(paths)
+    if (isOther) seen = yield* scan(paths)
     return isOther
   })
 
-  const settle = Effect.fnUntraced(function*(first: Look) {
+  const settle = Effect.fnUntraced(function*(first: Snapshot) {
     const began = yield* Clock.currentTimeMillis
     let last = first
     while (true) {
-      yield* Effect.sleep(rest)
-      const next = yield* look(paths)
+      yield* Effect.sleep(settleMs)
+      const next = yield* scan(paths)
       const waited = (yield* Clock.currentTimeMillis) - began
-      const isAtRest = isSame(last, next) && (waited >= absence || !isPartial(seen, next))
-      if (isAtRest || waited >= longest) return next
+      const isAtRest = isSame(last, next) && (waited >= missingGraceMs || !isPartial(seen, next))
+      if (isAtRest || waited >= maxSettleMs) return next
       last = next
     }
   })
@@ -109,13 +109,13 @@ export const make: Effect.Effect<SourceWatch, never, Scope.Scope> = Effect.gen(f
   const changed = Effect.gen(function*() {
     while (true) {
       const began = yield* Clock.currentTimeMillis
-      const now = yield* look(paths)
+      const now = yield* scan(paths)
       if (!isSame(seen, now)) {
         seen = yield* settle(now)
         return
       }
       const took = (yield* Clock.currentTimeMillis) - began
-      const pause = Math.min(mostPause, Math.max(leastPause, took * pauseFactor))
+      const pause = Math.min(maxPollMs, Math.max(minPollMs, took * pauseFactor))
       yield* Effect.timeoutOption(Queue.take(reports), pause)
     }
   })

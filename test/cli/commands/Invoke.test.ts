@@ -6,7 +6,7 @@ import * as Http from "node:http"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { afterAll, beforeAll } from "vitest"
-import { typeOf } from "../../../src/cli/CallBody.ts"
+import { detectContentType } from "../../../src/cli/CallBody.ts"
 import * as Spawned from "../fixtures/Spawned.ts"
 
 const folder = mkdtempSync(join(tmpdir(), "shoal-cli-invoke-"))
@@ -111,10 +111,10 @@ describe("shoal invoke", () => {
   })
 
   it("detects the content type from the body", () => {
-    const type = (text: string) => typeOf(Buffer.from(text))
+    const type = (text: string) => detectContentType(Buffer.from(text))
     assert.strictEqual(type("{\"a\":1}"), "application/json")
     assert.strictEqual(type(`[${"1,".repeat(40_000)}`), "application/json")
     assert.strictEqual(type("[draft] käse"), "text/plain; charset=utf-8")
-    assert.strictEqual(typeOf(Uint8Array.from([0xff, 0xd8, 0xff])), "application/octet-stream")
+    assert.strictEqual(detectContentType(Uint8Array.from([0xff, 0xd8, 0xff])), "application/octet-stream")
   })
 })

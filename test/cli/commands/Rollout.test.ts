@@ -95,7 +95,7 @@ describe("shoal rollout", () => {
 })
 
 describe("canary flags", () => {
-  const steps = (flags: Rollout.StepFlags) => Effect.result(Rollout.stepsOf(flags))
+  const steps = (flags: Rollout.StepFlags) => Effect.result(Rollout.parsePlan(flags))
   it.effect("accept common percentage formats", () =>
     Effect.gen(function*() {
       const shares = Effect.fnUntraced(function*(share: string) {
@@ -121,9 +121,12 @@ describe("canary flags", () => {
     Effect.gen(function*() {
       assert.deepInclude(yield* steps({ byHand: false }), { _tag: "Success", success: undefined })
       for (const flags of [{ hold: "1m" }, { calls: "5" }, { deadline: "1h" }, { byHand: true }]) {
-        assert.match(Failure.render(yield* Effect.flip(Rollout.stepsOf(flags))), /requires --share/)
+        assert.match(Failure.render(yield* Effect.flip(Rollout.parsePlan(flags))), /requires --share/)
       }
-      assert.match(Failure.render(yield* Effect.flip(Rollout.stepsOf({ share: "5%", calls: "0" }))), /--calls: "0"/)
-      assert.match(Failure.render(yield* Effect.flip(Rollout.stepsOf({ share: "5%", hold: "soon" }))), /--hold: "soon"/)
+      assert.match(Failure.render(yield* Effect.flip(Rollout.parsePlan({ share: "5%", calls: "0" }))), /--calls: "0"/)
+      assert.match(
+        Failure.render(yield* Effect.flip(Rollout.parsePlan({ share: "5%", hold: "soon" }))),
+        /--hold: "soon"/
+      )
     }))
 })

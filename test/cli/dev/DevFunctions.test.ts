@@ -23,7 +23,7 @@ const follow = Effect.fnUntraced(function*(name: string, text: string, bundler: 
   yield* save(text)
   const deploys = yield* Queue.unbounded<string>()
   const events = yield* Queue.unbounded<DevView.Event>()
-  const around: DevFunctions.Around = {
+  const around: DevFunctions.Dependencies = {
     show: (event) => event.event === "saved" ? Effect.void : Queue.offer(events, event),
     deploy: Effect.fnUntraced(function*({ code, parcel }) {
       const deployed = Buffer.from(parcel?.index ?? code).toString()

@@ -39,7 +39,7 @@ describe("DevView.fromLog", () => {
   const said = (
     line: { readonly text: string; readonly function: string | null; readonly fields?: Record<string, string> }
   ) =>
-    DevView.describe(DevView.said({
+    DevView.describe(DevView.fromLog({
       event: "line",
       at,
       node: "n1",
@@ -66,7 +66,7 @@ describe("DevView.fromLog", () => {
 
   it("shows how many lines are missing", () => {
     assert.strictEqual(
-      DevView.describe(DevView.said({ event: "lost", at, node: "n1", function: "hello", lines: 7 })),
+      DevView.describe(DevView.fromLog({ event: "lost", at, node: "n1", function: "hello", lines: 7 })),
       "hello     n1 | 7 lines are missing"
     )
   })
