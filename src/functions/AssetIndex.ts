@@ -63,7 +63,7 @@ export const encode = (index: Index): Uint8Array =>
   new TextEncoder().encode(`${head}${Result.getOrThrow(encodeJson(index))}\n`)
 
 /** Checks the constraints that span several fields. */
-const problemOf = ({ entry, files, parts }: Index): string | undefined => {
+const validate = ({ entry, files, parts }: Index): string | undefined => {
   const paths = new Set(files.map(({ path }) => path))
   if (paths.size < files.length) return "two files have the same path"
   if (!paths.has(entry)) return "the entry point is missing from the file list"
@@ -93,6 +93,6 @@ export const decode = (bundle: Uint8Array): Result.Result<Index | undefined, str
   }
   const index = decodeJson(new TextDecoder().decode(bundle.subarray(prefix.length)))
   if (Result.isFailure(index)) return Result.fail(index.failure.message.slice(0, 400))
-  const problem = problemOf(index.success)
+  const problem = validate(index.success)
   return problem === undefined ? Result.succeed(index.success) : Result.fail(problem)
 }

@@ -157,7 +157,7 @@ const httpClient = Effect.fnUntraced(function*(name: string, { server, transform
   const address = server ?? (yield* Effect.orElseSucceed(Config.NonEmptyString("SHOAL_SERVER"), () => defaultServer))
   const client = plain.pipe(
     HttpClient.mapRequest(HttpClientRequest.prependUrl(`${address.replace(/\/$/, "")}/function/${name}`)),
-    HttpClient.transformResponse(Effect.flatMap(ownAnswer))
+    HttpClient.transformResponse(Effect.flatMap(rejectPlatformError))
   )
   return transformClient === undefined ? client : transformClient(client)
 })
@@ -171,7 +171,7 @@ const PlatformError = Schema.Struct({
 
 /** Converts platform errors to `HttpClientError`. Unlike a function's own responses, they have no `X-Shoal-Version`
  * header. */
-const ownAnswer = (
+const rejectPlatformError = (
   response: HttpClientResponse.HttpClientResponse
 ): Effect.Effect<HttpClientResponse.HttpClientResponse, HttpClientError.HttpClientError> => {
   if (response.status < 400 || response.headers["x-shoal-version"] !== undefined) return Effect.succeed(response)

@@ -7,11 +7,11 @@ import * as Schema from "effect/Schema"
 const matching = (pattern: RegExp, expected: string) =>
   Schema.makeFilter((text: string) => pattern.test(text) ? undefined : `expected ${expected}`)
 
-const between = (least: number, most: number, unit: string) =>
+const between = (min: number, max: number, unit: string) =>
   Schema.makeFilter((value: number) =>
-    Number.isSafeInteger(value) && value >= least && value <= most
+    Number.isSafeInteger(value) && value >= min && value <= max
       ? undefined
-      : `expected a whole number of ${unit} from ${least} to ${most}`
+      : `expected a whole number of ${unit} from ${min} to ${max}`
   )
 
 /** A function name. It must be a DNS label, which makes it safe in URLs and file names. */

@@ -57,13 +57,13 @@ const nameOf = (option: string): string => option.replaceAll("\"", "").replace(/
 const remedyFor = (option: string): string | undefined =>
   unsupported.find(([pattern]) => pattern.test(nameOf(option)))?.[1]
 
-const ofOption = (option: string): string | undefined => {
+const checkOption = (option: string): string | undefined => {
   const remedy = remedyFor(option)
   return remedy === undefined ? undefined : `NODE_OPTIONS: ${nameOf(option)} has no effect and is ignored; ${remedy}`
 }
 
 /** Warns about an invalid time zone, which Node.js would silently treat as UTC. */
-const ofZone = (zone: string): string | undefined => {
+const checkZone = (zone: string): string | undefined => {
   // Skip file paths and POSIX rules such as EST5EDT.
   if (!/^[A-Za-z][A-Za-z_]*(?:\/[A-Za-z_+-]+)*$/.test(zone)) return undefined
   try {
@@ -75,7 +75,7 @@ const ofZone = (zone: string): string | undefined => {
   }
 }
 
-const ofCertificates = (value: string): string | undefined =>
+const checkCertificates = (value: string): string | undefined =>
   value.includes("-----BEGIN")
     ? "NODE_EXTRA_CA_CERTS: expected the path of a file on each node, not the certificate itself"
     : undefined
@@ -84,5 +84,5 @@ const ofCertificates = (value: string): string | undefined =>
 export const warnings = (
   { NODE_EXTRA_CA_CERTS = "", NODE_OPTIONS = "", TZ = "" }: Environment
 ): ReadonlyArray<string> =>
-  [...new Set([ofZone(TZ), ...optionsOf(NODE_OPTIONS).map(ofOption), ofCertificates(NODE_EXTRA_CA_CERTS)])]
+  [...new Set([checkZone(TZ), ...optionsOf(NODE_OPTIONS).map(checkOption), checkCertificates(NODE_EXTRA_CA_CERTS)])]
     .filter((warning) => warning !== undefined)

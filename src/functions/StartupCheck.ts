@@ -31,9 +31,9 @@ export type Starter = <A, E, R>(
 ) => Effect.Effect<A, E | NotStarted, R>
 
 /** Longer than the executor's own startup timeout. */
-const patience = "18 seconds"
+const timeout = "18 seconds"
 
-const late: Link.Tried = {
+const timedOut: Link.Tried = {
   _tag: "NotStarted",
   reason: "capacity",
   message: "timed out after 18 s waiting for an instance",
@@ -84,7 +84,7 @@ export class Trials {
       this.open.set(trial, outcome)
       this.port.post({ _tag: "Try", trial, manifest })
       return Effect.raceFirst(Deferred.await(outcome), Deferred.await(gone)).pipe(
-        Effect.timeoutOrElse({ duration: patience, orElse: () => Effect.succeed(late) }),
+        Effect.timeoutOrElse({ duration: timeout, orElse: () => Effect.succeed(timedOut) }),
         Effect.flatMap((tried): Effect.Effect<A, E | NotStarted, R> =>
           tried._tag === "Started" ? publish(tried.tookMs) : notStarted(manifest, tried)
         ),

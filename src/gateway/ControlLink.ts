@@ -7,12 +7,12 @@ import type * as Link from "../functions/protocol/Link.ts"
 export const maxOpen = 8192
 
 type Part = Link.ToGateway & { readonly _tag: "AdminPart" | "AdminEnd" }
-type Answer = Exclude<Extract<Link.ToGateway, { readonly id: number }>, Part>
-type Question = Extract<Link.ToControl, { readonly id: number }>
+type Response = Exclude<Extract<Link.ToGateway, { readonly id: number }>, Part>
+type Request = Extract<Link.ToControl, { readonly id: number }>
 type WithoutId<M> = M extends unknown ? Omit<M, "id"> : never
 
-interface Open {
-  readonly done: (answer: Answer | undefined) => void
+interface PendingRequest {
+  readonly done: (response: Response | undefined) => void
   readonly timer: NodeJS.Timeout
 }
 
@@ -33,7 +33,7 @@ export interface Receiver {
 
 export class ControlLink {
   readonly #port: Link.GatewayPort
-  readonly #open = new Map<number, Open>()
+  readonly #open = new Map<number, PendingRequest>()
   readonly #readers = new Map<number, Reader>()
   #lastId = 0
 
@@ -57,9 +57,9 @@ export class ControlLink {
         case "AdminPart":
           return this.#readers.get(message.id)?.part(message.body)
         case "AdminEnd":
-          return this.#ended(message.id, message.whole)
+          return this.#endStream(message.id, message.whole)
         default:
-          return this.#answered(message)
+          return this.#onResponse(message)
       }
     })
   }
@@ -69,7 +69,7 @@ export class ControlLink {
   }
 
   /** Sends a request and returns its ID. `done` receives the response, or undefined after `withinMs`. */
-  ask(question: WithoutId<Question>, withinMs: number, done: (answer: Answer | undefined) => void): number {
+  request(question: WithoutId<Request>, withinMs: number, done: (response: Response | undefined) => void): number {
     const id = ++this.#lastId
     if (this.#open.size >= maxOpen) {
       done(undefined)
@@ -90,39 +90,39 @@ export class ControlLink {
   }
 
   /** Acknowledges bytes of a streaming response that were written to the client. */
-  taken(question: number, bytes: number): void {
+  acknowledge(question: number, bytes: number): void {
     if (this.#readers.has(question)) this.#port.post({ _tag: "Taken", question, bytes })
   }
 
   /** Cancels a request whose client has disconnected. */
-  gone(question: number): void {
+  cancel(question: number): void {
     if (this.#readers.delete(question) || this.#open.has(question)) this.#port.post({ _tag: "Gone", question })
   }
 
   close(): void {
     for (const id of this.#open.keys()) this.#close(id, undefined)
-    for (const id of this.#readers.keys()) this.#ended(id, false)
+    for (const id of this.#readers.keys()) this.#endStream(id, false)
   }
 
-  #answered(answer: Answer): void {
-    this.#close(answer.id, answer)
+  #onResponse(response: Response): void {
+    this.#close(response.id, response)
     // The request timed out or its client disconnected, so cancel the stream.
-    if (answer._tag === "AdminReply" && answer.continues === true && !this.#readers.has(answer.id)) {
-      this.#port.post({ _tag: "Gone", question: answer.id })
+    if (response._tag === "AdminReply" && response.continues === true && !this.#readers.has(response.id)) {
+      this.#port.post({ _tag: "Gone", question: response.id })
     }
   }
 
-  #ended(id: number, whole: boolean): void {
+  #endStream(id: number, whole: boolean): void {
     const reader = this.#readers.get(id)
     this.#readers.delete(id)
     reader?.end(whole)
   }
 
-  #close(id: number, answer: Answer | undefined): void {
+  #close(id: number, response: Response | undefined): void {
     const open = this.#open.get(id)
     if (open === undefined) return
     this.#open.delete(id)
     clearTimeout(open.timer)
-    open.done(answer)
+    open.done(response)
   }
 }

@@ -9,7 +9,7 @@ import type { Prewarm } from "./dispatch/Prewarm.ts"
 import type { PeerListener } from "./forward/PeerListener.ts"
 import type { PeerPool } from "./forward/PeerPool.ts"
 import type { ConnectionLimit } from "./http/ConnectionLimit.ts"
-import { toldMs } from "./http/HttpServer.ts"
+import { advertisedKeepAliveMs } from "./http/HttpServer.ts"
 import type { Listeners } from "./http/Listeners.ts"
 import type { Log } from "./Log.ts"
 
@@ -18,7 +18,7 @@ export const goodbyeMs = 2000
 /** Grace period for idle connections that never received `Connection: close` and may be about to be reused. */
 const idleMs = 1000
 /** Grace period when another process has taken over the socket. It outlasts the advertised keep-alive timeout. */
-const restMs = 2 * toldMs
+const handoverIdleMs = 2 * advertisedKeepAliveMs
 /** How long to wait for replacement nodes to pre-warm this node's functions. */
 const warmMs = 5000
 /** How long clients have to read their responses after the last call ends. */
@@ -27,11 +27,11 @@ const pollMs = 20
 
 export interface Parts {
   readonly listeners: Listeners
-  readonly placement: Dispatcher
+  readonly dispatcher: Dispatcher
   readonly peers: PeerPool
   readonly listener: PeerListener
-  readonly admission: ConnectionLimit
-  readonly warming: Prewarm
+  readonly connectionLimit: ConnectionLimit
+  readonly prewarm: Prewarm
   readonly now: () => number
   readonly log: Log
 }
@@ -39,43 +39,43 @@ export interface Parts {
 const pause = (millis: number): Promise<void> => new Promise((done) => setTimeout(done, millis))
 
 export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
-  const { admission, listeners, peers, placement } = parts
-  await Promise.race([parts.warming.idle, pause(warmMs)])
-  placement.draining = true
-  await peers.takeLeave(goodbyeMs)
+  const { connectionLimit, listeners, peers, dispatcher } = parts
+  await Promise.race([parts.prewarm.idle, pause(warmMs)])
+  dispatcher.draining = true
+  await peers.announceLeave(goodbyeMs)
   // Closes nothing, but starts the idle clock of each connection.
-  admission.closeIdle(Infinity)
+  connectionLimit.closeIdle(Infinity)
   await linger(parts, lingerMs)
   listeners.stop()
-  if (placement.calls.size > 0) tell(parts)
+  if (dispatcher.calls.size > 0) logInFlight(parts)
   // On a shared socket, new connections stay queued for the next process.
-  const sharedMs = listeners.isYielded ? restMs : idleMs
-  await finished(parts, listeners.isShared ? sharedMs : Math.min(lingerMs, idleMs))
+  const sharedMs = listeners.isYielded ? handoverIdleMs : idleMs
+  await awaitResponses(parts, listeners.isShared ? sharedMs : Math.min(lingerMs, idleMs))
 }
 
 /** Keeps serving for `lingerMs`. If another process has taken over the socket, stops as soon as the last client
  * disconnects. */
-const linger = async ({ admission, listeners, now }: Parts, lingerMs: number): Promise<void> => {
+const linger = async ({ connectionLimit, listeners, now }: Parts, lingerMs: number): Promise<void> => {
   if (!listeners.isYielded) return lingerMs > 0 ? pause(lingerMs) : undefined
   const until = now() + lingerMs
-  while (admission.clients > 0 && now() < until) await pause(pollMs)
+  while (connectionLimit.clients > 0 && now() < until) await pause(pollMs)
 }
 
-const tell = ({ log, now, placement }: Parts): void => {
+const logInFlight = ({ log, now, dispatcher }: Parts): void => {
   let last = 0
-  placement.calls.forEach(({ deadline }) => {
+  dispatcher.calls.forEach(({ deadline }) => {
     last = Math.max(last, deadline)
   })
-  const fields = { calls: placement.calls.size, withinSeconds: Math.max(0, Math.ceil((last - now()) / 1000)) }
+  const fields = { calls: dispatcher.calls.size, withinSeconds: Math.max(0, Math.ceil((last - now()) / 1000)) }
   log({ level: "info", message: "draining; waiting for in-flight calls to finish", fields })
 }
 
 /** Resolves once all responses to clients and peers have been sent. */
-const finished = async ({ admission, listener, now, placement }: Parts, idle: number): Promise<void> => {
+const awaitResponses = async ({ connectionLimit, listener, now, dispatcher }: Parts, idle: number): Promise<void> => {
   let until = now() + answersMs
   for (;;) {
-    const clients = admission.closeIdle(idle)
-    if (placement.calls.size > 0) until = now() + answersMs
+    const clients = connectionLimit.closeIdle(idle)
+    if (dispatcher.calls.size > 0) until = now() + answersMs
     else if ((clients === 0 && listener.inflight === 0) || now() > until) return
     await pause(pollMs)
   }

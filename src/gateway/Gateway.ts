@@ -15,7 +15,7 @@ import { Dispatcher } from "./dispatch/Dispatcher.ts"
 import * as FunctionIndex from "./dispatch/FunctionIndex.ts"
 import { Prewarm } from "./dispatch/Prewarm.ts"
 import * as RouteCache from "./dispatch/RouteCache.ts"
-import { Trials } from "./dispatch/StartupProbe.ts"
+import { StartupProbe } from "./dispatch/StartupProbe.ts"
 import { Sweeper } from "./dispatch/Sweeper.ts"
 import * as Drain from "./Drain.ts"
 import { PeerListener } from "./forward/PeerListener.ts"
@@ -47,7 +47,7 @@ export interface Tuning {
   /** Idle timeout of peer connections. */
   readonly idleMs: number
   /** While an upgrade rolls back, a peer that has been idle this long is pinged before it receives a call. */
-  readonly sureMs: number
+  readonly pingAfterIdleMs: number
   /** Age at which a cached route is refreshed in the background. */
   readonly freshMs: number
   /** Sweep interval under load, which determines the precision of timeouts. */
@@ -73,7 +73,7 @@ export const tuning: Tuning = {
   skipMs: 1000,
   connectMs: 1000,
   idleMs: 60_000,
-  sureMs: 1000,
+  pingAfterIdleMs: 1000,
   freshMs: 2000,
   sweepMs: 20,
   routes: 10_000,
@@ -120,14 +120,14 @@ export interface Gateway {
 export const makeGateway = async (options: Options): Promise<Gateway> => {
   const bound = new Set([options.http.host])
   const parts = assemble(options, bound)
-  const { front, listener, listeners } = parts
+  const { router, listener, listeners } = parts
   const http = await listeners.open(options.http)
   bound.add(http.host)
   try {
     const data = await listen(listener.server, "data", options.data)
-    return running(parts, { http, data, bound })
+    return startServing(parts, { http, data, bound })
   } catch (error) {
-    front.server.close()
+    router.server.close()
     parts.link.close()
     throw error
   }
@@ -139,16 +139,16 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
   const now = () => performance.now()
   const metrics = new GatewayMetrics()
   const link = new ControlLink(options.link)
-  const known: Known = { ...nothing }
-  const { hello, peers, warn } = others(options, {
+  const known: ControlState = { ...initialState }
+  const { hello, peers, warn } = makePeers(options, {
     known,
     metrics,
     now,
     tuned,
-    onSilent: (node) => placement.forwarder.silent(node)
+    onSilent: (node) => dispatcher.forwarder.rerouteFrom(node)
   })
   const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
-  const placement = new Dispatcher({
+  const dispatcher = new Dispatcher({
     ...tuned,
     self: self.id,
     executor,
@@ -167,43 +167,57 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
     tcp,
     hello,
     helloMs: tuned.connectMs,
-    placement,
-    versionOf: (version) => front.directory.versions.get(version),
+    dispatcher,
+    versionOf: (version) => router.directory.versions.get(version),
     metrics,
     onLeaving: (from, confirm) => peers.leave(from, confirm),
-    complain: (reason, from) => warn("rejected a data connection", { reason, from })
+    onInvalid: (reason, from) => warn("rejected a data connection", { reason, from })
   })
-  const read = () => gauges({ placement, executor, routes, peers, admission })
-  const front = new Router.Router({
+  const read = () => gauges({ dispatcher, executor, routes, peers, connectionLimit })
+  const router = new Router.Router({
     ...options.clients,
     ...tuned,
     self: self.id,
     bootId: self.bootId,
     bound,
     keyTokens: options.keyTokens,
-    placement,
+    dispatcher,
     link,
     metrics,
     gauges: read,
     tracing: options.telemetry?.tracing,
-    missing: () => missing(known, executor, peers),
+    explainNotReady: () => explainNotReady(known, executor, peers),
     isYielded: () => listeners.isYielded,
     holdUntil: http.descriptor === undefined ? undefined : now() + holdMs
   })
-  const admission = new ConnectionLimit({ ...options.clients, server: front.server, metrics, now, log })
-  const listeners = new Listeners({ server: front.server, admit: (server) => admission.admit(server) })
+  const connectionLimit = new ConnectionLimit({ ...options.clients, server: router.server, metrics, now, log })
+  const listeners = new Listeners({ server: router.server, admit: (server) => connectionLimit.admit(server) })
   options.telemetry?.measure(() => metrics.families(read()))
-  const sweeper = sweeperOf({ placement, admission, peers, link, metrics, now, everyMs: tuned.sweepMs })
-  const warming = new Prewarm({ self: self.id, placement, peers, now })
-  const begin = () => link.receive(receiver({ front, known, link, peers, placement, warming }))
-  return { front, admission, metrics, listener, listeners, placement, peers, link, begin, now, log, sweeper, warming }
+  const sweeper = makeSweeper({ dispatcher, connectionLimit, peers, link, metrics, now, everyMs: tuned.sweepMs })
+  const prewarm = new Prewarm({ self: self.id, dispatcher, peers, now })
+  const begin = () => link.receive(makeReceiver({ router, known, link, peers, dispatcher, prewarm }))
+  return {
+    router,
+    connectionLimit,
+    metrics,
+    listener,
+    listeners,
+    dispatcher,
+    peers,
+    link,
+    begin,
+    now,
+    log,
+    sweeper,
+    prewarm
+  }
 }
 
 /** Creates the peer pool and the handshake that identifies this gateway. */
-const others = (
+const makePeers = (
   { log, self, tcp = Tcp.plain }: Options,
   { known, metrics, now, onSilent, tuned }: {
-    readonly known: Known
+    readonly known: ControlState
     readonly metrics: GatewayMetrics
     readonly now: () => number
     readonly onSilent: (node: string) => void
@@ -228,7 +242,7 @@ const others = (
     metrics,
     now,
     ...tuned,
-    complain: (reason, node) => warn("data connection to a peer failed", { reason, node }),
+    onInvalid: (reason, node) => warn("data connection to a peer failed", { reason, node }),
     onSilent: (node) => {
       if (silences.due(node, now())) warn("peer stopped responding; rerouting its calls", { node })
       onSilent(node)
@@ -238,7 +252,7 @@ const others = (
 }
 
 /** The latest state received from the control plane. */
-interface Known {
+interface ControlState {
   view: boolean
   catalog: boolean
   /** Why the catalog is not ready. */
@@ -250,7 +264,7 @@ interface Known {
   canaries: Link.Canaries | undefined
 }
 
-const nothing: Known = {
+const initialState: ControlState = {
   view: false,
   catalog: false,
   executor: false,
@@ -259,49 +273,53 @@ const nothing: Known = {
   canaries: undefined
 }
 
-const receiver = ({ front, known, link, peers, placement, warming }: {
-  readonly front: Router.Router
-  readonly known: Known
+const makeReceiver = ({ router, known, link, peers, dispatcher, prewarm }: {
+  readonly router: Router.Router
+  readonly known: ControlState
   readonly link: ControlLink
   readonly peers: PeerPool
-  readonly placement: Dispatcher
-  readonly warming: Prewarm
+  readonly dispatcher: Dispatcher
+  readonly prewarm: Prewarm
 }): Receiver => {
-  const trials = new Trials({ placement, link, isKnown: (version) => front.directory.versions.has(version) })
-  const divide = () => {
-    peers.isCareful = known.canaries?.share === Canaries.whole
-    placement.forwarder.divide(known.canaries, known.members)
-    warming.follow()
+  const startupProbe = new StartupProbe({
+    dispatcher,
+    link,
+    isKnown: (version) => router.directory.versions.has(version)
+  })
+  const updateCanaries = () => {
+    peers.pingsIdlePeers = known.canaries?.share === Canaries.whole
+    dispatcher.forwarder.updateCanaries(known.canaries, known.members)
+    prewarm.follow()
   }
   return {
-    trial: (message) => message._tag === "Try" ? void trials.begin(message) : trials.end(message),
+    trial: (message) => message._tag === "Try" ? void startupProbe.begin(message) : startupProbe.end(message),
     view: (view) => {
       known.view = true
       known.epoch = view.epoch
       peers.update(view.members)
       known.members = view.members
-      if (known.canaries !== undefined) divide()
+      if (known.canaries !== undefined) updateCanaries()
     },
     catalog: (change) => {
-      FunctionIndex.update(front.directory, change)
+      FunctionIndex.update(router.directory, change)
       const isDivided = known.canaries !== undefined || change.canaries !== undefined
       known.canaries = change.canaries
-      if (isDivided) divide()
+      if (isDivided) updateCanaries()
       if (change.piece !== undefined) link.post({ _tag: "Follows", piece: change.piece })
       known.delayedBy = change.delayedBy
       if (!change.whole) return
       known.catalog = true
-      placement.retire(front.directory.versions)
+      dispatcher.retire(router.directory.versions)
     },
     draining: () => {
-      placement.draining = true
+      dispatcher.draining = true
     }
   }
 }
 
 /** Explains why the node is not ready, or returns undefined if it is. */
-const missing = (
-  known: Known,
+const explainNotReady = (
+  known: ControlState,
   executor: Executor.Executor,
   peers: PeerPool
 ): string | undefined => {
@@ -319,13 +337,13 @@ type Parts = ReturnType<typeof assemble>
 /** How often call statistics are sent to the control plane. */
 const reportMs = 1000
 
-const sweeperOf = (
-  { admission, everyMs, link, metrics, now, peers, placement }: {
-    readonly admission: ConnectionLimit
+const makeSweeper = (
+  { connectionLimit, everyMs, link, metrics, now, peers, dispatcher }: {
+    readonly connectionLimit: ConnectionLimit
     readonly link: ControlLink
     readonly metrics: GatewayMetrics
     readonly peers: PeerPool
-    readonly placement: Dispatcher
+    readonly dispatcher: Dispatcher
     readonly now: () => number
     readonly everyMs: number
   }
@@ -337,36 +355,36 @@ const sweeperOf = (
     link.post({ _tag: "Counted", tallies: metrics.functions.read() })
     metrics.functions.clear()
   }
-  const look = (): boolean => {
+  const sweep = (): boolean => {
     const at = now()
     if (at - reportedAt >= reportMs) report(at)
-    placement.sweep()
-    admission.sweep(at)
-    return peers.sweep(at) || placement.isBusy
+    dispatcher.sweep()
+    connectionLimit.sweep(at)
+    return peers.sweep(at) || dispatcher.isBusy
   }
-  return new Sweeper({ everyMs, look })
+  return new Sweeper({ everyMs, sweep })
 }
 
 const gauges = (
-  of: Pick<Parts, "placement" | "peers" | "admission"> & {
+  of: Pick<Parts, "dispatcher" | "peers" | "connectionLimit"> & {
     readonly executor: Executor.Executor
     readonly routes: RouteCache.RouteCache
   }
 ): Parameters<GatewayMetrics["text"]>[0] => {
   let instances = 0
   let queued = 0
-  for (const pool of of.placement.pools.values()) {
+  for (const pool of of.dispatcher.pools.values()) {
     instances += pool.slots.length
     queued += pool.queue.size
   }
   return {
-    inflight: of.placement.calls.size,
+    inflight: of.dispatcher.calls.size,
     queued,
     instances,
     spares: of.executor.spares,
     routes: RouteCache.size(of.routes),
     peers: of.peers.connections,
-    clients: of.admission.clients
+    clients: of.connectionLimit.clients
   }
 }
 
@@ -376,12 +394,12 @@ interface Opened {
   readonly bound: Set<string>
 }
 
-const running = (parts: Parts, { bound, data, http }: Opened): Gateway => {
-  const { admission, begin, link, listener, listeners, peers, placement, sweeper } = parts
+const startServing = (parts: Parts, { bound, data, http }: Opened): Gateway => {
+  const { connectionLimit, begin, link, listener, listeners, peers, dispatcher, sweeper } = parts
   let served = http
   const serve = (address: Listener): Listener => {
     bound.add(address.host)
-    placement.local.env = { SHOAL_SERVER: urlOf(address) }
+    dispatcher.local.env = { SHOAL_SERVER: urlOf(address) }
     return served = address
   }
   serve(http)
@@ -401,10 +419,10 @@ const running = (parts: Parts, { bound, data, http }: Opened): Gateway => {
     close: () => {
       closed ??= (async () => {
         sweeper.stop()
-        placement.draining = true
-        placement.calls.forEach((call) => placement.fail(call, "draining", { begun: call.startedAt > 0 }))
+        dispatcher.draining = true
+        dispatcher.calls.forEach((call) => dispatcher.fail(call, "draining", { begun: call.startedAt > 0 }))
         listeners.close()
-        admission.closeAll()
+        connectionLimit.closeAll()
         peers.close()
         link.close()
         await listener.close()

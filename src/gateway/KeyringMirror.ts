@@ -21,33 +21,33 @@ export const of = (ring: Ring): ReadonlyArray<KeyCopy> => {
   }))
 }
 
-interface Held extends Tcp.Key {
+interface RedactedKey extends Tcp.Key {
   readonly token: Redacted.Redacted<string>
 }
 
 export class KeyringMirror implements Tcp.Keys {
-  #keys: ReadonlyArray<Held>
+  #keys: ReadonlyArray<RedactedKey>
   readonly #listeners = new Set<(id: string) => void>()
 
   constructor(keys: ReadonlyArray<KeyCopy>) {
-    this.#keys = keys.map(held)
+    this.#keys = keys.map(redact)
   }
 
-  become(keys: ReadonlyArray<KeyCopy>): void {
+  update(keys: ReadonlyArray<KeyCopy>): void {
     const before = this.#keys
-    this.#keys = keys.map(held)
+    this.#keys = keys.map(redact)
     for (const { id } of before) {
       if (this.get(id) === undefined) { for (const listener of this.#listeners) listener(id) }
     }
   }
 
-  primary(): Held {
+  primary(): RedactedKey {
     const [first] = this.#keys
     if (first === undefined) throw new Error("the keyring is unexpectedly empty")
     return first
   }
 
-  get(id: string): Held | undefined {
+  get(id: string): RedactedKey | undefined {
     return this.#keys.find((key) => key.id === id)
   }
 
@@ -61,7 +61,7 @@ export class KeyringMirror implements Tcp.Keys {
   }
 }
 
-const held = ({ id, psk, token }: KeyCopy): Held => ({
+const redact = ({ id, psk, token }: KeyCopy): RedactedKey => ({
   id,
   psk: Redacted.make(psk, { label: "stream key" }),
   token: Redacted.make(token, { label: "token" })

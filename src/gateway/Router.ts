@@ -4,7 +4,7 @@
  * Invariants: F1. */
 import * as Target from "../functions/protocol/Target.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
-import { AdminRelay, type Options as Administered } from "./admin/AdminRelay.ts"
+import { AdminRelay, type Options as AdminOptions } from "./admin/AdminRelay.ts"
 import * as Dashboard from "./admin/Dashboard.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
 import type { Dispatcher } from "./dispatch/Dispatcher.ts"
@@ -32,14 +32,14 @@ export interface Settings extends AdminAccess.Settings {
   readonly trustProxy?: TrustedProxies.Trusted | undefined
 }
 
-export interface Options extends Settings, Omit<Administered, "server"> {
+export interface Options extends Settings, Omit<AdminOptions, "server"> {
   readonly self: string
   readonly bootId: number
-  readonly placement: Dispatcher
+  readonly dispatcher: Dispatcher
   readonly tracing?: Tracing | undefined
   readonly gauges: () => Parameters<GatewayMetrics["text"]>[0]
   /** Explains why the node is not ready, or returns undefined if it is. */
-  readonly missing: () => string | undefined
+  readonly explainNotReady: () => string | undefined
   /** Whether another process has taken over the listening socket. */
   readonly isYielded: () => boolean
   /** If set, calls are queued until the node is ready or this time is reached. */
@@ -49,7 +49,7 @@ export interface Options extends Settings, Omit<Administered, "server"> {
   readonly read?: HttpServer.Options["read"]
 }
 
-const lookMs = 20
+const readyPollMs = 20
 
 export class Router {
   readonly server: HttpServer.Server
@@ -57,24 +57,24 @@ export class Router {
   readonly #options: Options
   readonly #trust: Caller.Trust
   readonly #grants = Cors.make()
-  readonly #administration: AdminRelay
+  readonly #admin: AdminRelay
   /** Calls waiting for the node to become ready. Undefined when calls are dispatched immediately. */
   #held: Array<Exchange.Exchange<Exchange.Answer>> | undefined
 
   constructor(options: Options) {
     this.#options = options
-    this.#administration = new AdminRelay({
+    this.#admin = new AdminRelay({
       ...options,
-      server: () => options.placement.local.env["SHOAL_SERVER"] ?? ""
+      server: () => options.dispatcher.local.env["SHOAL_SERVER"] ?? ""
     })
     this.#trust = TrustedProxies.trust(options.trustProxy)
-    const { bootId, fastHttp = true, keepAliveMs, metrics, placement, read } = options
+    const { bootId, fastHttp = true, keepAliveMs, metrics, dispatcher, read } = options
     const accept = (exchange: Exchange.Exchange) => this.#accept(exchange)
     const acceptCall = (exchange: Exchange.Exchange<Exchange.Answer>) => this.#acceptCall(exchange)
     this.server = HttpServer.createServer({
       bootId,
       metrics,
-      state: placement,
+      state: dispatcher,
       keepAliveMs,
       accept,
       read,
@@ -85,15 +85,15 @@ export class Router {
 
   /** Queues calls until the node is ready, starts draining, or reaches the deadline. */
   #hold(until: number): void {
-    const { missing, placement } = this.#options
+    const { explainNotReady, dispatcher } = this.#options
     const held = this.#held = new Array<Exchange.Exchange<Exchange.Answer>>()
-    const looking = setInterval(() => {
-      if (missing() !== undefined && !placement.draining && placement.now() < until) return
-      clearInterval(looking)
+    const timer = setInterval(() => {
+      if (explainNotReady() !== undefined && !dispatcher.draining && dispatcher.now() < until) return
+      clearInterval(timer)
       this.#held = undefined
       for (const exchange of held) if (!exchange.response.destroyed) this.#invoke(exchange, exchange.url)
-    }, lookMs)
-    this.server.once("close", () => clearInterval(looking))
+    }, readyPollMs)
+    this.server.once("close", () => clearInterval(timer))
   }
 
   #acceptCall(exchange: Exchange.Exchange<Exchange.Answer>): void {
@@ -107,7 +107,7 @@ export class Router {
     const query = url.indexOf("?")
     const path = query === -1 ? url : url.slice(0, query)
     if (path.startsWith("/system/")) {
-      return this.#administration.accept(exchange, path, query === -1 ? "" : url.slice(query + 1))
+      return this.#admin.accept(exchange, path, query === -1 ? "" : url.slice(query + 1))
     }
     switch (path) {
       case "/healthz":
@@ -130,15 +130,15 @@ export class Router {
   }
 
   #ready(exchange: Exchange.Exchange): void {
-    const { isYielded, missing, placement } = this.#options
-    if (placement.draining && !isYielded()) return exchange.error("draining")
-    const message = placement.draining ? undefined : missing()
+    const { isYielded, explainNotReady, dispatcher } = this.#options
+    if (dispatcher.draining && !isYielded()) return exchange.error("draining")
+    const message = dispatcher.draining ? undefined : explainNotReady()
     if (message !== undefined) return exchange.error("unavailable", { message })
     exchange.answer(200, "application/json", "{\"status\":\"ready\"}")
   }
 
   #invoke(exchange: Exchange.Exchange<Exchange.Answer>, url: string): void {
-    const arrivedAt = this.#options.placement.now()
+    const arrivedAt = this.#options.dispatcher.now()
     const { headers, method } = exchange.request
     const target = Target.parse(url)
     if (headers.origin !== undefined) {
@@ -151,7 +151,7 @@ export class Router {
     const chosen = this.#choose(exchange, target)
     if (chosen !== undefined) return this.#call(exchange, { target, arrivedAt, ...chosen })
     const { link, resolveMs } = this.#options
-    link.ask({ _tag: "Resolve", name: target.name, ref: target.ref }, resolveMs, (answer) => {
+    link.request({ _tag: "Resolve", name: target.name, ref: target.ref }, resolveMs, (answer) => {
       if (exchange.response.destroyed) return
       if (answer?._tag !== "Resolved") {
         return this.#reject(exchange, arrivedAt, "unavailable", {
@@ -185,12 +185,12 @@ export class Router {
     exchange: Exchange.Exchange<Exchange.Answer>,
     wanted: FunctionIndex.Chosen & { readonly target: Target.Target; readonly arrivedAt: number }
   ): void {
-    const { placement, self } = this.#options
+    const { dispatcher, self } = this.#options
     const { arrivedAt, counted, manifest, target } = wanted
     const { request, response } = exchange
     const deep = request.headers["x-shoal-depth"]
     const depth = Headers.depth(typeof deep === "string" ? deep : undefined)
-    if (DispatchState.breach({ self, hops: 0, depth, path: [] }) !== undefined) {
+    if (DispatchState.detectLoop({ self, hops: 0, depth, path: [] }) !== undefined) {
       return this.#reject(exchange, arrivedAt, "loop", {
         path: [self],
         message: `function calls are nested more than ${DispatchState.maxDepth} levels deep`
@@ -202,7 +202,7 @@ export class Router {
         message: `the request body exceeds the limit of ${manifest.limits.bodyBytes} bytes`
       })
     }
-    const { headers, caller } = this.#from(exchange)
+    const { headers, caller } = this.#identifyCaller(exchange)
     if (caller === undefined) {
       return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is invalid" })
     }
@@ -211,12 +211,12 @@ export class Router {
         message: `the request has more than ${Hop.maxHeaders - 1} headers`
       })
     }
-    if (placement.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
+    if (dispatcher.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
     const { callId } = exchange
-    const pool = placement.pool(manifest)
-    const { canaries } = placement.forwarder
+    const pool = dispatcher.pool(manifest)
+    const { canaries } = dispatcher.forwarder
     const call = new HttpCall({
-      asked: {
+      info: {
         callId,
         method: request.method ?? "GET",
         url: target.url,
@@ -231,17 +231,17 @@ export class Router {
         client: caller.client,
         counted,
         canaries,
-        isAhead: canaries !== undefined && Canaries.takes(canaries, keyOf(request.headers), pool.around.local)
+        wantsCanary: canaries !== undefined && Canaries.takes(canaries, keyOf(request.headers), pool.routing.local)
       },
       exchange,
       pool,
       arrivedAt,
       self,
-      driver: placement,
+      driver: dispatcher,
       grants: this.#grants
     })
-    response.driver = placement
-    placement.begin(call)
+    response.driver = dispatcher
+    dispatcher.begin(call)
   }
 
   /** Fails a request that never becomes a call, and records its span. */
@@ -256,7 +256,7 @@ export class Router {
       callId,
       arrivedAt,
       method,
-      origin: this.#from(exchange).caller?.origin,
+      origin: this.#identifyCaller(exchange).caller?.origin,
       url,
       traceparent: typeof traceparent === "string" ? traceparent : undefined
     })
@@ -264,7 +264,7 @@ export class Router {
   }
 
   /** Builds the headers passed to the function and identifies the caller. */
-  #from({ authority, connection, request }: Exchange.Exchange<Exchange.Answer>) {
+  #identifyCaller({ authority, connection, request }: Exchange.Exchange<Exchange.Answer>) {
     const { headers, socket } = request
     const peer = connection?.peer ?? ""
     const trusted = headers["x-forwarded-for"] !== undefined && this.#trust.proxy(peer)
@@ -276,7 +276,7 @@ export class Router {
 
   #metrics(exchange: Exchange.Exchange): void {
     const { gauges, metrics } = this.#options
-    this.#administration.measure(
+    this.#admin.measure(
       exchange,
       (control) => exchange.answer(200, "text/plain; version=0.0.4; charset=utf-8", metrics.text(gauges()) + control)
     )

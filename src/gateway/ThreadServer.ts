@@ -60,20 +60,20 @@ export const serve = (port: MessagePort): void => {
   // Only Linux sets priority per thread.
   if (process.platform === "linux") Os.setPriority(0, Math.min(19, Os.getPriority(0) + niceness))
   IdleHeap.shrink()
-  const room = new Room((message) => port.postMessage(message))
-  port.on("message", (message: ToGatewayThread) => room.receive(message))
+  const server = new ThreadServer((message) => port.postMessage(message))
+  port.on("message", (message: ToGatewayThread) => server.receive(message))
 }
 
-class Room {
-  readonly #say: (message: FromGatewayThread) => void
+class ThreadServer {
+  readonly #post: (message: FromGatewayThread) => void
   readonly #inbox = Link.makeInbox<Link.ToGateway>()
   #keys: KeyringMirror | undefined
   #executor: ExecutorPool.ExecutorPool | undefined
   #gateway: Gateway.Gateway | undefined
   #telemetry: Telemetry | undefined
 
-  constructor(say: (message: FromGatewayThread) => void) {
-    this.#say = say
+  constructor(post: (message: FromGatewayThread) => void) {
+    this.#post = post
   }
 
   receive(message: ToGatewayThread): void {
@@ -83,7 +83,7 @@ class Room {
       case "Open":
         return void this.#open(message.settings)
       case "Keys":
-        return this.#keys?.become(message.keys)
+        return this.#keys?.update(message.keys)
       case "Link":
         return this.#inbox.post(message.message)
       case "Drain":
@@ -97,14 +97,14 @@ class Room {
     }
   }
 
-  #execute(spares: number | undefined): ExecutorPool.ExecutorPool {
+  #makeExecutor(spares: number | undefined): ExecutorPool.ExecutorPool {
     const maxInstances = ConnectionLimit.instances(OpenFiles.limit())
-    return ExecutorPool.make({ spares, maxInstances, onLog: (line) => this.#say({ _tag: "Written", line }) })
+    return ExecutorPool.make({ spares, maxInstances, onLog: (line) => this.#post({ _tag: "Written", line }) })
   }
 
   #prepare(): void {
     try {
-      this.#executor = this.#execute(undefined)
+      this.#executor = this.#makeExecutor(undefined)
     } catch (error) {
       if (!(error instanceof NoSocketFolder)) throw error // `#open` will report this error.
     }
@@ -114,7 +114,7 @@ class Room {
     const ring = keys === undefined ? undefined : new KeyringMirror(keys)
     this.#keys = ring
     try {
-      this.#executor ??= this.#execute(spares)
+      this.#executor ??= this.#makeExecutor(spares)
       if (telemetry !== undefined) this.#telemetry = await this.#export(telemetry)
       this.#gateway = await Gateway.makeGateway({
         http,
@@ -122,38 +122,38 @@ class Room {
         self,
         clients,
         executor: this.#executor,
-        link: { post: (message) => this.#say({ _tag: "Link", message }), onMessage: this.#inbox.onMessage },
-        log: (line) => this.#say({ _tag: "Said", line }),
+        link: { post: (message) => this.#post({ _tag: "Link", message }), onMessage: this.#inbox.onMessage },
+        log: (line) => this.#post({ _tag: "Said", line }),
         telemetry: this.#telemetry,
         keyTokens: ring === undefined ? undefined : () => ring.tokens(),
         tcp: ring === undefined
           ? Tcp.plain
-          : Tcp.secured({ ring, onRefused: (refused) => this.#say({ _tag: "Refused", refused }) })
+          : Tcp.secured({ ring, onRefused: (refused) => this.#post({ _tag: "Refused", refused }) })
       })
-      this.#say({ _tag: "Opened", addresses: this.#gateway.addresses, served: this.#gateway.served() })
+      this.#post({ _tag: "Opened", addresses: this.#gateway.addresses, served: this.#gateway.served() })
     } catch (error) {
       // Unexpected errors crash the thread, and the main thread reports them.
       if (!(error instanceof ListenError || error instanceof NoSocketFolder)) throw error
-      this.#say({ _tag: "Failed", message: error.message })
+      this.#post({ _tag: "Failed", message: error.message })
     }
   }
 
   /** The exporters are imported lazily because they pull in the Effect runtime. */
   async #export(settings: Otel.Settings): Promise<Telemetry | undefined> {
     const { open } = await import("./metrics/GatewayTelemetry.ts")
-    return open(settings, (message, fields) => this.#say({ _tag: "Said", line: { level: "warn", message, fields } }))
+    return open(settings, (message, fields) => this.#post({ _tag: "Said", line: { level: "warn", message, fields } }))
   }
 
   async #takeAddress(descriptor: number): Promise<void> {
     const gateway = this.#gateway
     if (gateway === undefined) return
     const failed = await gateway.takeAddress(descriptor).then(() => undefined, (error: Error) => error.message)
-    this.#say({ _tag: "Served", served: gateway.served(), failed })
+    this.#post({ _tag: "Served", served: gateway.served(), failed })
   }
 
   async #drain(lingerMs: number): Promise<void> {
     await this.#gateway?.drain(lingerMs)
-    this.#say({ _tag: "Drained" })
+    this.#post({ _tag: "Drained" })
   }
 
   async #close(): Promise<void> {

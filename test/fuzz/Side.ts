@@ -74,13 +74,13 @@ const streamOf = (onEnd: (body: string) => void): Mux.MuxStream => {
   }
 }
 
-const placementOf = (link: ControlLink, metrics: GatewayMetrics): Dispatcher => {
+const makeDispatcher = (link: ControlLink, metrics: GatewayMetrics): Dispatcher => {
   const now = () => 0
   const times = {
     skipMs: 1,
     connectMs: 1,
     idleMs: 1,
-    sureMs: 1,
+    pingAfterIdleMs: 1,
     locateMs: 1,
     doubtMs: 1,
     waitMs: 1,
@@ -121,8 +121,8 @@ export class Side {
   readonly calls = new Map<string, Array<unknown>>()
   /** The number of requests that took the fast path. */
   plain = 0
-  readonly #front: Router
-  readonly #placement: Dispatcher
+  readonly #router: Router
+  readonly #dispatcher: Dispatcher
   #turns = 0
   readonly #due: Array<{ readonly at: number; readonly what: () => void }> = []
 
@@ -130,13 +130,13 @@ export class Side {
   constructor(read: Read | undefined) {
     const link = linkOf()
     const metrics = new GatewayMetrics()
-    this.#placement = placementOf(link, metrics)
-    this.#placement.begin = (call) => this.#begin(call)
-    this.#front = new Router({
+    this.#dispatcher = makeDispatcher(link, metrics)
+    this.#dispatcher.begin = (call) => this.#begin(call)
+    this.#router = new Router({
       self: "n1",
       bootId: 1,
       bound: new Set(),
-      placement: this.#placement,
+      dispatcher: this.#dispatcher,
       link,
       metrics,
       adminMs: 1,
@@ -151,13 +151,13 @@ export class Side {
         return found
       })
     })
-    FunctionIndex.update(this.#front.directory, { functions, removed: [] })
+    FunctionIndex.update(this.#router.directory, { functions, removed: [] })
   }
 
   connect(address: string): Socket {
     const socket = new Socket(address)
     this.calls.set(address, [])
-    this.#front.server.emit("connection", socket)
+    this.#router.server.emit("connection", socket)
     return socket
   }
 
@@ -168,8 +168,8 @@ export class Side {
   }
 
   #begin(call: Call): void {
-    const { base, callId, client = "", headers, method, origin, url } = call.asked
-    this.#placement.calls.add(call)
+    const { base, callId, client = "", headers, method, origin, url } = call.info
+    this.#dispatcher.calls.add(call)
     const seen = { method, url, headers, origin, base, isNamed: callId === "its-own", body: "" }
     this.calls.get(client)?.push(seen)
     const answer = (body: string) => {
@@ -185,7 +185,7 @@ export class Side {
     const finish = () => {
       if (call.done) return
       call.finish(trailer)
-      this.#placement.settle(call, "ok")
+      this.#dispatcher.settle(call, "ok")
     }
     const begin = () => {
       if (call.done) return

@@ -153,7 +153,7 @@ describe("Calls during an upgrade rollback", () => {
   })
 
   it("go only to baseline nodes that responded recently", async () => {
-    await using nodes = await start({ tuning: { sureMs: 0 } })
+    await using nodes = await start({ tuning: { pingAfterIdleMs: 0 } })
     await Nodes.call(nodes.second, path)
     nodes.divide(back)
     const ask = async () => {

@@ -1,9 +1,9 @@
 /** Mergeable histograms of call latency per function. Bucket bounds grow by 25%, from 0.1 ms to over an hour. PURE.
  *
  * Invariants: M5 (at most `maxFunctions` are tracked, and the least recently called is evicted). */
-const shortest = 0.1
-const widening = Math.log2(1.25)
-const classes = 80
+const minMs = 0.1
+const log2Growth = Math.log2(1.25)
+const bucketCount = 80
 
 export const maxFunctions = 10_000
 
@@ -28,11 +28,11 @@ interface Counted {
   readonly counts: Array<number>
 }
 
-const classOf = (ms: number): number =>
-  ms <= shortest ? 0 : Math.min(classes - 1, Math.ceil(Math.log2(ms / shortest) / widening))
+const bucketOf = (ms: number): number =>
+  ms <= minMs ? 0 : Math.min(bucketCount - 1, Math.ceil(Math.log2(ms / minMs) / log2Growth))
 
 /** Returns a bucket's upper bound, rounded to three significant digits. */
-const boundOf = (at: number): number => Number((shortest * 2 ** (at * widening)).toPrecision(3))
+const boundOf = (at: number): number => Number((minMs * 2 ** (at * log2Growth)).toPrecision(3))
 
 export class Tallies {
   readonly #all = new Map<string, Counted>()
@@ -44,7 +44,7 @@ export class Tallies {
   /** Records a completed call. */
   count(name: string, ms: number, isError: boolean): void {
     const counted = this.#all.get(name) ?? this.#begin(name)
-    const at = classOf(ms)
+    const at = bucketOf(ms)
     counted.counts[at] = (counted.counts[at] ?? 0) + 1
     if (isError) counted.errors++
   }
@@ -55,8 +55,8 @@ export class Tallies {
     this.#all.delete(name)
     this.#all.set(name, counted)
     counted.errors += errors
-    counts.slice(0, classes).forEach((count, at) => {
-      const own = Math.min(classes - 1, Math.max(0, first + at))
+    counts.slice(0, bucketCount).forEach((count, at) => {
+      const own = Math.min(bucketCount - 1, Math.max(0, first + at))
       counted.counts[own] = (counted.counts[own] ?? 0) + count
     })
   }
@@ -81,14 +81,14 @@ export class Tallies {
   #begin(name: string): Counted {
     const [oldest] = this.#all.keys()
     if (oldest !== undefined && this.#all.size >= maxFunctions) this.#all.delete(oldest)
-    const counted: Counted = { errors: 0, counts: Array.from({ length: classes }, () => 0) }
+    const counted: Counted = { errors: 0, counts: Array.from({ length: bucketCount }, () => 0) }
     this.#all.set(name, counted)
     return counted
   }
 }
 
 /** Returns the latency at a quantile between 0 and 1, or null if there were no calls. */
-const within = ({ counts, first }: CallHistogram, total: number, share: number): number | null => {
+const quantile = ({ counts, first }: CallHistogram, total: number, share: number): number | null => {
   let left = total * share
   for (const [at, count] of counts.entries()) {
     left -= count
@@ -99,5 +99,5 @@ const within = ({ counts, first }: CallHistogram, total: number, share: number):
 
 export const sum = (tally: CallHistogram): Sum => {
   const total = tally.counts.reduce((all, count) => all + count, 0)
-  return { total, errors: tally.errors, p50Ms: within(tally, total, 0.5), p99Ms: within(tally, total, 0.99) }
+  return { total, errors: tally.errors, p50Ms: quantile(tally, total, 0.5), p99Ms: quantile(tally, total, 0.99) }
 }

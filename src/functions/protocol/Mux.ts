@@ -157,7 +157,7 @@ export class Mux {
     if (this.#closed || this.#streams.size >= this.#maxStreams || this.#lastId >= Frame.MaxStream) return undefined
     if (isWhole && typeof head === "string" && head.length <= WholeChars) {
       const stream = this.#opened()
-      stream.ask(head)
+      stream.sendRequest(head)
       return stream
     }
     const bytes = typeof head === "string" ? encoder.encode(head) : head
@@ -222,7 +222,7 @@ export class Mux {
   send(type: Frame.Type, id: number, payload: Uint8Array): void {
     if (this.#closed) return
     const copied = payload.length <= CopyBytes
-    const start = this.#room(Frame.HeaderBytes + (copied ? payload.length : 0))
+    const start = this.#reserve(Frame.HeaderBytes + (copied ? payload.length : 0))
     Frame.writeHeader(this.#arena, start, { type, stream: id, length: payload.length })
     this.#arenaEnd += Frame.HeaderBytes
     if (copied) {
@@ -239,7 +239,7 @@ export class Mux {
   sendWhole(id: number, { data, head, trailer }: Said): void {
     if (this.#closed) return
     const text = head + trailer + data
-    const start = this.#room(Frame.HeaderBytes + Frame.PartsBytes + text.length * 3)
+    const start = this.#reserve(Frame.HeaderBytes + Frame.PartsBytes + text.length * 3)
     const body = start + Frame.HeaderBytes + Frame.PartsBytes
     const { written } = encoder.encodeInto(text, this.#arena.subarray(body))
     const isAscii = written === text.length
@@ -252,7 +252,7 @@ export class Mux {
   }
 
   /** Ensures that the arena has enough contiguous space and returns its offset. */
-  #room(bytes: number): number {
+  #reserve(bytes: number): number {
     if (this.#arenaEnd + bytes > this.#arena.length) {
       this.#sealArena()
       this.#arena = new Uint8Array(ArenaBytes)
@@ -345,7 +345,7 @@ class Stream implements MuxStream {
   readonly id: number
   readonly #mux: Mux
   readonly #role: Role
-  beside: Stream | undefined = undefined
+  nextInBucket: Stream | undefined = undefined
   onHead: ((head: Uint8Array) => void) | undefined = undefined
   onData: ((chunk: Uint8Array) => void) | undefined = undefined
   onEnd: ((trailer: Uint8Array) => void) | undefined = undefined
@@ -421,7 +421,7 @@ class Stream implements MuxStream {
   }
 
   /** Sends a request that has no body. */
-  ask(head: string): void {
+  sendRequest(head: string): void {
     this.#ended = this.#endSent = true
     this.#mux.sendWhole(this.id, { head, trailer: "", data: "" })
   }

@@ -7,13 +7,13 @@
 export interface Numbered<A> {
   readonly id: number
   /** The next entry in the same bucket. */
-  beside: A | undefined
+  nextInBucket: A | undefined
 }
 
-const places = 256
+const bucketCount = 256
 
 export class StreamTable<A extends Numbered<A>> {
-  readonly #places = Array.from<A | undefined>({ length: places })
+  readonly #buckets = Array.from<A | undefined>({ length: bucketCount })
   #size = 0
 
   get size(): number {
@@ -21,40 +21,40 @@ export class StreamTable<A extends Numbered<A>> {
   }
 
   get(id: number): A | undefined {
-    let found = this.#places[id % places]
-    while (found !== undefined && found.id !== id) found = found.beside
+    let found = this.#buckets[id % bucketCount]
+    while (found !== undefined && found.id !== id) found = found.nextInBucket
     return found
   }
 
   /** The stream's ID must not be in the table yet. */
   add(stream: A): void {
-    const place = stream.id % places
-    stream.beside = this.#places[place]
-    this.#places[place] = stream
+    const bucket = stream.id % bucketCount
+    stream.nextInBucket = this.#buckets[bucket]
+    this.#buckets[bucket] = stream
     this.#size++
   }
 
   remove(stream: A): void {
-    const place = stream.id % places
+    const bucket = stream.id % bucketCount
     let before: A | undefined
-    let found = this.#places[place]
+    let found = this.#buckets[bucket]
     while (found !== undefined && found !== stream) {
       before = found
-      found = found.beside
+      found = found.nextInBucket
     }
     if (found === undefined) return
-    if (before === undefined) this.#places[place] = found.beside
-    else before.beside = found.beside
-    found.beside = undefined
+    if (before === undefined) this.#buckets[bucket] = found.nextInBucket
+    else before.nextInBucket = found.nextInBucket
+    found.nextInBucket = undefined
     this.#size--
   }
 
   /** Removes and returns all streams, oldest first. */
   takeAll(): ReadonlyArray<A> {
     const all: Array<A> = []
-    for (const first of this.#places) for (let one = first; one !== undefined; one = one.beside) all.push(one)
-    for (const one of all) one.beside = undefined
-    this.#places.fill(undefined)
+    for (const first of this.#buckets) for (let one = first; one !== undefined; one = one.nextInBucket) all.push(one)
+    for (const one of all) one.nextInBucket = undefined
+    this.#buckets.fill(undefined)
     this.#size = 0
     return all.sort((a, b) => a.id - b.id)
   }

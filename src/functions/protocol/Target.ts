@@ -14,7 +14,7 @@ export interface Target {
 export const prefix = "/function/"
 
 /** Maximum length of a name, alias or version. */
-const longest = 128
+const maxLength = 128
 const nameOf = /^[A-Za-z0-9][A-Za-z0-9._-]*$/
 const refOf = /^@?[A-Za-z0-9][A-Za-z0-9._-]*$/
 
@@ -28,10 +28,10 @@ export const parse = (url: string): Target | undefined => {
     if (split === 0 && (code === 0x3a || code === 0x40)) split = end
   }
   const name = url.slice(prefix.length, split === 0 ? end : split)
-  if (name.length > longest || !nameOf.test(name)) return undefined
+  if (name.length > maxLength || !nameOf.test(name)) return undefined
   const rest = end === url.length ? "/" : url.charCodeAt(end) === 0x3f ? `/${url.slice(end)}` : url.slice(end)
   const base = url.slice(0, end)
   if (split === 0) return { name, ref: undefined, url: rest, base }
   const ref = url.slice(url.charCodeAt(split) === 0x40 ? split : split + 1, end)
-  return ref.length > longest || !refOf.test(ref) ? undefined : { name, ref, url: rest, base }
+  return ref.length > maxLength || !refOf.test(ref) ? undefined : { name, ref, url: rest, base }
 }

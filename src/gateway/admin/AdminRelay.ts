@@ -26,7 +26,7 @@ export interface Options extends AccessOptions {
   readonly server: () => string
 }
 
-type Question = Omit<Link.ToControl & { readonly _tag: "Admin" }, "id">
+type AdminRequest = Omit<Link.ToControl & { readonly _tag: "Admin" }, "id">
 type Reply = Link.ToGateway & { readonly _tag: "AdminReply" }
 
 export class AdminRelay {
@@ -45,7 +45,7 @@ export class AdminRelay {
   }
 
   accept(exchange: Exchange.Exchange, path: string, query: string): void {
-    if (!DashboardAccess.greet(exchange)) this.#access.check(exchange, () => this.#handle(exchange, path, query))
+    if (!DashboardAccess.handleCors(exchange)) this.#access.check(exchange, () => this.#handle(exchange, path, query))
   }
 
   #handle(exchange: Exchange.Exchange, path: string, query: string): void {
@@ -56,7 +56,7 @@ export class AdminRelay {
     const done = this.#begin(exchange)
     const timer = setTimeout(() => exchange.error("request-timeout"), bodyMs)
     exchange.response.on("close", () => clearTimeout(timer))
-    exchange.takeBody(maxBytes, (body) => {
+    exchange.readBody(maxBytes, (body) => {
       clearTimeout(timer)
       if (this.#access.isRevoked(exchange)) {
         return exchange.error("forbidden", { message: "the token's key was removed" })
@@ -79,9 +79,9 @@ export class AdminRelay {
     return done
   }
 
-  #ask(exchange: Exchange.Exchange, question: Question, done: () => void): void {
+  #ask(exchange: Exchange.Exchange, question: AdminRequest, done: () => void): void {
     const { adminMs, link } = this.#options
-    const id = link.ask(question, adminMs, (answer) => {
+    const id = link.request(question, adminMs, (answer) => {
       if (answer?._tag !== "AdminReply") {
         const idempotent = DispatchState.isIdempotent(question.method)
         return exchange.error("unavailable", {
@@ -96,7 +96,7 @@ export class AdminRelay {
       done()
       this.#stream(exchange, answer)
     })
-    exchange.response.on("close", () => link.gone(id))
+    exchange.response.on("close", () => link.cancel(id))
   }
 
   #admitStream(exchange: Exchange.Exchange): boolean {
@@ -130,7 +130,7 @@ export class AdminRelay {
     link.follow(answer.id, {
       part: (body) => {
         if (this.#access.isRevoked(exchange)) response.destroy()
-        else response.write(body, () => link.taken(answer.id, body.length))
+        else response.write(body, () => link.acknowledge(answer.id, body.length))
       },
       end: (whole) => void (whole ? response.end() : response.destroy())
     })
@@ -146,7 +146,7 @@ export class AdminRelay {
       body: undefined,
       callId: exchange.callId
     } as const
-    this.#options.link.ask(
+    this.#options.link.request(
       question,
       metricsMs,
       (answer) => use(answer?._tag === "AdminReply" && answer.status === 200 ? Buffer.from(answer.body).toString() : "")

@@ -33,7 +33,7 @@ export const derive = (seed: string, keyToken: string | undefined): string =>
   keyToken === undefined ? seed : Crypto.createHmac("sha256", keyToken).update(seed).digest("base64url").slice(0, 32)
 
 /** Lets a sandboxed page read the response. Returns true if the request was a preflight, which is now answered. */
-export const greet = (exchange: Exchange.Exchange): boolean => {
+export const handleCors = (exchange: Exchange.Exchange): boolean => {
   const { headers, method } = exchange.request
   if (headers.origin !== "null") return false
   exchange.readable = readable

@@ -19,12 +19,12 @@ const bundle = async (folder: string): Promise<string> => {
 }
 
 /** A naive CSS minifier that does not preserve whitespace inside strings. */
-const squeezed = (css: string): string =>
+const minifyCss = (css: string): string =>
   css.replace(/\/\*[^]*?\*\//g, "").replace(/\s+/g, " ").replace(/ ?([{};,]) ?/g, "$1").replace(/: /g, ":").trim()
 
 export const make = async (folder: string): Promise<string> => {
   const script = (await bundle(folder)).replaceAll("</script", "<\\/script").replaceAll("<!--", "<\\!--")
-  const style = squeezed(Fs.readFileSync(Path.join(folder, "Page.css"), "utf8"))
+  const style = minifyCss(Fs.readFileSync(Path.join(folder, "Page.css"), "utf8"))
   const html = Fs.readFileSync(Path.join(folder, "Page.html"), "utf8").replace(/<!--[^]*?-->\n?/g, "").replace(
     /\n\s*/g,
     "\n"

@@ -8,7 +8,7 @@ import type * as Exchange from "../http/Exchange.ts"
 
 export const path = "/system/call"
 
-interface Asked {
+interface Request {
   readonly method: string
   readonly path: string
   readonly headers: Readonly<Record<string, string>>
@@ -24,7 +24,7 @@ const isOfFunction = (path: string): boolean =>
   /^\/function\/[!-~]*$/.test(path) && new URL(path, "http://node").pathname.startsWith("/function/")
 
 /** Parses the request body, or returns an error message. */
-const parse = (body: Uint8Array | undefined): Asked | string => {
+const parse = (body: Uint8Array | undefined): Request | string => {
   let value: unknown
   try {
     value = JSON.parse(Buffer.from(body ?? []).toString())
@@ -63,14 +63,14 @@ const pairsOf = (raw: ReadonlyArray<string>): ReadonlyArray<readonly [string, st
 
 /** `server` is this node's base URL. */
 export const run = (exchange: Exchange.Exchange, body: Uint8Array | undefined, server: string): void => {
-  const asked = parse(body)
-  if (isText(asked)) return exchange.error("bad-request", { message: asked })
+  const request = parse(body)
+  if (isText(request)) return exchange.error("bad-request", { message: request })
   const { callId, response } = exchange
-  const hasBody = asked.body.length > 0
-  const call = NodeHttp.request(new URL(asked.path, server), {
-    method: asked.method,
+  const hasBody = request.body.length > 0
+  const call = NodeHttp.request(new URL(request.path, server), {
+    method: request.method,
     agent: false,
-    headers: { ...asked.headers, "x-call-id": callId, ...hasBody ? { "content-length": asked.body.length } : {} }
+    headers: { ...request.headers, "x-call-id": callId, ...hasBody ? { "content-length": request.body.length } : {} }
   }, (answer) => {
     const { rawHeaders, statusCode: status } = answer
     exchange.begin(200, "application/octet-stream", exchange.readable)
@@ -84,5 +84,5 @@ export const run = (exchange: Exchange.Exchange, body: Uint8Array | undefined, s
     else exchange.error("unavailable", { message: `failed to call the function: ${error.message}` })
   })
   response.on("close", () => call.destroy())
-  call.end(asked.body)
+  call.end(request.body)
 }

@@ -13,7 +13,7 @@ import type { Slot } from "./Slot.ts"
 
 export type Pool = InstancePool<Call>
 
-export interface Asked {
+export interface CallInfo {
   readonly callId: string
   readonly method: string
   readonly url: string
@@ -33,13 +33,13 @@ export interface Asked {
   readonly counted?: string | undefined
   /** See `Hop.Request`. */
   readonly starts?: boolean | undefined
-  /** The canary nodes when the call arrived. `isAhead` is true if the call was assigned to them. */
+  /** The canary nodes when the call arrived. `wantsCanary` is true if the call was assigned to them. */
   readonly canaries?: Canaries | undefined
-  readonly isAhead?: boolean | undefined
+  readonly wantsCanary?: boolean | undefined
 }
 
 /** Clears a stream's callbacks so that the call can be garbage collected. */
-export const letGo = (stream: Mux.MuxStream): void => {
+export const clearCallbacks = (stream: Mux.MuxStream): void => {
   stream.onHead = undefined
   stream.onData = undefined
   stream.onEnd = undefined
@@ -49,8 +49,8 @@ export const letGo = (stream: Mux.MuxStream): void => {
 }
 
 export abstract class Call {
-  readonly asked: Asked
-  readonly invocation: DispatchState.DispatchState
+  readonly info: CallInfo
+  readonly dispatchState: DispatchState.DispatchState
   readonly arrivedAt: number
   readonly deadline: number
   readonly pool: Pool
@@ -75,15 +75,15 @@ export abstract class Call {
   #owed = 0
 
   constructor(
-    asked: Asked,
+    info: CallInfo,
     pool: Pool,
     times: { readonly arrivedAt: number; readonly deadline: number }
   ) {
-    this.asked = asked
+    this.info = info
     this.pool = pool
     this.arrivedAt = times.arrivedAt
     this.deadline = times.deadline
-    this.invocation = DispatchState.make(asked)
+    this.dispatchState = DispatchState.make(info)
   }
 
   /** The response status, once known. */
@@ -100,7 +100,7 @@ export abstract class Call {
     this.body?.detach()
     this.upstream = undefined
     this.node = undefined
-    if (stream !== undefined) letGo(stream)
+    if (stream !== undefined) clearCallbacks(stream)
   }
 
   /** Called when the call is assigned to a local instance. */
@@ -121,7 +121,7 @@ export abstract class Call {
   }
 
   /** Handles a response head from a local instance. Returns false if it is invalid. */
-  abstract localHead(raw: Uint8Array, told: Hop.Told): boolean
+  abstract localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean
   /** Handles a response head from a peer. Returns false if it is invalid. */
   abstract remoteHead(raw: Uint8Array): boolean
   /** Returns false to signal backpressure, which lasts until `drained` is called. */

@@ -67,7 +67,7 @@ export const kinds: Readonly<Record<Reason, Kind>> = {
 }
 
 /** Default messages, used when the caller supplies none. */
-const sentences: Readonly<Partial<Record<Reason, string>>> = {
+const defaultMessages: Readonly<Partial<Record<Reason, string>>> = {
   "request-timeout": "timed out waiting for the complete request",
   "body-too-large": "the request body exceeds the limit",
   "expectation-failed": "the only supported expectation is 100-continue",
@@ -114,7 +114,7 @@ export const body = (reason: Reason, callId: string, detail: Detail = {}): strin
     reason,
     callId,
     retryable: isRetryable(reason, detail),
-    message: detail.message ?? sentences[reason],
+    message: detail.message ?? defaultMessages[reason],
     path: detail.path
   })
 

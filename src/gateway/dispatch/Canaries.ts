@@ -6,7 +6,7 @@ import { hash } from "../../swim/TextHash.ts"
 import type { Local } from "./DispatchState.ts"
 
 export interface Canaries {
-  readonly told: Link.Canaries
+  readonly config: Link.Canaries
   /** The canary nodes that receive calls. */
   readonly nodes: ReadonlySet<string>
   /** True if this node is a canary, in which case it does not split its own traffic. */
@@ -25,14 +25,14 @@ export const whole = 10_000
 const none = () => false
 
 export const make = (
-  told: Link.Canaries,
+  config: Link.Canaries,
   { members, self }: { readonly members: ReadonlyArray<Link.Member>; readonly self: string }
 ): Canaries => {
-  const { isPromoted, nodes, release, share, stage } = told
+  const { isPromoted, nodes, release, share, stage } = config
   const all = new Set([...nodes, ...members.filter((member) => member.release === release).map(({ id }) => id)])
   const isHere = all.has(self)
   return {
-    told,
+    config,
     nodes: isPromoted ? all : new Set(nodes),
     isHere,
     avoids: isHere
@@ -49,7 +49,7 @@ export const make = (
 /** Decides whether a call goes to the canaries. After promotion, that includes every call that would start a new
  * local instance. */
 export const takes = (self: Canaries, key: string | undefined, local: () => Local): boolean => {
-  const { isPromoted, release, share } = self.told
+  const { isPromoted, release, share } = self.config
   if (self.isHere) return false
   if (key === undefined ? isOwed(self, share) : hash(`${release} ${key}`) % whole < share) return true
   if (!isPromoted) return false

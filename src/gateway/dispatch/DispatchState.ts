@@ -16,7 +16,7 @@ export const maxDepth = 16
 /** Maximum forwarding attempts per call. */
 export const maxForwards = 4
 /** Maximum attempts on canary nodes before a call falls back to the baseline. */
-export const maxAhead = 2
+export const maxCanaryAttempts = 2
 /** Maximum lookups per call. Polling while another node holds the lease does not count, since the call's deadline
  * bounds it. */
 export const maxLookups = 3
@@ -43,9 +43,9 @@ export interface DispatchState {
   /** True if the entry node allows a cold start here. */
   readonly starts: boolean
   /** True while the call should go to a canary node. */
-  isAhead: boolean
+  wantsCanary: boolean
   /** Number of attempts on canary nodes. */
-  ahead: number
+  canaryAttempts: number
   /** Nodes to skip on the next attempt. */
   readonly tried: Array<string>
   forwards: number
@@ -57,27 +57,27 @@ export interface DispatchState {
   /** True if the last lookup showed that another node is starting the version. */
   awaiting: boolean
   /** True once a peer has been asked to start the version because this node cannot. */
-  lent: boolean
+  delegated: boolean
 }
 
 export const make = (options: {
   readonly entry: boolean
   readonly method: string
   readonly starts?: boolean | undefined
-  readonly isAhead?: boolean | undefined
+  readonly wantsCanary?: boolean | undefined
 }): DispatchState => ({
   entry: options.entry,
   idempotent: isIdempotent(options.method),
   starts: options.starts === true,
-  isAhead: options.isAhead === true,
-  ahead: 0,
+  wantsCanary: options.wantsCanary === true,
+  canaryAttempts: 0,
   tried: [],
   forwards: 0,
   lookups: 0,
   losses: 0,
   missed: false,
   awaiting: false,
-  lent: false
+  delegated: false
 })
 
 export const isIdempotent = (method: string): boolean =>
@@ -85,12 +85,12 @@ export const isIdempotent = (method: string): boolean =>
   || method === "TRACE"
 
 /** The state machine's view of local capacity and peers. */
-export interface Surroundings {
+export interface RoutingView {
   readonly local: () => Local
   /** Picks a peer that is known to be warm. */
   readonly pick: (tried: ReadonlyArray<string>) => Link.Warm | undefined
   /** Picks any available peer, warm or not. */
-  readonly helper: (tried: ReadonlyArray<string>) => Link.Warm | undefined
+  readonly pickAny: (tried: ReadonlyArray<string>) => Link.Warm | undefined
   /** Picks a canary node, warm or not. */
   readonly canary: (tried: ReadonlyArray<string>) => Link.Warm | undefined
 }
@@ -145,7 +145,7 @@ const beginDraining: Event = { _tag: "Begin", draining: true }
 const beginServing: Event = { _tag: "Begin", draining: false }
 
 /** Returns `loop` if a call exceeds the hop or depth limit, or has already visited this node. */
-export const breach = (call: {
+export const detectLoop = (call: {
   readonly self: string
   readonly hops: number
   readonly depth: number
@@ -153,30 +153,30 @@ export const breach = (call: {
 }): CallError.Reason | undefined =>
   call.hops > maxHops || call.depth > maxDepth || call.path.includes(call.self) ? "loop" : undefined
 
-export const step = (self: DispatchState, event: Event, around: Surroundings): Action => {
+export const step = (self: DispatchState, event: Event, routing: RoutingView): Action => {
   switch (event._tag) {
     case "Begin":
-      return self.entry ? place(self, around) : take(self, around.local(), event.draining)
+      return self.entry ? place(self, routing) : acceptFromPeer(self, routing.local(), event.draining)
     case "Located":
-      return located(self, event.lease, around)
+      return onLocated(self, event.lease, routing)
     case "Refused":
-      return refused(self, event, around)
+      return onRefused(self, event, routing)
     case "PeerLost":
       self.tried.push(event.node)
       if (event.sent && !self.idempotent) return fail("peer-lost")
       if (!event.replayable) return fail("peer-lost")
-      return place(self, around)
+      return place(self, routing)
     case "InstanceLost":
       if (!event.replayable || ++self.losses > maxLosses) return fail("crashed")
-      return self.entry ? place(self, around) : take(self, around.local(), false)
+      return self.entry ? place(self, routing) : acceptFromPeer(self, routing.local(), false)
     case "NoRoom":
       if (!self.entry) return refusals.busy
-      return event.replayable ? lend(self, around) : fail("no-capacity")
+      return event.replayable ? delegate(self, routing) : fail("no-capacity")
   }
 }
 
 /** Runs, queues or refuses a call forwarded by a peer. */
-const take = (self: DispatchState, local: Local, draining: boolean): Action => {
+const acceptFromPeer = (self: DispatchState, local: Local, draining: boolean): Action => {
   switch (local) {
     case "ready":
       return draining ? refusals.draining : run
@@ -197,48 +197,48 @@ const take = (self: DispatchState, local: Local, draining: boolean): Action => {
 }
 
 /** Forwards to a canary node, or returns undefined to fall back to normal routing. */
-const sendAhead = (self: DispatchState, around: Surroundings): Action | undefined => {
-  const node = self.ahead < maxAhead ? around.canary(self.tried) : undefined
-  self.isAhead = node !== undefined
+const forwardToCanary = (self: DispatchState, routing: RoutingView): Action | undefined => {
+  const node = self.canaryAttempts < maxCanaryAttempts ? routing.canary(self.tried) : undefined
+  self.wantsCanary = node !== undefined
   if (node === undefined) return undefined
-  self.ahead++
+  self.canaryAttempts++
   return { _tag: "Forward", node, starts: true }
 }
 
 /** Routes a client's call, preferring a local instance to a warm peer. */
-const place = (self: DispatchState, around: Surroundings): Action => {
-  const ahead = self.isAhead ? sendAhead(self, around) : undefined
-  if (ahead !== undefined) return ahead
-  const local = around.local()
+const place = (self: DispatchState, routing: RoutingView): Action => {
+  const canary = self.wantsCanary ? forwardToCanary(self, routing) : undefined
+  if (canary !== undefined) return canary
+  const local = routing.local()
   const here = runHere(local)
   if (here !== undefined) return here
-  const there = forward(self, around)
+  const there = forward(self, routing)
   if (there !== undefined) return there
   if (self.lookups < maxLookups) {
     self.lookups++
     return local === "full" || local === "stuck" || local === "unable" ? locateToForward : locateToStart
   }
-  return otherwise(self, local, around)
+  return fallBack(self, local, routing)
 }
 
 /** Asks a peer to start the version and run the call. */
-const lend = (self: DispatchState, around: Surroundings): Action => {
-  const node = self.forwards < maxForwards ? around.helper(self.tried) : undefined
+const delegate = (self: DispatchState, routing: RoutingView): Action => {
+  const node = self.forwards < maxForwards ? routing.pickAny(self.tried) : undefined
   if (node === undefined) return fail("no-capacity")
   self.forwards++
-  self.lent = true
+  self.delegated = true
   return { _tag: "Forward", node, starts: true }
 }
 
 /** The fallback when no warm peer can take the call. */
-const otherwise = (self: DispatchState, local: Local, around: Surroundings): Action => {
+const fallBack = (self: DispatchState, local: Local, routing: RoutingView): Action => {
   switch (local) {
     case "full":
       return fail("concurrency")
     case "stuck":
       return join
     case "unable":
-      return lend(self, around)
+      return delegate(self, routing)
     default:
       return start
   }
@@ -258,17 +258,17 @@ const runHere = (local: Local): Action | undefined => {
   }
 }
 
-const forward = (self: DispatchState, around: Surroundings): Action | undefined => {
+const forward = (self: DispatchState, routing: RoutingView): Action | undefined => {
   if (self.forwards >= maxForwards) return undefined
-  const node = around.pick(self.tried)
+  const node = routing.pick(self.tried)
   if (node === undefined) return undefined
   self.forwards++
   self.missed = false
   return { _tag: "Forward", node, starts: false }
 }
 
-const located = (self: DispatchState, lease: Link.Lease, around: Surroundings): Action => {
-  const local = around.local()
+const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView): Action => {
+  const local = routing.local()
   const here = runHere(local)
   if (here !== undefined) return here
   if (lease === "granted" && local === "none") return start
@@ -279,31 +279,31 @@ const located = (self: DispatchState, lease: Link.Lease, around: Surroundings): 
     self.missed = false
     return wait
   }
-  const there = forward(self, around)
+  const there = forward(self, routing)
   if (there !== undefined) return there
-  return lease === "wait" && (local === "none" || local === "unable") ? wait : otherwise(self, local, around)
+  return lease === "wait" && (local === "none" || local === "unable") ? wait : fallBack(self, local, routing)
 }
 
-const refused = (self: DispatchState, event: Event & { readonly _tag: "Refused" }, around: Surroundings): Action => {
+const onRefused = (self: DispatchState, event: Event & { readonly _tag: "Refused" }, routing: RoutingView): Action => {
   if (!event.replayable) return fail("no-capacity")
-  if (self.isAhead) {
+  if (self.wantsCanary) {
     self.tried.push(event.node)
-    return place(self, around)
+    return place(self, routing)
   }
   if (event.refusal === "failing") return fail("start-failed")
-  if (self.lent) {
+  if (self.delegated) {
     self.tried.push(event.node)
-    return lend(self, around)
+    return delegate(self, routing)
   }
   if (event.refusal === "not-warm") {
     self.missed = true
     // Reaching the lease holder too early does not count as an attempt.
     if (self.awaiting) self.forwards--
-    return place(self, around)
+    return place(self, routing)
   }
   self.tried.push(event.node)
-  const action = place(self, around)
+  const action = place(self, routing)
   if (action._tag !== "Locate" || event.refusal !== "busy") return action
   // All known warm peers are busy, so scale out to this node.
-  return otherwise(self, around.local(), around)
+  return fallBack(self, routing.local(), routing)
 }

@@ -82,7 +82,7 @@ export class Dispatcher implements CallLifecycle {
     const { metrics } = this.#options
     const ms = now - call.arrivedAt
     metrics.call(outcome, call.start, ms / 1000)
-    const { canaries, counted, entry } = call.asked
+    const { canaries, counted, entry } = call.info
     if (!entry) return
     const isError = (call.status ?? 0) >= 500 || (outcome !== "ok" && outcome !== "aborted")
     metrics.functions.count(call.pool.manifest.name, ms, isError)
@@ -94,7 +94,7 @@ export class Dispatcher implements CallLifecycle {
   fail(call: Call, reason: CallError.Reason, detail: CallError.Detail = {}): void {
     if (call.done) return
     call.upstream?.cancel()
-    const idempotent = call.invocation.idempotent
+    const idempotent = call.dispatchState.idempotent
     call.fail(reason, { ...detail, idempotent })
     this.settle(call, reason)
   }
@@ -131,7 +131,7 @@ export class Dispatcher implements CallLifecycle {
   step(call: Call, event: DispatchState.Event): void {
     if (call.done) return
     const { pool } = call
-    const action = DispatchState.step(call.invocation, event, pool.around)
+    const action = DispatchState.step(call.dispatchState, event, pool.routing)
     switch (action._tag) {
       case "Run": {
         const slot = pool.place()
@@ -141,7 +141,7 @@ export class Dispatcher implements CallLifecycle {
       case "Join":
       case "Start":
         call.placedAt = this.now()
-        call.isOnCanary = call.asked.canaries?.isHere === true
+        call.isOnCanary = call.info.canaries?.isHere === true
         return pool.join(call)
       case "Locate":
         return this.#lookup.locate(call, action.lease)

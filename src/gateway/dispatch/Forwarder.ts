@@ -36,25 +36,25 @@ export class Forwarder {
   }
 
   /** Creates the functions with which `DispatchState` picks peers for a version. */
-  makePickers(version: string): Omit<DispatchState.Surroundings, "local"> {
+  makePickers(version: string): Omit<DispatchState.RoutingView, "local"> {
     const { peers, routes } = this.#options
     return {
       pick: (tried) => RouteCache.pick(routes, version, { load: this.#load, tried }),
-      helper: (tried) => peers.helper(tried),
-      canary: (tried) => this.#canary(version, tried)
+      pickAny: (tried) => peers.pickAny(tried),
+      canary: (tried) => this.#pickCanary(version, tried)
     }
   }
 
   /** Updates the traffic split between baseline and canary nodes. Pass undefined when no upgrade is in progress. */
-  divide(told: Link.Canaries | undefined, members: ReadonlyArray<Link.Member>): void {
+  updateCanaries(config: Link.Canaries | undefined, members: ReadonlyArray<Link.Member>): void {
     const { peers, self } = this.#options
     const before = this.canaries
-    const canaries = this.canaries = told && Canaries.make(told, { self, members })
+    const canaries = this.canaries = config && Canaries.make(config, { self, members })
     this.#load = canaries === undefined ? peers.load : (node) => canaries.avoids(node.id) ? -1 : peers.load(node)
     if (canaries !== undefined) canaries.owed = before?.owed ?? 0
   }
 
-  #canary(version: string, tried: ReadonlyArray<string>): Link.Warm | undefined {
+  #pickCanary(version: string, tried: ReadonlyArray<string>): Link.Warm | undefined {
     const { canaries } = this
     if (canaries === undefined) return undefined
     const { peers, routes } = this.#options
@@ -76,12 +76,12 @@ export class Forwarder {
     const { metrics, peers, self } = this.#options
     const { version } = call.pool.manifest
     call.node = node.id
-    call.isOnCanary = call.asked.canaries?.nodes.has(node.id) === true
+    call.isOnCanary = call.info.canaries?.nodes.has(node.id) === true
     call.startedAt = call.placedAt = now
     call.offered = call.body?.large === true
     metrics.forwarded++
     this.#options.tracing?.leaves(call)
-    const { base, callId, client, depth, headers, hops, method, origin, path, url } = call.asked
+    const { base, callId, client, depth, headers, hops, method, origin, path, url } = call.info
     const head = Hop.encodeRequest({
       callId,
       version,
@@ -98,21 +98,21 @@ export class Forwarder {
       client,
       starts: starts || undefined
     })
-    peers.open(node, head, (stream) => this.#opened(call, node, stream))
+    peers.open(node, head, (stream) => this.#onOpen(call, node, stream))
   }
 
-  #opened(call: Call, node: Link.Warm, stream: Mux.MuxStream | undefined): void {
+  #onOpen(call: Call, node: Link.Warm, stream: Mux.MuxStream | undefined): void {
     if (call.done || call.node !== node.id) {
       stream?.cancel()
       return
     }
-    if (stream === undefined) return this.#peerLost(call, node, { sent: false })
+    if (stream === undefined) return this.#onPeerLost(call, node, { sent: false })
     call.upstream = stream
-    stream.onHead = (raw) => this.#remoteHead(call, raw)
+    stream.onHead = (raw) => this.#onHead(call, raw)
     stream.onData = (chunk) => call.deliver(chunk)
     stream.onEnd = (trailer) => this.#lifecycle.complete(call, trailer)
-    stream.onCancel = () => this.#peerLost(call, node, { sent: true })
-    stream.onError = (code, message) => this.#remoteError(call, node, { code, message })
+    stream.onCancel = () => this.#onPeerLost(call, node, { sent: true })
+    stream.onError = (code, message) => this.#onError(call, node, { code, message })
     if (call.body === undefined) stream.end()
     else if (call.offered) this.#offer(call, stream)
     else call.body.attach(stream)
@@ -130,68 +130,70 @@ export class Forwarder {
       if (read === "broken") return this.#lifecycle.fail(call, "bad-reply")
       stream.consumed(chunk.length - read.rest.length)
       stream.onData = (next) => call.deliver(next)
-      this.#remoteHead(call, read.head)
+      this.#onHead(call, read.head)
       if (read.rest.length > 0) call.deliver(read.rest)
     }
   }
 
-  #remoteHead(call: Call, raw: Uint8Array): void {
+  #onHead(call: Call, raw: Uint8Array): void {
     if (call.done) return
     if (call.remoteHead(raw)) call.replied = true
     else this.#lifecycle.fail(call, "bad-reply")
   }
 
-  #remoteError(call: Call, node: Link.Warm, error: { readonly code: string; readonly message: string }): void {
+  #onError(call: Call, node: Link.Warm, error: { readonly code: string; readonly message: string }): void {
     if (call.done) return
-    const verdict = Hop.readCode(error.code)
-    switch (verdict._tag) {
+    const outcome = Hop.readCode(error.code)
+    switch (outcome._tag) {
       case "Lost":
-        return this.#peerLost(call, node, { sent: error.code !== unsentCode })
+        return this.#onPeerLost(call, node, { sent: error.code !== unsentCode })
       case "Failed":
         // The peer shut down during the call, which is equivalent to a lost connection.
-        if (verdict.reason === "draining") return this.#peerLost(call, node, { sent: true })
+        if (outcome.reason === "draining") return this.#onPeerLost(call, node, { sent: true })
         // The canary never ran the call, so it is safe to retry on another node.
-        if (verdict.reason === "start-failed" && call.invocation.isAhead) return this.#refused(call, node, "failing")
-        return this.#lifecycle.fail(call, CallError.isReason(verdict.reason) ? verdict.reason : "peer-lost", {
-          path: verdict.reason === "loop" ? error.message.split(" ").slice(0, 16) : undefined
+        if (outcome.reason === "start-failed" && call.dispatchState.wantsCanary) {
+          return this.#onRefused(call, node, "failing")
+        }
+        return this.#lifecycle.fail(call, CallError.isReason(outcome.reason) ? outcome.reason : "peer-lost", {
+          path: outcome.reason === "loop" ? error.message.split(" ").slice(0, 16) : undefined
         })
       case "Refused":
-        return this.#refused(call, node, verdict.refusal)
+        return this.#onRefused(call, node, outcome.refusal)
     }
   }
 
-  #refused(call: Call, node: Link.Warm, refusal: DispatchState.Refusal): void {
+  #onRefused(call: Call, node: Link.Warm, refusal: DispatchState.Refusal): void {
     if (refusal === "not-warm") RouteCache.forget(this.#options.routes, call.pool.manifest.version, node.id)
     const { replayable } = call
-    this.#again(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
+    this.#retry(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
   }
 
   /** Retries idempotent calls that are waiting on an unresponsive peer. Other calls wait until it recovers or
    * disconnects. */
-  silent(node: string): void {
+  rerouteFrom(node: string): void {
     this.#lifecycle.calls.forEach((call) => {
       if (call.node !== node || call.upstream === undefined || call.replied) return
-      if (!call.invocation.idempotent || !call.replayable) return
+      if (!call.dispatchState.idempotent || !call.replayable) return
       call.upstream.cancel()
       // An overloaded machine is unresponsive too, so this does not count against a canary. Crashes are detected
       // separately.
-      this.#peerLost(call, { id: node }, { sent: true, isFault: false })
+      this.#onPeerLost(call, { id: node }, { sent: true, isFault: false })
     })
   }
 
-  #peerLost(call: Call, { id: node }: Pick<Link.Warm, "id">, { isFault, sent }: {
+  #onPeerLost(call: Call, { id: node }: Pick<Link.Warm, "id">, { isFault, sent }: {
     readonly sent: boolean
     readonly isFault?: boolean
   }): void {
     if (call.done) return
     if (call.replied) return this.#lifecycle.fail(call, "peer-lost")
     const { replayable } = call
-    this.#again(call, { _tag: "PeerLost", node, sent, replayable }, isFault ?? sent)
+    this.#retry(call, { _tag: "PeerLost", node, sent, replayable }, isFault ?? sent)
   }
 
   /** Retries a call. A fault on a canary counts against it, even though the client never sees an error. */
-  #again(call: Call, event: DispatchState.Event, isFault: boolean): void {
-    const { arrivedAt, asked: { canaries }, isOnCanary } = call
+  #retry(call: Call, event: DispatchState.Event, isFault: boolean): void {
+    const { arrivedAt, info: { canaries }, isOnCanary } = call
     this.#options.metrics.retried++
     this.#lifecycle.release(call)
     this.#lifecycle.step(call, event)

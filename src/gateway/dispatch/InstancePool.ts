@@ -13,15 +13,15 @@ import { Slot } from "./Slot.ts"
 
 /** Lease renewal interval during a start. */
 const renewMs = 100
-const firstPauseMs = 200
+const minBackoffMs = 200
 /** Timeout for an instance's idle check. */
 const idleWithinMs = 100
 /** Delay before repeating the idle check on a busy instance. */
 const workMs = 1000
-const longestPauseMs = 5000
+const maxBackoffMs = 5000
 
 /** Lets a deploy observe and cancel a start. */
-export type Following = Pick<Executor.StartSpec, "onLog" | "signal">
+export type StartHooks = Pick<Executor.StartSpec, "onLog" | "signal">
 
 /** The fields in which the pool records a cold start on the call that caused it. */
 interface QueuedCall {
@@ -32,7 +32,7 @@ interface QueuedCall {
 export interface Owner<Call> {
   readonly executor: Executor.Executor
   /** True if the executor used to work but currently cannot start any function. */
-  readonly isUnable: boolean
+  readonly isExecutorDown: boolean
   readonly now: () => number
   /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
@@ -46,15 +46,15 @@ export interface Owner<Call> {
   /** Called when an instance is blocked, so that its unread calls can be retried. */
   readonly stuck: (slot: Slot) => void
   /** Called when a start fails because the node is at capacity. */
-  readonly full: (error: Executor.StartError) => void
+  readonly onCapacityError: (error: Executor.StartError) => void
   /** Called for each queued call when no instance could be started. */
-  readonly failed: (call: Call, error: Executor.StartError) => void
+  readonly onStartFailed: (call: Call, error: Executor.StartError) => void
   readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
 }
 
 export class InstancePool<Call extends QueuedCall> {
   readonly manifest: Link.Version
-  readonly around: DispatchState.Surroundings
+  readonly routing: DispatchState.RoutingView
   readonly slots: Array<Slot> = []
   readonly queue = new Set<Call>()
   readonly heads = new ResponseHeadCache()
@@ -77,10 +77,10 @@ export class InstancePool<Call extends QueuedCall> {
   /** When the backoff after a capacity error ends. */
   #fullUntil = 0
 
-  constructor(manifest: Link.Version, owner: Owner<Call>, others: Omit<DispatchState.Surroundings, "local">) {
+  constructor(manifest: Link.Version, owner: Owner<Call>, others: Omit<DispatchState.RoutingView, "local">) {
     this.manifest = manifest
     this.#owner = owner
-    this.around = { local: () => this.local(), ...others }
+    this.routing = { local: () => this.local(), ...others }
   }
 
   get isIdle(): boolean {
@@ -91,7 +91,7 @@ export class InstancePool<Call extends QueuedCall> {
   /** Whether a start, a queued call or a health check is pending. */
   get isBusy(): boolean {
     return this.#starting > 0 || this.queue.size > 0 ||
-      this.slots.some(({ askedAt, checkAt }) => askedAt !== 0 || checkAt !== Infinity)
+      this.slots.some(({ pingedAt, checkAt }) => pingedAt !== 0 || checkAt !== Infinity)
   }
 
   get starting(): number {
@@ -101,7 +101,7 @@ export class InstancePool<Call extends QueuedCall> {
   local(): DispatchState.Local {
     const { concurrency, instances } = this.manifest.limits
     if (this.queue.size === 0 && this.place() !== undefined) return "ready"
-    if (this.queue.size < this.#awaited()) return "starting"
+    if (this.queue.size < this.#countPendingCapacity()) return "starting"
     if (this.slots.length + this.#starting >= instances) {
       const behind = this.slots.reduce((sum, slot) => slot.stuck ? sum + concurrency - slot.inflight : sum, 0)
       return this.queue.size < behind ? "stuck" : "full"
@@ -109,7 +109,7 @@ export class InstancePool<Call extends QueuedCall> {
     const now = this.#owner.now()
     const failing = this.#failedUntil > now
     if (this.slots.length === 0 && this.#starting === 0) {
-      if (this.#owner.isUnable) return "unable"
+      if (this.#owner.isExecutorDown) return "unable"
       return failing ? "failing" : "none"
     }
     return failing || this.#fullUntil > now ? "full" : "grow"
@@ -121,7 +121,7 @@ export class InstancePool<Call extends QueuedCall> {
     let best: Slot | undefined
     for (const slot of this.slots) {
       if (slot.inflight >= concurrency || (best !== undefined && slot.inflight >= best.inflight)) continue
-      if (slot.askedAt === 0 || slot.takes(this.#owner.now())) best = slot
+      if (slot.pingedAt === 0 || slot.takes(this.#owner.now())) best = slot
     }
     return best
   }
@@ -129,43 +129,44 @@ export class InstancePool<Call extends QueuedCall> {
   /** Queues a call and starts another instance if needed. */
   join(call: Call): void {
     this.queue.add(call)
-    if (this.#isShort()) void this.#start()
+    if (this.#needsInstance()) void this.#start()
   }
 
   /** Returns a running or starting instance, or starts one if there is none. */
-  async warm(following: Following): Promise<Executor.Instance | Executor.StartError> {
+  async warm(hooks: StartHooks): Promise<Executor.Instance | Executor.StartError> {
     const [slot] = this.slots
     if (slot !== undefined) return slot.instance
-    return this.#starting > 0 && this.#newest !== undefined ? this.#newest : this.#start(following)
+    return this.#starting > 0 && this.#newest !== undefined ? this.#newest : this.#start(hooks)
   }
 
   /** Counts the calls that could soon run on instances that are starting or have a ping pending. */
-  #awaited(): number {
+  #countPendingCapacity(): number {
     const { concurrency } = this.manifest.limits
     let places = this.#starting * concurrency
     for (const slot of this.slots) {
-      if (slot.askedAt !== 0 && !slot.stuck) places += Math.max(0, concurrency - slot.inflight)
+      if (slot.pingedAt !== 0 && !slot.stuck) places += Math.max(0, concurrency - slot.inflight)
     }
     return places
   }
 
   /** Whether the queue needs another instance and the limit allows one. */
-  #isShort(): boolean {
+  #needsInstance(): boolean {
     const places = this.slots.length + this.#starting
-    return this.queue.size > 0 && places < this.manifest.limits.instances && this.queue.size > this.#awaited()
+    return this.queue.size > 0 && places < this.manifest.limits.instances &&
+      this.queue.size > this.#countPendingCapacity()
   }
 
   release(slot: Slot, now = this.#owner.now()): void {
     slot.inflight--
     this.usedAt = slot.idleSince = now
-    if (this.queue.size > 0) this.#fill()
+    if (this.queue.size > 0) this.#drainQueue()
   }
 
   /** Stops idle instances and detects blocked ones. `late` means that our own event loop stalled, so pongs may be
    * waiting unread. */
   sweep(now: number, late: boolean): void {
     for (const slot of this.slots.slice()) {
-      if (late) slot.pardon(now)
+      if (late) slot.resetPingTimeout(now)
       if (slot.checkAt <= now) {
         slot.checkAt = Infinity
         this.check(slot)
@@ -183,23 +184,25 @@ export class InstancePool<Call extends QueuedCall> {
         this.#owner.stuck(slot)
       }
       const idle = slot.inflight === 0 && this.queue.size === 0 && this.heldUntil <= now && slot.workingUntil <= now
-      if (idle && (this.retired || now - slot.idleSince >= this.manifest.limits.idleMs)) void this.dismiss(slot, "idle")
+      if (idle && (this.retired || now - slot.idleSince >= this.manifest.limits.idleMs)) {
+        void this.stopIfIdle(slot, "idle")
+      }
     }
-    if (this.#isShort() && this.#failedUntil <= now && this.#fullUntil <= now) void this.#start()
+    if (this.#needsInstance() && this.#failedUntil <= now && this.#fullUntil <= now) void this.#start()
   }
 
   /** Marks an instance to be killed unless it responds to a ping. */
   check(slot: Slot): void {
     if (slot.ended !== undefined) return
     slot.doomed = true
-    if (slot.askedAt === 0) void this.ask(slot, this.#owner.now())
+    if (slot.pingedAt === 0) void this.ping(slot, this.#owner.now())
   }
 
-  async ask(slot: Slot, now: number): Promise<void> {
-    slot.askedAt = now
+  async ping(slot: Slot, now: number): Promise<void> {
+    slot.pingedAt = now
     const alive = await slot.instance.ping()
     if (!alive || slot.ended !== undefined || slot.killed) return
-    slot.askedAt = 0
+    slot.pingedAt = 0
     slot.doomed = false
     this.heard(slot, this.#owner.now())
   }
@@ -207,11 +210,11 @@ export class InstancePool<Call extends QueuedCall> {
   /** Records that an instance is responsive and resumes queued calls. */
   heard(slot: Slot, now: number): void {
     slot.heard(now)
-    if (this.queue.size > 0) this.#fill()
+    if (this.queue.size > 0) this.#drainQueue()
   }
 
   /** Returns the longest-idle instance that may be evicted. */
-  idlest(): Slot | undefined {
+  findEvictable(): Slot | undefined {
     // Never evict an instance during its startup check.
     if (this.queue.size > 0 || this.heldUntil === Infinity) return undefined
     const now = this.#owner.now()
@@ -224,7 +227,7 @@ export class InstancePool<Call extends QueuedCall> {
   }
 
   /** Stops an idle instance unless it still has background work. */
-  async dismiss(slot: Slot, reason: string): Promise<boolean> {
+  async stopIfIdle(slot: Slot, reason: string): Promise<boolean> {
     slot.workingUntil = Infinity
     const idle = await slot.instance.isIdle(idleWithinMs)
     slot.workingUntil = this.#owner.now() + workMs
@@ -261,7 +264,7 @@ export class InstancePool<Call extends QueuedCall> {
     if (this.slots.length === 0) this.#owner.post({ _tag: "Stopped", version: this.manifest.version })
   }
 
-  #fill(): void {
+  #drainQueue(): void {
     for (const call of this.queue) {
       const slot = this.place()
       if (slot === undefined) return
@@ -270,22 +273,22 @@ export class InstancePool<Call extends QueuedCall> {
     }
   }
 
-  #start(following?: Following): Promise<Executor.Instance | Executor.StartError> {
+  #start(hooks?: StartHooks): Promise<Executor.Instance | Executor.StartError> {
     this.#starting++
-    return this.#newest = this.#begin(following)
+    return this.#newest = this.#begin(hooks)
   }
 
-  async #begin(following: Following | undefined): Promise<Executor.Instance | Executor.StartError> {
+  async #begin(hooks: StartHooks | undefined): Promise<Executor.Instance | Executor.StartError> {
     const { version } = this.manifest
     const renewing = setInterval(() => this.#owner.post({ _tag: "LeaseRenew", version }), renewMs)
     try {
-      const instance = await this.#instance(following)
-      this.#started(instance)
+      const instance = await this.#loadAndStart(hooks)
+      this.#onStarted(instance)
       return instance
     } catch (cause) {
       const error = asStartError(cause)
       // A deploy reports the failure to its client, so a lower log level is enough.
-      this.#failed(error, following === undefined ? "error" : "info")
+      this.#onStartFailed(error, hooks === undefined ? "error" : "info")
       return error
     } finally {
       clearInterval(renewing)
@@ -293,11 +296,11 @@ export class InstancePool<Call extends QueuedCall> {
   }
 
   /** Fetches the bundle and starts an instance. Retries once if the bundle was corrupt and could be repaired. */
-  async #instance(following: Following | undefined): Promise<Executor.Instance> {
+  async #loadAndStart(hooks: StartHooks | undefined): Promise<Executor.Instance> {
     const { limits, name, version } = this.manifest
     const env = { ...this.#owner.env, ...this.manifest.env }
     const bundlePath = await this.#owner.bundle(this.manifest)
-    const start = () => this.#place({ version, name, bundlePath, env, limits, ...following })
+    const start = () => this.#startOrEvict({ version, name, bundlePath, env, limits, ...hooks })
     try {
       return await start()
     } catch (error) {
@@ -308,7 +311,7 @@ export class InstancePool<Call extends QueuedCall> {
   }
 
   /** Starts an instance, evicting an idle one if the node is at capacity. */
-  async #place(spec: Executor.StartSpec): Promise<Executor.Instance> {
+  async #startOrEvict(spec: Executor.StartSpec): Promise<Executor.Instance> {
     const { executor, makeRoom } = this.#owner
     while (true) {
       try {
@@ -320,12 +323,12 @@ export class InstancePool<Call extends QueuedCall> {
     }
   }
 
-  #started(instance: Executor.Instance): void {
+  #onStarted(instance: Executor.Instance): void {
     this.#starting--
     this.#failures = 0
     const slot = new Slot(instance, this.#owner.now())
     this.slots.push(slot)
-    void instance.exited.then((reason) => this.#exited(slot, reason))
+    void instance.exited.then((reason) => this.#onExit(slot, reason))
     this.#owner.post({ _tag: "Started", version: this.manifest.version })
     // Only the first queued call reports the cold start. The others count as warm.
     const [first] = this.queue
@@ -333,10 +336,10 @@ export class InstancePool<Call extends QueuedCall> {
       first.start = instance.start
       first.initMs = instance.initMs
     }
-    this.#fill()
+    this.#drainQueue()
   }
 
-  #exited(slot: Slot, reason: Executor.ExitReason): void {
+  #onExit(slot: Slot, reason: Executor.ExitReason): void {
     slot.ended = reason
     this.#remove(slot)
     if (reason.kind !== "stopped") {
@@ -347,27 +350,27 @@ export class InstancePool<Call extends QueuedCall> {
 
   /** Starts a replacement if the last instance exited while calls were queued. */
   #refill(): void {
-    if (this.slots.length === 0 && this.#isShort()) void this.#start()
+    if (this.slots.length === 0 && this.#needsInstance()) void this.#start()
   }
 
-  #failed(error: Executor.StartError, level: "info" | "error"): void {
+  #onStartFailed(error: Executor.StartError, level: "info" | "error"): void {
     this.#starting--
     if (isCapacity(error)) {
-      this.#fullUntil = this.#owner.now() + firstPauseMs
-      this.#owner.full(error)
-    } else this.#blame(error, level)
+      this.#fullUntil = this.#owner.now() + minBackoffMs
+      this.#owner.onCapacityError(error)
+    } else this.#backOff(error, level)
     if (this.slots.length > 0 || this.#starting > 0) return
     this.#owner.post({ _tag: "LeaseEnd", version: this.manifest.version })
     const queued = [...this.queue]
     this.queue.clear()
-    for (const call of queued) this.#owner.failed(call, error)
+    for (const call of queued) this.#owner.onStartFailed(call, error)
   }
 
   /** Logs a failed start and backs off exponentially. */
-  #blame({ message, reason }: Executor.StartError, level: "info" | "error"): void {
+  #backOff({ message, reason }: Executor.StartError, level: "info" | "error"): void {
     const { name, version } = this.manifest
     this.#failures++
-    this.#failedUntil = this.#owner.now() + Math.min(longestPauseMs, firstPauseMs * 2 ** (this.#failures - 1))
+    this.#failedUntil = this.#owner.now() + Math.min(maxBackoffMs, minBackoffMs * 2 ** (this.#failures - 1))
     this.#owner.log(level, "could not start an instance", { function: name, version, reason, cause: message })
   }
 }

@@ -24,7 +24,7 @@ export interface Options {
 }
 
 /** How long to wait after a stream error for the instance's exit reason. */
-const explainMs = 200
+const exitReasonMs = 200
 
 export class LocalDispatch implements Owner<Call> {
   readonly executor: Executor.Executor
@@ -33,7 +33,7 @@ export class LocalDispatch implements Owner<Call> {
   env: Readonly<Record<string, string>> = {}
   readonly #options: Options
   readonly #lifecycle: CallLifecycle
-  readonly #complaints = new LogThrottle()
+  readonly #logThrottle = new LogThrottle()
   #wasAble = false
 
   constructor(options: Options, lifecycle: CallLifecycle) {
@@ -44,21 +44,21 @@ export class LocalDispatch implements Owner<Call> {
     this.log = options.log
   }
 
-  get isUnable(): boolean {
+  get isExecutorDown(): boolean {
     this.#wasAble ||= this.executor.isAble
     return this.#wasAble && !this.executor.isAble
   }
 
   run(call: Call, slot: Slot): void {
     const now = this.now()
-    if (slot.isQuiet(now)) void call.pool.ask(slot, now)
+    if (slot.isQuiet(now)) void call.pool.ping(slot, now)
     slot.inflight++
     call.slot = slot
-    call.isOnCanary = call.asked.canaries?.isHere === true
+    call.isOnCanary = call.info.canaries?.isHere === true
     call.accept()
     call.startedAt = now
     this.#options.tracing?.runs(call)
-    const { base, callId, client, depth, headers, method, origin, url } = call.asked
+    const { base, callId, client, depth, headers, method, origin, url } = call.info
     const timeoutMs = Math.max(1, Math.ceil(call.deadline - now))
     const stream = slot.instance.call({
       callId,
@@ -73,10 +73,10 @@ export class LocalDispatch implements Owner<Call> {
       hasBody: call.body !== undefined
     })
     call.upstream = stream
-    stream.onHead = (raw) => this.#localHead(call, raw)
+    stream.onHead = (raw) => this.#onHead(call, raw)
     stream.onData = (chunk) => call.deliver(chunk)
     stream.onEnd = (trailer) => this.#lifecycle.complete(call, trailer)
-    stream.onError = (code, message) => this.#localError(call, slot, { code, message })
+    stream.onError = (code, message) => this.#onError(call, slot, { code, message })
     if (call.body === undefined) stream.end()
     else call.body.attach(stream)
   }
@@ -85,15 +85,15 @@ export class LocalDispatch implements Owner<Call> {
    * killed. */
   stuck(slot: Slot): void {
     this.#lifecycle.calls.forEach((call) => {
-      const { idempotent, losses } = call.invocation
+      const { idempotent, losses } = call.dispatchState
       if (call.slot !== slot || call.replied || !slot.ignored(call.startedAt)) return
       if (!idempotent || !call.replayable || losses >= DispatchState.maxLosses) return
       call.upstream?.cancel()
-      this.#lost(call)
+      this.#retry(call)
     })
   }
 
-  #lost(call: Call): void {
+  #retry(call: Call): void {
     this.#options.metrics.retried++
     this.#options.tracing?.ran(call, "lost")
     const { replayable } = call
@@ -101,51 +101,51 @@ export class LocalDispatch implements Owner<Call> {
     this.#lifecycle.step(call, { _tag: "InstanceLost", replayable })
   }
 
-  #localHead(call: Call, raw: Uint8Array): void {
+  #onHead(call: Call, raw: Uint8Array): void {
     if (call.done) return
     const now = this.now()
     if (call.slot !== undefined) call.pool.heard(call.slot, now)
-    const told = {
+    const execution = {
       start: call.start,
       node: this.#options.self,
       queue: Math.max(0, call.startedAt - call.placedAt - call.initMs),
       init: call.initMs,
       exec: now - call.startedAt
     }
-    if (call.localHead(raw, told)) call.replied = true
+    if (call.localHead(raw, execution)) call.replied = true
     else {this.#lifecycle.fail(call, "bad-reply", {
         message: "the function returned an invalid status or invalid headers"
       })}
   }
 
-  #localError(call: Call, slot: Slot, error: { readonly code: string; readonly message: string }): void {
+  #onError(call: Call, slot: Slot, error: { readonly code: string; readonly message: string }): void {
     if (call.done) return
     if (error.code === "handler-error") {
       const { name, version } = call.pool.manifest
-      const { callId } = call.asked
+      const { callId } = call.info
       this.log("error", Executor.logged.failure, { function: name, version, callId, cause: error.message })
       return this.#lifecycle.fail(call, "handler-error")
     }
     if (error.code === "head-too-large") return this.#lifecycle.fail(call, "bad-reply")
     if (error.code === "capacity") return this.#lifecycle.fail(call, "no-capacity")
     const unread = slot.killed && slot.ignored(call.startedAt)
-    if (!call.replied && (unread || (slot.killed && call.invocation.idempotent))) return this.#lost(call)
+    if (!call.replied && (unread || (slot.killed && call.dispatchState.idempotent))) return this.#retry(call)
     if (CallError.isReason(error.code)) return this.#lifecycle.fail(call, error.code)
-    if (slot.ended !== undefined) return this.#crashed(call, slot.ended)
-    const timer = setTimeout(() => this.#lifecycle.fail(call, "crashed"), explainMs)
+    if (slot.ended !== undefined) return this.#onExit(call, slot.ended)
+    const timer = setTimeout(() => this.#lifecycle.fail(call, "crashed"), exitReasonMs)
     void slot.instance.exited.then((reason) => {
       clearTimeout(timer)
-      this.#crashed(call, reason)
+      this.#onExit(call, reason)
     })
   }
 
-  #crashed(call: Call, reason: Executor.ExitReason): void {
+  #onExit(call: Call, reason: Executor.ExitReason): void {
     this.#lifecycle.fail(call, reason.kind === "stopped" ? "crashed" : reason.kind)
   }
 
-  failed(call: Call, error: Executor.StartError): void {
-    const full = error.reason === "capacity" || error.reason === "closed"
-    if (full || this.isUnable) {
+  onStartFailed(call: Call, error: Executor.StartError): void {
+    const isFull = error.reason === "capacity" || error.reason === "closed"
+    if (isFull || this.isExecutorDown) {
       const { replayable } = call
       this.#lifecycle.release(call)
       return this.#lifecycle.step(call, { _tag: "NoRoom", replayable })
@@ -158,16 +158,16 @@ export class LocalDispatch implements Owner<Call> {
     while (true) {
       let found: { readonly pool: Pool; readonly slot: Slot } | undefined
       for (const pool of this.#lifecycle.pools.values()) {
-        const slot = pool.idlest()
+        const slot = pool.findEvictable()
         if (slot !== undefined && (found === undefined || slot.idleSince < found.slot.idleSince)) found = { pool, slot }
       }
       if (found === undefined) return false
-      if (await found.pool.dismiss(found.slot, "evicted to make room for another function")) return true
+      if (await found.pool.stopIfIdle(found.slot, "evicted to make room for another function")) return true
     }
   }
 
-  full({ message }: Executor.StartError): void {
-    if (!this.#complaints.due("capacity", this.now())) return
+  onCapacityError({ message }: Executor.StartError): void {
+    if (!this.#logThrottle.due("capacity", this.now())) return
     const remedy = "add a node, or raise --concurrency so that each instance handles more calls"
     this.log("warn", "node is at capacity; refusing new instances", { cause: message, remedy })
   }
@@ -175,7 +175,7 @@ export class LocalDispatch implements Owner<Call> {
   async bundle(manifest: Link.Version): Promise<string> {
     const { link, bundleMs } = this.#options
     const answer = await new Promise<Link.ToGateway | undefined>((done) =>
-      link.ask({ _tag: "Bundle", digest: manifest.bundle }, bundleMs, done)
+      link.request({ _tag: "Bundle", digest: manifest.bundle }, bundleMs, done)
     )
     if (answer?._tag === "Bundled" && answer.path !== undefined) return answer.path
     throw new TypeError(answer?._tag === "Bundled" ? answer.message : "timed out fetching the bundle")
@@ -184,7 +184,7 @@ export class LocalDispatch implements Owner<Call> {
   async repair(manifest: Link.Version): Promise<boolean> {
     const { link, bundleMs } = this.#options
     const answer = await new Promise<Link.ToGateway | undefined>((done) =>
-      link.ask({ _tag: "Repair", digest: manifest.bundle }, bundleMs, done)
+      link.request({ _tag: "Repair", digest: manifest.bundle }, bundleMs, done)
     )
     return answer?._tag === "Repaired" && answer.repaired
   }

@@ -13,7 +13,7 @@ const recentMs = 60_000
 
 export interface Options {
   readonly self: string
-  readonly placement: Dispatcher
+  readonly dispatcher: Dispatcher
   readonly peers: PeerPool
   readonly now: () => number
 }
@@ -21,7 +21,7 @@ export interface Options {
 export class Prewarm {
   readonly #options: Options
   /** Maps each version to the node that was asked to start it. */
-  #begun = new Map<string, string>()
+  #targets = new Map<string, string>()
   #last: Promise<void> = Promise.resolve()
 
   constructor(options: Options) {
@@ -35,15 +35,15 @@ export class Prewarm {
 
   /** Call this whenever the members or canaries change. */
   follow(): void {
-    const { now, placement } = this.#options
-    const { canaries } = placement.forwarder
-    if (canaries?.told.isPromoted !== true) return this.#begun.clear()
+    const { now, dispatcher } = this.#options
+    const { canaries } = dispatcher.forwarder
+    if (canaries?.config.isPromoted !== true) return this.#targets.clear()
     if (canaries.isHere) return
-    for (const [version, pool] of placement.pools) {
+    for (const [version, pool] of dispatcher.pools) {
       if (pool.slots.length === 0 || now() - pool.usedAt > recentMs) continue
       const node = this.#choose(canaries.nodes, version)
-      if (node === undefined || this.#begun.get(version) === node) continue
-      this.#begun.set(version, node)
+      if (node === undefined || this.#targets.get(version) === node) continue
+      this.#targets.set(version, node)
       this.#last = this.#last.then(() => this.#start(version, node))
     }
   }
@@ -66,7 +66,7 @@ export class Prewarm {
     const node = peers.find(id)
     if (node === undefined) return Promise.resolve()
     return new Promise((done) =>
-      peers.open(node, Hop.warming(version), (stream) => {
+      peers.open(node, Hop.encodePrewarm(version), (stream) => {
         if (stream === undefined) return done()
         stream.onEnd = stream.onError = stream.onCancel = () => done()
         stream.end()

@@ -35,11 +35,11 @@ export class RouteLookup {
       return
     }
     const waiting = pool.locating = [call]
-    this.#ask(pool, lease, (answer) => {
+    this.#request(pool, lease, (response) => {
       pool.locating = undefined
-      const granted = lease && answer === "granted"
+      const granted = lease && response === "granted"
       for (const each of waiting) {
-        if (each.invocation.entry) this.#lifecycle.step(each, { _tag: "Located", lease: answer })
+        if (each.dispatchState.entry) this.#lifecycle.step(each, { _tag: "Located", lease: response })
         else this.#lifecycle.step(each, DispatchState.begin(this.#lifecycle.draining))
       }
       // No call needs the lease anymore, so release it for other nodes.
@@ -67,34 +67,34 @@ export class RouteLookup {
 
   #refresh(pool: Pool): void {
     const { version } = pool.manifest
-    this.#ask(pool, false, (lease) => {
+    this.#request(pool, false, (lease) => {
       if (lease === "granted" && pool.isIdle) this.#options.link.post({ _tag: "LeaseEnd", version })
     })
   }
 
-  #ask(pool: Pool, lease: boolean, done: (lease: Link.Lease) => void, again = false): void {
+  #request(pool: Pool, lease: boolean, done: (lease: Link.Lease) => void, again = false): void {
     const { doubtMs, link, locateMs, metrics, routes, self } = this.#options
     const { version } = pool.manifest
-    const askedAt = this.#options.now()
+    const sentAt = this.#options.now()
     metrics.lookups++
-    link.ask({ _tag: "Locate", version, lease }, locateMs, (answer) => {
+    link.request({ _tag: "Locate", version, lease }, locateMs, (response) => {
       const now = this.#options.now()
-      if (answer?._tag !== "Located") {
+      if (response?._tag !== "Located") {
         metrics.lookupsTimedOut++
         // The lookup timed out. Start locally unless another node is known to hold the lease.
         return done(now < pool.leasedUntil ? "wait" : "granted")
       }
       // A slow grant usually means that the control plane reached no peer in time, as when all nodes make their first
       // lookup at once. It should be connected by now, and one retry avoids a cold start on every node.
-      if (answer.lease === "granted" && lease && !again && now - askedAt >= doubtMs) {
-        return this.#ask(pool, lease, done, true)
+      if (response.lease === "granted" && lease && !again && now - sentAt >= doubtMs) {
+        return this.#request(pool, lease, done, true)
       }
-      if (answer.lease === "wait") pool.leasedUntil = now + this.#options.leaseMs
-      const nodes = answer.nodes.filter((node) => node.id !== self)
+      if (response.lease === "wait") pool.leasedUntil = now + this.#options.leaseMs
+      const nodes = response.nodes.filter((node) => node.id !== self)
       // An empty result may only mean that no replica responded, so keep the cached routes. Stale ones are evicted on
       // refusal.
       if (lease || nodes.length > 0) RouteCache.set(routes, version, nodes, now)
-      done(answer.lease)
+      done(response.lease)
     })
   }
 }

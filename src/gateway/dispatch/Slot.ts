@@ -21,7 +21,7 @@ export class Slot {
   /** When the instance last responded. */
   heardAt: number
   /** When the pending ping was sent, or 0 if there is none. */
-  askedAt = 0
+  pingedAt = 0
   /** Earliest time for the next idle check. */
   workingUntil = 0
   /** When to check whether an abandoned call is still blocking the instance. Infinity if no check is due. */
@@ -42,30 +42,30 @@ export class Slot {
 
   /** Whether the instance is responsive enough to receive calls. */
   takes(now: number): boolean {
-    return this.askedAt === 0 || this.#silence(now) <= doubtMs
+    return this.pingedAt === 0 || this.#silence(now) <= doubtMs
   }
 
   /** Whether a ping must precede the next call. */
   isQuiet(now: number): boolean {
-    return this.inflight > 0 && this.askedAt === 0 && now - this.heardAt > quietMs
+    return this.inflight > 0 && this.pingedAt === 0 && now - this.heardAt > quietMs
   }
 
   seemsStuck(now: number): boolean {
-    return this.askedAt !== 0 && this.#silence(now) >= stuckMs
+    return this.pingedAt !== 0 && this.#silence(now) >= stuckMs
   }
 
   seemsDead(now: number): boolean {
-    return this.doomed && this.askedAt !== 0 && this.#silence(now) >= deadMs
+    return this.doomed && this.pingedAt !== 0 && this.#silence(now) >= deadMs
   }
 
   /** Whether a call sent at this time is known to be unread. */
   ignored(sentAt: number): boolean {
-    return this.askedAt !== 0 && sentAt >= this.askedAt
+    return this.pingedAt !== 0 && sentAt >= this.pingedAt
   }
 
   /** Restarts the ping timeout after our own event loop stalled. */
-  pardon(now: number): void {
-    if (this.askedAt !== 0) this.heardAt = now
+  resetPingTimeout(now: number): void {
+    if (this.pingedAt !== 0) this.heardAt = now
   }
 
   heard(now: number): void {
@@ -74,6 +74,6 @@ export class Slot {
   }
 
   #silence(now: number): number {
-    return now - Math.max(this.askedAt, this.heardAt)
+    return now - Math.max(this.pingedAt, this.heardAt)
   }
 }

@@ -10,7 +10,7 @@ import type * as Link from "../../functions/protocol/Link.ts"
 import type { ControlLink } from "../ControlLink.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
 
-const atOnce = 2
+const maxConcurrent = 2
 const maxLines = 20
 const maxLine = 500
 /** Ping timeout for a newly loaded instance. */
@@ -21,13 +21,13 @@ const graceMs = 5000
 type Of<Tag extends Link.ToGateway["_tag"]> = Extract<Link.ToGateway, { readonly _tag: Tag }>
 
 export interface Options {
-  readonly placement: Dispatcher
+  readonly dispatcher: Dispatcher
   readonly link: ControlLink
   /** Whether the catalog has a version. */
   readonly isKnown: (version: string) => boolean
 }
 
-export class Trials {
+export class StartupProbe {
   readonly #options: Options
   /** Maps each pending check to its version. */
   readonly #open = new Map<number, string>()
@@ -43,20 +43,20 @@ export class Trials {
 
   async begin({ manifest, trial }: Of<"Try">): Promise<void> {
     this.#open.set(trial, manifest.version)
-    if (!await this.#take(trial)) return
-    const outcome = await this.#try(manifest).finally(() => this.#give())
+    if (!await this.#acquire(trial)) return
+    const outcome = await this.#try(manifest).finally(() => this.#release())
     this.#options.link.post({ _tag: "Tried", trial, outcome })
   }
 
   end({ live, trial }: Of<"TryEnd">): void {
-    const { isKnown, placement } = this.#options
+    const { isKnown, dispatcher } = this.#options
     const version = this.#open.get(trial)
     this.#open.delete(trial)
     this.#waiting.get(trial)?.(false)
     this.#waiting.delete(trial)
-    const pool = version === undefined ? undefined : placement.pools.get(version)
+    const pool = version === undefined ? undefined : dispatcher.pools.get(version)
     if (version === undefined || pool === undefined || this.#isOpen(version)) return
-    pool.heldUntil = live ? placement.now() + graceMs : 0
+    pool.heldUntil = live ? dispatcher.now() + graceMs : 0
     if (live) return
     pool.retired = !isKnown(version)
     if (pool.queue.size === 0) this.#starts.get(version)?.abort()
@@ -67,13 +67,13 @@ export class Trials {
   }
 
   /** Acquires a permit. Resolves to false if the deploy is canceled first. */
-  #take(trial: number): Promise<boolean> {
-    if (this.#running >= atOnce) return new Promise((done) => this.#waiting.set(trial, done))
+  #acquire(trial: number): Promise<boolean> {
+    if (this.#running >= maxConcurrent) return new Promise((done) => this.#waiting.set(trial, done))
     this.#running++
     return Promise.resolve(true)
   }
 
-  #give(): void {
+  #release(): void {
     for (const [trial, done] of this.#waiting) {
       this.#waiting.delete(trial)
       return done(true)
@@ -82,9 +82,9 @@ export class Trials {
   }
 
   async #try(manifest: Link.Version): Promise<Link.Tried> {
-    const { placement } = this.#options
-    if (placement.draining) return refused("closed", "the node is shutting down")
-    const pool = placement.pool(manifest)
+    const { dispatcher } = this.#options
+    if (dispatcher.draining) return refused("closed", "the node is shutting down")
+    const pool = dispatcher.pool(manifest)
     pool.heldUntil = Infinity
     const lines: Array<string> = []
     const onLog = ({ dropped, text }: Executor.Log): void => {
@@ -94,15 +94,15 @@ export class Trials {
     }
     const ending = new AbortController()
     this.#starts.set(manifest.version, ending)
-    const following = { onLog, signal: ending.signal }
-    const began = placement.now()
+    const hooks = { onLog, signal: ending.signal }
+    const began = dispatcher.now()
     const failed = (reason: Executor.StartReason, message: string): Link.Tried => {
-      return { ...refused(reason, message), lines, tookMs: Math.round(placement.now() - began) }
+      return { ...refused(reason, message), lines, tookMs: Math.round(dispatcher.now() - began) }
     }
-    let started = await pool.warm(following)
+    let started = await pool.warm(hooks)
     // Retry once: another function may have crashed the shared process, or another deploy may have canceled the shared
     // start.
-    if (Executor.isStartError(started) && othersFault.has(started.reason)) started = await pool.warm(following)
+    if (Executor.isStartError(started) && retryableReasons.has(started.reason)) started = await pool.warm(hooks)
     if (this.#starts.get(manifest.version) === ending) this.#starts.delete(manifest.version)
     if (Executor.isStartError(started)) return failed(started.reason, started.message)
     await Promise.race([started.ping(aliveMs), started.exited])
@@ -113,7 +113,7 @@ export class Trials {
   }
 }
 
-const othersFault: ReadonlySet<Executor.StartReason> = new Set(["host-crash", "stopped"])
+const retryableReasons: ReadonlySet<Executor.StartReason> = new Set(["host-crash", "stopped"])
 
 const refused = (reason: Executor.StartReason, message: string): Link.Tried & { readonly _tag: "NotStarted" } => ({
   _tag: "NotStarted",

@@ -1,14 +1,14 @@
 /** Schedules the sweeps that check deadlines and connections: frequently under load, and rarely when idle. */
 
 /** The sweep interval is multiplied by this factor when idle. */
-export const restFactor = 50
+export const idleFactor = 50
 /** Number of idle sweeps before slowing down, so that sequential calls do not reset the timer each time. */
-export const patience = 25
+export const idleSweeps = 25
 
 export interface Options {
   readonly everyMs: number
   /** Runs one sweep and returns whether any work is in progress. */
-  readonly look: () => boolean
+  readonly sweep: () => boolean
   /** Schedules a callback and returns a function that cancels it. Defaults to `setTimeout`. */
   readonly after?: (millis: number, run: () => void) => () => void
 }
@@ -20,7 +20,7 @@ const afterTimer = (millis: number, run: () => void): () => void => {
 
 export class Sweeper {
   readonly #options: Options
-  #rests = false
+  #isSlow = false
   #idle = 0
   #cancel: (() => void) | undefined
 
@@ -35,24 +35,24 @@ export class Sweeper {
   /** Switches back to frequent sweeps when new work arrives. */
   wake(): void {
     this.#idle = 0
-    if (!this.#rests) return
-    this.#rests = false
+    if (!this.#isSlow) return
+    this.#isSlow = false
     this.#cancel?.()
-    this.#options.look()
+    this.#options.sweep()
     this.start()
   }
 
   stop(): void {
-    this.#rests = false
+    this.#isSlow = false
     this.#cancel?.()
   }
 
   #next(millis: number): void {
-    const { after = afterTimer, everyMs, look } = this.#options
+    const { after = afterTimer, everyMs, sweep } = this.#options
     this.#cancel = after(millis, () => {
-      this.#idle = look() ? 0 : this.#idle + 1
-      this.#rests = this.#idle >= patience
-      this.#next(this.#rests ? everyMs * restFactor : everyMs)
+      this.#idle = sweep() ? 0 : this.#idle + 1
+      this.#isSlow = this.#idle >= idleSweeps
+      this.#next(this.#isSlow ? everyMs * idleFactor : everyMs)
     })
   }
 }

@@ -30,7 +30,7 @@ export interface Request {
 export type Start = "warm" | "prewarmed" | "cold"
 
 /** Execution details from the node that ran the call. Durations are in milliseconds. */
-export interface Told {
+export interface ExecutionInfo {
   readonly start: Start
   readonly node: string
   readonly queue: number
@@ -91,11 +91,11 @@ const isPairs = (value: unknown): value is Array<Headers.Pair> => {
   return true
 }
 
-const isText = (value: unknown, longest: number): value is string =>
-  typeof value === "string" && value.length > 0 && value.length <= longest
+const isText = (value: unknown, maxLength: number): value is string =>
+  typeof value === "string" && value.length > 0 && value.length <= maxLength
 
-const isOptionalText = (value: unknown, longest: number): value is string | undefined =>
-  value === undefined || isText(value, longest)
+const isOptionalText = (value: unknown, maxLength: number): value is string | undefined =>
+  value === undefined || isText(value, maxLength)
 
 const isCount = (value: unknown): value is number => typeof value === "number" && value >= 0 && value <= 1e9
 
@@ -126,7 +126,7 @@ const readReplyHead = (read: unknown): ReplyHead | undefined => {
 }
 
 /** Wraps an instance's raw response head with execution details. The next encode may overwrite the result. */
-export const encodeReply = (told: Told, replyHead: Uint8Array): Uint8Array => {
+export const encodeReply = (told: ExecutionInfo, replyHead: Uint8Array): Uint8Array => {
   const start = write(`{"told":${JSON.stringify(told)},"reply":`, 0)
   const end = start + replyHead.length
   if (scratch.length <= end) {
@@ -139,7 +139,9 @@ export const encodeReply = (told: Told, replyHead: Uint8Array): Uint8Array => {
   return written(end + 1)
 }
 
-export const decodeReply = (bytes: Uint8Array): { readonly told: Told; readonly head: ReplyHead } | undefined => {
+export const decodeReply = (
+  bytes: Uint8Array
+): { readonly told: ExecutionInfo; readonly head: ReplyHead } | undefined => {
   const read = parse(bytes)
   const told = read?.["told"]
   const head = readReplyHead(read?.["reply"])
@@ -158,9 +160,9 @@ export const isLeaving = (bytes: Uint8Array): boolean => parse(bytes)?.["leaving
 
 /** A control message asking a peer to pre-warm a version. The stream ends when the start finishes. Older nodes
  * respond with an error. */
-export const warming = (version: string): Uint8Array => encoder.encode(JSON.stringify({ warm: version }))
+export const encodePrewarm = (version: string): Uint8Array => encoder.encode(JSON.stringify({ warm: version }))
 
-export const readWarming = (bytes: Uint8Array): string | undefined => {
+export const decodePrewarm = (bytes: Uint8Array): string | undefined => {
   const version = parse(bytes)?.["warm"]
   return isText(version, 128) ? version : undefined
 }
@@ -226,15 +228,15 @@ export const decodeTrailer = (bytes: Uint8Array): number | undefined => {
 export const refusedCode = (refusal: string): string => `refused:${refusal}`
 export const failedCode = (reason: string): string => `failed:${reason}`
 
-export type Verdict =
+export type StreamOutcome =
   | { readonly _tag: "Refused"; readonly refusal: "busy" | "not-warm" | "draining" | "failing" }
   | { readonly _tag: "Failed"; readonly reason: string }
   /** The connection closed before the peer responded. */
   | { readonly _tag: "Lost" }
 
-const lost: Verdict = { _tag: "Lost" }
+const lost: StreamOutcome = { _tag: "Lost" }
 
-export const readCode = (code: string): Verdict => {
+export const readCode = (code: string): StreamOutcome => {
   if (code.startsWith("failed:")) return { _tag: "Failed", reason: code.slice("failed:".length) }
   if (!code.startsWith("refused:")) return lost
   const refusal = code.slice("refused:".length)

@@ -2,7 +2,7 @@
  * builds the HTTP response. */
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import { Body } from "../dispatch/Body.ts"
-import { Call, letGo, type Pool } from "../dispatch/Call.ts"
+import { Call, clearCallbacks, type Pool } from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type * as DispatchState from "../dispatch/DispatchState.ts"
 import * as Hop from "./Hop.ts"
@@ -48,8 +48,8 @@ export class PeerCall extends Call {
     if (this.#large) this.#stream.head(Hop.accepted)
   }
 
-  localHead(raw: Uint8Array, told: Hop.Told): boolean {
-    const head = Hop.encodeReply(told, raw)
+  localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
+    const head = Hop.encodeReply(execution, raw)
     if (this.#large) this.#stream.write(Hop.prefixed(head))
     else this.#stream.head(head)
     return true
@@ -65,16 +65,16 @@ export class PeerCall extends Call {
 
   finish(trailer: Uint8Array): void {
     this.#stream.end(trailer)
-    letGo(this.#stream)
+    clearCallbacks(this.#stream)
   }
 
   fail(reason: CallError.Reason, detail: CallError.Detail): void {
     this.#stream.error(Hop.failedCode(reason), detail.path?.join(" ") ?? "")
-    letGo(this.#stream)
+    clearCallbacks(this.#stream)
   }
 
   refuse(refusal: DispatchState.Refusal): void {
     this.#stream.error(Hop.refusedCode(refusal), "")
-    letGo(this.#stream)
+    clearCallbacks(this.#stream)
   }
 }

@@ -21,21 +21,21 @@ export interface Options {
   readonly tcp: Tcp
   readonly hello: () => Hello.Hello
   readonly helloMs: number
-  readonly placement: Dispatcher
+  readonly dispatcher: Dispatcher
   /** Looks up a version in the catalog. */
   readonly versionOf: (version: string) => Link.Version | undefined
   readonly metrics: GatewayMetrics
   /** Called when a peer announces that it is leaving. Call `confirm` once no more calls are in transit to it. */
   readonly onLeaving?: (from: Link.Warm, confirm: () => void) => void
   /** Reports invalid input, at most once a minute per peer. */
-  readonly complain?: (reason: string, from: string) => void
+  readonly onInvalid?: (reason: string, from: string) => void
 }
 
 export class PeerListener {
   readonly server: Net.Server
   readonly #options: Options
   readonly #connections = new Set<DataSocket.DataSocket>()
-  readonly #complaints = new LogThrottle()
+  readonly #logThrottle = new LogThrottle()
 
   constructor(options: Options) {
     this.#options = options
@@ -78,37 +78,37 @@ export class PeerListener {
 
   /** Pre-warms a version, unless that would evict another instance. */
   async #warm(version: string): Promise<void> {
-    const { placement, versionOf } = this.#options
+    const { dispatcher, versionOf } = this.#options
     const manifest = versionOf(version)
-    if (manifest === undefined || placement.draining || placement.local.executor.isFull) return
-    await placement.pool(manifest).warm({})
+    if (manifest === undefined || dispatcher.draining || dispatcher.local.executor.isFull) return
+    await dispatcher.pool(manifest).warm({})
   }
 
   #refused(kind: string, reason: string, from: string): void {
-    const { complain, metrics } = this.#options
+    const { onInvalid, metrics } = this.#options
     metrics.reject(kind)
-    if (complain !== undefined && this.#complaints.due(from, performance.now())) complain(reason, from)
+    if (onInvalid !== undefined && this.#logThrottle.due(from, performance.now())) onInvalid(reason, from)
   }
 
   #opened(stream: Mux.MuxStream, head: Uint8Array, from: Link.Warm): void {
-    const { metrics, onLeaving, placement, self, versionOf } = this.#options
+    const { metrics, onLeaving, dispatcher, self, versionOf } = this.#options
     const request = Hop.decodeRequest(head)
     if (request === undefined) {
       if (onLeaving !== undefined && Hop.isLeaving(head)) return onLeaving(from, () => stream.end())
-      const warm = Hop.readWarming(head)
+      const warm = Hop.decodePrewarm(head)
       if (warm !== undefined) return void this.#warm(warm).then(() => stream.end())
       metrics.reject("call-head")
       return stream.error(Hop.failedCode("bad-request"), "")
     }
     metrics.received++
-    const breach = DispatchState.breach({ ...request, self })
-    if (breach !== undefined) return stream.error(Hop.failedCode(breach), [...request.path, self].join(" "))
+    const loop = DispatchState.detectLoop({ ...request, self })
+    if (loop !== undefined) return stream.error(Hop.failedCode(loop), [...request.path, self].join(" "))
     const manifest = request.starts === true ? versionOf(request.version) : undefined
-    const pool = manifest === undefined ? placement.pools.get(request.version) : placement.pool(manifest)
-    if (pool === undefined || placement.isFull) {
+    const pool = manifest === undefined ? dispatcher.pools.get(request.version) : dispatcher.pool(manifest)
+    if (pool === undefined || dispatcher.isFull) {
       metrics.refused++
       return stream.error(Hop.refusedCode(pool === undefined ? "not-warm" : "busy"), "")
     }
-    placement.begin(new PeerCall({ stream, request, pool, now: placement.now(), driver: placement }))
+    dispatcher.begin(new PeerCall({ stream, request, pool, now: dispatcher.now(), driver: dispatcher }))
   }
 }

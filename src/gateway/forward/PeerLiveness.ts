@@ -26,7 +26,7 @@ export interface PeerLiveness {
   /** When the first call after `heardAt` was sent. Older than `heardAt` if there has been none. */
   calledAt: number
   /** When the pending ping was sent. */
-  askedAt: number | undefined
+  pingedAt: number | undefined
   /** Quiet time before the next ping. */
   pause: number
   silent: boolean
@@ -39,7 +39,7 @@ export interface PeerLiveness {
 export const make = (now: number): PeerLiveness => ({
   heardAt: now,
   calledAt: now,
-  askedAt: now,
+  pingedAt: now,
   pause: quietMs,
   silent: false,
   trip: undefined,
@@ -57,9 +57,9 @@ export const heard = (self: PeerLiveness, now: number): void => {
 }
 
 export const answered = (self: PeerLiveness, now: number): void => {
-  if (self.askedAt === undefined) return
+  if (self.pingedAt === undefined) return
   // Cap the sample so that an outage does not inflate the round-trip estimate.
-  const took = Math.min(now - self.askedAt, usual(self) + silentMs)
+  const took = Math.min(now - self.pingedAt, expectedRtt(self) + silentMs)
   if (self.trip === undefined) {
     self.trip = took
     self.deviation = took / 2
@@ -67,16 +67,16 @@ export const answered = (self: PeerLiveness, now: number): void => {
     self.deviation += (Math.abs(took - self.trip) - self.deviation) / 4
     self.trip += (took - self.trip) / 8
   }
-  self.askedAt = undefined
+  self.pingedAt = undefined
   self.pause = Math.min(longestQuietMs, self.pause * 2)
   heard(self, now)
 }
 
-const usual = ({ deviation, trip }: PeerLiveness): number =>
+const expectedRtt = ({ deviation, trip }: PeerLiveness): number =>
   trip === undefined ? firstMs : Math.min(slowestMs, trip + 4 * deviation)
 
 const overdue = (self: PeerLiveness, now: number): number =>
-  self.askedAt === undefined ? -Infinity : now - Math.max(self.askedAt, self.heardAt) - usual(self)
+  self.pingedAt === undefined ? -Infinity : now - Math.max(self.pingedAt, self.heardAt) - expectedRtt(self)
 
 /** Whether a pong is overdue, in which case a call sent now might be lost. */
 export const isDoubtful = (self: PeerLiveness, now: number): boolean => overdue(self, now) >= doubtMs
@@ -84,9 +84,9 @@ export const isDoubtful = (self: PeerLiveness, now: number): boolean => overdue(
 /** Returns the action that is due: send a ping (`ask`), reroute calls (`leave`, once per outage) or close the
  * connection. Call it regularly, with `busy` set while calls are in flight. */
 export const check = (self: PeerLiveness, now: number, busy: boolean): "ask" | "leave" | "close" | undefined => {
-  if (self.askedAt === undefined) {
+  if (self.pingedAt === undefined) {
     if (!busy || now - Math.max(self.heardAt, self.calledAt) < self.pause) return undefined
-    self.askedAt = now
+    self.pingedAt = now
     return "ask"
   }
   const late = overdue(self, now)
@@ -97,13 +97,13 @@ export const check = (self: PeerLiveness, now: number, busy: boolean): "ask" | "
 }
 
 /** A clock that advances by at most `maxStepMs` per tick, so that local stalls are not blamed on peers. */
-export class Attention {
+export class ActiveClock {
   #now = 0
   #seenAt: number | undefined
-  readonly #mostMs: number
+  readonly #maxStepMs: number
 
-  constructor(mostMs: number) {
-    this.#mostMs = mostMs
+  constructor(maxStepMs: number) {
+    this.#maxStepMs = maxStepMs
   }
 
   get now(): number {
@@ -112,7 +112,7 @@ export class Attention {
 
   /** Advances the clock. Call it regularly with a monotonic time. */
   pass(now: number): number {
-    this.#now += this.#seenAt === undefined ? 0 : Math.min(this.#mostMs, Math.max(0, now - this.#seenAt))
+    this.#now += this.#seenAt === undefined ? 0 : Math.min(this.#maxStepMs, Math.max(0, now - this.#seenAt))
     this.#seenAt = now
     return this.#now
   }

@@ -30,10 +30,10 @@ export interface Options {
   readonly skipMs: number
   readonly connectMs: number
   readonly idleMs: number
-  /** While `isCareful` is set, a peer that has been idle this long is pinged before it receives a call. */
-  readonly sureMs: number
+  /** While `pingsIdlePeers` is set, a peer that has been idle this long is pinged before it receives a call. */
+  readonly pingAfterIdleMs: number
   /** Reports a connection error, at most once a minute per peer. */
-  readonly complain?: (reason: string, node: string) => void
+  readonly onInvalid?: (reason: string, node: string) => void
   /** Called when a peer stops responding, so that its calls can be retried. */
   readonly onSilent?: (node: string) => void
 }
@@ -56,23 +56,23 @@ class Peer {
   /** Connections that use an old key. They stay open until their calls finish. */
   readonly retired = new Set<DataSocket.DataSocket>()
   waiting: Array<Waiting> = []
-  pulse: PeerLiveness.PeerLiveness
+  liveness: PeerLiveness.PeerLiveness
   /** The boot ID under which the peer announced that it is leaving. */
   leaving: number | undefined
 
   constructor(member: Link.Member, now: number) {
     this.member = member
-    this.pulse = PeerLiveness.make(now)
+    this.liveness = PeerLiveness.make(now)
   }
 }
 
 export class PeerPool {
   readonly #options: Options
   readonly #peers = new Map<string, Peer>()
-  readonly #complaints = new LogThrottle()
-  readonly #attention = new PeerLiveness.Attention(pauseMs)
+  readonly #logThrottle = new LogThrottle()
+  readonly #clock = new PeerLiveness.ActiveClock(pauseMs)
   /** When set, idle peers are pinged before use, so that no call is sent to one that has just stopped. */
-  isCareful = false
+  pingsIdlePeers = false
   #closed = false
 
   constructor(options: Options) {
@@ -93,7 +93,7 @@ export class PeerPool {
       seen.add(member.id)
       const peer = this.#peers.get(member.id)
       if (peer === undefined) {
-        this.#peers.set(member.id, new Peer(member, this.#attention.now))
+        this.#peers.set(member.id, new Peer(member, this.#clock.now))
         continue
       }
       const before = peer.member
@@ -120,8 +120,8 @@ export class PeerPool {
     if (peer.skippedUntil > this.#options.now()) return -1
     const load = peer.waiting.length + (peer.connection?.mux.inflight ?? 0)
     if (peer.connection === undefined) return status === "suspect" ? load + suspectLoad : load
-    if (peer.pulse.silent) return -1
-    return status === "suspect" || PeerLiveness.isDoubtful(peer.pulse, this.#attention.now) ? load + suspectLoad : load
+    if (peer.liveness.silent) return -1
+    return status === "suspect" || PeerLiveness.isDoubtful(peer.liveness, this.#clock.now) ? load + suspectLoad : load
   }
 
   /** Looks up a member's current boot ID. */
@@ -131,7 +131,7 @@ export class PeerPool {
   }
 
   /** Picks the least loaded available peer. */
-  helper(tried: ReadonlyArray<string>): Link.Warm | undefined {
+  pickAny(tried: ReadonlyArray<string>): Link.Warm | undefined {
     let found: Link.Warm | undefined
     let least = Infinity
     for (const { member } of this.#peers.values()) {
@@ -153,20 +153,20 @@ export class PeerPool {
   open(node: Link.Warm, head: Uint8Array, opened: Opened): void {
     const peer = this.#peers.get(node.id)
     if (peer === undefined || this.#closed) return opened(undefined)
-    const restedMs = this.#options.now() - peer.usedAt
-    peer.usedAt += restedMs
+    const idleForMs = this.#options.now() - peer.usedAt
+    peer.usedAt += idleForMs
     if (peer.connection?.ready === true && peer.identity !== this.#options.tcp.identity()) this.#retire(peer)
-    const { connection, pulse } = peer
-    const at = this.#attention.now
-    const asks = this.isCareful && (peer.waiting.length > 0 || restedMs >= this.#options.sureMs)
-    if (connection?.ready === true && !asks && !PeerLiveness.isDoubtful(pulse, at)) {
-      PeerLiveness.called(pulse, at)
+    const { connection, liveness } = peer
+    const at = this.#clock.now
+    const needsPing = this.pingsIdlePeers && (peer.waiting.length > 0 || idleForMs >= this.#options.pingAfterIdleMs)
+    if (connection?.ready === true && !needsPing && !PeerLiveness.isDoubtful(liveness, at)) {
+      PeerLiveness.called(liveness, at)
       return opened(connection.mux.open(head))
     }
-    if (peer.waiting.length >= maxWaiting || (connection !== undefined && pulse.silent)) return opened(undefined)
+    if (peer.waiting.length >= maxWaiting || (connection !== undefined && liveness.silent)) return opened(undefined)
     peer.waiting.push({ head: head.slice(), opened })
     if (connection === undefined) this.#connect(peer)
-    else if (connection.ready && pulse.askedAt === undefined) this.#ask(peer, connection, at)
+    else if (connection.ready && liveness.pingedAt === undefined) this.#ping(peer, connection, at)
   }
 
   /** Stops sending calls to a leaving peer. `confirm` runs once it has received those already sent. */
@@ -181,20 +181,20 @@ export class PeerPool {
 
   /** Announces to all active peers that this node is leaving. Resolves when each has confirmed or failed, or after
    * `withinMs`. */
-  takeLeave(withinMs: number): Promise<void> {
-    const living = [...this.#peers.values()].filter(({ member: { data, status } }) =>
+  announceLeave(withinMs: number): Promise<void> {
+    const active = [...this.#peers.values()].filter(({ member: { data, status } }) =>
       data !== undefined && (status === "alive" || status === "suspect")
     )
-    if (living.length === 0) return Promise.resolve()
+    if (active.length === 0) return Promise.resolve()
     return new Promise((done) => {
       const timer = setTimeout(done, withinMs)
-      let open = living.length
+      let open = active.length
       const answered = () => {
         if (--open > 0) return
         clearTimeout(timer)
         done()
       }
-      for (const { member } of living) {
+      for (const { member } of active) {
         this.open(member, Hop.leaving, (stream) => {
           if (stream === undefined) return answered()
           stream.onEnd = stream.onError = stream.onCancel = answered
@@ -206,15 +206,15 @@ export class PeerPool {
 
   /** Checks liveness and closes idle connections. Returns true while calls or pings are pending. */
   sweep(now: number): boolean {
-    const at = this.#attention.pass(now)
+    const at = this.#clock.pass(now)
     let isBusy = false
     for (const peer of this.#peers.values()) {
-      if (peer.connection !== undefined) this.#listen(peer, peer.connection, at)
-      const { connection, pulse, retired, waiting } = peer
+      if (peer.connection !== undefined) this.#checkLiveness(peer, peer.connection, at)
+      const { connection, liveness, retired, waiting } = peer
       for (const each of retired) if (each.mux.inflight === 0) each.close()
       isBusy ||= waiting.length > 0 || retired.size > 0
       if (connection === undefined) continue
-      isBusy ||= !connection.ready || connection.mux.inflight > 0 || pulse.askedAt !== undefined
+      isBusy ||= !connection.ready || connection.mux.inflight > 0 || liveness.pingedAt !== undefined
       if (!connection.ready || connection.mux.inflight > 0) continue
       if (now - peer.usedAt >= this.#options.idleMs) this.#drop(peer)
     }
@@ -237,13 +237,13 @@ export class PeerPool {
     peer.connection = undefined
   }
 
-  #listen(peer: Peer, connection: DataSocket.DataSocket, at: number): void {
+  #checkLiveness(peer: Peer, connection: DataSocket.DataSocket, at: number): void {
     let inflight = connection.mux.inflight
     for (const retired of peer.retired) inflight += retired.mux.inflight
-    const { pulse } = peer
-    switch (PeerLiveness.check(pulse, at, inflight > 0)) {
+    const { liveness } = peer
+    switch (PeerLiveness.check(liveness, at, inflight > 0)) {
       case "ask":
-        return this.#ask(peer, connection, at)
+        return this.#ping(peer, connection, at)
       case "leave":
         this.#options.metrics.silent++
         this.#refuse(peer)
@@ -255,13 +255,13 @@ export class PeerPool {
     }
   }
 
-  #ask({ pulse }: Peer, { mux }: DataSocket.DataSocket, at: number): void {
-    pulse.askedAt = at
-    mux.ping(() => PeerLiveness.answered(pulse, this.#attention.now))
+  #ping({ liveness }: Peer, { mux }: DataSocket.DataSocket, at: number): void {
+    liveness.pingedAt = at
+    mux.ping(() => PeerLiveness.answered(liveness, this.#clock.now))
   }
 
   #heard(peer: Peer): void {
-    PeerLiveness.heard(peer.pulse, this.#attention.now)
+    PeerLiveness.heard(peer.liveness, this.#clock.now)
     if (peer.waiting.length > 0 && peer.connection?.ready === true) this.#send(peer, peer.connection)
   }
 
@@ -269,7 +269,7 @@ export class PeerPool {
   #send(peer: Peer, { mux }: DataSocket.DataSocket): void {
     const waiting = peer.waiting
     peer.waiting = []
-    PeerLiveness.called(peer.pulse, this.#attention.now)
+    PeerLiveness.called(peer.liveness, this.#clock.now)
     for (const { head, opened } of waiting) opened(mux.open(head))
   }
 
@@ -277,7 +277,7 @@ export class PeerPool {
     const address = HostPort.parse(peer.member.data ?? "")
     if (typeof address === "string" || address.port === 0) return this.#unreachable(peer, this.#options.skipMs)
     peer.identity = this.#options.tcp.identity()
-    peer.pulse = PeerLiveness.make(this.#attention.now)
+    peer.liveness = PeerLiveness.make(this.#clock.now)
     const socket = this.#options.tcp.connect(address)
     const connection: DataSocket.DataSocket = new DataSocket.DataSocket({
       socket,
@@ -287,7 +287,7 @@ export class PeerPool {
       onReady: (from) => {
         // A different process now owns this address.
         if (from.id !== peer.member.id || from.bootId !== peer.member.bootId) return connection.close("wrong-peer")
-        PeerLiveness.answered(peer.pulse, this.#attention.now)
+        PeerLiveness.answered(peer.liveness, this.#clock.now)
         this.#send(peer, connection)
       },
       onHeard: () => this.#heard(peer),
@@ -302,9 +302,9 @@ export class PeerPool {
   }
 
   #broken(peer: Peer, kind: string, reason: string): void {
-    const { complain, metrics, now } = this.#options
+    const { onInvalid, metrics, now } = this.#options
     metrics.reject(kind)
-    if (complain !== undefined && this.#complaints.due(peer.member.id, now())) complain(reason, peer.member.id)
+    if (onInvalid !== undefined && this.#logThrottle.due(peer.member.id, now())) onInvalid(reason, peer.member.id)
   }
 
   #unreachable(peer: Peer, skipMs: number): void {

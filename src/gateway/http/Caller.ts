@@ -17,7 +17,7 @@ export interface Trust {
   readonly host: boolean
 }
 
-export interface Asked {
+export interface Request {
   readonly headers: Readonly<Record<string, string | ReadonlyArray<string> | undefined>>
   readonly host: string
   /** The socket's remote address. */
@@ -65,7 +65,7 @@ const split = (text: string | undefined): ReadonlyArray<string> =>
   text === undefined ? [] : text.split(",").map((part) => part.trim())
 
 /** Reads the forwarding headers into lists with one element per proxy, outermost first. */
-const toldBy = ({ headers }: Asked): Readonly<Record<Field, ReadonlyArray<string>>> | undefined => {
+const readForwarding = ({ headers }: Request): Readonly<Record<Field, ReadonlyArray<string>>> | undefined => {
   const addresses = headers["x-forwarded-for"]
   const schemes = headers["x-forwarded-proto"]
   const hosts = headers["x-forwarded-host"]
@@ -90,16 +90,16 @@ export const parseForwarded = (text: string): Readonly<Record<Field, ReadonlyArr
 }
 
 /** Identifies the caller, or returns undefined if the host is invalid. */
-export const of = (asked: Asked, trust: Trust): Caller | undefined => {
-  const told = toldBy(asked)
-  if (told === undefined || !trust.proxy(asked.peer)) {
-    const origin = originOf("http", asked.host)
-    return origin === undefined ? undefined : { origin, client: asked.peer }
+export const of = (request: Request, trust: Trust): Caller | undefined => {
+  const chain = readForwarding(request)
+  if (chain === undefined || !trust.proxy(request.peer)) {
+    const origin = originOf("http", request.host)
+    return origin === undefined ? undefined : { origin, client: request.peer }
   }
-  let client = asked.peer
+  let client = request.peer
   let proxies = 0
-  while (proxies < told.for.length && trust.proxy(client)) {
-    const named = addressOf(told.for[told.for.length - 1 - proxies] ?? "")
+  while (proxies < chain.for.length && trust.proxy(client)) {
+    const named = addressOf(chain.for[chain.for.length - 1 - proxies] ?? "")
     // A proxy may obfuscate its client (RFC 7239 6.3), in which case earlier entries cannot be trusted.
     if (!/^[\d.]+$|^[\dA-Fa-f:.%]*:[\dA-Fa-f:.%]*$/.test(named)) break
     client = named
@@ -107,8 +107,8 @@ export const of = (asked: Asked, trust: Trust): Caller | undefined => {
   }
   /** Picks the outermost trusted proxy's value. The list is shorter if a proxy overwrote the header. */
   const first = (values: ReadonlyArray<string>) => values[Math.max(0, values.length - Math.max(1, proxies))]
-  const scheme = first(told.proto)?.toLowerCase() === "https" ? "https" : "http"
-  const named = trust.host ? first(told.host) : undefined
-  const origin = (named === undefined ? undefined : originOf(scheme, named)) ?? originOf(scheme, asked.host)
+  const scheme = first(chain.proto)?.toLowerCase() === "https" ? "https" : "http"
+  const named = trust.host ? first(chain.host) : undefined
+  const origin = (named === undefined ? undefined : originOf(scheme, named)) ?? originOf(scheme, request.host)
   return origin === undefined ? undefined : { origin, client }
 }

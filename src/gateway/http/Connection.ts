@@ -17,12 +17,12 @@ const restMs = 30_000
 const lingerBytes = 64 * 1024 * 1024
 const lingerMs = 30_000
 const pauseMs = 5000
-const lookMs = 1000
+const pollMs = 1000
 
 /** Delays between probes of a half-closed client. */
-const askMs = [100, 150, 750, 4000, 15_000, 60_000] as const
+const probeDelaysMs = [100, 150, 750, 4000, 15_000, 60_000] as const
 /** HTTP/1.0 has no interim responses to probe with, so a half-closed client is dropped after this long. */
-const patienceMs = 5000
+const halfCloseTimeoutMs = 5000
 
 interface Refusal {
   readonly reason: CallError.Reason
@@ -58,7 +58,7 @@ export interface Options {
 }
 
 const key = Symbol("connection")
-interface Known extends Net.Socket {
+interface TaggedSocket extends Net.Socket {
   [key]?: Connection
 }
 
@@ -76,7 +76,7 @@ export class Connection implements ClientConnection {
   surplus = false
   #lingering = false
   #idleSince = Infinity
-  #asking: NodeJS.Timeout | undefined
+  #probeTimer: NodeJS.Timeout | undefined
 
   private constructor(options: Options) {
     this.peer = Caller.addressOf(options.socket.remoteAddress ?? "")
@@ -85,13 +85,13 @@ export class Connection implements ClientConnection {
 
   static open(options: Options): void {
     const connection = new Connection(options)
-    const socket: Known = options.socket
+    const socket: TaggedSocket = options.socket
     socket[key] = connection
     socket.on("end", () => connection.#halfClosed())
   }
 
   static of(socket: Net.Socket): Connection | undefined {
-    const known: Known = socket
+    const known: TaggedSocket = socket
     return known[key]
   }
 
@@ -134,7 +134,7 @@ export class Connection implements ClientConnection {
     // Writing an error now would corrupt any response in progress, so let that finish first.
     if (last === undefined || (last.writableFinished && last.req.complete)) this.refuse(refusal)
     else if (last.writableEnded || last.req.complete) this.#after(last, () => this.#linger())
-    else last.exchange?.breakOff(refusal.reason, refusal.message)
+    else last.exchange?.abort(refusal.reason, refusal.message)
   }
 
   #after(answer: Answer, then: () => void): void {
@@ -191,11 +191,11 @@ export class Connection implements ClientConnection {
     let quietMs = 0
     let leftMs = lingerMs
     const timer = setInterval(() => {
-      quietMs = socket.bytesRead === read ? quietMs + lookMs : 0
+      quietMs = socket.bytesRead === read ? quietMs + pollMs : 0
       read = socket.bytesRead
-      leftMs -= lookMs
+      leftMs -= pollMs
       if (quietMs >= pauseMs || leftMs <= 0 || read - from > lingerBytes) socket.destroy()
-    }, lookMs)
+    }, pollMs)
     socket.once("close", () => clearInterval(timer))
   }
 
@@ -203,26 +203,26 @@ export class Connection implements ClientConnection {
   #halfClosed(): void {
     const { last } = this
     if (this.#lingering || last === undefined || last.writableFinished || !last.req.complete) return
-    if (this.#asking !== undefined) return
-    last.once("close", () => clearTimeout(this.#asking))
-    if (last.req.httpVersionMinor > 0) this.#ask(last, 0)
-    else this.#asking = setTimeout(() => this.#options.socket.destroy(), patienceMs)
+    if (this.#probeTimer !== undefined) return
+    last.once("close", () => clearTimeout(this.#probeTimer))
+    if (last.req.httpVersionMinor > 0) this.#probe(last, 0)
+    else this.#probeTimer = setTimeout(() => this.#options.socket.destroy(), halfCloseTimeoutMs)
   }
 
   /** Sends bytes that a live client ignores. A disconnected client responds with a reset, which fails the next
    * write. */
-  #ask(last: Answer, times: number): void {
+  #probe(last: Answer, times: number): void {
     const { socket } = this.#options
-    this.#asking = setTimeout(() => {
+    this.#probeTimer = setTimeout(() => {
       let current = last
       while (current.socket === null && current.behind !== undefined) current = current.behind
       // Pending output already acts as a probe.
       if (socket.writableLength === 0) {
         if (!current.headersSent) current.writeContinue?.()
         // Leading zeros are valid in a chunk size.
-        else if (current.chunkedEncoding && times < askMs.length) socket.write("0")
+        else if (current.chunkedEncoding && times < probeDelaysMs.length) socket.write("0")
       }
-      this.#ask(last, times + 1)
-    }, askMs[Math.min(times, askMs.length - 1)])
+      this.#probe(last, times + 1)
+    }, probeDelaysMs[Math.min(times, probeDelaysMs.length - 1)])
   }
 }

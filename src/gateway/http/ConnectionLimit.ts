@@ -12,27 +12,28 @@ import { Connection } from "./Connection.ts"
 import { keepAliveMs } from "./HttpServer.ts"
 
 /** Bounds on the connection limit, regardless of the open file limit. */
-export const most = 20_000
-export const least = 4
+export const maxClients = 20_000
+export const minClients = 4
 /** Minimum idle time before eviction, since a recently used connection is likely to be reused. */
 const idleMs = 1000
 const everyMs = 1000
 /** Delay before scanning again after finding no idle connection. */
 const pauseMs = 50
 /** Recovery is logged after this long without an eviction or rejection. */
-const calmMs = 60_000
+const recoveryMs = 60_000
 /** Typical number of descriptors that a busy node uses. They are reserved even when it is idle. */
-const usual = 48
+const baseDescriptors = 48
 
 /** Returns the number of descriptors to keep free. */
 export const reserve = (limit: number): number => Math.max(12, Math.min(256, Math.floor(limit / 8)))
 
 /** Computes the connection limit. `others` counts the descriptors used for anything but clients. */
-export const places = ({ limit, others }: { readonly limit: number; readonly others: number }): number =>
-  Math.max(least, Math.min(most, limit - Math.max(usual, others) - reserve(limit)))
+export const computeLimit = ({ limit, others }: { readonly limit: number; readonly others: number }): number =>
+  Math.max(minClients, Math.min(maxClients, limit - Math.max(baseDescriptors, others) - reserve(limit)))
 
 /** Computes the instance limit. Each instance needs a socket, and some need their own process. */
-export const instances = (limit: number): number => Math.max(2, Math.min(64, Math.floor((limit - usual - 8) / 3)))
+export const instances = (limit: number): number =>
+  Math.max(2, Math.min(64, Math.floor((limit - baseDescriptors - 8) / 3)))
 
 export interface Options {
   readonly server: Net.Server
@@ -53,13 +54,13 @@ export class ConnectionLimit {
   readonly #limit: number
   readonly #clients = new Set<Connection>()
   readonly #servers: Array<Net.Server>
-  #places: number
+  #softLimit: number
   /** The hard limit, which includes the few extra connections that receive a 503. */
-  #most = Infinity
+  #hardLimit = Infinity
   #state: State = "free"
-  #troubledAt = 0
+  #pressureAt = 0
   #countedAt = -Infinity
-  #nextLookAt = 0
+  #nextScanAt = 0
 
   constructor(options: Options) {
     this.#options = options
@@ -67,7 +68,7 @@ export class ConnectionLimit {
     this.#limit = this.#files.limit()
     const { server } = options
     this.#servers = [server]
-    this.#places = this.#become(usual)
+    this.#softLimit = this.#updateLimit(baseDescriptors)
     server.on("connection", (socket: Net.Socket) => this.#accept(socket))
     server.on("drop", () => this.#refused())
   }
@@ -75,7 +76,7 @@ export class ConnectionLimit {
   /** Applies the limit to an additional listener. */
   admit(listener: Net.Server): void {
     this.#servers.push(listener)
-    listener.maxConnections = this.#most
+    listener.maxConnections = this.#hardLimit
     listener.on("drop", () => this.#refused())
   }
 
@@ -104,7 +105,7 @@ export class ConnectionLimit {
     this.#countedAt = now
     void this.#count()
     this.closeIdle(this.#options.keepAliveMs ?? keepAliveMs)
-    if (this.#state === "free" || now - this.#troubledAt < calmMs) return
+    if (this.#state === "free" || now - this.#pressureAt < recoveryMs) return
     this.#state = "free"
     this.#options.log({ level: "info", message: "accepting all clients again", fields: { clients: this.clients } })
   }
@@ -112,14 +113,14 @@ export class ConnectionLimit {
   async #count(): Promise<void> {
     if (this.#limit === Infinity) return
     const all = await this.#files.count()
-    if (all !== undefined) this.#places = this.#become(all - this.clients)
-    if (this.clients > this.#places) this.#relieve()
+    if (all !== undefined) this.#softLimit = this.#updateLimit(all - this.clients)
+    if (this.clients > this.#softLimit) this.#evictIdle()
   }
 
-  #become(others: number): number {
-    const found = places({ limit: this.#limit, others })
-    this.#most = found + Math.floor(reserve(this.#limit) / 4)
-    for (const server of this.#servers) server.maxConnections = this.#most
+  #updateLimit(others: number): number {
+    const found = computeLimit({ limit: this.#limit, others })
+    this.#hardLimit = found + Math.floor(reserve(this.#limit) / 4)
+    for (const server of this.#servers) server.maxConnections = this.#hardLimit
     return found
   }
 
@@ -128,57 +129,57 @@ export class ConnectionLimit {
     if (client === undefined) return
     this.#clients.add(client)
     socket.once("close", () => this.#clients.delete(client))
-    if (this.clients > this.#places) this.#relieve()
-    if (this.clients <= this.#places) return
+    if (this.clients > this.#softLimit) this.#evictIdle()
+    if (this.clients <= this.#softLimit) return
     this.#refused()
     // `maxConnections` is per listener, so the total is enforced here.
-    if (this.clients > this.#most) client.close()
+    if (this.clients > this.#hardLimit) client.close()
     else client.surplus = true
   }
 
   /** Evicts the longest-idle connections, plus a few extra to amortize the scan. */
-  #relieve(): void {
+  #evictIdle(): void {
     const now = this.#options.now()
-    if (now < this.#nextLookAt) return
+    if (now < this.#nextScanAt) return
     const idle: Array<readonly [since: number, client: Connection]> = []
     for (const client of this.#clients) {
       const since = client.idleSince(now)
       if (now - since >= idleMs) idle.push([since, client])
     }
     if (idle.length === 0) {
-      this.#nextLookAt = now + pauseMs
+      this.#nextScanAt = now + pauseMs
       return
     }
     idle.sort(([a], [b]) => a - b)
-    const wanted = this.clients - this.#places + Math.floor(this.#places / 16)
+    const wanted = this.clients - this.#softLimit + Math.floor(this.#softLimit / 16)
     for (const [, client] of idle.slice(0, wanted)) {
       this.#options.metrics.clientsClosed++
       this.#clients.delete(client)
       client.close()
     }
-    this.#trouble("crowded")
+    this.#reportPressure("crowded")
   }
 
   #refused(): void {
     this.#options.metrics.clientsRefused++
-    this.#trouble("full")
+    this.#reportPressure("full")
   }
 
-  #trouble(state: "crowded" | "full"): void {
+  #reportPressure(state: "crowded" | "full"): void {
     const { log, now } = this.#options
-    this.#troubledAt = now()
+    this.#pressureAt = now()
     if (this.#state === "full" || this.#state === state) return
     this.#state = state
     const message = state === "full"
       ? "too many clients; refusing new ones"
       : "too many clients; closing idle connections"
-    const byFiles = this.#places < most
+    const byFiles = this.#softLimit < maxClients
     log({
       level: "warn",
       message,
       fields: {
-        clients: this.#places,
-        cause: byFiles ? `the limit on open files is ${this.#limit}` : `a node serves at most ${most} clients`,
+        clients: this.#softLimit,
+        cause: byFiles ? `the limit on open files is ${this.#limit}` : `a node serves at most ${maxClients} clients`,
         remedy: byFiles ? "raise it (ulimit -n, or LimitNOFILE= in the systemd unit)" : "add a node"
       }
     })

@@ -11,24 +11,24 @@ export const maxGrants = 1000
 
 export const make = (): Grants => new Set()
 
-interface Asked {
+interface Request {
   readonly name: string
   readonly origin: string
 }
 
-const keyOf = ({ name, origin }: Asked): string => `${name} ${origin}`
+const keyOf = ({ name, origin }: Request): string => `${name} ${origin}`
 
 /** Records whether a response allows credentials. `headers` alternates lowercase names and values. */
-export const learn = (self: Grants, asked: Asked, headers: ReadonlyArray<string>): void => {
+export const learn = (self: Grants, request: Request, headers: ReadonlyArray<string>): void => {
   let origin: string | undefined
   let credentials = false
   for (let at = 0; at < headers.length; at += 2) {
     if (headers[at] === "access-control-allow-origin") origin = headers[at + 1]
     if (headers[at] === "access-control-allow-credentials") credentials = headers[at + 1] === "true"
   }
-  const key = keyOf(asked)
+  const key = keyOf(request)
   self.delete(key)
-  if (!credentials || origin !== asked.origin) return
+  if (!credentials || origin !== request.origin) return
   const [oldest] = self
   if (oldest !== undefined && self.size >= maxGrants) self.delete(oldest)
   self.add(key)
@@ -37,7 +37,7 @@ export const learn = (self: Grants, asked: Asked, headers: ReadonlyArray<string>
 const exposed = ["Access-Control-Expose-Headers", "Retry-After, X-Call-Id", "Vary", "Origin"]
 
 /** Returns the CORS headers for an error response. */
-export const headers = (self: Grants, asked: Asked): ReadonlyArray<string> =>
-  self.has(keyOf(asked))
-    ? ["Access-Control-Allow-Origin", asked.origin, "Access-Control-Allow-Credentials", "true", ...exposed]
+export const headers = (self: Grants, request: Request): ReadonlyArray<string> =>
+  self.has(keyOf(request))
+    ? ["Access-Control-Allow-Origin", request.origin, "Access-Control-Allow-Credentials", "true", ...exposed]
     : ["Access-Control-Allow-Origin", "*", ...exposed]

@@ -174,17 +174,17 @@ export class Exchange<A extends Answer = Response> {
   }
 
   /** Sends `100 Continue` if the client is waiting for it. */
-  wantBody(): void {
+  sendContinue(): void {
     const { request, response } = this
     if (request.headers.expect !== undefined && request.httpVersionMinor > 0) response.writeContinue?.()
   }
 
   /** Buffers the body and passes it to `then`, as undefined if it is empty. Responds with 413 if it exceeds `limit`. */
-  takeBody(limit: number, then: (body: Uint8Array | undefined) => void): void {
+  readBody(limit: number, then: (body: Uint8Array | undefined) => void): void {
     const { request } = this
     const chunks: Array<Uint8Array> = []
     let size = 0
-    if (this.hasBody) this.wantBody()
+    if (this.hasBody) this.sendContinue()
     request.on("data", (chunk: Uint8Array) => {
       size += chunk.length
       if (size <= limit) chunks.push(chunk)
@@ -241,7 +241,7 @@ export class Exchange<A extends Answer = Response> {
   }
 
   /** Aborts the exchange because the rest of the request is missing or malformed. */
-  breakOff(reason: CallError.Reason, message: string | undefined): void {
+  abort(reason: CallError.Reason, message: string | undefined): void {
     const { response } = this
     const { call, driver } = response
     if (response.headersSent) response.destroy()

@@ -20,7 +20,7 @@ export interface Driver {
 }
 
 export interface Options {
-  readonly asked: Call.Asked
+  readonly info: Call.CallInfo
   readonly exchange: Exchange.Exchange<Exchange.Answer>
   readonly pool: Call.Pool
   readonly arrivedAt: number
@@ -37,7 +37,7 @@ const latin1 = ({ buffer, byteLength, byteOffset }: Uint8Array): string =>
   Buffer.from(buffer, byteOffset, byteLength).toString("latin1")
 
 /** Formats a duration with up to two decimals, using integers because they convert to strings much faster. */
-const text = (milliseconds: number): string => {
+const formatMs = (milliseconds: number): string => {
   const hundredths = Math.round(milliseconds * 100)
   const rest = hundredths % 100
   const whole = (hundredths - rest) / 100
@@ -56,7 +56,7 @@ export class HttpCall extends Call.Call {
   readonly #self: string
   readonly #grants: Cors.Grants
   #head: ResponseHeadCache.Head | undefined
-  #told: Hop.Told | undefined
+  #execution: Hop.ExecutionInfo | undefined
   #held: Array<Uint8Array> = []
   #sent = false
   /** Set once the response is streaming. */
@@ -65,21 +65,21 @@ export class HttpCall extends Call.Call {
   #left: number | undefined
 
   constructor(options: Options) {
-    const { arrivedAt, asked, driver, exchange, pool } = options
-    super(asked, pool, { arrivedAt, deadline: arrivedAt + pool.manifest.limits.timeoutMs })
+    const { arrivedAt, info, driver, exchange, pool } = options
+    super(info, pool, { arrivedAt, deadline: arrivedAt + pool.manifest.limits.timeoutMs })
     this.#exchange = exchange
     this.#driver = driver
     this.#self = options.self
     this.#grants = options.grants
     exchange.response.call = this
-    if (exchange.hasBody) this.#takeBody()
+    if (exchange.hasBody) this.#readBody()
   }
 
   override get status(): number | undefined {
     return this.#head?.status
   }
 
-  #takeBody(): void {
+  #readBody(): void {
     const { request } = this.#exchange
     const body = new Body(
       { took: () => {}, pause: () => void request.pause(), resume: () => void request.resume() },
@@ -90,7 +90,7 @@ export class HttpCall extends Call.Call {
       body.push(request.body)
       return body.end()
     }
-    this.#exchange.wantBody()
+    this.#exchange.sendContinue()
     request.on("data", (chunk: Uint8Array) => {
       if (!this.done && !body.push(chunk)) this.#driver.fail(this, "body-too-large")
     })
@@ -99,8 +99,8 @@ export class HttpCall extends Call.Call {
     })
   }
 
-  localHead(raw: Uint8Array, told: Hop.Told): boolean {
-    return this.#take(this.pool.heads.read(raw), told)
+  localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
+    return this.#take(this.pool.heads.read(raw), execution)
   }
 
   remoteHead(raw: Uint8Array): boolean {
@@ -109,12 +109,12 @@ export class HttpCall extends Call.Call {
     return this.#take(reply && ResponseHeadCache.of(reply.head), reply?.told)
   }
 
-  #take(head: ResponseHeadCache.Head | undefined, told: Hop.Told | undefined): boolean {
-    if (head === undefined || told === undefined || head.status < 200) return false
+  #take(head: ResponseHeadCache.Head | undefined, execution: Hop.ExecutionInfo | undefined): boolean {
+    if (head === undefined || execution === undefined || head.status < 200) return false
     this.#head = head
-    this.#told = told
+    this.#execution = execution
     // Wait one event loop iteration for the body, so that the response can go out in a single write.
-    if (this.upstream?.isWhole !== true && begun.push(this) === 1) setImmediate(flush)
+    if (this.upstream?.isWhole !== true && pendingFlush.push(this) === 1) setImmediate(flush)
     return true
   }
 
@@ -185,8 +185,8 @@ export class HttpCall extends Call.Call {
     const { request, response } = this.#exchange
     const { origin } = request.headers
     const head = this.#head
-    const told = this.#told
-    if (head === undefined || told === undefined) return false
+    const execution = this.#execution
+    if (head === undefined || execution === undefined) return false
     const flat = head.fields.slice()
     if (origin !== undefined) Cors.learn(this.#grants, { name: this.pool.manifest.name, origin }, flat)
     const bodiless = this.#isBodiless(head.status)
@@ -196,19 +196,19 @@ export class HttpCall extends Call.Call {
     const route = this.placedAt - this.arrivedAt
     flat.push(
       "X-Call-Id",
-      this.asked.callId,
+      this.info.callId,
       "X-Shoal-Start",
-      told.start,
+      execution.start,
       "X-Shoal-Node",
-      told.node,
+      execution.node,
       "X-Shoal-Version",
       this.pool.manifest.version,
       "X-Shoal-Hops",
-      told.node === this.#self ? "0" : "1",
+      execution.node === this.#self ? "0" : "1",
       "Server-Timing",
-      `route;dur=${text(route)}, queue;dur=${text(told.queue)}, init;dur=${text(told.init)}, exec;dur=${
-        text(execMs ?? told.exec)
-      }`
+      `route;dur=${formatMs(route)}, queue;dur=${formatMs(execution.queue)}, init;dur=${
+        formatMs(execution.init)
+      }, exec;dur=${formatMs(execMs ?? execution.exec)}`
     )
     this.#exchange.finishHead(flat)
     try {
@@ -235,10 +235,10 @@ export class HttpCall extends Call.Call {
 }
 
 /** Calls whose response heads arrived in this event loop iteration. */
-let begun: Array<HttpCall> = []
+let pendingFlush: Array<HttpCall> = []
 
 const flush = (): void => {
-  const calls = begun
-  begun = []
+  const calls = pendingFlush
+  pendingFlush = []
   for (const call of calls) call.flush()
 }

@@ -17,7 +17,7 @@ const probeMs = 60_000
 export const keepAliveMs = 620_000
 /** The keep-alive timeout advertised to clients. It is short so that they stop reusing a connection before a
  * draining node closes it. */
-export const toldMs = 5000
+export const advertisedKeepAliveMs = 5000
 
 /** The methods that functions accept. The Fetch standard forbids `TRACE`. */
 export const methods = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS"
@@ -39,7 +39,7 @@ export type Server = Http.Server<typeof Http.IncomingMessage, typeof Exchange.Re
 const connections = { keepAlive: true, keepAliveInitialDelay: probeMs, noDelay: true }
 
 /** Creates an additional listener that passes its connections to `server`. */
-export const beside = (server: Server): Net.Server =>
+export const createListener = (server: Server): Net.Server =>
   Net.createServer({ ...connections, allowHalfOpen: true }, (socket) => server.emit("connection", socket))
 
 /** Rejects a parsed request if it is invalid or over the connection limit, and returns whether it did. */
@@ -64,7 +64,7 @@ const refuse = (exchange: Exchange.Exchange, request: Http.IncomingMessage): boo
 export const createServer = ({ accept, acceptCall, bootId, metrics, read, state, ...options }: Options): Server => {
   const prefix = `${bootId.toString(36)}-`
   let callIds = 0
-  const keepAlive = `timeout=${Math.floor(Math.min(options.keepAliveMs ?? keepAliveMs, toldMs) / 1000)}`
+  const keepAlive = `timeout=${Math.floor(Math.min(options.keepAliveMs ?? keepAliveMs, advertisedKeepAliveMs) / 1000)}`
   const newCallId = () => prefix + (++callIds).toString(36)
   const exchangeOf = <A extends Exchange.Answer>(request: Exchange.Request, response: A): Exchange.Exchange<A> => {
     const sent = request.headers["x-call-id"]

@@ -116,11 +116,11 @@ export class Listeners {
 
   async #take(descriptor: number): Promise<Listener> {
     const { admit, server } = this.#options
-    const beside = HttpServer.beside(server)
-    admit(beside)
+    const listener = HttpServer.createListener(server)
+    admit(listener)
     try {
-      const address = await listen(beside, "http", { host: "", port: 0, descriptor })
-      this.#serving = beside
+      const address = await listen(listener, "http", { host: "", port: 0, descriptor })
+      this.#serving = listener
       this.isShared = true
       return address
     } catch (error) {

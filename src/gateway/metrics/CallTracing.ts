@@ -39,7 +39,7 @@ export class CallTracing implements Tracing {
   }
 
   arrived(call: Call): void {
-    const { callId, entry, headers, method, origin, requestUrl = "" } = call.asked
+    const { callId, entry, headers, method, origin, requestUrl = "" } = call.info
     const { name, version } = call.pool.manifest
     const parent = parentOf(headers.find(([name]) => name === parentHeader)?.[1])
     // `tracestate` is meaningless without a valid parent.
@@ -87,12 +87,12 @@ export class CallTracing implements Tracing {
     const span = this.#begin({ name, kind: "internal", at: call.startedAt, parent, sampled: whole.sampled })
     span.attribute("faas.coldstart", call.start !== "warm")
     spans.function = span
-    pass(call, span)
+    propagate(call, span)
   }
 
   leaves(call: Call): void {
     const spans = this.#spans.get(call)
-    if (spans !== undefined) pass(call, spans.whole)
+    if (spans !== undefined) propagate(call, spans.whole)
   }
 
   ran(call: Call, outcome: string): void {
@@ -109,7 +109,7 @@ export class CallTracing implements Tracing {
     const status = CallError.isReason(outcome) ? CallError.status(outcome) : call.status ?? 0
     const result = outcome === "ok" && status >= 500 ? String(status) : outcome
     this.ran(call, result)
-    if (call.asked.entry && status > 0) whole.attribute("http.response.status_code", status)
+    if (call.info.entry && status > 0) whole.attribute("http.response.status_code", status)
     end(whole, result)
     this.#spans.delete(call)
   }
@@ -140,11 +140,11 @@ export class CallTracing implements Tracing {
 const nanos = (at: number): bigint => BigInt(Math.round((performance.timeOrigin + at) * 1e6))
 
 /** Client disconnects and peer refusals are not errors. */
-const usual = new Set(["aborted", "refused"])
+const benignOutcomes = new Set(["aborted", "refused"])
 
 const end = (span: Tracer.Span, outcome: string): void => {
   if (outcome === "ok") return span.end(nanos(performance.now()), Exit.void)
-  if (usual.has(outcome)) return span.end(nanos(performance.now()), Exit.interrupt())
+  if (benignOutcomes.has(outcome)) return span.end(nanos(performance.now()), Exit.interrupt())
   span.attribute("error.type", outcome)
   span.end(nanos(performance.now()), Exit.fail(outcome))
 }
@@ -169,13 +169,13 @@ const parentOf = (header: string | undefined): Option.Option<Tracer.AnySpan> =>
     ? Option.none()
     : HttpTraceContext.w3c(Headers.fromRecordUnsafe({ [parentHeader]: header.replace(laterVersion, "00$1") }))
 
-const drop = ({ asked: { headers } }: Call, header: string): void => {
+const drop = ({ info: { headers } }: Call, header: string): void => {
   const at = headers.findIndex(([name]) => name === header)
   if (at !== -1) headers.splice(at, 1)
 }
 
 /** Sets `traceparent` so that this span becomes the parent of the next hop. */
-const pass = ({ asked: { headers } }: Call, { sampled, spanId, traceId }: Tracer.Span): void => {
+const propagate = ({ info: { headers } }: Call, { sampled, spanId, traceId }: Tracer.Span): void => {
   const text = `00-${traceId}-${spanId}-${sampled ? "01" : "00"}`
   const pair = headers.find(([name]) => name === parentHeader)
   if (pair === undefined) headers.push([parentHeader, text])

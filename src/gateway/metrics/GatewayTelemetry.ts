@@ -12,9 +12,9 @@ import type { Family } from "./GatewayMetrics.ts"
 import type { Telemetry } from "./Telemetry.ts"
 
 /** How often metrics are sampled. */
-const lookMs = 1000
+const sampleMs = 1000
 /** Limits how long the final flush can delay shutdown. */
-const farewell = "1 second"
+const flushTimeout = "1 second"
 
 /** Starts the exporters. Resolves to undefined if they fail to start. */
 export const open = async (settings: Settings, log: Exporters.Log): Promise<Telemetry | undefined> => {
@@ -36,19 +36,19 @@ export const open = async (settings: Settings, log: Exporters.Log): Promise<Tele
     tracing: traces === undefined ? undefined : new CallTracing(built.value, sampling),
     measure: (read) => {
       if (metrics === undefined) return
-      const register = registrar(read)
+      const register = makeRegistrar(read)
       register()
-      timer = setInterval(register, lookMs).unref()
+      timer = setInterval(register, sampleMs).unref()
     },
     close: async () => {
       clearInterval(timer)
-      await Effect.runPromise(Effect.timeoutOption(Scope.close(scope, Exit.void), farewell))
+      await Effect.runPromise(Effect.timeoutOption(Scope.close(scope, Exit.void), flushTimeout))
     }
   }
 }
 
 /** Returns a function that samples the metrics and adds any new series to Effect's registry. */
-const registrar = (read: () => ReadonlyArray<Family>): () => void => {
+const makeRegistrar = (read: () => ReadonlyArray<Family>): () => void => {
   const context = Context.empty()
   const known = new Set<string>()
   let families = new Map<string, Family>()

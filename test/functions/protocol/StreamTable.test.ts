@@ -3,7 +3,7 @@ import { StreamTable } from "../../../src/functions/protocol/StreamTable.ts"
 
 class One {
   readonly id: number
-  beside: One | undefined = undefined
+  nextInBucket: One | undefined = undefined
 
   constructor(id: number) {
     this.id = id
@@ -30,7 +30,7 @@ describe("StreamTable", () => {
     assert.isAbove(known.size, 256)
     assert.strictEqual(streams.size, known.size)
     for (let id = 0; id <= 5001; id++) assert.strictEqual(streams.get(id), known.get(id))
-    assert.isTrue(gone.every(({ beside }) => beside === undefined))
+    assert.isTrue(gone.every(({ nextInBucket }) => nextInBucket === undefined))
     assert.deepStrictEqual(streams.takeAll().map(({ id }) => id), [...known.keys()])
     assert.strictEqual(streams.size, 0)
     assert.isUndefined(streams.get(50))

@@ -4,15 +4,15 @@ import * as DispatchState from "../../../src/gateway/dispatch/DispatchState.ts"
 
 const node = (id: string) => ({ id, bootId: 1 })
 
-const around = (
+const routing = (
   local: DispatchState.Local,
   nodes: ReadonlyArray<string> = [],
   others: ReadonlyArray<string> = [],
   canaries: ReadonlyArray<string> = []
-): DispatchState.Surroundings => ({
+): DispatchState.RoutingView => ({
   local: () => local,
   pick: (tried) => nodes.filter((id) => !tried.includes(id)).map(node)[0],
-  helper: (tried) => others.filter((id) => !tried.includes(id)).map(node)[0],
+  pickAny: (tried) => others.filter((id) => !tried.includes(id)).map(node)[0],
   canary: (tried) => canaries.filter((id) => !tried.includes(id)).map(node)[0]
 })
 
@@ -23,30 +23,30 @@ const tag = (action: DispatchState.Action) => action._tag
 
 describe("DispatchState", () => {
   it("runs a call on a warm local instance without a lookup", () => {
-    assert.deepStrictEqual(DispatchState.step(entry(), begin, around("ready", ["b"])), { _tag: "Run" })
+    assert.deepStrictEqual(DispatchState.step(entry(), begin, routing("ready", ["b"])), { _tag: "Run" })
   })
 
   it("queues a call while a local instance is starting", () => {
-    assert.strictEqual(tag(DispatchState.step(entry(), begin, around("starting", ["b"]))), "Join")
-    assert.strictEqual(tag(DispatchState.step(entry(), begin, around("grow", ["b"]))), "Join")
+    assert.strictEqual(tag(DispatchState.step(entry(), begin, routing("starting", ["b"]))), "Join")
+    assert.strictEqual(tag(DispatchState.step(entry(), begin, routing("grow", ["b"]))), "Join")
   })
 
   it("forwards to a warm peer when the local node is cold or full", () => {
     const forward = { _tag: "Forward", node: node("b"), starts: false } as const
-    assert.deepStrictEqual(DispatchState.step(entry(), begin, around("none", ["b"])), forward)
-    assert.deepStrictEqual(DispatchState.step(entry(), begin, around("full", ["b"])), forward)
+    assert.deepStrictEqual(DispatchState.step(entry(), begin, routing("none", ["b"])), forward)
+    assert.deepStrictEqual(DispatchState.step(entry(), begin, routing("full", ["b"])), forward)
   })
 
   it("asks for a lease only when it could start the version itself", () => {
-    assert.deepStrictEqual(DispatchState.step(entry(), begin, around("none")), { _tag: "Locate", lease: true })
-    assert.deepStrictEqual(DispatchState.step(entry(), begin, around("full")), { _tag: "Locate", lease: false })
+    assert.deepStrictEqual(DispatchState.step(entry(), begin, routing("none")), { _tag: "Locate", lease: true })
+    assert.deepStrictEqual(DispatchState.step(entry(), begin, routing("full")), { _tag: "Locate", lease: false })
   })
 
   it("waits for another node's lease, and starts locally with a lease or as a last resort", () => {
     const located = (lease: "granted" | "wait" | "none", local: DispatchState.Local = "none") => {
       const call = entry()
-      DispatchState.step(call, begin, around("none"))
-      return tag(DispatchState.step(call, { _tag: "Located", lease }, around(local)))
+      DispatchState.step(call, begin, routing("none"))
+      return tag(DispatchState.step(call, { _tag: "Located", lease }, routing(local)))
     }
     assert.strictEqual(located("granted"), "Start")
     assert.strictEqual(located("wait"), "Wait")
@@ -58,32 +58,35 @@ describe("DispatchState", () => {
 
   it("forwards to the lease holder and waits if it is not ready", () => {
     const call = entry()
-    DispatchState.step(call, begin, around("none"))
+    DispatchState.step(call, begin, routing("none"))
     assert.strictEqual(
-      tag(DispatchState.step(call, { _tag: "Located", lease: "wait" }, around("none", ["b"]))),
+      tag(DispatchState.step(call, { _tag: "Located", lease: "wait" }, routing("none", ["b"]))),
       "Forward"
     )
     const refused = { _tag: "Refused", node: "b", refusal: "not-warm", replayable: true } as const
-    assert.strictEqual(tag(DispatchState.step(call, refused, around("none"))), "Locate")
-    assert.strictEqual(tag(DispatchState.step(call, { _tag: "Located", lease: "wait" }, around("none", ["b"]))), "Wait")
+    assert.strictEqual(tag(DispatchState.step(call, refused, routing("none"))), "Locate")
     assert.strictEqual(
-      tag(DispatchState.step(call, { _tag: "Located", lease: "wait" }, around("none", ["b"]))),
+      tag(DispatchState.step(call, { _tag: "Located", lease: "wait" }, routing("none", ["b"]))),
+      "Wait"
+    )
+    assert.strictEqual(
+      tag(DispatchState.step(call, { _tag: "Located", lease: "wait" }, routing("none", ["b"]))),
       "Forward"
     )
   })
 
   it("never starts a version while another node holds the lease", () => {
     const call = entry()
-    let action = DispatchState.step(call, begin, around("none"))
+    let action = DispatchState.step(call, begin, routing("none"))
     for (let i = 0; i < 100; i++) {
       switch (action._tag) {
         case "Locate":
         case "Wait":
-          action = DispatchState.step(call, { _tag: "Located", lease: "wait" }, around("none", ["b"]))
+          action = DispatchState.step(call, { _tag: "Located", lease: "wait" }, routing("none", ["b"]))
           break
         case "Forward": {
           const refused = { _tag: "Refused", node: "b", refusal: "not-warm", replayable: true } as const
-          action = DispatchState.step(call, refused, around("none"))
+          action = DispatchState.step(call, refused, routing("none"))
           break
         }
         default:
@@ -91,20 +94,20 @@ describe("DispatchState", () => {
       }
     }
     assert.strictEqual(
-      tag(DispatchState.step(call, { _tag: "Located", lease: "none" }, around("none", ["b"]))),
+      tag(DispatchState.step(call, { _tag: "Located", lease: "none" }, routing("none", ["b"]))),
       "Forward"
     )
   })
 
   it("starts locally after repeated stale routes", () => {
     const call = entry()
-    let action = DispatchState.step(call, begin, around("none"))
+    let action = DispatchState.step(call, begin, routing("none"))
     let steps = 0
     while (action._tag !== "Start" && steps++ < 50) {
       const refused = { _tag: "Refused", node: "b", refusal: "not-warm", replayable: true } as const
       action = action._tag === "Forward"
-        ? DispatchState.step(call, refused, around("none"))
-        : DispatchState.step(call, { _tag: "Located", lease: "none" }, around("none", ["b"]))
+        ? DispatchState.step(call, refused, routing("none"))
+        : DispatchState.step(call, { _tag: "Located", lease: "none" }, routing("none", ["b"]))
     }
     assert.strictEqual(action._tag, "Start")
   })
@@ -120,36 +123,36 @@ describe("DispatchState", () => {
       ["failing", "Refuse"]
     ]
     for (const [local, expected] of table) {
-      assert.strictEqual(tag(DispatchState.step(handedOver(), begin, around(local, ["c"]))), expected, local)
+      assert.strictEqual(tag(DispatchState.step(handedOver(), begin, routing(local, ["c"]))), expected, local)
     }
   })
 
   it("refuses peer calls while draining but still serves clients", () => {
     const draining = DispatchState.begin(true)
-    assert.deepStrictEqual(DispatchState.step(handedOver(), draining, around("ready")), {
+    assert.deepStrictEqual(DispatchState.step(handedOver(), draining, routing("ready")), {
       _tag: "Refuse",
       refusal: "draining"
     })
-    assert.strictEqual(tag(DispatchState.step(entry(), draining, around("ready"))), "Run")
+    assert.strictEqual(tag(DispatchState.step(entry(), draining, routing("ready"))), "Run")
   })
 
   it("runs a call itself when every warm node is busy", () => {
     const call = entry()
-    DispatchState.step(call, begin, around("none", ["b", "c"]))
+    DispatchState.step(call, begin, routing("none", ["b", "c"]))
     const busy = (id: string) => ({ _tag: "Refused", node: id, refusal: "busy", replayable: true }) as const
-    assert.deepStrictEqual(DispatchState.step(call, busy("b"), around("none", ["b", "c"])), {
+    assert.deepStrictEqual(DispatchState.step(call, busy("b"), routing("none", ["b", "c"])), {
       _tag: "Forward",
       node: node("c"),
       starts: false
     })
-    assert.strictEqual(tag(DispatchState.step(call, busy("c"), around("none", ["b", "c"]))), "Start")
+    assert.strictEqual(tag(DispatchState.step(call, busy("c"), routing("none", ["b", "c"]))), "Start")
   })
 
   it("asks peers to start a version when at capacity, and fails if none can", () => {
     const call = entry()
-    DispatchState.step(call, begin, around("none"))
-    DispatchState.step(call, { _tag: "Located", lease: "granted" }, around("none"))
-    const full = around("none", [], ["b", "c"])
+    DispatchState.step(call, begin, routing("none"))
+    DispatchState.step(call, { _tag: "Located", lease: "granted" }, routing("none"))
+    const full = routing("none", [], ["b", "c"])
     const lent = (id: string) => ({ _tag: "Forward", node: node(id), starts: true }) as const
     assert.deepStrictEqual(DispatchState.step(call, { _tag: "NoRoom", replayable: true }, full), lent("b"))
     const refused = { _tag: "Refused", refusal: "not-warm", replayable: true } as const
@@ -162,25 +165,25 @@ describe("DispatchState", () => {
 
   it("looks for a warm peer, then any peer, when the executor is broken", () => {
     const call = entry()
-    const unable = around("unable", [], ["b"])
+    const unable = routing("unable", [], ["b"])
     assert.deepStrictEqual(DispatchState.step(call, begin, unable), { _tag: "Locate", lease: false })
     const located = DispatchState.step(call, { _tag: "Located", lease: "none" }, unable)
     assert.deepStrictEqual(located, { _tag: "Forward", node: node("b"), starts: true })
   })
 
   it("cold starts for a peer only on request", () => {
-    assert.strictEqual(tag(DispatchState.step(handedOver(), begin, around("none"))), "Refuse")
+    assert.strictEqual(tag(DispatchState.step(handedOver(), begin, routing("none"))), "Refuse")
     const lent = DispatchState.make({ entry: false, method: "POST", starts: true })
-    assert.strictEqual(tag(DispatchState.step(lent, begin, around("none"))), "Join")
-    const full = DispatchState.step(lent, { _tag: "NoRoom", replayable: true }, around("none", [], ["c"]))
+    assert.strictEqual(tag(DispatchState.step(lent, begin, routing("none"))), "Join")
+    const full = DispatchState.step(lent, { _tag: "NoRoom", replayable: true }, routing("none", [], ["c"]))
     assert.deepStrictEqual(full, { _tag: "Refuse", refusal: "busy" })
   })
 
   it("returns 429 when all nodes are full", () => {
     const call = entry()
-    DispatchState.step(call, begin, around("full", ["b"]))
+    DispatchState.step(call, begin, routing("full", ["b"]))
     const busy = { _tag: "Refused", node: "b", refusal: "busy", replayable: true } as const
-    assert.deepStrictEqual(DispatchState.step(call, busy, around("full", ["b"])), {
+    assert.deepStrictEqual(DispatchState.step(call, busy, routing("full", ["b"])), {
       _tag: "Fail",
       reason: "concurrency"
     })
@@ -189,18 +192,18 @@ describe("DispatchState", () => {
   it("queues for a blocked instance when no peer has capacity", () => {
     const call = entry()
     const busy = (id: string) => ({ _tag: "Refused", node: id, refusal: "busy", replayable: true }) as const
-    assert.strictEqual(tag(DispatchState.step(call, begin, around("stuck", ["b"]))), "Forward")
-    assert.strictEqual(tag(DispatchState.step(call, busy("b"), around("stuck", ["b"]))), "Join")
+    assert.strictEqual(tag(DispatchState.step(call, begin, routing("stuck", ["b"]))), "Forward")
+    assert.strictEqual(tag(DispatchState.step(call, busy("b"), routing("stuck", ["b"]))), "Join")
     const alone = entry()
-    assert.deepStrictEqual(DispatchState.step(alone, begin, around("stuck")), { _tag: "Locate", lease: false })
-    assert.strictEqual(tag(DispatchState.step(alone, { _tag: "Located", lease: "none" }, around("stuck"))), "Join")
+    assert.deepStrictEqual(DispatchState.step(alone, begin, routing("stuck")), { _tag: "Locate", lease: false })
+    assert.strictEqual(tag(DispatchState.step(alone, { _tag: "Located", lease: "none" }, routing("stuck"))), "Join")
   })
 
   it("retries a call that may have started only if it is idempotent", () => {
     const lost = (method: string, sent: boolean, replayable = true) => {
       const call = entry(method)
-      DispatchState.step(call, begin, around("none", ["b", "c"]))
-      return DispatchState.step(call, { _tag: "PeerLost", node: "b", sent, replayable }, around("none", ["b", "c"]))
+      DispatchState.step(call, begin, routing("none", ["b", "c"]))
+      return DispatchState.step(call, { _tag: "PeerLost", node: "b", sent, replayable }, routing("none", ["b", "c"]))
     }
     assert.strictEqual(tag(lost("POST", false)), "Forward")
     assert.strictEqual(tag(lost("GET", true)), "Forward")
@@ -210,20 +213,20 @@ describe("DispatchState", () => {
 
   it("retries a limited number of times after losing an instance", () => {
     const call = entry()
-    DispatchState.step(call, begin, around("starting"))
+    DispatchState.step(call, begin, routing("starting"))
     const gone = { _tag: "InstanceLost", replayable: true } as const
-    assert.strictEqual(tag(DispatchState.step(call, gone, around("starting"))), "Join")
-    assert.strictEqual(tag(DispatchState.step(call, gone, around("starting"))), "Join")
-    assert.deepStrictEqual(DispatchState.step(call, gone, around("starting")), { _tag: "Fail", reason: "crashed" })
+    assert.strictEqual(tag(DispatchState.step(call, gone, routing("starting"))), "Join")
+    assert.strictEqual(tag(DispatchState.step(call, gone, routing("starting"))), "Join")
+    assert.deepStrictEqual(DispatchState.step(call, gone, routing("starting")), { _tag: "Fail", reason: "crashed" })
   })
 
   it("detects loops by hops, depth and path", () => {
     const fine = { self: "a", hops: 1, depth: 0, path: ["b"] }
-    assert.isUndefined(DispatchState.breach(fine))
-    assert.isUndefined(DispatchState.breach({ ...fine, hops: 2, depth: 16 }))
-    assert.strictEqual(DispatchState.breach({ ...fine, hops: 3 }), "loop")
-    assert.strictEqual(DispatchState.breach({ ...fine, depth: 17 }), "loop")
-    assert.strictEqual(DispatchState.breach({ ...fine, path: ["b", "a"] }), "loop")
+    assert.isUndefined(DispatchState.detectLoop(fine))
+    assert.isUndefined(DispatchState.detectLoop({ ...fine, hops: 2, depth: 16 }))
+    assert.strictEqual(DispatchState.detectLoop({ ...fine, hops: 3 }), "loop")
+    assert.strictEqual(DispatchState.detectLoop({ ...fine, depth: 17 }), "loop")
+    assert.strictEqual(DispatchState.detectLoop({ ...fine, path: ["b", "a"] }), "loop")
   })
 
   const local = Schema.Literals(["ready", "starting", "grow", "full", "stuck", "none", "failing"])
@@ -235,8 +238,8 @@ describe("DispatchState", () => {
   }))
 
   it("sends canary calls to canary nodes and falls back to normal routing", () => {
-    const call = DispatchState.make({ entry: true, method: "POST", isAhead: true })
-    const surroundings = around("ready", ["b"], [], ["x", "y", "z"])
+    const call = DispatchState.make({ entry: true, method: "POST", wantsCanary: true })
+    const surroundings = routing("ready", ["b"], [], ["x", "y", "z"])
     const ahead = (id: string): DispatchState.Action => ({ _tag: "Forward", node: node(id), starts: true })
     assert.deepStrictEqual(DispatchState.step(call, begin, surroundings), ahead("x"))
     const failing = { _tag: "Refused", node: "x", refusal: "failing", replayable: true } as const
@@ -246,8 +249,8 @@ describe("DispatchState", () => {
   })
 
   it("does not run a call twice when a canary fails", () => {
-    const call = DispatchState.make({ entry: true, method: "POST", isAhead: true })
-    const surroundings = around("ready", [], [], ["x", "y"])
+    const call = DispatchState.make({ entry: true, method: "POST", wantsCanary: true })
+    const surroundings = routing("ready", [], [], ["x", "y"])
     DispatchState.step(call, begin, surroundings)
     const lost = { _tag: "PeerLost", node: "x", sent: true, replayable: true } as const
     assert.deepStrictEqual(DispatchState.step(call, lost, surroundings), { _tag: "Fail", reason: "peer-lost" })
@@ -256,15 +259,15 @@ describe("DispatchState", () => {
   it.prop("bounds forwards and lookups unless another node is starting the version", [
     Answers,
     Schema.Boolean
-  ], ([answers, isAhead]) => {
-    const call = DispatchState.make({ entry: true, method: "GET", isAhead })
+  ], ([answers, wantsCanary]) => {
+    const call = DispatchState.make({ entry: true, method: "GET", wantsCanary })
     let forwards = 0
     let lookups = 0
     let now: DispatchState.Local = "none"
-    const surroundings: DispatchState.Surroundings = {
+    const surroundings: DispatchState.RoutingView = {
       local: () => now,
       pick: (tried) => ["b", "c", "d", "e", "f", "g"].filter((id) => !tried.includes(id)).map(node)[0],
-      helper: (tried) => ["b", "c", "d", "e", "f", "g", "h"].filter((id) => !tried.includes(id)).map(node)[0],
+      pickAny: (tried) => ["b", "c", "d", "e", "f", "g", "h"].filter((id) => !tried.includes(id)).map(node)[0],
       canary: (tried) => ["x", "y", "z"].filter((id) => !tried.includes(id)).map(node)[0]
     }
     let action = DispatchState.step(call, begin, surroundings)
@@ -285,7 +288,7 @@ describe("DispatchState", () => {
         action = DispatchState.step(call, { _tag: "Located", lease: answer.lease }, surroundings)
       } else break
     }
-    assert.isAtMost(forwards, DispatchState.maxForwards + (isAhead ? DispatchState.maxAhead : 0))
+    assert.isAtMost(forwards, DispatchState.maxForwards + (wantsCanary ? DispatchState.maxCanaryAttempts : 0))
     assert.isAtMost(lookups, DispatchState.maxLookups)
   })
 })

@@ -13,14 +13,14 @@ describe("Slot", () => {
     slot.inflight = 1
     assert.isFalse(slot.isQuiet(1000 + Slot.quietMs))
     assert.isTrue(slot.isQuiet(1001 + Slot.quietMs))
-    slot.askedAt = 2000
+    slot.pingedAt = 2000
     assert.isFalse(slot.isQuiet(5000), "a question is open")
   })
 
   it("stops taking calls, then becomes stuck, and is dead only after a call times out", () => {
     const slot = make()
     assert.isTrue(slot.takes(9000))
-    slot.askedAt = 2000
+    slot.pingedAt = 2000
     assert.deepStrictEqual([slot.takes(2000 + Slot.doubtMs), slot.takes(2001 + Slot.doubtMs)], [true, false])
     assert.deepStrictEqual([slot.seemsStuck(1999 + Slot.stuckMs), slot.seemsStuck(2000 + Slot.stuckMs)], [false, true])
     assert.isFalse(slot.seemsDead(9000))
@@ -33,15 +33,15 @@ describe("Slot", () => {
   it("treats only calls sent after a pending ping as unread", () => {
     const slot = make()
     assert.isFalse(slot.ignored(3000))
-    slot.askedAt = 2000
+    slot.pingedAt = 2000
     assert.deepStrictEqual([slot.ignored(1999), slot.ignored(2000)], [false, true])
   })
 
   it("is not blamed for a gateway stall", () => {
     const slot = make()
-    slot.askedAt = 2000
+    slot.pingedAt = 2000
     slot.doomed = true
-    slot.pardon(4000)
+    slot.resetPingTimeout(4000)
     assert.deepStrictEqual([slot.seemsStuck(4000), slot.seemsDead(4000), slot.ignored(2000)], [false, false, true])
     assert.isTrue(slot.seemsDead(4000 + Slot.deadMs))
   })

@@ -1,13 +1,13 @@
 import { assert, describe, it } from "@effect/vitest"
-import { patience, restFactor, Sweeper } from "../../../src/gateway/dispatch/Sweeper.ts"
+import { idleFactor, idleSweeps, Sweeper } from "../../../src/gateway/dispatch/Sweeper.ts"
 
 /** A sweeper with a manual timer. */
 const machine = () => {
-  const state = { busy: false, looks: 0, waits: Array<number>(), due: (): void => {} }
+  const state = { busy: false, sweeps: 0, waits: Array<number>(), due: (): void => {} }
   const sweeper = new Sweeper({
     everyMs: 20,
-    look: () => {
-      state.looks++
+    sweep: () => {
+      state.sweeps++
       return state.busy
     },
     after: (millis, run) => {
@@ -21,8 +21,8 @@ const machine = () => {
   /** Runs idle sweeps until the sweeper slows down. */
   const rest = () => {
     state.busy = false
-    for (let look = 0; look < patience; look++) state.due()
-    state.looks = state.waits.length = 0
+    for (let sweep = 0; sweep < idleSweeps; sweep++) state.due()
+    state.sweeps = state.waits.length = 0
   }
   return { state, sweeper, rest }
 }
@@ -31,25 +31,25 @@ describe("Sweeper", () => {
   it("sweeps frequently under load and slows down when idle", () => {
     const { rest, state, sweeper } = machine()
     sweeper.start()
-    for (let look = 1; look < patience; look++) state.due()
+    for (let sweep = 1; sweep < idleSweeps; sweep++) state.due()
     sweeper.wake()
-    for (let look = 1; look < patience; look++) state.due()
+    for (let sweep = 1; sweep < idleSweeps; sweep++) state.due()
     assert.isTrue(state.waits.every((millis) => millis === 20))
     rest()
     state.due()
-    assert.deepStrictEqual(state.waits, [20 * restFactor])
+    assert.deepStrictEqual(state.waits, [20 * idleFactor])
   })
 
   it("sweeps immediately and speeds up when woken", () => {
     const { rest, state, sweeper } = machine()
     sweeper.start()
     sweeper.wake()
-    assert.strictEqual(state.looks, 0)
+    assert.strictEqual(state.sweeps, 0)
     rest()
     sweeper.wake()
-    assert.strictEqual(state.looks, 1)
+    assert.strictEqual(state.sweeps, 1)
     sweeper.wake()
-    assert.strictEqual(state.looks, 1)
+    assert.strictEqual(state.sweeps, 1)
     assert.deepStrictEqual(state.waits, [20])
   })
 
@@ -60,6 +60,6 @@ describe("Sweeper", () => {
     sweeper.stop()
     state.due()
     sweeper.wake()
-    assert.strictEqual(state.looks, 0)
+    assert.strictEqual(state.sweeps, 0)
   })
 })

@@ -19,7 +19,7 @@ const request: Hop.Request = {
 }
 /** A request from a 0.1.0 node. */
 const { base: _, client: __, origin: ___, ...older } = request
-const told: Hop.Told = { start: "warm", node: "n2", queue: 0, init: 0, exec: 1.5 }
+const told: Hop.ExecutionInfo = { start: "warm", node: "n2", queue: 0, init: 0, exec: 1.5 }
 const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value))
 
 describe("Hop", () => {

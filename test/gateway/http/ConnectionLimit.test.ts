@@ -11,16 +11,16 @@ describe("the client limit", () => {
   it("reserves descriptors for the node but always allows a few clients", () => {
     for (const limit of [64, 100, 256, 1024, 4096, 65_536, 1_048_576, Infinity]) {
       for (const others of [40, 60, 300]) {
-        const places = ConnectionLimit.places({ limit, others })
-        assert.isAtLeast(places, ConnectionLimit.least)
-        assert.isAtMost(places, ConnectionLimit.most)
-        if (places > ConnectionLimit.least) assert.isAtLeast(limit - others - places, 12)
+        const places = ConnectionLimit.computeLimit({ limit, others })
+        assert.isAtLeast(places, ConnectionLimit.minClients)
+        assert.isAtMost(places, ConnectionLimit.maxClients)
+        if (places > ConnectionLimit.minClients) assert.isAtLeast(limit - others - places, 12)
       }
     }
-    assert.strictEqual(ConnectionLimit.places({ limit: 1024, others: 48 }), 848)
+    assert.strictEqual(ConnectionLimit.computeLimit({ limit: 1024, others: 48 }), 848)
     // An idle node reserves descriptors for its functions.
-    assert.strictEqual(ConnectionLimit.places({ limit: 64, others: 30 }), ConnectionLimit.least)
-    assert.strictEqual(ConnectionLimit.places({ limit: Infinity, others: 48 }), ConnectionLimit.most)
+    assert.strictEqual(ConnectionLimit.computeLimit({ limit: 64, others: 30 }), ConnectionLimit.minClients)
+    assert.strictEqual(ConnectionLimit.computeLimit({ limit: Infinity, others: 48 }), ConnectionLimit.maxClients)
   })
 })
 
@@ -41,8 +41,8 @@ const start = async () => {
     }
   })
   let others = 48
-  const openFiles = { limit: () => 70, count: async () => others + admission.clients }
-  const admission: ConnectionLimit.ConnectionLimit = new ConnectionLimit.ConnectionLimit({
+  const openFiles = { limit: () => 70, count: async () => others + connectionLimit.clients }
+  const connectionLimit: ConnectionLimit.ConnectionLimit = new ConnectionLimit.ConnectionLimit({
     server,
     metrics,
     now: () => now,
@@ -51,7 +51,7 @@ const start = async () => {
   })
   const pass = async (milliseconds: number) => {
     now += milliseconds
-    admission.sweep(now)
+    connectionLimit.sweep(now)
     await new Promise((done) => setImmediate(done))
   }
   await pass(0)
@@ -61,13 +61,13 @@ const start = async () => {
   const sockets: Array<Net.Socket> = []
   /** Opens a persistent connection and optionally sends a request. */
   const connect = async (path?: string) => {
-    const before = admission.clients + metrics.clientsRefused + metrics.clientsClosed
+    const before = connectionLimit.clients + metrics.clientsRefused + metrics.clientsClosed
     const socket = Net.connect(port, "127.0.0.1").on("error", () => {})
     sockets.push(socket)
     let heard = ""
     socket.on("data", (chunk: Buffer) => heard += chunk.toString())
     if (path !== undefined) socket.write(`GET ${path} HTTP/1.1\r\nHost: x\r\n\r\n`)
-    await Nodes.until(() => admission.clients + metrics.clientsRefused + metrics.clientsClosed > before)
+    await Nodes.until(() => connectionLimit.clients + metrics.clientsRefused + metrics.clientsClosed > before)
     if (path !== undefined && path !== "/hold") await Nodes.until(() => heard !== "" || socket.destroyed)
     return { socket, heard: () => heard }
   }
@@ -83,7 +83,7 @@ const start = async () => {
     pass,
     crowd,
     connect,
-    admission,
+    connectionLimit,
     grow: (by: number) => others += by,
     [Symbol.asyncDispose]: async () => {
       sockets.forEach((socket) => socket.destroy())
@@ -104,7 +104,7 @@ describe("ConnectionLimit", () => {
     await node.pass(HttpServer.keepAliveMs - 500)
     await Nodes.until(() => early.socket.destroyed)
     assert.deepStrictEqual([busy, late].map(({ socket }) => socket.destroyed), [false, false])
-    assert.strictEqual(node.admission.clients, 2)
+    assert.strictEqual(node.connectionLimit.clients, 2)
   })
 
   it("evicts the longest-idle connection, even one that was never used", async () => {
@@ -156,6 +156,6 @@ describe("ConnectionLimit", () => {
     node.grow(4)
     await node.pass(2000)
     await node.pass(2000)
-    await Nodes.until(() => node.admission.clients === 6)
+    await Nodes.until(() => node.connectionLimit.clients === 6)
   })
 })
