@@ -133,13 +133,21 @@ export const makeGateway = async (options: Options): Promise<Gateway> => {
   }
 }
 
-const assemble = (options: Options, bound: ReadonlySet<string>) => {
+interface Parts extends Drain.Parts {
+  readonly router: Router.Router
+  readonly link: ControlLink
+  readonly metrics: GatewayMetrics
+  readonly known: ControlState
+  readonly sweeper: Sweeper
+}
+
+const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const { executor, http, log, self, tcp = Tcp.plain } = options
   const tuned: Tuning = { ...tuning, ...options.tuning }
   const now = () => performance.now()
   const metrics = new GatewayMetrics()
   const link = new ControlLink(options.link)
-  const known: ControlState = { ...initialState }
+  const known: ControlState = { view: false, catalog: false, executor: false, epoch: 0, members: [] }
   const { hello, peers, warn } = makePeers(options, {
     known,
     metrics,
@@ -193,24 +201,10 @@ const assemble = (options: Options, bound: ReadonlySet<string>) => {
   const connectionLimit = new ConnectionLimit({ ...options.clients, server: router.server, metrics, now, log })
   const listeners = new Listeners({ server: router.server, admit: (server) => connectionLimit.admit(server) })
   options.telemetry?.measure(() => metrics.families(read()))
-  const sweeper = makeSweeper({ dispatcher, connectionLimit, peers, link, metrics, now, everyMs: tuned.sweepMs })
   const prewarm = new Prewarm({ self: self.id, dispatcher, peers, now })
-  const begin = () => link.receive(makeReceiver({ router, known, link, peers, dispatcher, prewarm }))
-  return {
-    router,
-    connectionLimit,
-    metrics,
-    listener,
-    listeners,
-    dispatcher,
-    peers,
-    link,
-    begin,
-    now,
-    log,
-    sweeper,
-    prewarm
-  }
+  const parts = { router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, now, log, prewarm }
+  const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
+  return { ...parts, known, sweeper }
 }
 
 /** Creates the peer pool and the handshake that identifies this gateway. */
@@ -261,31 +255,12 @@ interface ControlState {
   executor: boolean
   epoch: number
   members: ReadonlyArray<Link.Member>
-  canaries: Link.Canaries | undefined
+  canaries?: Link.Canaries | undefined
 }
 
-const initialState: ControlState = {
-  view: false,
-  catalog: false,
-  executor: false,
-  epoch: 0,
-  members: [],
-  canaries: undefined
-}
-
-const makeReceiver = ({ router, known, link, peers, dispatcher, prewarm }: {
-  readonly router: Router.Router
-  readonly known: ControlState
-  readonly link: ControlLink
-  readonly peers: PeerPool
-  readonly dispatcher: Dispatcher
-  readonly prewarm: Prewarm
-}): Receiver => {
-  const startupProbe = new StartupProbe({
-    dispatcher,
-    link,
-    isKnown: (version) => router.directory.versions.has(version)
-  })
+const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts): Receiver => {
+  const isKnown = (version: string) => router.directory.versions.has(version)
+  const startupProbe = new StartupProbe({ dispatcher, link, isKnown })
   const updateCanaries = () => {
     peers.pingsIdlePeers = known.canaries?.share === Canaries.whole
     dispatcher.forwarder.updateCanaries(known.canaries, known.members)
@@ -332,22 +307,11 @@ const explainNotReady = (
     : "no function process has started yet"
 }
 
-type Parts = ReturnType<typeof assemble>
-
 /** How often call statistics are sent to the control plane. */
 const reportMs = 1000
 
-const makeSweeper = (
-  { connectionLimit, everyMs, link, metrics, now, peers, dispatcher }: {
-    readonly connectionLimit: ConnectionLimit
-    readonly link: ControlLink
-    readonly metrics: GatewayMetrics
-    readonly peers: PeerPool
-    readonly dispatcher: Dispatcher
-    readonly now: () => number
-    readonly everyMs: number
-  }
-): Sweeper => {
+const makeSweeper = (parts: Omit<Parts, "known" | "sweeper">, everyMs: number): Sweeper => {
+  const { connectionLimit, dispatcher, link, metrics, now, peers } = parts
   let reportedAt = now()
   const report = (at: number): void => {
     reportedAt = at
@@ -395,7 +359,7 @@ interface Opened {
 }
 
 const startServing = (parts: Parts, { bound, data, http }: Opened): Gateway => {
-  const { connectionLimit, begin, link, listener, listeners, peers, dispatcher, sweeper } = parts
+  const { connectionLimit, link, listener, listeners, peers, dispatcher, sweeper } = parts
   let served = http
   const serve = (address: Listener): Listener => {
     bound.add(address.host)
@@ -403,7 +367,7 @@ const startServing = (parts: Parts, { bound, data, http }: Opened): Gateway => {
     return served = address
   }
   serve(http)
-  begin()
+  link.receive(makeReceiver(parts))
   sweeper.start()
   let closed: Promise<void> | undefined
   return {

@@ -17,7 +17,6 @@ import type { FromGatewayThread, Settings, ToGatewayThread } from "./ThreadServe
 
 export interface Options extends Omit<Settings, "keys"> {
   readonly ring: Ring | undefined
-  readonly link?: Link.GatewayPort
   readonly onSaid: Log
   /** Receives log lines from functions. */
   readonly onWritten: (line: Executor.Log) => void
@@ -62,7 +61,7 @@ export class GatewayThread {
   }
 
   /** Opens the gateway, or rejects with a descriptive error. Call it only once. */
-  open({ link, onRefused, onSaid, onWritten, ring, ...settings }: Options): Promise<Gateway.Gateway> {
+  open({ onRefused, onSaid, onWritten, ring, ...settings }: Options): Promise<Gateway.Gateway> {
     const opened = Promise.withResolvers<Gateway.Gateway>()
     const drained = Promise.withResolvers<void>()
     const taking: Array<PromiseWithResolvers<Listener>> = []
@@ -96,7 +95,7 @@ export class GatewayThread {
         case "Failed":
           return opened.reject(new Error(message.message))
         case "Link":
-          return (link ?? this.#inbox).post(message.message)
+          return this.#inbox.post(message.message)
         case "Said":
           return onSaid(message.line)
         case "Written":
@@ -113,7 +112,6 @@ export class GatewayThread {
     this.#post({ _tag: "Open", settings: { ...settings, keys } })
     const unfollow = ring?.onChanged(() => this.#post({ _tag: "Keys", keys: KeyringMirror.of(ring) }))
     void this.#exited.promise.then(unfollow)
-    link?.onMessage(this.link.post)
     return opened.promise
   }
 

@@ -153,18 +153,13 @@ export class Router {
     const { link, resolveMs } = this.#options
     link.request({ _tag: "Resolve", name: target.name, ref: target.ref }, resolveMs, (answer) => {
       if (exchange.response.destroyed) return
-      if (answer?._tag !== "Resolved") {
+      if (answer?._tag !== "Resolved" || (answer.manifest === undefined && answer.unavailable)) {
         return this.#reject(exchange, arrivedAt, "unavailable", {
           message: "could not confirm whether the function exists"
         })
       }
       if (answer.manifest !== undefined) {
         return this.#call(exchange, { target, manifest: answer.manifest, counted: undefined, arrivedAt })
-      }
-      if (answer.unavailable) {
-        return this.#reject(exchange, arrivedAt, "unavailable", {
-          message: "could not confirm whether the function exists"
-        })
       }
       this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
     })

@@ -40,10 +40,6 @@ export class AdminRelay {
     this.#access = new AdminAccess(options)
   }
 
-  get streams(): number {
-    return this.#streams
-  }
-
   accept(exchange: Exchange.Exchange, path: string, query: string): void {
     if (!DashboardAccess.handleCors(exchange)) this.#access.check(exchange, () => this.#handle(exchange, path, query))
   }

@@ -94,10 +94,6 @@ export class InstancePool<Call extends QueuedCall> {
       this.slots.some(({ pingedAt, checkAt }) => pingedAt !== 0 || checkAt !== Infinity)
   }
 
-  get starting(): number {
-    return this.#starting
-  }
-
   local(): DispatchState.Local {
     const { concurrency, instances } = this.manifest.limits
     if (this.queue.size === 0 && this.place() !== undefined) return "ready"
@@ -235,10 +231,6 @@ export class InstancePool<Call extends QueuedCall> {
     if (!idle || slot.inflight > 0 || !this.slots.includes(slot)) return false
     await this.stop(slot, reason)
     return true
-  }
-
-  async stopAll(reason: string): Promise<void> {
-    await Promise.all([...this.slots].map((slot) => this.stop(slot, reason)))
   }
 
   #fields(slot: Slot): Readonly<Record<string, unknown>> {

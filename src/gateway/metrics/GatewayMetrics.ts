@@ -58,16 +58,6 @@ export class GatewayMetrics {
     this.#rejected.set(reason, (this.#rejected.get(reason) ?? 0) + 1)
   }
 
-  rejectedTotal(): number {
-    let total = 0
-    for (const count of this.#rejected.values()) total += count
-    return total
-  }
-
-  callsTotal(): number {
-    return this.#count
-  }
-
   /** Returns a snapshot of all metrics. */
   families(gauges: Gauges): ReadonlyArray<Family> {
     const calls = [...this.#calls].flatMap(([outcome, starts]) =>
