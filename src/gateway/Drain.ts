@@ -53,8 +53,7 @@ export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
   await awaitResponses(parts, listeners.isShared ? sharedMs : Math.min(lingerMs, idleMs))
 }
 
-/** Keeps serving for `lingerMs`. If another process has taken over the socket, stops as soon as the last client
- * disconnects. */
+/** Keeps serving for `lingerMs`, or until the last client leaves if another process has taken over the socket. */
 const linger = async ({ connectionLimit, listeners, now }: Parts, lingerMs: number): Promise<void> => {
   if (!listeners.isYielded) return lingerMs > 0 ? pause(lingerMs) : undefined
   const until = now() + lingerMs

@@ -1,7 +1,6 @@
 /** Assembles a node's gateway from the HTTP listener, the data listener for peers, and the dispatcher.
  *
- * The gateway is plain Node.js and reaches the control plane only through `Link` messages, so it can run in its own
- * thread.
+ * The gateway runs in its own thread and reaches the control plane only through `Link` messages.
  *
  * Invariants: F1, F3 (`drain` loses no accepted call), M5. */
 import type * as Executor from "../functions/protocol/Executor.ts"
@@ -105,8 +104,7 @@ export interface Gateway {
   /** Starts accepting on a listening socket shared by another process, and gives that address to new instances.
    * Idempotent. Rejects if the socket cannot be used. */
   takeAddress(descriptor: number): Promise<Listener>
-  /** Leaves new connections to the other process on the shared socket. Call this before leaving, so that new clients
-   * never reach a draining node. */
+  /** Leaves new connections to the other process on the shared socket. Call this before draining. */
   yieldAddress(): void
   /** Shuts down gracefully: `/readyz` returns 503, responses close their connections, and peers stop forwarding. The
    * listener closes after `lingerMs` (default 0). Resolves when all accepted calls have finished. Safe to call more

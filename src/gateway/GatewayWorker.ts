@@ -4,7 +4,6 @@ import * as PackageFile from "../os/PackageFile.ts"
 
 const main = () => new URL("./GatewayMain.ts", import.meta.url)
 
-/** The environment is shared, so variables deleted on the main thread disappear in the worker too. Tests can
- * override `entry`. */
+/** The environment is shared, so variables deleted on the main thread disappear in the worker too. */
 export const start = (entry?: URL): Worker =>
   new Worker(entry ?? PackageFile.find("gateway/GatewayMain", main), { name: "gateway", env: SHARE_ENV })

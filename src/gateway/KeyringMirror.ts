@@ -1,5 +1,4 @@
-/** The gateway thread's copy of the keyring. The main thread owns the `Keyring` and sends an update after every
- * change. */
+/** The gateway thread's copy of the `Keyring`, which the main thread updates after every change. */
 import * as Redacted from "effect/Redacted"
 import type { Ring } from "../membership/Keyring.ts"
 import type * as Tcp from "../os/Tcp.ts"

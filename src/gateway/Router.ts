@@ -27,8 +27,7 @@ export interface Settings extends AdminAccess.Settings {
   readonly keepAliveMs?: number | undefined
   /** Whether simple calls bypass `node:http`. Defaults to true. */
   readonly fastHttp?: boolean | undefined
-  /** Proxies whose forwarding headers are trusted. By default, loopback proxies are trusted for everything except
-   * the host. */
+  /** Proxies whose forwarding headers are trusted. See `TrustedProxies.trust` for the default. */
   readonly trustProxy?: TrustedProxies.Trusted | undefined
 }
 

@@ -1,5 +1,4 @@
-/** Relays `/system/*` and `/metrics` requests to the control plane. `AdminAccess` authenticates admin requests
- * first.
+/** Relays `/metrics` and authenticated `/system/*` requests to the control plane.
  *
  * Invariants: M5 (body size, upload time, concurrent requests and streaming responses are all bounded). */
 import type * as Link from "../../functions/protocol/Link.ts"

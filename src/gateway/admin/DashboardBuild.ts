@@ -1,5 +1,4 @@
-/** Builds the dashboard into one HTML file with its script and styles inlined. This runs at package build time, or
- * on demand in a source checkout. */
+/** Builds the dashboard into one HTML file, at package build time or on demand in a source checkout. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 

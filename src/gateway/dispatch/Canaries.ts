@@ -46,8 +46,7 @@ export const make = (
   }
 }
 
-/** Decides whether a call goes to the canaries. After promotion, that includes every call that would start a new
- * local instance. */
+/** Decides whether a call goes to the canaries. After promotion, all cold starts do. */
 export const takes = (self: Canaries, key: string | undefined, local: () => Local): boolean => {
   const { isPromoted, release, share } = self.config
   if (self.isHere) return false

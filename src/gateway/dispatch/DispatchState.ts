@@ -17,8 +17,7 @@ export const maxDepth = 16
 export const maxForwards = 4
 /** Maximum attempts on canary nodes before a call falls back to the baseline. */
 export const maxCanaryAttempts = 2
-/** Maximum lookups per call. Polling while another node holds the lease does not count, since the call's deadline
- * bounds it. */
+/** Maximum lookups per call, excluding polls of another node's lease, which the call's deadline bounds. */
 export const maxLookups = 3
 /** Maximum retries per call after losing an instance. */
 export const maxLosses = 2

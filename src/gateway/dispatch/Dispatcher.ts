@@ -2,8 +2,7 @@
  * `RouteLookup` or `Forwarder` carries it out. The hot path uses plain callbacks, with no promise or fiber per
  * call.
  *
- * Invariants: F1 (every call settles exactly once), M5 (at most `maxCalls` are in flight, and every sweep checks
- * their deadlines). */
+ * Invariants: F1 (every call settles exactly once), M5 (at most `maxCalls` are in flight, each with a deadline). */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { Call, Pool } from "./Call.ts"
 import type * as CallError from "./CallError.ts"

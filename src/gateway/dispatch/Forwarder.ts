@@ -118,8 +118,7 @@ export class Forwarder {
     else call.body.attach(stream)
   }
 
-  /** Holds back a large body until the peer accepts the call. The response head then arrives at the start of the
-   * data. */
+  /** Holds back a large body until the peer accepts the call. See `Hop.Request.large`. */
   #offer(call: Call, stream: Mux.MuxStream): void {
     const reader = new Hop.PrefixReader()
     stream.onHead = () => call.body?.attach(stream)
@@ -168,8 +167,7 @@ export class Forwarder {
     this.#retry(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
   }
 
-  /** Retries idempotent calls that are waiting on an unresponsive peer. Other calls wait until it recovers or
-   * disconnects. */
+  /** Retries the idempotent calls on an unresponsive peer. Others wait until it recovers or disconnects. */
   rerouteFrom(node: string): void {
     this.#lifecycle.calls.forEach((call) => {
       if (call.node !== node || call.upstream === undefined || call.replied) return

@@ -3,8 +3,7 @@
  * A new instance starts only when the queue exceeds the capacity of those already starting. An instance with a
  * blocked event loop receives no new calls, and another is started if it stays blocked.
  *
- * Invariants: M5 (the version's limits bound the queue and the instances), F1 (every queued call is run or returned
- * to the owner). */
+ * Invariants: M5 (the queue and instances are bounded), F1 (every queued call is run or returned to the owner). */
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
@@ -158,8 +157,7 @@ export class InstancePool<Call extends QueuedCall> {
     if (this.queue.size > 0) this.#drainQueue()
   }
 
-  /** Stops idle instances and detects blocked ones. `late` means that our own event loop stalled, so pongs may be
-   * waiting unread. */
+  /** Stops idle instances and detects blocked ones. `late` means that our own event loop stalled. */
   sweep(now: number, late: boolean): void {
     for (const slot of this.slots.slice()) {
       if (late) slot.resetPingTimeout(now)

@@ -81,8 +81,7 @@ export class LocalDispatch implements Owner<Call> {
     else call.body.attach(stream)
   }
 
-  /** Retries the idempotent calls that a blocked instance has not read. Other calls wait until it recovers or is
-   * killed. */
+  /** Retries a blocked instance's unread idempotent calls. Others wait until it recovers or is killed. */
   stuck(slot: Slot): void {
     this.#lifecycle.calls.forEach((call) => {
       const { idempotent, losses } = call.dispatchState

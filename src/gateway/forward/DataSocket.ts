@@ -1,8 +1,7 @@
 /** A TCP connection between two gateways: a handshake followed by multiplexed streams. Invalid input closes the
  * connection and never throws.
  *
- * Invariants: M5 (the handshake is bounded in size and time), F1 (every stream is notified when the connection
- * closes). */
+ * Invariants: M5 (the handshake is bounded in size and time), F1 (closing notifies every stream). */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type * as Net from "node:net"

@@ -223,8 +223,7 @@ export const decodeTrailer = (bytes: Uint8Array): number | undefined => {
   return isCount(execMs) ? execMs : undefined
 }
 
-/** Stream error codes between nodes. A refused call can be retried elsewhere, whereas a failure is reported to the
- * client. */
+/** Stream error codes between nodes. Refused calls are retried, and failures are reported to the client. */
 export const refusedCode = (refusal: string): string => `refused:${refusal}`
 export const failedCode = (reason: string): string => `failed:${reason}`
 

@@ -1,5 +1,4 @@
-/** A call forwarded by a peer. It either runs locally or is refused, and is never forwarded again. The entry node
- * builds the HTTP response. */
+/** A call forwarded by a peer. It either runs locally or is refused, and is never forwarded again. */
 import type * as Mux from "../../functions/protocol/Mux.ts"
 import { Body } from "../dispatch/Body.ts"
 import { Call, clearCallbacks, type Pool } from "../dispatch/Call.ts"

@@ -179,8 +179,7 @@ export class PeerPool {
     if (peer.connection?.ready !== true || !peer.connection.mux.ping(confirm)) confirm()
   }
 
-  /** Announces to all active peers that this node is leaving. Resolves when each has confirmed or failed, or after
-   * `withinMs`. */
+  /** Tells all active peers that this node is leaving, and waits up to `withinMs` for them to confirm. */
   announceLeave(withinMs: number): Promise<void> {
     const active = [...this.#peers.values()].filter(({ member: { data, status } }) =>
       data !== undefined && (status === "alive" || status === "suspect")

@@ -209,8 +209,7 @@ export class Connection implements ClientConnection {
     else this.#probeTimer = setTimeout(() => this.#options.socket.destroy(), halfCloseTimeoutMs)
   }
 
-  /** Sends bytes that a live client ignores. A disconnected client responds with a reset, which fails the next
-   * write. */
+  /** Sends bytes that a live client ignores but that trigger a reset if the client has disconnected. */
   #probe(last: Answer, times: number): void {
     const { socket } = this.#options
     this.#probeTimer = setTimeout(() => {

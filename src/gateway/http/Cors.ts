@@ -1,5 +1,4 @@
-/** Adds CORS headers to platform errors on function routes, so that browsers show the real error instead of a CORS
- * failure. PURE.
+/** Adds CORS headers to platform errors on function routes, so that web pages can read them. PURE.
  *
  * These errors contain nothing private, so any origin may read them without credentials. Credentials are allowed
  * only for origins that the function itself has allowed. Functions handle their own preflight requests. */

@@ -197,8 +197,7 @@ export class Exchange<A extends Answer = Response> {
     })
   }
 
-  /** Adds the connection headers and arranges to discard any unread body. Call it once, just before writing the
-   * head. */
+  /** Adds the connection headers and discards any unread body. Call it once, just before writing the head. */
   finishHead(headers: Array<string>): void {
     const { connection, request, response } = this
     const rest = !request.complete && this.hasBody

@@ -1,8 +1,6 @@
-/** A call from an HTTP client. Short responses are sent in a single write, and longer ones are streamed with
- * backpressure.
+/** A call from an HTTP client. Short responses are sent in one write, and longer ones are streamed.
  *
- * Invariants: F1 (the client gets a response, a JSON error, or a closed connection if the response had already
- * started). */
+ * Invariants: F1 (the client gets a complete response, a JSON error, or an aborted response). */
 import { Body } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"

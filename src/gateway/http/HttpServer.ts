@@ -1,5 +1,4 @@
-/** Creates the HTTP server for clients and rejects malformed requests. It replaces the built-in error responses of
- * `node:http` so that all errors are JSON. */
+/** Creates the HTTP server for clients. Malformed requests get JSON errors instead of the Node.js defaults. */
 import type * as Http from "node:http"
 import * as Net from "node:net"
 import { NodeHttp } from "../../os/NodeHttp.ts"

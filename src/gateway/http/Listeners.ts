@@ -1,7 +1,6 @@
 /** Manages the gateway's listening sockets: its own, and one inherited from the process that it replaces.
  *
- * During an upgrade, both processes share one accept queue, so no connection is lost when the old one stops
- * accepting. */
+ * During an upgrade, both processes share one accept queue, so the handover loses no connections. */
 import * as Net from "node:net"
 import * as SystemError from "../../os/SystemError.ts"
 import * as HttpServer from "./HttpServer.ts"

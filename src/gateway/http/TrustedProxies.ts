@@ -11,8 +11,7 @@ const maxKnown = 1000
 
 const familyOf = (address: string): "ipv4" | "ipv6" => address.includes(":") ? "ipv6" : "ipv4"
 
-/** By default, trusts loopback proxies but not their forwarded host, which many pass through from the client
- * unchecked. */
+/** By default, trusts loopback proxies but not their forwarded host, which many pass through unchecked. */
 export const trust = (trusted: Trusted | undefined): Caller.Trust => {
   const list = new Net.BlockList()
   const trustsLoopback = trusted?.includes("loopback") ?? true

@@ -37,8 +37,7 @@ export class GatewayMetrics {
   lookups = 0
   lookupsTimedOut = 0
 
-  /** Records a finished call. `outcome` is `ok`, `aborted` or an error reason, and `start` is `warm`, `prewarmed` or
-   * `cold`. */
+  /** Records a finished call. `outcome` is `ok`, `aborted` or an error reason. */
   call(outcome: string, start: string, seconds: number): void {
     let starts = this.#calls.get(outcome)
     if (starts === undefined) this.#calls.set(outcome, starts = new Map())
