@@ -142,7 +142,7 @@ export class Side {
       adminMs: 1,
       resolveMs: 1,
       gauges: () => ({ inflight: 0, queued: 0, instances: 0, spares: 0, routes: 0, peers: 0, clients: 0 }),
-      missing: () => undefined,
+      explainNotReady: () => undefined,
       isYielded: () => false,
       fastHttp: read !== undefined,
       read: read && ((text, size) => {

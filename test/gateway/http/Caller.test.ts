@@ -3,7 +3,7 @@ import * as Schema from "effect/Schema"
 import * as Caller from "../../../src/gateway/http/Caller.ts"
 
 const proxies = new Set(["127.0.0.1", "10.0.0.1", "10.0.0.2", "2001:db8::1"])
-const of = (headers: Caller.Asked["headers"], peer = "127.0.0.1", host = true) =>
+const of = (headers: Caller.Request["headers"], peer = "127.0.0.1", host = true) =>
   Caller.of({ headers, host: "inner:8080", peer }, { proxy: (address) => proxies.has(address), host })
 
 describe("Caller", () => {
