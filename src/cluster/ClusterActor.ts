@@ -22,7 +22,7 @@ import type { Busy } from "./ClusterError.ts"
 import type { Found } from "./ClusterRpc.ts"
 import * as Deadline from "./Deadline.ts"
 import * as HandoverParts from "./HandoverParts.ts"
-import { Mailbox, type Posted, type Question, type Told } from "./Mailbox.ts"
+import { Mailbox, type LocalEvent, type Request, type Notification } from "./Mailbox.ts"
 import * as Metrics from "./Metrics.ts"
 import * as PeerAddress from "./PeerAddress.ts"
 import * as PeerCalls from "./PeerCalls.ts"
@@ -40,9 +40,9 @@ import type * as Store from "./Store.ts"
 export class ClusterActor extends Context.Service<ClusterActor, {
   readonly self: Run
   /** Waits while the mailbox is full. */
-  readonly post: (input: Posted) => Effect.Effect<void>
-  readonly tell: (input: Told) => Effect.Effect<void, Busy>
-  readonly ask: (question: Question) => Effect.Effect<Answer, Busy>
+  readonly post: (input: LocalEvent) => Effect.Effect<void>
+  readonly tell: (input: Notification) => Effect.Effect<void, Busy>
+  readonly ask: (question: Request) => Effect.Effect<Answer, Busy>
   /** Reads the state once all earlier messages have been processed. */
   readonly read: <A>(f: (state: ClusterState.ClusterState) => A) => Effect.Effect<A, Busy>
   /** Reads the state immediately, bypassing the mailbox. `f` must not modify it. */
@@ -77,7 +77,7 @@ const homeMillis = 40
 const restartPause = "10 millis"
 const headStart = "15 millis"
 
-type Post = (input: Posted) => Effect.Effect<void>
+type Post = (input: LocalEvent) => Effect.Effect<void>
 
 interface Shell {
   readonly self: Run
@@ -202,7 +202,7 @@ const loop = Effect.fnUntraced(function*(
   const out: Array<Output> = []
   const context = yield* Effect.context<never>()
   while (true) {
-    yield* mailbox.arrives
+    yield* mailbox.awaitBatch
     for (let mail = mailbox.next(); mail !== undefined; mail = mailbox.next()) {
       if (mail._tag === "Read") {
         mail.read(shell.state)
@@ -245,12 +245,12 @@ const observe = (shell: Shell, context: Context.Context<never>): void => {
   if (before !== undefined && since === undefined) Metrics.withoutMaster.updateUnsafe(now - before, context)
 }
 
-const inputCounters = new Map<string, ReturnType<typeof labelled>>()
-const labelled = (kind: string) => Metric.withAttributes(Metrics.inputs, { kind })
-const inputCounter = (kind: string): ReturnType<typeof labelled> => {
+const inputCounters = new Map<string, ReturnType<typeof makeInputCounter>>()
+const makeInputCounter = (kind: string) => Metric.withAttributes(Metrics.inputs, { kind })
+const inputCounter = (kind: string): ReturnType<typeof makeInputCounter> => {
   const known = inputCounters.get(kind)
   if (known !== undefined) return known
-  const made = labelled(kind)
+  const made = makeInputCounter(kind)
   inputCounters.set(kind, made)
   return made
 }
@@ -287,7 +287,7 @@ const restart = Effect.fnUntraced(function*(
   yield* follow
 })
 
-const hearItem = (value: Uint8Array, post: Post): Effect.Effect<void> => {
+const receiveItem = (value: Uint8Array, post: Post): Effect.Effect<void> => {
   const reign = Reign.fromBytes(value)
   return reign === undefined
     ? Metric.update(Metric.withAttributes(Metrics.rejected, { reason: "malformed item" }), 1)
@@ -326,12 +326,12 @@ const takeChange = (change: Change, post: Post): Effect.Effect<void> => {
         post({ _tag: "Members", members: change.members }),
         Effect.forEach(
           change.items.filter((item) => item.key === itemKey),
-          (item) => hearItem(item.value, post),
+          (item) => receiveItem(item.value, post),
           { discard: true }
         )
       )
     case "ItemChanged":
-      return change.key === itemKey ? hearItem(change.value, post) : Effect.void
+      return change.key === itemKey ? receiveItem(change.value, post) : Effect.void
     case "Forgotten": {
       const { bootId, id } = change.member
       return post({ _tag: "MemberForgotten", run: { id, bootId } })
@@ -347,7 +347,7 @@ const views = (shell: Shell): Stream.Stream<ClusterView> =>
       Stream.concat(Stream.sync(() => currentView(shell)), Stream.fromSubscription(subscription)))
   )
 
-interface Hands {
+interface OutputContext {
   readonly shell: Shell
   readonly alarm: Alarm.Alarm
   readonly calls: PeerCalls.PeerCalls
@@ -355,8 +355,8 @@ interface Hands {
   readonly post: Post
 }
 
-const carryOut = (hands: Hands, output: Output): Effect.Effect<void> => {
-  const { alarm, calls, post, replication, shell } = hands
+const carryOut = (executor: OutputContext, output: Output): Effect.Effect<void> => {
+  const { alarm, calls, post, replication, shell } = executor
   switch (output._tag) {
     case "SetTimer":
       return alarm.arm(output.at)
@@ -372,7 +372,7 @@ const carryOut = (hands: Hands, output: Output): Effect.Effect<void> => {
     case "Persist":
       return inBackground(shell, persist(shell, output, post))
     case "SetItem":
-      return obeyed(hands, output.reign)
+      return propagateReign(executor, output.reign)
     case "Reply":
       return shell.mailbox.answer(output.ask, output.answer)
     case "Beat":
@@ -445,8 +445,8 @@ const persist = (
   )
 
 /** Propagates a new reign to gossip, this node's subscribers and future handshakes. */
-const obeyed = (hands: Hands, reign: Reign.Reign): Effect.Effect<void> => {
-  const { replication, shell } = hands
+const propagateReign = (executor: OutputContext, reign: Reign.Reign): Effect.Effect<void> => {
+  const { replication, shell } = executor
   shell.options.onEpoch?.(reign.epoch)
   const gossip = Effect.ignore(shell.membership.setItem(itemKey, Reign.toBytes(reign)))
   return Metric.update(Metrics.reigns, 1).pipe(
@@ -458,8 +458,8 @@ const obeyed = (hands: Hands, reign: Reign.Reign): Effect.Effect<void> => {
 
 /** Briefly delays a new master's announcement, so that pending writes are served before the rest of the cluster
  * reacts. */
-const afterHeadStart = (shell: Shell, reign: Reign.Reign, telling: Effect.Effect<void>): Effect.Effect<void> =>
-  reign.kind !== "plain" && Reign.isHeldBy(reign, shell.self) ? Effect.delay(telling, headStart) : telling
+const afterHeadStart = (shell: Shell, reign: Reign.Reign, announce: Effect.Effect<void>): Effect.Effect<void> =>
+  reign.kind !== "plain" && Reign.isHeldBy(reign, shell.self) ? Effect.delay(announce, headStart) : announce
 
 const roleNumber = { master: 1, replica: 2, worker: 3 } as const
 

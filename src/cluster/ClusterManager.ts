@@ -150,12 +150,12 @@ const make = Effect.gen(function*() {
       ),
     deregister: (version) => actor.post({ _tag: "OwnChanged", version, live: false }),
     locate: (version) => Effect.map(locate(actor, version), (found) => toLocated(version, found)),
-    renewLease: (version) => toHome(actor, homes.get(version), version, "renew"),
+    renewLease: (version) => updateLease(actor, homes.get(version), version, "renew"),
     endLease: (version) =>
       Effect.suspend(() => {
         const home = homes.get(version)
         homes.delete(version)
-        return toHome(actor, home, version, "end")
+        return updateLease(actor, home, version, "end")
       }),
     routes: readOr(actor, ClusterState.routes, 0),
     routesOf: routesOf(actor),
@@ -198,13 +198,13 @@ const readOr = <A>(actor: Actor, f: (state: ClusterState.ClusterState) => A, oth
   Effect.catchTag(actor.read(f), "Busy", () => Effect.succeed(otherwise))
 
 /** Routes are copied in chunks of this size to avoid delaying heartbeats. */
-const copied = 500
+const routeChunkSize = 500
 
 const routesOf = Effect.fnUntraced(function*(actor: Actor) {
   const rest = yield* readOr(actor, ClusterState.versions, undefined)
   const all: Array<ClusterState.Route> = []
   while (rest !== undefined) {
-    const part = yield* readOr(actor, (state) => ClusterState.someRoutes(state, rest, copied), undefined)
+    const part = yield* readOr(actor, (state) => ClusterState.someRoutes(state, rest, routeChunkSize), undefined)
     if (part === undefined) break
     for (const route of part.routes) all.push(route)
     if (part.done) break
@@ -217,21 +217,21 @@ const grantedHere = Effect.succeed<Found>({ _tag: "Granted", home: undefined })
 const locate = (actor: Actor, version: string): Effect.Effect<Found> =>
   Effect.suspend(() => {
     const where = actor.peek((state) => ClusterState.glance(state, version))
-    if (where !== undefined) return located(actor, version, where)
+    if (where !== undefined) return followReferral(actor, version, where)
     return actor.ask({ _tag: "Locate", version }).pipe(
-      Effect.flatMap((answer) => answer._tag === "Located" ? located(actor, version, answer.where) : grantedHere),
+      Effect.flatMap((answer) => answer._tag === "Located" ? followReferral(actor, version, answer.where) : grantedHere),
       Effect.catchTag("Busy", () => grantedHere)
     )
   })
 
-const located = (actor: Actor, version: string, where: Where): Effect.Effect<Found> => {
+const followReferral = (actor: Actor, version: string, where: Where): Effect.Effect<Found> => {
   if (where._tag !== "AskReplica") return ClusterServer.resolve(actor, version, actor.self, where)
   return actor.replicaAnswer.bound(askReplicas(actor, where.to, { version, live: where.live }))
 }
 
 /** Queries the replicas in order. The first request avoids forking a fiber if its connection is already open. */
 const askReplicas =
-  (actor: Actor, to: ReadonlyArray<Run>, payload: Lookups.Payload): Deadline.Begin<Found> => (done) => {
+  (actor: Actor, to: ReadonlyArray<Run>, payload: Lookups.Payload): Deadline.CancelableCall<Found> => (done) => {
     const { calls, replicaAnswer } = actor
     const oneOf = (to: ReadonlyArray<Run>): Effect.Effect<Found> =>
       ClusterServer.firstOf(
@@ -242,16 +242,16 @@ const askReplicas =
     const [first, ...rest] = to
     const client = first === undefined ? undefined : calls.atHand(first)
     if (first === undefined || client === undefined) return replicaAnswer.forked(oneOf(to))(done)
-    let giveUpRest: (() => void) | undefined
-    const giveUp = client.lookUp(payload, (answer) => {
+    let cancelRest: (() => void) | undefined
+    const cancel = client.lookUp(payload, (answer) => {
       if (answer._tag === "Success") return done(answer.value)
-      giveUpRest = replicaAnswer.forked(Effect.catch(PeerCalls.failed(first, answer.cause), () => oneOf(rest)))(done)
+      cancelRest = replicaAnswer.forked(Effect.catch(PeerCalls.mapFailure(first, answer.cause), () => oneOf(rest)))(done)
     })
-    return () => (giveUpRest ?? giveUp)()
+    return () => (cancelRest ?? cancel)()
   }
 
 /** Renews or releases a lease on the node that granted it, if any. */
-const toHome = (actor: Actor, home: Run | undefined, version: string, what: "renew" | "end"): Effect.Effect<void> => {
+const updateLease = (actor: Actor, home: Run | undefined, version: string, what: "renew" | "end"): Effect.Effect<void> => {
   if (home === undefined) return Effect.void
   if (home.id === actor.self.id) {
     return what === "renew"
@@ -267,7 +267,7 @@ const toHome = (actor: Actor, home: Run | undefined, version: string, what: "ren
   )
 }
 
-const known = (actor: Actor): Effect.Effect<Reign.Reign | undefined> =>
+const currentReign = (actor: Actor): Effect.Effect<Reign.Reign | undefined> =>
   readOr(actor, (state) => state.election.reign, undefined)
 
 const learn = (actor: Actor, reign: Reign.Reign): Effect.Effect<void> =>
@@ -313,8 +313,8 @@ const handover = (
     { within: handoverTimeout, retryOn: (error) => error._tag === "Busy" }
   ).pipe(
     Effect.catchTags({
-      Busy: () => Effect.flatMap(known(actor), (reign) => Effect.fail(new NoMaster({ reign }))),
-      Unavailable: () => Effect.flatMap(known(actor), (reign) => Effect.fail(new NoMaster({ reign })))
+      Busy: () => Effect.flatMap(currentReign(actor), (reign) => Effect.fail(new NoMaster({ reign }))),
+      Unavailable: () => Effect.flatMap(currentReign(actor), (reign) => Effect.fail(new NoMaster({ reign })))
     })
   )
 
@@ -331,11 +331,11 @@ const retire = (actor: Actor, { retire }: Handover.Handover["Service"]): Effect.
 const admit = (actor: Actor, reign: Reign.Reign): Effect.Effect<void, LowerReign | Malformed> =>
   Effect.gen(function*() {
     if (!Reign.isValid(reign)) return yield* new Malformed({ field: "reign" })
-    const own = yield* known(actor)
+    const own = yield* currentReign(actor)
     if (own !== undefined && Reign.isLower(reign, own)) return yield* new LowerReign({ reign: own })
     if (Reign.equals(own, reign)) return
     yield* learn(actor, reign)
-    const after = yield* known(actor)
+    const after = yield* currentReign(actor)
     // The higher reign was not accepted because the current master is still alive.
     if (after !== undefined && !Reign.equals(after, reign)) return yield* new LowerReign({ reign: after })
   })
@@ -364,7 +364,7 @@ const nextReign = (actor: Actor, former: Reign.Reign): Effect.Effect<void> =>
   )
 
 /** Fails after a failover, because the old master may never respond. After a planned handover it still does. */
-const superseded = (actor: Actor, master: Target): Effect.Effect<never, NotMaster> =>
+const failOnFailover = (actor: Actor, master: Target): Effect.Effect<never, NotMaster> =>
   actor.views.pipe(
     Stream.filter(({ reign }) =>
       reign !== undefined && reign.kind !== "granted" && Reign.isLower(master.reign, reign) &&
@@ -385,15 +385,15 @@ const masterCall = <A, E, R>(
 ): Effect.Effect<A, Exclude<E, NotMaster> | NoMaster, R> => {
   const again = (former: Reign.Reign, after: Effect.Effect<void>) =>
     Effect.andThen(after, Effect.andThen(nextReign(actor, former), attempt))
-  const attended = (master: Target) =>
+  const callUntilFailover = (master: Target) =>
     master.id === actor.self.id
       ? call(master)
-      : Effect.raceFirst(PeerCalls.unattended(call(master)), superseded(actor, master))
+      : Effect.raceFirst(PeerCalls.runDetached(call(master)), failOnFailover(actor, master))
   const attempt: Effect.Effect<A, Exclude<E, NotMaster>, R> = Effect.suspend(() =>
     Effect.flatMap(
       findMaster(actor),
       (master) =>
-        Effect.catch(attended(master), (error): Effect.Effect<A, Exclude<E, NotMaster>, R> => {
+        Effect.catch(callUntilFailover(master), (error): Effect.Effect<A, Exclude<E, NotMaster>, R> => {
           if (isNotMaster(error)) {
             return again(
               master.reign,
@@ -408,6 +408,6 @@ const masterCall = <A, E, R>(
   )
   return Effect.timeoutOrElse(attempt, {
     duration: options?.within ?? masterTimeout,
-    orElse: () => Effect.flatMap(known(actor), (reign) => Effect.fail(new NoMaster({ reign })))
+    orElse: () => Effect.flatMap(currentReign(actor), (reign) => Effect.fail(new NoMaster({ reign })))
   })
 }

@@ -37,12 +37,12 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
     }),
     ClusterAnnounce: Effect.fnUntraced(function*({ reign }) {
       const from = yield* caller(actor, reign)
-      const obeyed = yield* hear(actor, reign, from)
+      const obeyed = yield* receiveReign(actor, reign, from)
       return Reign.equals(obeyed, reign) && Reign.isHeldBy(reign, from) ? { marks: yield* actor.marks } : {}
     }),
     ClusterContest: Effect.fnUntraced(function*({ reign }) {
       const from = yield* caller(actor, reign)
-      return { reign: yield* hear(actor, reign, from) }
+      return { reign: yield* receiveReign(actor, reign, from) }
     }),
     ClusterSupport: Effect.fnUntraced(function*({ claim }) {
       const from = yield* caller(actor, claim)
@@ -58,7 +58,7 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
       if (own === undefined) return yield* new Malformed({ field: "entries" })
       const answer = yield* actor.ask({ _tag: "RegisterReceived", from, reign, entries: own, next })
       if (answer._tag === "Registered") return { live: answer.live }
-      return yield* refused("RegisterReceived", answer)
+      return yield* failNotMaster("RegisterReceived", answer)
     }),
     ClusterReregister: Effect.fnUntraced(function*({ reign }) {
       const from = yield* caller(actor, reign)
@@ -66,7 +66,7 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
     }),
     ClusterSubscribe: ({ reign }) => Stream.unwrap(subscription(actor, reign)),
     ClusterQuery: Effect.fnUntraced(function*({ live, version }) {
-      const from = yield* callerOnly(actor)
+      const from = yield* identifyCaller(actor)
       if (from === undefined || version.length > maxVersionLength) return granted(undefined)
       const answer = yield* actor.ask({ _tag: "Query", from, version, live })
       return answer._tag === "Located" ? yield* resolve(actor, version, from, answer.where) : granted(undefined)
@@ -77,7 +77,7 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
       return answer._tag === "Located" ? toFound(answer.where, actor.self) : granted(undefined)
     }),
     ClusterRenew: Effect.fnUntraced(function*({ version }) {
-      const from = yield* callerOnly(actor)
+      const from = yield* identifyCaller(actor)
       if (from === undefined) return { held: false }
       const answer = yield* actor.ask({ _tag: "LeaseRenewed", from, version })
       return { held: answer._tag === "Renewed" && answer.held }
@@ -88,22 +88,22 @@ export const layer = ClusterRpc.toLayer(Effect.gen(function*() {
     }),
     ClusterTransfer: ({ to }) => handover.transfer(to),
     ClusterEnd: Effect.fnUntraced(function*({ version }) {
-      const from = yield* callerOnly(actor)
+      const from = yield* identifyCaller(actor)
       if (from !== undefined) yield* actor.tell({ _tag: "LeaseEnded", from, version })
     })
   })
 }))
 
 /** Connections whose handshake epoch has been reported to the actor. */
-const met = new WeakSet<Caller["Service"]>()
+const knownCallers = new WeakSet<Caller["Service"]>()
 
 /** Identifies the process at the other end of the connection. */
-const callerOnly = Effect.fnUntraced(function*(actor: Actor): Effect.fn.Return<Member.Run | undefined> {
+const identifyCaller = Effect.fnUntraced(function*(actor: Actor): Effect.fn.Return<Member.Run | undefined> {
   const found = yield* Effect.serviceOption(Caller)
   if (Option.isNone(found)) return undefined
   const { bootId, epoch, id } = found.value
-  if (!met.has(found.value)) {
-    met.add(found.value)
+  if (!knownCallers.has(found.value)) {
+    knownCallers.add(found.value)
     yield* actor.post({ _tag: "EpochSeen", epoch, written: false })
   }
   return { id: Member.id(id), bootId }
@@ -111,13 +111,13 @@ const callerOnly = Effect.fnUntraced(function*(actor: Actor): Effect.fn.Return<M
 
 /** Identifies the sender of a control message and validates its reign. */
 const caller = (actor: Actor, reign: Reign.Reign): Effect.Effect<Member.Run, Malformed> =>
-  Effect.flatMap(callerOnly(actor), (run) => {
+  Effect.flatMap(identifyCaller(actor), (run) => {
     if (run === undefined) return Effect.fail(new Malformed({ field: "caller" }))
     return Reign.isValid(reign) ? Effect.succeed(run) : Effect.fail(new Malformed({ field: "reign" }))
   })
 
 /** Processes a reign received directly from a peer, and returns the reign that this node now follows. */
-const hear = (actor: Actor, reign: Reign.Reign, from: Member.Run): Effect.Effect<Reign.Reign | undefined, Busy> =>
+const receiveReign = (actor: Actor, reign: Reign.Reign, from: Member.Run): Effect.Effect<Reign.Reign | undefined, Busy> =>
   Effect.map(
     actor.ask({ _tag: "Contested", from, reign }),
     (answer) => answer._tag === "Acknowledged" ? answer.reign : undefined
@@ -126,12 +126,12 @@ const hear = (actor: Actor, reign: Reign.Reign, from: Member.Run): Effect.Effect
 const unexpected = (question: string, answer: Answer): Effect.Effect<never> =>
   Effect.die(new Error(`${question} was answered by ${answer._tag}`))
 
-const refused = (question: string, answer: Answer): Effect.Effect<never, NotMaster> =>
+const failNotMaster = (question: string, answer: Answer): Effect.Effect<never, NotMaster> =>
   answer._tag === "NotMaster" ? Effect.fail(new NotMaster({ reign: answer.reign })) : unexpected(question, answer)
 
 const beats = Effect.fnUntraced(function*(actor: Actor, reign: Reign.Reign, brief: boolean) {
   const from = yield* caller(actor, reign)
-  yield* hear(actor, reign, from)
+  yield* receiveReign(actor, reign, from)
   const { beats, listeners, news } = actor.replication
   const peer = Option.getOrUndefined(yield* Effect.serviceOption(Caller))
   const listening = yield* PubSub.subscribe(brief && (yield* listeners.add(peer)) ? news : beats)
@@ -156,7 +156,7 @@ const subscription = Effect.fnUntraced(function*(actor: Actor, reign: Reign.Reig
   // Subscribe before taking the snapshot, so that no change is missed.
   const listening = yield* PubSub.subscribe(actor.replication.feed)
   const answer = yield* actor.ask({ _tag: "SubscribeAsked", from, reign })
-  if (answer._tag !== "Subscribed") return yield* refused("SubscribeAsked", answer)
+  if (answer._tag !== "Subscribed") return yield* failNotMaster("SubscribeAsked", answer)
   const chunks = Replication.chunks(reign, answer)
   const snapshot = Stream.tap(
     Stream.fromIterable(chunks, { chunkSize: 1 }),
@@ -178,22 +178,22 @@ export const layerProtocol = Layer.effect(
   RpcServer.Protocol,
   Effect.gen(function*() {
     const actor = yield* ClusterActor
-    return Lookups.answering(
-      Heartbeats.repeating(yield* RpcServer.makeProtocolSocketServer),
-      (payload, context) => glance(actor, payload, context)
+    return Lookups.withFastPath(
+      Heartbeats.withBriefHeartbeats(yield* RpcServer.makeProtocolSocketServer),
+      (payload, context) => tryLookup(actor, payload, context)
     )
   })
 )
 
 /** Resolves a lookup without the mailbox if possible. A connection's first request takes the slow path, which
  * records its epoch. */
-const glance = (
+const tryLookup = (
   actor: Actor,
   { live, version }: Lookups.Payload,
   context: Context.Context<never>
 ): Found | undefined => {
   const asker = Context.getOrUndefined(context, Caller)
-  if (asker === undefined || !met.has(asker) || version.length > maxVersionLength) return undefined
+  if (asker === undefined || !knownCallers.has(asker) || version.length > maxVersionLength) return undefined
   const from = { run: { id: Member.id(asker.id), bootId: asker.bootId }, live }
   const where = actor.peek((state) => ClusterState.glance(state, version, from))
   return where === undefined ? undefined : toFound(where, actor.self)

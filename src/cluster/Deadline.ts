@@ -8,7 +8,7 @@ import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Alarm from "../membership/Alarm.ts"
 
-interface Waiting {
+interface PendingCall {
   /** Monotonic time in milliseconds. */
   until: number
   readonly late: () => void
@@ -16,21 +16,21 @@ interface Waiting {
 
 /** Starts a call and returns a function that cancels it. Calls `done` once, possibly synchronously, with undefined
  * on failure. */
-export type Begin<A> = (done: (answer: A | undefined) => void) => () => void
+export type CancelableCall<A> = (done: (answer: A | undefined) => void) => () => void
 
 export interface Deadline<A> {
   /** Returns the call's result, or the fallback value if it fails or times out. */
-  readonly bound: (begin: Begin<A>) => Effect.Effect<A>
+  readonly bound: (begin: CancelableCall<A>) => Effect.Effect<A>
   /** Adapts an effect for use with `bound`. */
-  readonly forked: <E>(call: Effect.Effect<A, E>) => Begin<A>
+  readonly forked: <E>(call: Effect.Effect<A, E>) => CancelableCall<A>
 }
 
-export const make = Effect.fnUntraced(function*<A>(millis: number, substitute: A) {
+export const make = Effect.fnUntraced(function*<A>(millis: number, fallback: A) {
   const clock = yield* Clock.Clock
   const fork = Effect.runForkWith(yield* Effect.context<never>())
-  const instead = Exit.succeed(substitute)
+  const fallbackExit = Exit.succeed(fallback)
   // All calls share one timeout, so insertion order is also expiry order.
-  const all = new Set<Waiting>()
+  const all = new Set<PendingCall>()
   const some = Latch.makeUnsafe(false)
   const watch = Effect.suspend(() => {
     const now = Alarm.monotonicMillis(clock)
@@ -51,14 +51,14 @@ export const make = Effect.fnUntraced(function*<A>(millis: number, substitute: A
         all.delete(waiting)
         resume(answer)
       }
-      const waiting: Waiting = {
+      const waiting: PendingCall = {
         until: 0,
         late: () => {
-          end(instead)
-          giveUp()
+          end(fallbackExit)
+          cancel()
         }
       }
-      const giveUp = begin((answer) => end(answer === undefined ? instead : Exit.succeed(answer)))
+      const cancel = begin((answer) => end(answer === undefined ? fallbackExit : Exit.succeed(answer)))
       if (!over) {
         // Start timing after `begin`, because local setup for a first call could use up the whole timeout.
         waiting.until = Alarm.monotonicMillis(clock) + millis
@@ -67,7 +67,7 @@ export const make = Effect.fnUntraced(function*<A>(millis: number, substitute: A
       }
       return Effect.sync(() => {
         all.delete(waiting)
-        giveUp()
+        cancel()
       })
     })
   const forked: Deadline<A>["forked"] = (call) => (done) => {

@@ -60,13 +60,13 @@ const heardOf = (name: string, answer: Answer | undefined): Heard => {
 }
 
 /** Limits the wait, so that continuous writes cannot block a handover. */
-const calmWithin = "200 millis"
+const idleTimeout = "200 millis"
 
 /** Waits for a gap between writes, because replicating one would compete with the handover for CPU. */
 export const calm = (parts: Parts): Effect.Effect<void> =>
   Effect.asVoid(Effect.timeoutOption(
     Effect.forEach(parts.values(), ({ calm }) => calm, { concurrency: "unbounded", discard: true }),
-    calmWithin
+    idleTimeout
   ))
 
 export const close = (parts: Parts): Effect.Effect<Readonly<Record<string, string>>> =>

@@ -9,17 +9,17 @@ import type * as Scope from "effect/Scope"
 import { Caller } from "../peers/PeerServer.ts"
 
 /** Maps each caller to an effect that sends it a `Pong`. */
-const ways = new WeakMap<Caller["Service"], Effect.Effect<void>>()
+const pongSenders = new WeakMap<Caller["Service"], Effect.Effect<void>>()
 
 /** Adds support for brief heartbeats to a server protocol. */
-export const repeating = (protocol: RpcServer.Protocol["Service"]): RpcServer.Protocol["Service"] => ({
+export const withBriefHeartbeats = (protocol: RpcServer.Protocol["Service"]): RpcServer.Protocol["Service"] => ({
   ...protocol,
   run: (serve) =>
     protocol.run((client, request) => {
       if (request._tag !== "Request" || request.tag !== "ClusterBeat") return serve(client, request)
       return Effect.contextWith((context: Context.Context<never>) => {
         const caller = Context.getOrUndefined(context, Caller)
-        if (caller !== undefined) ways.set(caller, protocol.send(client, RpcMessage.constPong))
+        if (caller !== undefined) pongSenders.set(caller, protocol.send(client, RpcMessage.constPong))
         return serve(client, request)
       })
     })
@@ -31,7 +31,7 @@ export class Listeners {
   /** Sends brief heartbeats to a peer until the scope closes. Returns false if the connection does not support them. */
   readonly add = (caller: Caller["Service"] | undefined): Effect.Effect<boolean, never, Scope.Scope> =>
     Effect.suspend(() => {
-      const send = caller === undefined ? undefined : ways.get(caller)
+      const send = caller === undefined ? undefined : pongSenders.get(caller)
       if (send === undefined) return Effect.succeed(false)
       const listener = { send, busy: false }
       this.all.add(listener)

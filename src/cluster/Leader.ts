@@ -128,12 +128,12 @@ export const layerRun = <E, R>(
           election: name,
           cause: Cause.pretty(cause)
         })),
-      Effect.repeat(again),
+      Effect.repeat(restartBackoff),
       Effect.forkScoped
     )
   )
 
-const again = Schedule.min([Schedule.exponential("1 second"), Schedule.spaced("1 minute")])
+const restartBackoff = Schedule.min([Schedule.exponential("1 second"), Schedule.spaced("1 minute")])
 
 /** The settings of `layer`. */
 export interface Options {
@@ -174,10 +174,10 @@ export class InvalidVoters extends Schema.TaggedError<InvalidVoters>()("InvalidV
   }
 }
 
-const shortestLease = 1000
-const longestLease = 600_000
+const minLease = 1000
+const maxLease = 600_000
 
-const problemOf = (voters: ReadonlyArray<string>, lease: number): string | undefined => {
+const validateVoters = (voters: ReadonlyArray<string>, lease: number): string | undefined => {
   const twice = voters.find((voter, i) => voters.indexOf(voter) !== i)
   if (twice !== undefined) return `"${twice}" is listed twice; list three or five different members`
   if (![1, 3, 5].includes(voters.length)) {
@@ -186,7 +186,7 @@ const problemOf = (voters: ReadonlyArray<string>, lease: number): string | undef
   }
   const name = voters.find((voter) => voter.trim() !== voter || voter === "")
   if (name !== undefined) return `"${name}" is not a valid member name; remove the spaces around it`
-  const isLease = lease >= shortestLease && lease <= longestLease
+  const isLease = lease >= minLease && lease <= maxLease
   return isLease ? undefined : `a lease of ${lease} ms is out of range; choose 1 second to 10 minutes`
 }
 
@@ -203,7 +203,7 @@ export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Laye
   Layer.effect(
     Leader,
     Effect.suspend(() => {
-      const problem = problemOf(voters, Duration.toMillis(lease))
+      const problem = validateVoters(voters, Duration.toMillis(lease))
       return problem === undefined
         ? Effect.map(
           Shared.part(

@@ -21,10 +21,10 @@ export type Payload = typeof Query.payloadSchema.Type
 export type Answer = Exit.Exit<Found, Busy | RpcClientError.RpcClientError>
 
 /** Sends a lookup and returns a function that cancels it. Calls `done` once, possibly synchronously. */
-export type Ask = (payload: Payload, done: (answer: Answer) => void) => () => void
+export type LookupClient = (payload: Payload, done: (answer: Answer) => void) => () => void
 
 /** Wraps a callback-based lookup in an effect. */
-export const awaiting = (ask: Ask) => (payload: Payload): Effect.Effect<Found, Busy | RpcClientError.RpcClientError> =>
+export const toEffect = (ask: LookupClient) => (payload: Payload): Effect.Effect<Found, Busy | RpcClientError.RpcClientError> =>
   Effect.callback((resume) => Effect.sync(ask(payload, resume)))
 
 const exitSchema = Rpc.exitSchema(Query)
@@ -56,7 +56,7 @@ const codecsOf = (codecFor: RpcSerialization.CodecFor): ReturnType<typeof makeCo
 let lastClient = 0
 
 /** Creates a lookup client for the lifetime of the connection. */
-export const asking = Effect.fnUntraced(function*(connection: Peers.Connection): Effect.fn.Return<Ask> {
+export const makeClient = Effect.fnUntraced(function*(connection: Peers.Connection): Effect.fn.Return<LookupClient> {
   const { codecFor, run, send } = connection.protocol
   const fork = Effect.runForkWith(yield* Effect.context<never>())
   const clientId = --lastClient
@@ -82,12 +82,12 @@ export const asking = Effect.fnUntraced(function*(connection: Peers.Connection):
     waiting.delete(id)
     done(answer())
   }
-  const hear = (message: RpcMessage.FromServerEncoded): void => {
+  const receive = (message: RpcMessage.FromServerEncoded): void => {
     if (message._tag === "Exit") return end(message.requestId, () => toAnswer(message.exit))
     if (message._tag === "ClientProtocolError") return endAll(Exit.fail(message.error))
     if (message._tag === "Defect") return endAll(Exit.die(message.defect))
   }
-  yield* run(clientId, (message) => Effect.sync(() => hear(message))).pipe(
+  yield* run(clientId, (message) => Effect.sync(() => receive(message))).pipe(
     Effect.ensuring(Effect.sync(() => endAll(Exit.interrupt()))),
     Effect.forkIn(connection.scope, { startImmediately: true })
   )
@@ -108,12 +108,12 @@ export const asking = Effect.fnUntraced(function*(connection: Peers.Connection):
 })
 
 /** Resolves a lookup synchronously, or returns undefined to leave it to the RPC server. */
-export type Glance = (payload: Payload, context: Context.Context<never>) => Found | undefined
+export type SyncResolver = (payload: Payload, context: Context.Context<never>) => Found | undefined
 
 /** Wraps a server protocol to intercept lookups that can be resolved synchronously. */
-export const answering = (
+export const withFastPath = (
   protocol: RpcServer.Protocol["Service"],
-  glance: Glance
+  tryLookup: SyncResolver
 ): RpcServer.Protocol["Service"] => {
   const { decodePayload, encodeExit, encodePayload } = codecsOf(protocol.codecFor)
   const toExit = (request: string | number, found: Found, isShort: boolean): unknown => {
@@ -132,7 +132,7 @@ export const answering = (
         return Effect.contextWith((context: Context.Context<never>) => {
           const isShort = request.payload instanceof LookupFrames.Asked
           const payload = isShort ? request.payload.lookUp : toPayload(request.payload)
-          const found = payload === undefined ? undefined : glance(payload, context)
+          const found = payload === undefined ? undefined : tryLookup(payload, context)
           if (found !== undefined) {
             const exit = toExit(request.id, found, isShort) as RpcMessage.ResponseExitEncoded["exit"]
             return protocol.send(client, { _tag: "Exit", requestId: request.id, exit })

@@ -56,16 +56,16 @@ const policy = {
   HandoverAsked: "refused"
 } as const satisfies Record<Input["_tag"], Policy>
 
-type Under<P extends Policy> = { [Tag in Input["_tag"]]: (typeof policy)[Tag] extends P ? Tag : never }[Input["_tag"]]
-type Asking = Extract<Unstamped, { readonly ask: number }>
+type TagsWithPolicy<P extends Policy> = { [Tag in Input["_tag"]]: (typeof policy)[Tag] extends P ? Tag : never }[Input["_tag"]]
+type TicketedInput = Extract<Unstamped, { readonly ask: number }>
 
 /** A message whose sender waits if the mailbox is full. */
-export type Posted = Extract<Unstamped, { readonly _tag: Under<"waits"> }>
-export type Beat = Extract<Posted, { readonly _tag: "BeatReceived" }>
+export type LocalEvent = Extract<Unstamped, { readonly _tag: TagsWithPolicy<"waits"> }>
+export type Beat = Extract<LocalEvent, { readonly _tag: "BeatReceived" }>
 /** A one-way message that is rejected if the mailbox is full. */
-export type Told = Exclude<Extract<Unstamped, { readonly _tag: Under<"refused"> }>, Asking>
+export type Notification = Exclude<Extract<Unstamped, { readonly _tag: TagsWithPolicy<"refused"> }>, TicketedInput>
 /** A request before the mailbox assigns its ticket. */
-export type Question = Asking extends infer A ? A extends Asking ? Omit<A, "ask"> : never : never
+export type Request = TicketedInput extends infer A ? A extends TicketedInput ? Omit<A, "ask"> : never : never
 
 export type Mail =
   | { readonly _tag: "Input"; readonly input: Unstamped }
@@ -83,12 +83,12 @@ export class Mailbox {
   private readonly queue: Queue.Queue<Mail, Cause.Done>
   private readonly asks = new Map<number, Deferred.Deferred<Answer, Busy>>()
   /** The last ticket issued and the last one dequeued. Requests are dequeued in ticket order. */
-  private asked = 0
-  private handed = 0
+  private lastIssued = 0
+  private lastDequeued = 0
   private turn: ReadonlyArray<Mail> = []
   private at = 0
   /** Set if the timer fired while the queue was full. */
-  private rang = false
+  private timerPending = false
   /** The latest unchanged heartbeat. It does not wake the actor, and is processed first in the next batch. */
   private beat: Beat | undefined
 
@@ -101,17 +101,17 @@ export class Mailbox {
     (queue) => new Mailbox(queue)
   )
 
-  post(input: Posted): Effect.Effect<void> {
+  post(input: LocalEvent): Effect.Effect<void> {
     return Effect.asVoid(Queue.offer(this.queue, { _tag: "Input", input }))
   }
 
-  tell(input: Told): Effect.Effect<void, Busy> {
+  tell(input: Notification): Effect.Effect<void, Busy> {
     return Effect.suspend(() => Queue.offerUnsafe(this.queue, { _tag: "Input", input }) ? Effect.void : busy)
   }
 
-  ask(question: Question): Effect.Effect<Answer, Busy> {
+  ask(question: Request): Effect.Effect<Answer, Busy> {
     return Effect.suspend(() => {
-      const ticket = ++this.asked
+      const ticket = ++this.lastIssued
       const deferred = Deferred.makeUnsafe<Answer, Busy>()
       const input = { ...question, ask: ticket } as Unstamped
       if (!Queue.offerUnsafe(this.queue, { _tag: "Input", input })) return busy
@@ -137,7 +137,7 @@ export class Mailbox {
   }
 
   ring(): void {
-    if (!Queue.offerUnsafe(this.queue, timer)) this.rang = true
+    if (!Queue.offerUnsafe(this.queue, timer)) this.timerPending = true
   }
 
   get size(): number {
@@ -145,7 +145,7 @@ export class Mailbox {
   }
 
   /** Waits for a batch, starting with any messages left over from a defect. */
-  readonly arrives: Effect.Effect<void, Cause.Done> = Effect.suspend(() =>
+  readonly awaitBatch: Effect.Effect<void, Cause.Done> = Effect.suspend(() =>
     this.at < this.turn.length ? Effect.void : Effect.map(Queue.takeAll(this.queue), (mails) => {
       this.turn = mails
       this.at = 0
@@ -163,12 +163,12 @@ export class Mailbox {
     if (mail === undefined) {
       this.turn = []
       this.at = 0
-      if (!this.rang) return undefined
-      this.rang = false
+      if (!this.timerPending) return undefined
+      this.timerPending = false
       return timer
     }
     this.at++
-    if (mail._tag === "Input" && "ask" in mail.input) this.handed = mail.input.ask
+    if (mail._tag === "Input" && "ask" in mail.input) this.lastDequeued = mail.input.ask
     return mail
   }
 
@@ -179,13 +179,13 @@ export class Mailbox {
   }
 
   /** Recovers from a defect by putting `first` at the front and failing the requests that were in progress. */
-  resume(first: Posted): void {
+  resume(first: LocalEvent): void {
     const last = this.turn[this.at - 1]
     if (last?._tag === "Read") last.refuse()
     this.turn = [{ _tag: "Input", input: first }, ...this.turn.slice(this.at)]
     this.at = 0
     for (const [ticket, deferred] of this.asks) {
-      if (ticket > this.handed) continue
+      if (ticket > this.lastDequeued) continue
       this.asks.delete(ticket)
       Deferred.doneUnsafe(deferred, Effect.fail(new Busy()))
     }

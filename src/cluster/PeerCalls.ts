@@ -16,7 +16,7 @@ import type { NotMaster } from "./ClusterError.ts"
 import { ClusterRpc } from "./ClusterRpc.ts"
 import type * as HandoverParts from "./HandoverParts.ts"
 import * as Lookups from "./Lookups.ts"
-import type { Beat, Posted } from "./Mailbox.ts"
+import type { Beat, LocalEvent } from "./Mailbox.ts"
 import type { Output, Support } from "./state/ClusterMessage.ts"
 import * as Columns from "./state/Columns.ts"
 import { limit, type Reign } from "./state/Reign.ts"
@@ -30,15 +30,15 @@ export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable"
 
 /** The RPC client, with the lookup fast path in both effect and callback form. */
 export type Client = Omit<Peers.Client<RpcGroup.Rpcs<typeof ClusterRpc>>, "ClusterQuery"> & {
-  readonly ClusterQuery: ReturnType<typeof Lookups.awaiting>
-  readonly lookUp: Lookups.Ask
+  readonly ClusterQuery: ReturnType<typeof Lookups.toEffect>
+  readonly lookUp: Lookups.LookupClient
 }
 
 /** The actor's callbacks for resolving peers and receiving results. */
 export interface Directory {
   readonly self: Run
   readonly peerOf: (run: Run) => Peers.Peer | undefined
-  readonly post: (input: Posted) => Effect.Effect<void>
+  readonly post: (input: LocalEvent) => Effect.Effect<void>
   /** Reports an unchanged heartbeat from the master. */
   readonly repeated: (beat: Beat) => void
   /** Reports a member's response to a reign announcement, or undefined if it was unreachable. */
@@ -83,8 +83,8 @@ const makeClients = Effect.fnUntraced(function*(directory: Directory) {
     const client = yield* clientOf(peer)
     const known = clients.get(client)
     if (known !== undefined) return known
-    const lookUp = yield* Lookups.asking(yield* peers.connect(peer))
-    const made: Client = { ...client, ClusterQuery: Lookups.awaiting(lookUp), lookUp }
+    const lookUp = yield* Lookups.makeClient(yield* peers.connect(peer))
+    const made: Client = { ...client, ClusterQuery: Lookups.toEffect(lookUp), lookUp }
     clients.set(client, made)
     return made
   })
@@ -112,17 +112,17 @@ const registerTimeout = "2 seconds"
 const isUnavailable = Schema.is(Unavailable)
 const isPeerUnavailable = Schema.is(Peers.PeerUnavailable)
 
-const looks = 5
-const lookAgain = "2 millis"
+const maxPolls = 5
+const pollInterval = "2 millis"
 
 /** Polls a condition for a few milliseconds, because an exiting process may close its connections before its
  * listener. */
-export const soon = Effect.fnUntraced(function*(look: Effect.Effect<boolean>) {
-  for (let left = looks; left > 1; left--) {
-    if (yield* look) return true
-    yield* Effect.sleep(lookAgain)
+export const pollBriefly = Effect.fnUntraced(function*(condition: Effect.Effect<boolean>) {
+  for (let left = maxPolls; left > 1; left--) {
+    if (yield* condition) return true
+    yield* Effect.sleep(pollInterval)
   }
-  return yield* look
+  return yield* condition
 })
 
 export const make = Effect.fnUntraced(function*(directory: Directory) {
@@ -137,7 +137,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
       const begin = ({ client, connection }: ClientCache.Held<Client>) => use(client, connection)
       return Effect.catchCause(
         found === undefined ? Effect.flatMap(held.take(peer), begin) : begin(found),
-        (cause) => failed(to, cause)
+        (cause) => mapFailure(to, cause)
       )
     })
   const atHand: PeerCalls["atHand"] = (to) => {
@@ -195,7 +195,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
     }
   }
   const ended: PeerCalls["ended"] = (peer) =>
-    Effect.flatMap(peers.connect(peer), ({ closed }) => Effect.andThen(closed, soon(peers.isGone(peer))))
+    Effect.flatMap(peers.connect(peer), ({ closed }) => Effect.andThen(closed, pollBriefly(peers.isGone(peer))))
   const listen: PeerCalls["listen"] = (peer, hear) =>
     Effect.flatMap(peers.connect(peer), ({ listeners }) => {
       listeners.add(hear)
@@ -206,14 +206,14 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
 })
 
 /** Maps transport failures and defects to `Unavailable`. */
-export const failed = <E>(
+export const mapFailure = <E>(
   to: Run,
   cause: Cause.Cause<E | Peers.PeerUnavailable | RpcClientError.RpcClientError>
 ): Effect.Effect<never, E | Unavailable> => {
   const unavailable = (reason: string) => Effect.fail(new Unavailable({ id: to.id, reason }))
   // A server interrupts pending calls when it shuts down.
   if (Cause.hasInterruptsOnly(cause)) return unavailable("closed")
-  if (Cause.hasDies(cause)) return Effect.andThen(complain(to, cause), unavailable("defect"))
+  if (Cause.hasDies(cause)) return Effect.andThen(logDefect(to, cause), unavailable("defect"))
   return Effect.catch(Effect.failCause(cause), (error): Effect.Effect<never, E | Unavailable> => {
     if (isUnavailable(error)) return Effect.fail(error)
     if (isPeerUnavailable(error)) return unavailable(error.reason)
@@ -222,7 +222,7 @@ export const failed = <E>(
 }
 
 /** Logs a local or remote defect. The caller treats the peer as unavailable. */
-const complain = (to: Run, cause: Cause.Cause<unknown>): Effect.Effect<void> =>
+const logDefect = (to: Run, cause: Cause.Cause<unknown>): Effect.Effect<void> =>
   Effect.logError("call to a peer failed with a defect").pipe(
     Effect.annotateLogs({ to: to.id, cause: Cause.pretty(cause) })
   )
@@ -247,14 +247,14 @@ export const greeting = (self: Run): Reign => ({
 })
 
 /** Connections that have been warmed up. */
-const rehearsed = new WeakSet<ClientCache.Connection>()
+const warmedUp = new WeakSet<ClientCache.Connection>()
 
 /** Keeps a connection open. A new connection is warmed up with no-op failover calls, because the first use of each
  * is much slower. */
 const greet = (call: PeerCalls["call"], self: Run, to: Run, reign: Reign): Effect.Effect<void> =>
   Effect.ignore(call(to, messageTimeout, (client, connection) => {
-    if (rehearsed.has(connection)) return Effect.void
-    rehearsed.add(connection)
+    if (warmedUp.has(connection)) return Effect.void
+    warmedUp.add(connection)
     return Effect.all([
       client.ClusterAnnounce({ reign }),
       client.ClusterVerdict({ reign, lost: false }),
@@ -288,7 +288,7 @@ const register = (
   return call(to, registerTimeout, (client, { closed }) =>
     // The RPC client is slow to notice a closed connection, which would delay registering with the successor.
     Effect.raceFirst(
-      unattended(client.ClusterRegister(message)),
+      runDetached(client.ClusterRegister(message)),
       Effect.andThen(closed, new Unavailable({ id: to.id, reason: "closed" }))
     )).pipe(
       Effect.matchEffect({
@@ -306,7 +306,7 @@ const register = (
 }
 
 /** Runs an effect without awaiting its interruption, which can block on a stalled connection. */
-export const unattended = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
+export const runDetached = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Effect.flatMap(
     Effect.forkDetach(effect),
     (fiber) => Effect.onInterrupt(Fiber.join(fiber), () => Effect.sync(() => fiber.interruptUnsafe()))

@@ -166,7 +166,7 @@ const listen = (
           Effect.succeed<End>(
             reason === "Refused" || reason === "OtherMember" ? "refused" : reason === "Closed" ? "closed" : "silent"
           ),
-        NotMaster: ({ reign: known }) => Effect.as(heard(directory, known, target), "resigned" as const),
+        NotMaster: ({ reign: known }) => Effect.as(reportReign(directory, known, target), "resigned" as const),
         Malformed: () => Effect.succeed<End>("silent"),
         Busy: () => Effect.succeed<End>("silent")
       }),
@@ -174,7 +174,7 @@ const listen = (
     )
   })
 
-const heard = (directory: PeerCalls.Directory, reign: Reign | undefined, from: Run): Effect.Effect<void> =>
+const reportReign = (directory: PeerCalls.Directory, reign: Reign | undefined, from: Run): Effect.Effect<void> =>
   reign === undefined ? Effect.void : directory.post({ _tag: "ReignHeard", reign, from })
 
 /** A server interrupts its streams at shutdown. Any other cause is a bug. */
@@ -198,7 +198,7 @@ const follow = (
         receive(directory, target, item)))).pipe(
         Effect.catchTags({
           NotMaster: ({ reign: known }) =>
-            heard(directory, known, target),
+            reportReign(directory, known, target),
           PeerUnavailable: () => Effect.void,
           Malformed: () => Effect.void,
           Busy: () => Effect.void,
@@ -221,13 +221,13 @@ const receive = (directory: PeerCalls.Directory, target: Run, item: Feed): Effec
 const countMalformed = Metric.update(Metric.withAttributes(Metrics.rejected, { reason: "malformed entries" }), 1)
 
 /** Caches encoded deltas, so that subscribers share them. */
-const told = new WeakMap<Delta, Extract<Feed, { readonly _tag: "Delta" }>>()
+const encodedDeltas = new WeakMap<Delta, Extract<Feed, { readonly _tag: "Delta" }>>()
 
 export const toFeed = (delta: Delta): Extract<Feed, { readonly _tag: "Delta" }> => {
-  const known = told.get(delta)
+  const known = encodedDeltas.get(delta)
   if (known !== undefined) return known
   const made = { ...delta, _tag: "Delta", entries: Columns.pack(delta.entries) } as const
-  told.set(delta, made)
+  encodedDeltas.set(delta, made)
   return made
 }
 

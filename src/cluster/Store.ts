@@ -84,7 +84,7 @@ export const check = (
     : Effect.void
 }
 
-const readTogether = 16
+const readBatchSize = 16
 
 /** Reads files in batches and passes each to `use` in order, yielding between batches. */
 export const readEach = <E>(
@@ -95,8 +95,8 @@ export const readEach = <E>(
   const readSome = store.readSome ??
     ((some: ReadonlyArray<string>) => Effect.forEach(some, (path) => Effect.result(store.read(path))))
   return Effect.gen(function*() {
-    for (let from = 0; from < paths.length; from += readTogether) {
-      const some = paths.slice(from, from + readTogether)
+    for (let from = 0; from < paths.length; from += readBatchSize) {
+      const some = paths.slice(from, from + readBatchSize)
       for (const [i, read] of (yield* readSome(some)).entries()) yield* use(some[i] ?? "", read)
       yield* Effect.yieldNow
     }

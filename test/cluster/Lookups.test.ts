@@ -20,7 +20,7 @@ const binary = Effect.provide(RpcSerialization.RpcSerialization, FrameParser.lay
 
 /** Both ends of a connection: what one sends, the other hears at once. `served` are the requests that a server got. */
 const connected = Effect.fnUntraced(function*(
-  glance: Lookups.Glance,
+  glance: Lookups.SyncResolver,
   serialization: RpcSerialization.RpcSerialization["Service"] = RpcSerialization.json
 ) {
   const { codecFor } = serialization
@@ -62,7 +62,7 @@ const connected = Effect.fnUntraced(function*(
     codecFor
   }
   yield* Effect.forkScoped(
-    Lookups.answering(server, glance).run((_client, message) => Effect.sync(() => void served.push(message))),
+    Lookups.withFastPath(server, glance).run((_client, message) => Effect.sync(() => void served.push(message))),
     { startImmediately: true }
   )
   let requests = 0
@@ -77,7 +77,7 @@ const connected = Effect.fnUntraced(function*(
     hasShortFrames: serialization !== RpcSerialization.json,
     listeners: new Set()
   }
-  const ask = Lookups.awaiting(yield* Lookups.asking(connection))
+  const ask = Lookups.toEffect(yield* Lookups.makeClient(connection))
   const begin = (version: string) => Effect.forkChild(ask({ version, live: 0 }), { startImmediately: true })
   return { ask, begin, hear: (message: RpcMessage.FromServerEncoded) => toClient(message), served }
 })

@@ -16,7 +16,7 @@ const refused = Effect.map(
 
 /** What a turn hands out, by kind. */
 const turn = Effect.fnUntraced(function*(mailbox: Mailbox) {
-  yield* mailbox.arrives
+  yield* mailbox.awaitBatch
   const tags: Array<string> = []
   for (let mail = mailbox.next(); mail !== undefined; mail = mailbox.next()) {
     tags.push(mail._tag === "Input" ? mail.input._tag : mail._tag)
@@ -87,7 +87,7 @@ describe("a turn that a defect ends", () => {
       })
       const second = yield* Effect.forkChild(mailbox.ask({ _tag: "WriteAsked" }), { startImmediately: true })
       yield* mailbox.post(own("behind"))
-      yield* mailbox.arrives
+      yield* mailbox.awaitBatch
       assert.isDefined(mailbox.next())
       mailbox.resume({ _tag: "Members", members: [] })
       assert.deepStrictEqual(yield* Fiber.join(first), new Busy())

@@ -59,10 +59,10 @@ export class Keys extends Context.Service<Keys, {
 type Client = Peers.Client<RpcGroup.Rpcs<typeof KeyRpc.KeyRpc>>
 
 const callTimeout = "3 seconds"
-const atOnce = 16
+const maxConcurrency = 16
 
 /** Describes the members whose keys make a step unsafe. */
-const hindrances = (step: Step, held: ReadonlyArray<Held>): ReadonlyArray<string> => {
+const findKeyProblems = (step: Step, held: ReadonlyArray<Held>): ReadonlyArray<string> => {
   if (step._tag === "Install" || step.force) return []
   return held.flatMap(({ keys, node, problem }) => {
     if (problem !== undefined) return [`could not check ${node} (${problem})`]
@@ -73,7 +73,7 @@ const hindrances = (step: Step, held: ReadonlyArray<Held>): ReadonlyArray<string
 }
 
 /** A failed member may rejoin with its old keyring. */
-const absences = (step: Step, members: ReadonlyArray<ClusterView.MemberView>): ReadonlyArray<string> =>
+const findFailedMembers = (step: Step, members: ReadonlyArray<ClusterView.MemberView>): ReadonlyArray<string> =>
   step._tag === "Install" || step.force ?
     [] :
     members.filter(({ status }) => status === "dead").map(({ id }) =>
@@ -121,7 +121,7 @@ const make = Effect.gen(function*() {
             member.id === self ? here(mine) : call(member, there)
           ),
           (exit) => ({ node: String(member.id), exit })
-        ), { concurrency: atOnce })
+        ), { concurrency: maxConcurrency })
     })
 
   const list = Effect.map(
@@ -135,9 +135,9 @@ const make = Effect.gen(function*() {
   )
 
   const apply = Effect.fn("Keys.apply")(function*(asked: Step) {
-    const step = unwrapped(yield* own, asked)
+    const step = unwrapKey(yield* own, asked)
     if (step === undefined) return yield* new KeyringError({ reason: "bad-key", id: "" })
-    const problems = [...hindrances(step, yield* list), ...absences(step, (yield* cluster.view).members)]
+    const problems = [...findKeyProblems(step, yield* list), ...findFailedMembers(step, (yield* cluster.view).members)]
     if (problems.length > 0) return yield* new KeysUnready({ problems })
     const all = yield* onMembers((mine) => perform(mine, step), (client) => send(client, step))
     yield* Effect.logInfo("cluster keys changed").pipe(
@@ -152,7 +152,7 @@ const make = Effect.gen(function*() {
 })
 
 /** Decrypts the step's key, or returns undefined if that fails. */
-const unwrapped = ({ cipher, ring }: Keyring["Service"], step: Step): Step | undefined => {
+const unwrapKey = ({ cipher, ring }: Keyring["Service"], step: Step): Step | undefined => {
   if (step._tag !== "Install" || step.wrappedWith === undefined) return step
   const holder = ring.get(step.wrappedWith)
   const secret = holder === undefined ? undefined : ClusterKey.unwrap(cipher, holder.secret, step.key)

@@ -6,7 +6,7 @@
 import type { MemberId } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import * as Fence from "./Fence.ts"
-import type { Answer, Wish } from "./Voter.ts"
+import type { LeaseResponse, LeaseAction } from "./Voter.ts"
 
 /** A voter's latest response, with times on the local clock. */
 interface Vote {
@@ -40,7 +40,7 @@ export interface Ballot {
   /** When the candidacy began or, for a follower, when a majority became available. */
   since: number
   /** When the current attempt times out. */
-  patience: number
+  deadline: number
   /** The number of consecutive failed attempts. */
   tries: number
   /** When to send the next request. `due` is when to step again. */
@@ -48,7 +48,7 @@ export interface Ballot {
   due: number
 }
 
-export interface Sight {
+export interface Observation {
   /** Monotonic time in milliseconds. */
   readonly now: number
   readonly wall: number
@@ -58,17 +58,17 @@ export interface Sight {
 
 /** Fractions of a lease: how long a leader trusts it, the renewal interval and the followers' poll interval. With 5%
  * clock drift, 0.9 would be safe. The remainder gives work time to stop. */
-const held = 0.8
+const trustedFraction = 0.8
 const renewal = 0.2
-const glance = 0.5
+const pollFraction = 0.5
 /** The delay between successive candidates, in milliseconds. */
 const spacing = 200
 const maxTurns = 5
 /** If the wall clock gains this many milliseconds on the monotonic clock, assume that the machine was suspended. */
-const slept = 500
+const suspendThreshold = 500
 
 export const make = (
-  options: Pick<Ballot, "candidate" | "voters" | "lease"> & Pick<Sight, "now" | "wall">
+  options: Pick<Ballot, "candidate" | "voters" | "lease"> & Pick<Observation, "now" | "wall">
 ): Ballot => ({
   ...options,
   votes: new Map(),
@@ -79,7 +79,7 @@ export const make = (
   fence: 0,
   known: 0,
   since: Infinity,
-  patience: Infinity,
+  deadline: Infinity,
   tries: 0,
   next: options.now,
   due: options.now
@@ -87,7 +87,7 @@ export const make = (
 
 export const majority = (voters: number): number => Math.floor(voters / 2) + 1
 
-export const hear = (self: Ballot, voter: MemberId, answer: Answer): void => {
+export const recordVote = (self: Ballot, voter: MemberId, answer: LeaseResponse): void => {
   const { at, fence, granted, holder, left } = answer
   if (at > self.time || !self.voters.includes(voter)) return
   self.others.delete(voter)
@@ -96,7 +96,7 @@ export const hear = (self: Ballot, voter: MemberId, answer: Answer): void => {
   const isGranted = granted && self.state !== "follows" && at >= self.since
   self.votes.set(voter, {
     heard: self.time,
-    until: isGranted ? at + held * self.lease : -Infinity,
+    until: isGranted ? at + trustedFraction * self.lease : -Infinity,
     fence,
     freeAt: self.time + Math.min(left, self.lease),
     holder
@@ -104,34 +104,34 @@ export const hear = (self: Ballot, voter: MemberId, answer: Answer): void => {
 }
 
 /** Records that a voter uses a different voter list or lease. */
-export const differs = (self: Ballot, voter: MemberId): void => {
+export const recordMismatch = (self: Ballot, voter: MemberId): void => {
   self.votes.delete(voter)
   self.others.set(voter, self.time)
 }
 
 /** Schedules an immediate poll because the leader may be gone. */
-export const hurry = (self: Ballot): void => {
+export const pollNow = (self: Ballot): void => {
   if (self.state === "follows") self.next = self.time
 }
 
 /** Advances the ballot and returns the request to send to the voters, if any. */
-export const look = (self: Ballot, sight: Sight): Wish | undefined => {
-  pass(self, sight)
-  const wish = self.state === "follows" ? follow(self, sight) : hold(self, sight)
+export const step = (self: Ballot, observation: Observation): LeaseAction | undefined => {
+  advanceClock(self, observation)
+  const wish = self.state === "follows" ? follow(self, observation) : hold(self, observation)
   self.due = Math.min(self.due, self.next)
   return wish
 }
 
-const pass = (self: Ballot, { now, wall }: Sight): void => {
+const advanceClock = (self: Ballot, { now, wall }: Observation): void => {
   const ran = now - self.now
   const walled = wall - self.wall
-  self.time += walled > ran + slept ? walled : ran
+  self.time += walled > ran + suspendThreshold ? walled : ran
   self.now = now
   self.wall = wall
 }
 
 /** Returns the lowest value that a majority of votes are at or below. */
-const reached = (self: Ballot, value: (vote: Vote) => number): number => {
+const majorityValue = (self: Ballot, value: (vote: Vote) => number): number => {
   const values = self.voters.map((voter) => {
     const vote = self.votes.get(voter)
     return vote === undefined ? Infinity : value(vote)
@@ -141,27 +141,27 @@ const reached = (self: Ballot, value: (vote: Vote) => number): number => {
 
 /** Returns when the majority's leases expire, counting only those under `fence` if it is given. */
 const end = (self: Ballot, fence?: number): number =>
-  -reached(self, (vote) => fence === undefined || vote.fence === fence ? -vote.until : Infinity)
+  -majorityValue(self, (vote) => fence === undefined || vote.fence === fence ? -vote.until : Infinity)
 
-const ask = (self: Ballot, wish: Wish, after: number): Wish => {
+const ask = (self: Ballot, wish: LeaseAction, after: number): LeaseAction => {
   self.next = self.time + after
   return wish
 }
 
 /** Periodic requests follow a grid that all ballots of a member share, so that they travel in one batch. */
-const repeat = (self: Ballot, wish: Wish, share: number): Wish => {
+const repeat = (self: Ballot, wish: LeaseAction, share: number): LeaseAction => {
   const period = Math.floor(share * self.lease)
   return ask(self, wish, (Math.floor(self.now / period) + 1) * period - self.now)
 }
 
-const candidate = (self: Ballot): Wish => {
+const candidate = (self: Ballot): LeaseAction => {
   const after = renewal * self.lease
   self.state = "asks"
-  self.due = self.patience = self.time + after
+  self.due = self.deadline = self.time + after
   return ask(self, "hold", after)
 }
 
-const hold = (self: Ballot, { wall }: Sight): Wish | undefined => {
+const hold = (self: Ballot, { wall }: Observation): LeaseAction | undefined => {
   const { fence, time } = self
   if (time < end(self) && (fence === 0 || self.known > fence)) {
     // Choose a fence above all known ones. The term starts once a majority has recorded it.
@@ -174,14 +174,14 @@ const hold = (self: Ballot, { wall }: Sight): Wish | undefined => {
     self.tries = 0
     self.due = until
   } else {
-    const isTaken = reached(self, ({ freeAt }) => freeAt) > time
-    if (self.state === "leads" || time >= self.patience || isTaken || self.others.size > 0) return withdraw(self)
-    self.due = self.patience
+    const isTaken = majorityValue(self, ({ freeAt }) => freeAt) > time
+    if (self.state === "leads" || time >= self.deadline || isTaken || self.others.size > 0) return withdraw(self)
+    self.due = self.deadline
   }
   return time >= self.next ? repeat(self, "hold", renewal) : undefined
 }
 
-const withdraw = (self: Ballot): Wish => {
+const withdraw = (self: Ballot): LeaseAction => {
   self.tries = self.state === "leads" ? 0 : self.tries + 1
   self.state = "follows"
   self.fence = 0
@@ -190,27 +190,27 @@ const withdraw = (self: Ballot): Wish => {
   return ask(self, "release", spacing)
 }
 
-const follow = (self: Ballot, { older }: Sight): Wish | undefined => {
+const follow = (self: Ballot, { older }: Observation): LeaseAction | undefined => {
   const { lease, time } = self
   const oldest = time - lease
   for (const [voter, heard] of self.others) if (heard < oldest) self.others.delete(voter)
-  const free = reached(self, ({ freeAt, heard }) => heard < oldest ? Infinity : freeAt)
+  const free = majorityValue(self, ({ freeAt, heard }) => heard < oldest ? Infinity : freeAt)
   if (free > time || self.others.size > 0) {
     self.since = Infinity
     self.due = free > time ? free : Infinity
   } else {
     self.since = Math.min(self.since, time)
-    self.due = self.since + spacing * (Math.min(older, maxTurns) + chance(self) * Math.min(self.tries, maxTurns))
+    self.due = self.since + spacing * (Math.min(older, maxTurns) + jitter(self) * Math.min(self.tries, maxTurns))
     if (time >= self.due) {
       self.since = time
       return candidate(self)
     }
   }
-  return time >= self.next ? repeat(self, "look", glance) : undefined
+  return time >= self.next ? repeat(self, "look", pollFraction) : undefined
 }
 
 /** Jitter that keeps competing candidates from retrying in lockstep. */
-const chance = ({ candidate, tries }: Ballot): number => TextHash.hash(`${candidate} ${tries}`) / 2 ** 32
+const jitter = ({ candidate, tries }: Ballot): number => TextHash.hash(`${candidate} ${tries}`) / 2 ** 32
 
 /** The current leader according to a majority of voters. */
 export const leader = (self: Ballot): MemberId | undefined => {
@@ -225,5 +225,5 @@ export const leader = (self: Ballot): MemberId | undefined => {
 }
 
 /** The voters that responded within the last lease period. */
-export const answering = (self: Ballot): ReadonlyArray<MemberId> =>
+export const responsiveVoters = (self: Ballot): ReadonlyArray<MemberId> =>
   self.voters.filter((voter) => (self.votes.get(voter)?.heard ?? -Infinity) >= self.time - self.lease)

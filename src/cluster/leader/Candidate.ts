@@ -6,7 +6,7 @@ import type { BootId } from "../../swim/Member.ts"
 import * as Claim from "./Claim.ts"
 import * as Fence from "./Fence.ts"
 
-export interface Sight {
+export interface Observation {
   /** Monotonic time in milliseconds. */
   readonly now: number
   /** Wall clock time in milliseconds, which also advances while the machine is suspended. */
@@ -37,12 +37,12 @@ export interface Candidate {
 }
 
 /** A pause longer than this many milliseconds invalidates a claim. It is shorter than the failure detection time. */
-export const standstill = 2000
+export const maxPause = 2000
 /** The delay between successive candidates, in milliseconds. */
 const spacing = 200
 const maxTurns = 5
 /** Each power of this cluster size adds one `settle` period. */
-const settled = 32
+const settleBase = 32
 
 export const make = (options: {
   readonly bootId: BootId
@@ -60,16 +60,16 @@ export const make = (options: {
 })
 
 const settleFor = (self: Candidate, members: number): number =>
-  self.settle * Math.max(1, Math.ceil(Math.log(members) / Math.log(settled)))
+  self.settle * Math.max(1, Math.ceil(Math.log(members) / Math.log(settleBase)))
 
 /** Advances the candidate and returns a claim to publish, if any. */
-export const look = (self: Candidate, sight: Sight): Claim.Claim | undefined => {
-  const { claim, now } = sight
-  const settle = settleFor(self, sight.members)
-  const still = Math.max(now - self.now, sight.wall - self.wall)
+export const step = (self: Candidate, observation: Observation): Claim.Claim | undefined => {
+  const { claim, now } = observation
+  const settle = settleFor(self, observation.members)
+  const still = Math.max(now - self.now, observation.wall - self.wall)
   self.now = now
-  self.wall = sight.wall
-  if (still > standstill) {
+  self.wall = observation.wall
+  if (still > maxPause) {
     self.own = undefined
     self.listens = Math.max(self.listens, now + settle)
   }
@@ -80,7 +80,7 @@ export const look = (self: Candidate, sight: Sight): Claim.Claim | undefined => 
     self.own = undefined
     self.listens = now + settle // Claim at most once per settle period.
   }
-  return follow(self, sight, settle)
+  return follow(self, observation, settle)
 }
 
 /** Handles the case where this member has the highest claim. */
@@ -92,8 +92,8 @@ const stand = (self: Candidate, isMissing: boolean, isSettled: boolean): Claim.C
 }
 
 /** Handles the case where this member has no active claim. */
-const follow = (self: Candidate, sight: Sight, settle: number): Claim.Claim | undefined => {
-  const { claim, isHeld, now, older, wall } = sight
+const follow = (self: Candidate, observation: Observation, settle: number): Claim.Claim | undefined => {
+  const { claim, isHeld, now, older, wall } = observation
   if (claim !== undefined && claim.bootId !== self.bootId && !claim.resigned) {
     // The claimant may appear dead or unknown until gossip catches up.
     if (Claim.isHigher(claim, self.seen)) self.listens = Math.max(self.listens, now + settle)

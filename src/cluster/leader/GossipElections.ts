@@ -18,7 +18,7 @@ import * as Elections from "./Elections.ts"
 import * as Leadership from "./Leadership.ts"
 import { Roster } from "./Roster.ts"
 
-const look = "250 millis"
+const pollInterval = "250 millis"
 
 const prefix = "leader/"
 const hashDigits = 8
@@ -54,7 +54,7 @@ export const make = Effect.fnUntraced(function*(options: {
     }
     const claim = Option.getOrUndefined(Option.map(yield* membership.item(keyOf(name)), Claim.fromBytes))
     const holder = claim === undefined || claim.resigned ? undefined : roster.holder(claim.bootId)
-    const made = Candidate.look(machine, {
+    const made = Candidate.step(machine, {
       ...times(),
       claim,
       isHeld: holder !== undefined,
@@ -96,7 +96,7 @@ export const make = Effect.fnUntraced(function*(options: {
       for (const { machine } of elections.all.values()) {
         Object.assign(machine, Candidate.make({ bootId, settle, ...times() }))
       }
-      return Effect.forever(Effect.andThen(all, Effect.sleep(look)))
+      return Effect.forever(Effect.andThen(all, Effect.sleep(pollInterval)))
     })
   )
   const taken = Effect.catch(membership.conflict, (conflict) => exclude(nameInUse(conflict)))

@@ -19,7 +19,7 @@ export const electionId = (key: string): number => TextHash.hash(key) * 2 ** 16 
 
 const wishes = ["look", "hold", "release"] as const
 
-export const encodeAsks = ({ entries, settings }: Batch<Voter.Ask>): Uint8Array =>
+export const encodeAsks = ({ entries, settings }: Batch<Voter.LeaseRequest>): Uint8Array =>
   encode({
     settings,
     names: [],
@@ -28,10 +28,10 @@ export const encodeAsks = ({ entries, settings }: Batch<Voter.Ask>): Uint8Array 
     ) => [election, candidate, wishes.indexOf(wish), at, fence])
   })
 
-export const decodeAsks = (bytes: Uint8Array): Batch<Voter.Ask> | undefined => {
+export const decodeAsks = (bytes: Uint8Array): Batch<Voter.LeaseRequest> | undefined => {
   const table = decode(bytes, 5)
   if (table === undefined) return undefined
-  const entries: Array<Voter.Ask> = []
+  const entries: Array<Voter.LeaseRequest> = []
   for (const [election = 0, candidate = 0, index = 0, at = 0, fence = 0] of table.rows) {
     const wish = wishes[index]
     if (wish === undefined) return undefined
@@ -40,7 +40,7 @@ export const decodeAsks = (bytes: Uint8Array): Batch<Voter.Ask> | undefined => {
   return { settings: table.settings, entries }
 }
 
-export const encodeAnswers = ({ entries, settings }: Batch<Voter.Answer>): Uint8Array => {
+export const encodeAnswers = ({ entries, settings }: Batch<Voter.LeaseResponse>): Uint8Array => {
   const names = [...new Set(entries.flatMap(({ holder }) => holder ?? []))]
   const rows = entries.map(({ at, candidate, fence, granted, holder, left }) => {
     const name = holder === undefined ? -1 : names.indexOf(holder)
@@ -49,7 +49,7 @@ export const encodeAnswers = ({ entries, settings }: Batch<Voter.Answer>): Uint8
   return encode({ settings, names, rows })
 }
 
-export const decodeAnswers = (bytes: Uint8Array): Batch<Voter.Answer> | undefined => {
+export const decodeAnswers = (bytes: Uint8Array): Batch<Voter.LeaseResponse> | undefined => {
   const table = decode(bytes, 6)
   if (table === undefined) return undefined
   const entries = table.rows.map(([candidate = 0, at = 0, granted, fence = 0, name = -1, left = 0]) => {

@@ -67,7 +67,7 @@ const batchSize = 80
 const maxWaiting = 4
 const concurrently = { concurrency: "unbounded", discard: true } as const
 
-export interface Request extends Voter.Ask {
+export interface Request extends Voter.LeaseRequest {
   /** The text that `election` is derived from. */
   readonly key: string
 }
@@ -79,8 +79,8 @@ export interface Options {
   readonly roster: Roster
   /** Whether this member currently votes. */
   readonly votes: () => boolean
-  readonly onAsk: (ask: Voter.Ask, from: MemberId) => Voter.Answer | undefined
-  readonly onAnswer: (answer: Voter.Answer, from: MemberId, hasSameSettings: boolean) => void
+  readonly onAsk: (ask: Voter.LeaseRequest, from: MemberId) => Voter.LeaseResponse | undefined
+  readonly onAnswer: (answer: Voter.LeaseResponse, from: MemberId, hasSameSettings: boolean) => void
 }
 
 export interface VoteChannel {
@@ -120,7 +120,7 @@ export const make = Effect.fnUntraced(function*(
         : Effect.forEach(requests, sendOne, concurrently)
     )
   })
-  const vote = (ask: Voter.Ask, from: MemberId, theirs: number) => {
+  const vote = (ask: Voter.LeaseRequest, from: MemberId, theirs: number) => {
     if (!votes()) return undefined
     return theirs === settings ? onAsk(ask, from) : Voter.refuse(ask)
   }

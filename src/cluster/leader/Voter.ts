@@ -4,21 +4,21 @@
 import type { MemberId } from "../../swim/Member.ts"
 
 /** The request type: query the lease, acquire or renew it, or release it. */
-export type Wish = "look" | "hold" | "release"
+export type LeaseAction = "look" | "hold" | "release"
 
-export interface Ask {
+export interface LeaseRequest {
   /** See `VoteBatch.electionId`. */
   readonly election: number
   /** Identifies a campaign of one process. */
   readonly candidate: number
-  readonly wish: Wish
+  readonly wish: LeaseAction
   /** The candidate's clock in milliseconds, echoed in the response. */
   readonly at: number
   /** The candidate's fence, or 0 if it has none yet. */
   readonly fence: number
 }
 
-export interface Answer {
+export interface LeaseResponse {
   readonly candidate: number
   readonly at: number
   readonly granted: boolean
@@ -57,7 +57,7 @@ export const make = (options: { readonly lease: number; readonly now: number }):
   floor: 0
 })
 
-export const refuse = ({ at, candidate }: Ask): Answer => ({
+export const refuse = ({ at, candidate }: LeaseRequest): LeaseResponse => ({
   candidate,
   at,
   granted: false,
@@ -68,9 +68,9 @@ export const refuse = ({ at, candidate }: Ask): Answer => ({
 /** Handles a lease request and returns the response, if any. */
 export const judge = (
   self: Voter,
-  ask: Ask,
+  ask: LeaseRequest,
   at: { readonly from: MemberId; readonly now: number }
-): Answer | undefined => {
+): LeaseResponse | undefined => {
   const { from, now } = at
   const { candidate, election, wish } = ask
   const known = self.leases.get(election)
@@ -93,13 +93,13 @@ export const judge = (
 }
 
 /** The fraction of a lease that a departed member has to stop its work. */
-const parting = 0.25
+const leaveFraction = 0.25
 
 /** Shortens the leases of a member that left and can no longer release them. */
 export const left = (self: Voter, holder: MemberId, now: number): void => {
   for (const [election, known] of self.leases) {
     if (known.holder !== holder) continue
-    self.leases.set(election, { ...known, until: Math.min(known.until, now + parting * self.lease) })
+    self.leases.set(election, { ...known, until: Math.min(known.until, now + leaveFraction * self.lease) })
   }
 }
 

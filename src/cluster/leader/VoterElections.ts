@@ -36,7 +36,7 @@ const Vacant = Broadcast.define({ name: "shoal/leader/vacant", schema: Schema.St
 
 type Election = Elections.Election<Ballot.Ballot>
 
-const resigning = "1 second"
+const resignTimeout = "1 second"
 const maxFirstCandidate = 2 ** 47
 
 export const make = Effect.fnUntraced(function*(
@@ -71,8 +71,8 @@ export const make = Effect.fnUntraced(function*(
     onAnswer: (answer, from, hasSameSettings) => {
       const ballot = ballots.get(answer.candidate)
       if (ballot === undefined) return
-      if (hasSameSettings) Ballot.hear(ballot, from, answer)
-      else Ballot.differs(ballot, from)
+      if (hasSameSettings) Ballot.recordVote(ballot, from, answer)
+      else Ballot.recordMismatch(ballot, from)
       wake()
     }
   })
@@ -83,7 +83,7 @@ export const make = Effect.fnUntraced(function*(
     if (excluded !== undefined || self.status === "left") {
       return elections.publish(election, excluded ?? Leadership.none)
     }
-    const wish = Ballot.look(machine, { ...times(), older })
+    const wish = Ballot.step(machine, { ...times(), older })
     if (wish !== undefined) requests.push(requestOf(election, wish))
     const leads = machine.state === "leads"
     return elections.publish(election, {
@@ -124,7 +124,7 @@ export const make = Effect.fnUntraced(function*(
         ? Effect.void
         : channel.ask([requestOf(election, "release")]).pipe(
           Effect.andThen(Effect.ignore(membership.broadcast(Vacant, keyOf(name)))),
-          Effect.timeoutOption(resigning),
+          Effect.timeoutOption(resignTimeout),
           Effect.asVoid
         )
     }
@@ -132,7 +132,7 @@ export const make = Effect.fnUntraced(function*(
 
   const hurry = (isMeant: (election: Election) => boolean) =>
     Effect.sync(() => {
-      for (const election of elections.all.values()) if (isMeant(election)) Ballot.hurry(election.machine)
+      for (const election of elections.all.values()) if (isMeant(election)) Ballot.pollNow(election.machine)
       wake()
     })
   const vacated = Stream.runForEach(
@@ -167,7 +167,7 @@ export const make = Effect.fnUntraced(function*(
   return elections
 })
 
-const requestOf = ({ machine: { candidate, fence, time }, name }: Election, wish: Voter.Wish): VoteChannel.Request => {
+const requestOf = ({ machine: { candidate, fence, time }, name }: Election, wish: Voter.LeaseAction): VoteChannel.Request => {
   const key = keyOf(name)
   return { key, election: VoteBatch.electionId(key), candidate, wish, at: time, fence }
 }
@@ -178,7 +178,7 @@ const endOf = (change: Change): MemberId | undefined =>
 const vacancyOf = ({ machine, name }: Election, roster: Roster): Leadership.Vacancy | undefined => {
   const [other] = machine.others.keys()
   if (other !== undefined) return new Leadership.OtherVoters({ election: name, voter: other })
-  const answered = Ballot.answering(machine)
+  const answered = Ballot.responsiveVoters(machine)
   const needed = Ballot.majority(machine.voters.length)
   if (answered.length >= needed || machine.time < machine.begun + machine.lease) return undefined
   const missing = machine.voters.filter((voter) => !answered.includes(voter))

@@ -136,7 +136,7 @@ const claimBasis = (self: ElectionState, topology: Topology.Topology, now: numbe
     return hasDeparted(topology, pending) || now - self.pendingSince >= State.meetingGrace ? "meeting" : undefined
   }
   if (!Topology.isActive(topology, reign)) {
-    if (State.hearsMaster(self, topology, now) || now < State.mournedAt(self)) return undefined
+    if (State.hearsMaster(self, topology, now) || now < State.earliestClaimAt(self)) return undefined
     // Give a new reign a grace period, because the report that its holder is dead may be stale.
     return self.holderSeen || now - self.reignSince >= State.unknownGrace ? "departed" : undefined
   }
@@ -163,11 +163,11 @@ const hasMajorityVerdict = (self: ElectionState): boolean => {
 }
 
 /** The nodes that may succeed the master, in rank order. */
-export const heirs = ({ reign }: ElectionState, topology: Topology.Topology): ReadonlyArray<Topology.Node> =>
+export const successors = ({ reign }: ElectionState, topology: Topology.Topology): ReadonlyArray<Topology.Node> =>
   topology.trusted.filter((node) => node.eligible && (reign === undefined || !State.sameRun(node, reign)))
 
 const successionRank = (self: ElectionState, topology: Topology.Topology): number =>
-  heirs(self, topology).findIndex((node) => State.sameRun(node, self.self))
+  successors(self, topology).findIndex((node) => State.sameRun(node, self.self))
 
 /** Tallies the responses, and abandons a claim that failed or timed out. */
 export const progress = (
@@ -188,9 +188,9 @@ export const progress = (
       return { reign: self.pending, reason: "this node cannot save a higher claim" }
     }
   }
-  const words = [...claim.answers.values()]
-  const hearing = words.filter((word) => word === "hearing").length
-  const supporting = 1 + words.filter((word) => word === "supported").length
+  const responses = [...claim.answers.values()]
+  const hearing = responses.filter((word) => word === "hearing").length
+  const supporting = 1 + responses.filter((word) => word === "supported").length
   if (claim.phase === "asking" && claim.basis === "meeting" && self.pending !== undefined) {
     if (hearing > supporting || (hearing === supporting && !isOlder(self, topology))) {
       return { reign: self.pending, reason: "most nodes follow another master" }
@@ -198,13 +198,13 @@ export const progress = (
     const kind = 2 * supporting > 1 + claim.asked.size ? "witnessed" : "plain"
     return win(claim, { kind, witnesses: Math.min(supporting - 1, 255) })
   }
-  if (claim.phase === "asking" && claim.basis !== "witnessed" && hearing === 0 && !words.includes("refused")) {
+  if (claim.phase === "asking" && claim.basis !== "witnessed" && hearing === 0 && !responses.includes("refused")) {
     return win(claim, { kind: "plain", witnesses: 0 })
   }
   out.push({
     _tag: "Log",
     message: "abandoned a claim to become master",
-    fields: { epoch: claim.reign.epoch, basis: claim.basis, answers: words.join(" ") }
+    fields: { epoch: claim.reign.epoch, basis: claim.basis, answers: responses.join(" ") }
   })
   abandon(self, now)
   return undefined

@@ -104,7 +104,7 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
     Topology.refresh(self.topology, self.election.reign, now)
   }
   settleRole(self, now, out)
-  for (const told of PendingRegistrations.release(self.heir, self.election.reign)) apply(self, { ...told, now }, out)
+  for (const pending of PendingRegistrations.release(self.heir, self.election.reign)) apply(self, { ...pending, now }, out)
   for (const { ask } of PendingRegistrations.expire(self.heir, now)) refuse(self, ask, out)
   settleRegistrations(self, now, out)
   Replica.settle(self.replica, self.topology, now, out)
@@ -218,7 +218,7 @@ const applyElection = (
   const { now } = input
   switch (input._tag) {
     case "EpochSeen":
-      return input.written ? Election.outgrow(election, input.epoch) : Election.see(election, input.epoch)
+      return input.written ? Election.renewAbove(election, input.epoch) : Election.observeEpoch(election, input.epoch)
     case "ReignHeard":
       return Election.hear(election, topology, input.reign, input.from, now, out)
     case "Contested":
@@ -408,7 +408,7 @@ const applyLookup = (
     case "Locate":
       return reply(out, input.ask, { _tag: "Located", where: where(self, version, self.self, now) })
     case "Query": {
-      remind(self, input, out)
+      requestReregistration(self, input, out)
       // If the caller mistook this worker for a replica, handle the lease here to avoid another hop.
       const found = self.role === "worker"
         ? lease(self, version, input.from, now)
@@ -432,7 +432,7 @@ const isForgotten = (self: ClusterState, { live, run }: { readonly run: Run; rea
   live > 0 && RoutingTable.liveOf(self.replica.table, run) === 0
 
 /** Asks a node to register again. */
-const remind = (self: ClusterState, { from, live, now }: Of<"Query">, out: Array<Output>): void => {
+const requestReregistration = (self: ClusterState, { from, live, now }: Of<"Query">, out: Array<Output>): void => {
   const { reign } = self.election
   if (self.role === "worker" || reign === undefined || !isForgotten(self, { run: from, live })) return
   if (now - (self.reminded.get(from.id) ?? Number.NEGATIVE_INFINITY) < remindInterval) return
@@ -489,7 +489,7 @@ const settleRole = (self: ClusterState, now: number, out: Array<Output>): void =
 const registrarOf = (self: ClusterState, now: number): Run | undefined => {
   const { master } = self.topology.assignment
   if (master === undefined || !Registrations.isOrphaned(self.registrations, now)) return master
-  const heir = Claim.heirs(self.election, self.topology)[0]
+  const heir = Claim.successors(self.election, self.topology)[0]
   return heir === undefined || ElectionState.sameRun(heir, self.self) ? undefined : heir
 }
 

@@ -13,13 +13,13 @@ import * as Reign from "./Reign.ts"
 import * as Role from "./Role.ts"
 import * as Topology from "./Topology.ts"
 
-export const see = (self: ElectionState, epoch: number): void => {
+export const observeEpoch = (self: ElectionState, epoch: number): void => {
   if (Number.isSafeInteger(epoch) && epoch < Reign.limit - 1) self.floor = Math.max(self.floor, epoch)
 }
 
 /** Renews this master's reign if the catalog has a higher epoch, which would otherwise override its writes. */
-export const outgrow = (self: ElectionState, epoch: number): void => {
-  see(self, epoch)
+export const renewAbove = (self: ElectionState, epoch: number): void => {
+  observeEpoch(self, epoch)
   if (State.isMaster(self) && self.reign !== undefined && self.reign.epoch < epoch) self.renewing = true
 }
 
@@ -33,7 +33,7 @@ export const hear = (
   out: Array<Output>
 ): void => {
   if (!Reign.isValid(reign)) return void out.push({ _tag: "Rejected", reason: "malformed reign" })
-  see(self, reign.epoch)
+  observeEpoch(self, reign.epoch)
   if (!Reign.isLower(self.reign, reign)) return
   if (Reign.isHeldBy(reign, self.self)) return obey(self, topology, reign, "this node already holds it", now, out)
   const known = self.reign
@@ -156,7 +156,7 @@ export const beat = (
   watch.refused = false
   if (watch.lost) {
     watch.lost = false
-    tell(self, topology, false, out)
+    sendVerdict(self, topology, false, out)
   }
 }
 
@@ -186,13 +186,13 @@ export const verdict = (
 }
 
 /** The other witnesses of the master. */
-const fellows = (self: ElectionState, topology: Topology.Topology, reign: Reign.Reign): Array<Run> =>
+const otherWitnesses = (self: ElectionState, topology: Topology.Topology, reign: Reign.Reign): Array<Run> =>
   State.others(self, topology).filter((run) => self.witnesses.includes(run.id) && run.id !== reign.id)
 
-const tell = (self: ElectionState, topology: Topology.Topology, lost: boolean, out: Array<Output>): void => {
+const sendVerdict = (self: ElectionState, topology: Topology.Topology, lost: boolean, out: Array<Output>): void => {
   const { reign } = self
   if (reign === undefined) return
-  const to = fellows(self, topology, reign)
+  const to = otherWitnesses(self, topology, reign)
   if (to.length === 0) return
   out.push({ _tag: "SendVerdict", to, reign, lost, vote: lost ? vote(self, topology, to) : undefined })
 }
@@ -200,7 +200,7 @@ const tell = (self: ElectionState, topology: Topology.Topology, lost: boolean, o
 /** Votes for the likely successor in advance, saving a round trip. If it is also down, this node can still claim a
  * higher epoch. */
 const vote = (self: ElectionState, topology: Topology.Topology, witnesses: ReadonlyArray<Run>): Vote | undefined => {
-  const heir = Claim.heirs(self, topology)[0]
+  const heir = Claim.successors(self, topology)[0]
   if (heir === undefined || self.following || self.claim !== undefined) return undefined
   if (!witnesses.some((run) => State.sameRun(run, heir))) return undefined
   const { supported } = self
@@ -210,7 +210,7 @@ const vote = (self: ElectionState, topology: Topology.Topology, witnesses: Reado
   if (epoch >= Reign.limit) return undefined
   const run = { id: heir.id, bootId: heir.bootId }
   self.supported = { epoch, run }
-  see(self, epoch)
+  observeEpoch(self, epoch)
   return { run, epoch }
 }
 
@@ -235,7 +235,7 @@ export const support = (
   if (self.claim?.reign.epoch === claim.epoch && !yields(self.claim, claim)) return answer("refused")
   if (!renewal && expectsVotes(self, topology, now)) return answer("refused")
   self.supported = { epoch: claim.epoch, run: { id: claim.id, bootId: claim.bootId } }
-  see(self, claim.epoch)
+  observeEpoch(self, claim.epoch)
   // Give the claimant time to finish.
   self.claim = undefined
   self.claimAt = undefined
@@ -247,7 +247,7 @@ export const support = (
 const expectsVotes = (self: ElectionState, topology: Topology.Topology, now: number): boolean => {
   const { following, retiring, watch } = self
   if (watch?.lost !== true || now - watch.lostAt >= State.supportTimeout || following || retiring) return false
-  const heir = Claim.heirs(self, topology)[0]
+  const heir = Claim.successors(self, topology)[0]
   return heir !== undefined && State.sameRun(heir, self.self)
 }
 
@@ -317,11 +317,11 @@ const followWitnesses = (self: ElectionState, topology: Topology.Topology, now: 
   const { reign } = self
   if (reign === undefined) return
   const present = Topology.isActive(topology, reign)
-  const heard = present || State.isHeardInPerson(self, topology, now)
+  const heard = present || State.isDeathContradicted(self, topology, now)
   if (present) {
     self.holderSeen = true
     self.goneAt = undefined
-  } else if (Topology.isSaidDead(topology, reign)) self.goneAt ??= now
+  } else if (Topology.isReportedDead(topology, reign)) self.goneAt ??= now
   if (self.watch !== undefined && State.isLost(self.watch, topology, now)) self.goneAt = Number.NEGATIVE_INFINITY
   // Keep a departed master's witnesses, since they decide its successor.
   const computed = present ? computeWitnesses(self, topology, reign.id) : self.witnesses
@@ -356,7 +356,7 @@ const judgeWatch = (self: ElectionState, topology: Topology.Topology, now: numbe
   if (!watch.refused && now - watch.lastBeat <= State.lostAfter(topology.active.length)) return
   watch.lost = true
   watch.lostAt = now
-  tell(self, topology, true, out)
+  sendVerdict(self, topology, true, out)
   if (self.retiring) return // A departing node expects heartbeats to stop.
   out.push({
     _tag: "Log",
@@ -431,14 +431,14 @@ export const nextWake = (self: ElectionState, topology: Topology.Topology, now: 
   const { reign, watch } = self
   if (State.isMaster(self) && topology.active.length > 1) add(self.nextBeat)
   if (greets(self, topology, reign)) add(self.greetAt)
-  if (watch !== undefined) add(State.watchAgain(watch, topology.active.length, now))
+  if (watch !== undefined) add(State.nextWatchCheck(watch, topology.active.length, now))
   if (watch !== undefined && !watch.lost) add(watch.lastBeat + State.lostAfter(topology.active.length) + 1)
   add(self.claimAt)
   add(self.claim?.deadline)
   if (self.pending !== undefined) add(State.isMaster(self) ? self.pendingSince + State.meetingGrace : self.contestAt)
   if (reign !== undefined && self.claim === undefined && !Topology.isActive(topology, reign)) {
     add(self.reignSince + State.unknownGrace)
-    add(State.mournedAt(self))
+    add(State.earliestClaimAt(self))
   }
   return at
 }

@@ -7,7 +7,7 @@ import * as Topology from "./Topology.ts"
 /** The heartbeat interval. Small clusters use a longer one. */
 export const beatInterval = (active: number): number => active < 10 ? 200 : 100
 /** How often a witness checks again while a heartbeat is overdue. */
-const lookAgain = 100
+const recheckInterval = 100
 /** The delay between claims by successive ranks. */
 export const rankDelay = 50
 /** A timer that fires this late indicates that the process was paused. */
@@ -35,9 +35,9 @@ const joinJitter = 1000
 export const lostAfter = (active: number): number => active < 10 ? 900 : active < 32 ? 500 : 300
 
 /** Schedules a witness's next check early enough to distinguish a silent master from a local pause. */
-export const watchAgain = ({ lastBeat }: Watch, active: number, now: number): number => {
+export const nextWatchCheck = ({ lastBeat }: Watch, active: number, now: number): number => {
   const early = lastBeat + lostAfter(active) - lateness
-  return early > now ? early : now + lookAgain
+  return early > now ? early : now + recheckInterval
 }
 
 export interface Watch {
@@ -179,7 +179,7 @@ export const hearsMaster = (self: ElectionState, topology: Topology.Topology, no
   if (isMaster(self)) return true
   const { watch } = self
   if (watch === undefined || !sameRun(watch.target, self.reign)) {
-    return Topology.isAlive(topology, self.reign) || mayDeny(self, topology, now)
+    return Topology.isAlive(topology, self.reign) || mayRefute(self, topology, now)
   }
   if (isLost(watch, topology, now)) return false
   return watch.heard || Topology.isAlive(topology, self.reign)
@@ -189,19 +189,19 @@ export const isLost = (watch: Watch, topology: Topology.Topology, now: number): 
   watch.lost || watch.refused || now - watch.lastBeat > lostAfter(topology.active.length)
 
 /** Whether the master still has time to refute a death report, which may come from a node that was partitioned. */
-const mayDeny = (self: ElectionState, topology: Topology.Topology, now: number): boolean =>
+const mayRefute = (self: ElectionState, topology: Topology.Topology, now: number): boolean =>
   self.reign !== undefined && self.goneAt !== undefined && now - self.goneAt < denialGrace &&
-  Topology.isSaidDead(topology, self.reign)
+  Topology.isReportedDead(topology, self.reign)
 
 /** The earliest time to claim on gossip evidence alone. The delay lets witnesses claim first. */
-export const mournedAt = (self: ElectionState): number =>
+export const earliestClaimAt = (self: ElectionState): number =>
   self.goneAt === undefined ? Number.NEGATIVE_INFINITY : self.goneAt + denialGrace + 2 * retryDelay
 
 /** Whether heartbeats contradict a report that the master is dead. They do not override a graceful leave. */
-export const isHeardInPerson = (self: ElectionState, topology: Topology.Topology, now: number): boolean => {
+export const isDeathContradicted = (self: ElectionState, topology: Topology.Topology, now: number): boolean => {
   const { reign, watch } = self
   return reign !== undefined && watch !== undefined && sameRun(watch.target, reign) && watch.heard &&
-    !isLost(watch, topology, now) && Topology.isSaidDead(topology, reign)
+    !isLost(watch, topology, now) && Topology.isReportedDead(topology, reign)
 }
 
 /** When the master was lost: its last heartbeat on a witness, or `now` elsewhere. Undefined if no master has been

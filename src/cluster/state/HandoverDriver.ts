@@ -72,7 +72,7 @@ export const hold = (self: HandoverDriver, input: Held): boolean =>
 export const release = (self: HandoverDriver): ReadonlyArray<Held> => isOpen(self) ? self.held.splice(0) : []
 
 /** Returns the target's process, or the reason it cannot take over. */
-const fitness = ({ election, topology }: Parts, id: MemberId): Run | Refused => {
+const validateTarget = ({ election, topology }: Parts, id: MemberId): Run | Refused => {
   const node = topology.nodes.get(id)
   if (id === election.self.id) return { reason: "already-master", detail: `${id} is already the master` }
   if (node === undefined) return { reason: "not-a-member", detail: `${id} is not a member of this cluster` }
@@ -99,7 +99,7 @@ export const apply = (
       if (!ElectionState.isMaster(election)) {
         return reply(out, input.ask, { _tag: "NotMaster", reign: election.reign })
       }
-      const target = fitness(parts, input.to)
+      const target = validateTarget(parts, input.to)
       const refused = isRefused(target) ? target : succession.asked === undefined ? undefined : busy
       if (refused !== undefined || isRefused(target)) {
         return reply(out, input.ask, { _tag: "HandoverEnded", reign: undefined, closedMs: 0, refused })
@@ -221,7 +221,7 @@ const carryOut = (parts: Parts, output: HandoverEvent.Output, now: number, out: 
     }
     case "Reserve": {
       const epoch = 1 + Math.max(election.floor, election.pending?.epoch ?? 0, election.supported?.epoch ?? 0)
-      Election.see(election, epoch)
+      Election.observeEpoch(election, epoch)
       return void out.push({ _tag: "Persist", floor: epoch, reign: election.reign, claim: epoch, calm: true })
     }
     case "Close":
@@ -237,7 +237,7 @@ const carryOut = (parts: Parts, output: HandoverEvent.Output, now: number, out: 
       Election.grant(election, topology, output.reign, now, out)
       return feed(parts, settleEvent, now, out)
     case "Reclaim":
-      Election.see(election, output.above)
+      Election.observeEpoch(election, output.above)
       election.renewing = true
       return
     case "Ended": {

@@ -140,7 +140,7 @@ export const step = (self: Handover, event: Event, context: Context, out: Array<
       return start(settled, event, context, out)
     case "Cancel":
       return settled.phase._tag === "Following"
-        ? letGo(settled, settled.phase, event.reason, out)
+        ? abandon(settled, settled.phase, event.reason, out)
         : abort(settled, event.reason, out)
     case "Received":
       return receive(settled, event, context, out)
@@ -148,7 +148,7 @@ export const step = (self: Handover, event: Event, context: Context, out: Array<
       return loaded(settled, event, out)
     case "LoadFailed":
       return settled.phase._tag === "Following" && settled.phase.attempt === event.attempt
-        ? letGo(settled, settled.phase, event.reason, out)
+        ? abandon(settled, settled.phase, event.reason, out)
         : settled
     case "Reserved":
       return reserved(settled, event, context, out)
@@ -185,7 +185,7 @@ const settle = (self: Handover, context: Context, out: Array<Output>): Handover 
       return now >= phase.resendAt ? repeat(self, phase, now, out) : self
     case "Following":
       if (now < phase.deadline) return self
-      return letGo(self, phase, phase.grant === undefined ? "the old master stopped responding" : "loading took too long", out)
+      return abandon(self, phase, phase.grant === undefined ? "the old master stopped responding" : "loading took too long", out)
     case "Reclaiming":
       return self
   }
@@ -199,7 +199,7 @@ const superseded = (self: Handover, reign: Reign.Reign | undefined, out: Array<O
     return { ...idle(self), over: { reign: phase.reign, attempt: phase.attempt, accepted: false } }
   }
   if (!isOpen(self)) out.push({ _tag: "Open" })
-  if (phase._tag === "Preparing" || phase._tag === "Closing") tellAbort(phase, "another master took over", out)
+  if (phase._tag === "Preparing" || phase._tag === "Closing") sendAbort(phase, "another master took over", out)
   const outcome: Outcome = (phase._tag === "Committing" || phase._tag === "Reclaiming") &&
       reign !== undefined && Reign.equals(reign, phase.grant)
     ? { _tag: "Done", reign }
@@ -248,7 +248,7 @@ const repeat = (self: Handover, phase: Preparing | Committing, now: number, out:
   return { ...self, phase: { ...phase, resendAt: now + self.params.resend } }
 }
 
-const tellAbort = ({ attempt, reign, target }: Preparing | Closing, reason: string, out: Array<Output>): void => {
+const sendAbort = ({ attempt, reign, target }: Preparing | Closing, reason: string, out: Array<Output>): void => {
   out.push({ _tag: "Send", to: target, message: { _tag: "Abort", reign, attempt, reason } })
 }
 
@@ -256,7 +256,7 @@ const tellAbort = ({ attempt, reign, target }: Preparing | Closing, reason: stri
 const abort = (self: Handover, reason: string, out: Array<Output>): Handover => {
   const { phase } = self
   if (phase._tag !== "Preparing" && phase._tag !== "Closing") return self
-  tellAbort(phase, reason, out)
+  sendAbort(phase, reason, out)
   if (phase._tag === "Closing") out.push({ _tag: "Open" })
   out.push({ _tag: "Ended", attempt: phase.attempt, outcome: { _tag: "Aborted", reason } })
   return idle(self)
@@ -308,7 +308,7 @@ const drained = (
 const gone = (self: Handover, run: Run, out: Array<Output>): Handover => {
   const { phase } = self
   if (phase._tag === "Following") {
-    return sameRun(phase.from, run) ? letGo(self, phase, "the old master is gone", out) : self
+    return sameRun(phase.from, run) ? abandon(self, phase, "the old master is gone", out) : self
   }
   if (phase._tag === "Idle" || phase._tag === "Reclaiming" || !sameRun(phase.target, run)) return self
   if (phase._tag !== "Committing") return abort(self, "the target is gone", out)
@@ -409,7 +409,7 @@ const remember = (self: Handover, message: Message): Handover => {
     : { ...self, over: { reign, attempt, accepted: false } }
 }
 
-const letGo = (self: Handover, phase: Following, reason: string, out: Array<Output>): Handover => {
+const abandon = (self: Handover, phase: Following, reason: string, out: Array<Output>): Handover => {
   const { attempt, from, reign } = phase
   out.push({ _tag: "Send", to: from, message: { _tag: "Abort", reign, attempt, reason } })
   return { ...idle(self), over: { reign, attempt, accepted: false } }
@@ -480,7 +480,7 @@ const committed = (
   }
   if (phase.grant !== undefined) return self
   if (!Reign.isHeldBy(grant, self.self) || grant.kind !== "granted" || !Reign.isLower(phase.reign, grant)) {
-    return letGo(self, phase, "the grant is for another node", out)
+    return abandon(self, phase, "the grant is for another node", out)
   }
   out.push({ _tag: "Load", from, attempt, sealed: true, need })
   // Writes are paused, so a resent `Commit` must not extend this deadline.

@@ -4,11 +4,11 @@
 import type { Input } from "./ClusterMessage.ts"
 import * as Reign from "./Reign.ts"
 
-export type Told = Extract<Input, { readonly _tag: "RegisterReceived" }>
+export type Registration = Extract<Input, { readonly _tag: "RegisterReceived" }>
 
 export interface PendingRegistrations {
   /** In arrival order. */
-  readonly kept: Array<Told>
+  readonly kept: Array<Registration>
   /** The reign at the time the messages arrived. */
   reign: Reign.Reign | undefined
 }
@@ -20,18 +20,18 @@ export const maxKept = 10_000
 export const make = (): PendingRegistrations => ({ kept: [], reign: undefined })
 
 /** Buffers a message, or returns false if the buffer is full. */
-export const keep = (self: PendingRegistrations, message: Told, reign: Reign.Reign): boolean => {
+export const keep = (self: PendingRegistrations, message: Registration, reign: Reign.Reign): boolean => {
   if (self.kept.length >= maxKept) return false
   self.reign = reign
   return self.kept.push(message) > 0
 }
 
 /** Takes all buffered messages if the reign has changed. */
-export const release = (self: PendingRegistrations, reign: Reign.Reign | undefined): ReadonlyArray<Told> =>
+export const release = (self: PendingRegistrations, reign: Reign.Reign | undefined): ReadonlyArray<Registration> =>
   self.kept.length === 0 || Reign.equals(self.reign, reign) ? [] : self.kept.splice(0)
 
 /** Takes the messages that have timed out. */
-export const expire = (self: PendingRegistrations, now: number): ReadonlyArray<Told> => {
+export const expire = (self: PendingRegistrations, now: number): ReadonlyArray<Registration> => {
   if (now < nextWake(self)) return []
   const young = self.kept.findIndex((message) => now < message.now + keepFor)
   return self.kept.splice(0, young < 0 ? self.kept.length : young)

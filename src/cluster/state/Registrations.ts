@@ -12,7 +12,7 @@ export const maxWithdrawn = 1024
 /** The jitter window for registering with a new master, in milliseconds. */
 export const renewWithin = 500
 /** Entries are resent if no result arrives in this time, which exceeds the RPC timeout. */
-const answerWithin = 3000
+const responseTimeout = 3000
 const firstRetry = 100
 const lastRetry = 1000
 const repairInterval = 5000
@@ -134,7 +134,7 @@ export const take = (self: Registrations, now: number): ReadonlyArray<Entry> => 
     else entries.push(entry)
     if (entries.length >= maxBatch) break
   }
-  if (entries.length > 0) self.inFlight = { entries, until: now + answerWithin }
+  if (entries.length > 0) self.inFlight = { entries, until: now + responseTimeout }
   self.sendAt = Number.POSITIVE_INFINITY
   return entries
 }

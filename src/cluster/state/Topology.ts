@@ -130,7 +130,7 @@ export const isActive = (self: Topology, run: Run): boolean => activeRun(self, r
 export const isAlive = (self: Topology, run: Run): boolean => activeRun(self, run)?.member.status === "alive"
 
 /** Whether gossip reports this process as dead, as opposed to having left. */
-export const isSaidDead = (self: Topology, run: Run): boolean => {
+export const isReportedDead = (self: Topology, run: Run): boolean => {
   const node = self.nodes.get(run.id)
   return node?.bootId === run.bootId && node.member.status === "dead"
 }

@@ -9,7 +9,7 @@ export const maxLines = 1000
 /** The character limit per function. */
 const maxSize = 1024 * 1024
 /** The character limit across all functions. */
-const maxWhole = 16 * 1024 * 1024
+const maxTotalSize = 16 * 1024 * 1024
 /** The maximum number of functions with buffered lines. */
 const maxTopics = 1000
 
@@ -82,7 +82,7 @@ export class Journal {
     topic.size += size
     this.#size += size
     while (topic.count > 1 && (topic.count > maxLines || topic.size > maxSize)) this.#drop(topic)
-    if (this.#size > maxWhole) this.#relieve()
+    if (this.#size > maxTotalSize) this.#relieve()
     const [oldest] = this.#topics.values()
     if (this.#topics.size > maxTopics && oldest !== undefined) {
       this.#size -= oldest.size
@@ -98,7 +98,7 @@ export class Journal {
 
   /** Halves the largest buffers. Evicting in bulk amortizes the cost of scanning them all. */
   #relieve(): void {
-    while (this.#size > maxWhole * 0.95) {
+    while (this.#size > maxTotalSize * 0.95) {
       let largest: Topic | undefined
       for (const topic of this.#topics.values()) if (topic.size > (largest?.size ?? 0)) largest = topic
       if (largest === undefined) return

@@ -55,11 +55,11 @@ export const runOf = ({ node, run }: Pick<Line, "node" | "run">): string => `${n
 export const idOf = (line: Line): string => `${runOf(line)}/${line.seq}`
 
 /** The fixed overhead per line, in characters. */
-const leastSize = 200
+const lineOverhead = 200
 
 /** Estimates a line's memory use in characters. */
 export const sizeOf = (line: Line): number => {
-  let size = line.text.length + leastSize
+  let size = line.text.length + lineOverhead
   for (const key in line.fields) size += key.length + (line.fields[key]?.length ?? 0)
   return size
 }
@@ -112,7 +112,7 @@ export const select = (
 ): { readonly lines: ReadonlyArray<Line>; readonly more: number } => {
   const all: Array<Line> = []
   for (const list of lists) for (const line of list) if (matches(filter, line)) all.push(line)
-  const most = Math.floor(size / leastSize)
+  const most = Math.floor(size / lineOverhead)
   const lines = newest(recent(all, most).toSorted(byTime), { most, size })
   return { lines, more: all.length - lines.length }
 }

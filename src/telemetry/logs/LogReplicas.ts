@@ -5,7 +5,7 @@ import * as Line from "./Line.ts"
 
 const maxRuns = 256
 const maxSize = 1024 * 1024
-const maxWhole = 16 * 1024 * 1024
+const maxTotalSize = 16 * 1024 * 1024
 
 interface Run {
   readonly lines: ReadonlyArray<Line.Line>
@@ -31,7 +31,7 @@ export class LogReplicas {
     this.#runs.set(key, run)
     this.#size += run.size
     for (const oldest of this.#runs.keys()) {
-      if (this.#runs.size <= maxRuns && this.#size <= maxWhole) break
+      if (this.#runs.size <= maxRuns && this.#size <= maxTotalSize) break
       this.#forget(oldest)
     }
   }

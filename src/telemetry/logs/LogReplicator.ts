@@ -17,10 +17,10 @@ import { LogRpc } from "./LogRpc.ts"
 import { LogStore } from "./LogStore.ts"
 
 const copies = 2
-const gathering = "1 second"
+const batchInterval = "1 second"
 /** Saves can be infrequent, because peers already hold the latest lines. */
 const saveEvery = "30 seconds"
-const sendWithin = "2 seconds"
+const sendTimeout = "2 seconds"
 const limits: Line.Limits = { most: Journal.maxLines, size: 512 * 1024 }
 const savedLimits: Line.Limits = { most: 5000, size: 1024 * 1024 }
 const path = "logs/recent"
@@ -45,11 +45,11 @@ export interface LogReplicator {
 
 export const make = Effect.gen(function*() {
   const cluster = yield* ClusterManager
-  const book = yield* LogStore
+  const logStore = yield* LogStore
   const store = yield* Store.Store
   const clients = yield* Peers.clientsOf(LogRpc)
   const former = yield* load(store)
-  for (const lines of Map.groupBy(former, ({ node, run }) => `${node}/${run}`).values()) book.keep(lines)
+  for (const lines of Map.groupBy(former, ({ node, run }) => `${node}/${run}`).values()) logStore.keep(lines)
   /** Each peer's cursor, or Infinity if the peer does not support log replication. */
   const sent = new Map<string, number>()
   let saved = 0
@@ -58,28 +58,28 @@ export const make = Effect.gen(function*() {
 
   const send = Effect.fnUntraced(function*({ bootId, id, meta }: ClusterView.MemberView) {
     const key = `${id}/${bootId}`
-    const { lines, next } = book.since(sent.get(key) ?? 0, limits)
+    const { lines, next } = logStore.since(sent.get(key) ?? 0, limits)
     const peer = PeerAddress.peerOf({ id, bootId, meta })
     if (lines.length === 0 || peer === undefined) return
     const client = yield* clients(peer)
     yield* Effect.catchDefect(client.LogKeep({ lines }), () => Effect.sync(() => sent.set(key, Infinity)))
     sent.set(key, Math.max(next, sent.get(key) ?? 0))
-  }, (sending) => Effect.ignoreCause(Effect.timeoutOption(Effect.scoped(sending), sendWithin)))
+  }, (sending) => Effect.ignoreCause(Effect.timeoutOption(Effect.scoped(sending), sendTimeout)))
 
   const sendAll = Effect.fnUntraced(function*({ members, self }: ClusterView.ClusterView) {
     const runs = new Set(members.map(({ bootId, id }) => `${id}/${bootId}`))
     for (const key of sent.keys()) if (!runs.has(key)) sent.delete(key)
     const takes = ({ bootId, id, meta, status }: ClusterView.MemberView) =>
       status === "alive" && id !== self && meta !== undefined && sent.get(`${id}/${bootId}`) !== Infinity
-    const keepers = Rendezvous.order(self, members.filter(takes), copies)
-    yield* Effect.forEach(keepers, send, { concurrency: copies, discard: true })
-    const cursors = keepers.map(({ bootId, id }) => sent.get(`${id}/${bootId}`) ?? 0)
+    const replicas = Rendezvous.order(self, members.filter(takes), copies)
+    yield* Effect.forEach(replicas, send, { concurrency: copies, discard: true })
+    const cursors = replicas.map(({ bootId, id }) => sent.get(`${id}/${bootId}`) ?? 0)
     kept = Math.min(...cursors.map((cursor) => cursor === Infinity ? 0 : cursor))
   })
 
   /** Other nodes' lines are saved only at shutdown, because of their volume. */
   const save = Effect.fnUntraced(function*(others: ReadonlyArray<Line.Line>) {
-    const { lines, next } = book.since(0, limits)
+    const { lines, next } = logStore.since(0, limits)
     if (next === saved) return
     const all = Line.newest([...others, ...lines].sort(Line.byTime), savedLimits)
     yield* store.replace(path, Store.seal(new TextEncoder().encode(yield* encode(all))))
@@ -91,15 +91,15 @@ export const make = Effect.gen(function*() {
     const view = yield* cluster.view
     yield* sendAll(view)
     const changed = Stream.runHead(Stream.filter(cluster.views, (now) => now !== view))
-    yield* Effect.raceFirst(book.grown(kept), changed)
-    yield* Effect.sleep(gathering)
+    yield* Effect.raceFirst(logStore.grown(kept), changed)
+    yield* Effect.sleep(batchInterval)
   })
-  const keeper: LogReplicator = {
+  const replicator: LogReplicator = {
     run: Effect.raceFirst(
       Effect.forever(sending),
       Effect.forever(Effect.andThen(Effect.sleep(saveEvery), save(former)))
     ),
-    flush: Effect.andThen(Effect.flatMap(cluster.view, sendAll), Effect.suspend(() => save(book.copies())))
+    flush: Effect.andThen(Effect.flatMap(cluster.view, sendAll), Effect.suspend(() => save(logStore.copies())))
   }
-  return keeper
+  return replicator
 })

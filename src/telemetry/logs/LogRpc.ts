@@ -35,11 +35,11 @@ export class LogRpc extends RpcGroup.make(
 
 export const layer: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof LogRpc>>, never, LogStore> = LogRpc.toLayer(
   Effect.gen(function*() {
-    const book = yield* LogStore
+    const logStore = yield* LogStore
     return LogRpc.of({
-      LogHistory: ({ filter, size }) => book.history(filter, size),
-      LogFollow: ({ filter, from }) => book.follow(filter, from),
-      LogKeep: ({ lines }) => Effect.sync(() => book.keep(lines))
+      LogHistory: ({ filter, size }) => logStore.history(filter, size),
+      LogFollow: ({ filter, from }) => logStore.follow(filter, from),
+      LogKeep: ({ lines }) => Effect.sync(() => logStore.keep(lines))
     })
   })
 )

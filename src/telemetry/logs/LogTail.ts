@@ -18,15 +18,15 @@ import { Ordering } from "./Ordering.ts"
 import { type Cursor, RingBuffer } from "./RingBuffer.ts"
 import * as Sources from "./Sources.ts"
 
-const kept = 1024 * 1024
+const bufferSize = 1024 * 1024
 const maxBatches = 4
 /** Lines are held for one to two intervals, so that older lines from other nodes can arrive. */
 const interval = "200 millis"
 const retryAfter = "1 second"
 /** Consecutive failures before a node is reported as unresponsive. It may just be starting or stopping. */
-const silentTries = 10
+const maxQuietFailures = 10
 /** The timeout for fetching a member's end cursor. On a timeout, its log is read from the start. */
-const startWithin = "1 second"
+const cursorTimeout = "1 second"
 
 interface Piece {
   /** Events other than log lines, which are emitted first. */
@@ -56,7 +56,7 @@ type Arrival =
 export const make = Effect.fnUntraced(function*(options: Options) {
   const { cluster, filter } = options
   const arrivals = yield* Queue.bounded<Arrival>(maxBatches)
-  const ring = new RingBuffer<Piece>(kept)
+  const ring = new RingBuffer<Piece>(bufferSize)
   let more = Deferred.makeUnsafe<void>()
   yield* watchAll(options, arrivals)
   const next = ordered(arrivals, filter.function)
@@ -67,9 +67,9 @@ export const make = Effect.fnUntraced(function*(options: Options) {
       piece.lines.length
     )
     ring.push({ value: piece, size, count })
-    const told = more
+    const waiting = more
     more = Deferred.makeUnsafe()
-    Deferred.doneUnsafe(told, Exit.void)
+    Deferred.doneUnsafe(waiting, Exit.void)
   })))
   const { self } = yield* cluster.view
 
@@ -111,7 +111,7 @@ const watchAll = Effect.fnUntraced(function*(
     sourcesOf(yield* cluster.view),
     (source) =>
       Stream.runHead(source.history(filter, 0)).pipe(
-        Effect.timeoutOption(startWithin),
+        Effect.timeoutOption(cursorTimeout),
         Effect.map(Option.flatten),
         Effect.orElseSucceed(() => Option.none<Batch>()),
         Effect.map(Option.map(({ next }) => cursors.set(source.key, next)))
@@ -123,12 +123,12 @@ const watchAll = Effect.fnUntraced(function*(
   const watch = Effect.fnUntraced(function*(source: Sources.Source) {
     const { key, node } = source
     let failures = 0
-    let isTold = false
+    let isReported = false
     while (true) {
       const followed = source.follow(filter, cursors.get(key) ?? 0).pipe(
         Stream.runForEach((batch) => {
           failures = 0
-          isTold = false
+          isReported = false
           cursors.set(key, batch.next)
           return Queue.offer(arrivals, { node, batch })
         })
@@ -138,8 +138,8 @@ const watchAll = Effect.fnUntraced(function*(
       const end = Sources.endOf(yield* cluster.view, source)
       if (end !== undefined) return yield* Queue.offer(arrivals, { node, problem: end })
       failures++
-      if (isTold || (problem === Event.silent && failures < silentTries)) continue
-      isTold = true
+      if (isReported || (problem === Event.silent && failures < maxQuietFailures)) continue
+      isReported = true
       yield* Queue.offer(arrivals, { node, problem })
     }
   })

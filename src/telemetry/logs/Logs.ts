@@ -21,9 +21,9 @@ import * as Sources from "./Sources.ts"
 /** The approximate history budget in characters. Each reader gets a quarter of the remainder. */
 const maxHistory = 16 * 1024 * 1024
 /** The minimum budget per reader. */
-const leastHistory = 256 * 1024
-const historyWithin = "3 seconds"
-const atOnce = 16
+const minHistory = 256 * 1024
+const historyTimeout = "3 seconds"
+const maxConcurrency = 16
 
 /** The log history and the live stream that follows it. */
 export interface Reading {
@@ -43,7 +43,7 @@ export class Logs extends Context.Service<Logs, {
 
 const historyOf = (source: Sources.Source, filter: Line.Filter, size: number) =>
   Stream.runCollect(source.history(filter, size)).pipe(
-    Effect.timeoutOrElse({ duration: historyWithin, orElse: () => Effect.fail(Event.silent) }),
+    Effect.timeoutOrElse({ duration: historyTimeout, orElse: () => Effect.fail(Event.silent) }),
     Effect.result,
     Effect.map((batches) => ({ source, batches }))
   )
@@ -63,7 +63,7 @@ const make = Effect.gen(function*() {
     const subscribed = follow
       ? yield* Effect.flatMap(RcMap.get(feeds, lasting), ({ subscribe }) => subscribe)
       : undefined
-    const share = Math.max(leastHistory, Math.floor(room / 4))
+    const share = Math.max(minHistory, Math.floor(room / 4))
     room -= share
     const taken = yield* Effect.cached(Effect.sync(() => {
       room += share
@@ -72,7 +72,7 @@ const make = Effect.gen(function*() {
     const view = yield* cluster.view
     const sources = sourcesOf(view)
     const size = Math.floor(share / Math.max(1, sources.length))
-    const all = yield* Effect.forEach(sources, (source) => historyOf(source, filter, size), { concurrency: atOnce })
+    const all = yield* Effect.forEach(sources, (source) => historyOf(source, filter, size), { concurrency: maxConcurrency })
     const now = yield* Clock.currentTimeMillis
     const lines = new Map<string, Line.Line>()
     /** The last sequence number seen from each process. */

@@ -27,7 +27,7 @@ const maxText = 8192
 const textOf = (value: unknown): string =>
   (typeof value === "string" ? value : Formatter.format(value)).slice(0, maxText)
 
-const logger = (book: LogStore["Service"]) =>
+const logger = (logStore: LogStore["Service"]) =>
   Logger.make<unknown, void>(({ cause, date, fiber, logLevel, message }) => {
     const [text = "", ...more] = (Array.isArray(message) ? message : [message]).map(textOf)
     if (text === Executor.logged.line) return
@@ -36,7 +36,7 @@ const logger = (book: LogStore["Service"]) =>
     if (more.length > 0) fields["details"] = more.join(" ")
     if (cause.reasons.length > 0) fields["cause"] = Cause.pretty(cause).slice(0, maxText)
     const isFailure = text === Executor.logged.failure
-    book.write({
+    logStore.write({
       at: date.getTime(),
       level: levels[logLevel],
       text: isFailure ? fields["cause"] ?? text : text,
@@ -48,10 +48,10 @@ const logger = (book: LogStore["Service"]) =>
   })
 
 /** Runs `effect` with an additional logger that writes to the store. */
-export const provide = <A, E, R>(effect: Effect.Effect<A, E, R>, book: LogStore["Service"]): Effect.Effect<A, E, R> =>
+export const provide = <A, E, R>(effect: Effect.Effect<A, E, R>, logStore: LogStore["Service"]): Effect.Effect<A, E, R> =>
   Effect.flatMap(
     Logger.CurrentLoggers,
-    (loggers) => Effect.provideService(effect, Logger.CurrentLoggers, new Set([...loggers, logger(book)]))
+    (loggers) => Effect.provideService(effect, Logger.CurrentLoggers, new Set([...loggers, logger(logStore)]))
   )
 
 /** Converts function output to a log line. */

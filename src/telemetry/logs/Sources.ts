@@ -30,7 +30,7 @@ const reasonOf = (cause: Cause.Cause<unknown>): string => {
 
 /** Creates a function that lists the log sources in a cluster view. */
 export const make = Effect.gen(function*() {
-  const book = yield* LogStore
+  const logStore = yield* LogStore
   const clients = yield* Peers.clientsOf(LogRpc)
   const remote = <A, E>(member: ClusterView.MemberView, use: (client: Client) => Stream.Stream<A, E>) =>
     Stream.unwrap(Effect.gen(function*() {
@@ -44,10 +44,10 @@ export const make = Effect.gen(function*() {
       node: member.id,
       key: `${member.id}/${member.bootId}`,
       history: (filter, size) =>
-        member.id === self ? book.history(filter, size) : remote(member, (_) => _.LogHistory({ filter, size })),
+        member.id === self ? logStore.history(filter, size) : remote(member, (_) => _.LogHistory({ filter, size })),
       follow: (filter, from) =>
         member.id === self
-          ? Stream.mapError(book.follow(filter, from), () => "has too many readers")
+          ? Stream.mapError(logStore.follow(filter, from), () => "has too many readers")
           : remote(member, (_) => _.LogFollow({ filter, from }))
     }))
 })

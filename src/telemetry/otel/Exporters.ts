@@ -17,21 +17,21 @@ import * as Serialization from "./Serialization.ts"
 
 const maxOpen = 4
 
-type Complain = (trouble: { readonly collector: string; readonly cause: string }) => void
+type FailureReporter = (failure: { readonly collector: string; readonly cause: string }) => void
 
 export type Log = (message: string, fields: Readonly<Record<string, unknown>>) => void
 
 /** Logs export failures at most once per minute for each collector. */
-const complainer = (log: Log): Complain => {
-  const complaints = new LogThrottle()
-  return (trouble) => {
-    if (complaints.due(trouble.collector, performance.now())) {
-      log("could not export telemetry to the collector", trouble)
+const makeReporter = (log: Log): FailureReporter => {
+  const throttle = new LogThrottle()
+  return (failure) => {
+    if (throttle.due(failure.collector, performance.now())) {
+      log("could not export telemetry to the collector", failure)
     }
   }
 }
 
-const bounded = (client: HttpClient.HttpClient, within: number, complain: Complain): HttpClient.HttpClient => {
+const bounded = (client: HttpClient.HttpClient, within: number, report: FailureReporter): HttpClient.HttpClient => {
   let open = 0
   return HttpClient.transform(client, (response, request) => {
     const failed = (description: string) =>
@@ -43,10 +43,10 @@ const bounded = (client: HttpClient.HttpClient, within: number, complain: Compla
       Effect.tap(({ status }) =>
         status < 300
           ? Effect.void
-          : Effect.sync(() => complain({ collector: placeOf(request.url), cause: `status ${status}` }))
+          : Effect.sync(() => report({ collector: redactUrl(request.url), cause: `status ${status}` }))
       ),
       Effect.tapError((error) =>
-        Effect.sync(() => complain({ collector: placeOf(request.url), cause: causeOf(error) }))
+        Effect.sync(() => report({ collector: redactUrl(request.url), cause: causeOf(error) }))
       ),
       Effect.ensuring(Effect.sync(() => open--))
     )
@@ -60,13 +60,13 @@ const causeOf = ({ reason }: HttpClientError.HttpClientError): string => {
 }
 
 /** Strips credentials and the query string from a URL. */
-const placeOf = (url: string): string => URL.canParse(url) ? `${new URL(url).origin}${new URL(url).pathname}` : "-"
+const redactUrl = (url: string): string => URL.canParse(url) ? `${new URL(url).origin}${new URL(url).pathname}` : "-"
 
-const around = (settings: Settings, signal: Signal, protocol: Protocol, log: Log) =>
+const exporterDependencies = (settings: Settings, signal: Signal, protocol: Protocol, log: Log) =>
   Layer.mergeAll(
     Layer.effect(
       HttpClient.HttpClient,
-      Effect.map(HttpClient.HttpClient, (client) => bounded(client, timeoutMs(settings, signal), complainer(log)))
+      Effect.map(HttpClient.HttpClient, (client) => bounded(client, timeoutMs(settings, signal), makeReporter(log)))
     ).pipe(Layer.provide(CollectorClient.layer(settings, signal, (cause) =>
       log("ignoring an OpenTelemetry setting", { cause })))),
     Serialization.layer(protocol),
@@ -83,7 +83,7 @@ export const traces = (
   protocol: Protocol,
   log: Log
 ): Layer.Layer<OtlpExporter.Flusher> =>
-  Layer.provide(OtlpTracer.layerFromConfig(resourceOf(settings)), around(settings, "TRACES", protocol, log))
+  Layer.provide(OtlpTracer.layerFromConfig(resourceOf(settings)), exporterDependencies(settings, "TRACES", protocol, log))
 
 /** Exports all registered metrics at the configured interval. */
 export const metrics = (
@@ -91,4 +91,4 @@ export const metrics = (
   protocol: Protocol,
   log: Log
 ): Layer.Layer<OtlpExporter.Flusher> =>
-  Layer.provide(OtlpMetrics.layerFromConfig(resourceOf(settings)), around(settings, "METRICS", protocol, log))
+  Layer.provide(OtlpMetrics.layerFromConfig(resourceOf(settings)), exporterDependencies(settings, "METRICS", protocol, log))

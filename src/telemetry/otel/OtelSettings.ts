@@ -87,14 +87,14 @@ const rules: ReadonlyArray<Rule> = [
 ]
 
 /** Matches the variables whose values are case-insensitive. */
-const words = /(?:_EXPORTER|_COMPRESSION|_PROTOCOL|_PREFERENCE|_SAMPLER|_DISABLED)$/
+const caseInsensitive = /(?:_EXPORTER|_COMPRESSION|_PROTOCOL|_PREFERENCE|_SAMPLER|_DISABLED)$/
 
-const given = (env: Variables): Record<string, string> => {
+const readVariables = (env: Variables): Record<string, string> => {
   const found: Record<string, string> = {}
   for (const name in env) {
     const value = env[name]?.trim()
     if (name.startsWith("OTEL_") && value !== undefined && value !== "") {
-      found[name] = words.test(name) ? value.toLowerCase() : value
+      found[name] = caseInsensitive.test(name) ? value.toLowerCase() : value
     }
   }
   return found
@@ -115,7 +115,7 @@ export const read = (
   env: Variables,
   self: Pick<Settings, "instance" | "release">
 ): { readonly settings: Settings | undefined; readonly warnings: ReadonlyArray<string> } => {
-  const all = given(env)
+  const all = readVariables(env)
   const warnings: Array<string> = []
   if (/^(?:true|yes|y|on|1)$/.test(all["OTEL_SDK_DISABLED"] ?? "")) return { settings: undefined, warnings }
   const variables: Record<string, string> = {}

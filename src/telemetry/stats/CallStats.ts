@@ -18,36 +18,36 @@ export class Figures extends Context.Service<Figures, {
   readonly of: (names: ReadonlyArray<string>) => Effect.Effect<ReadonlyMap<string, CallHistogram.Sum>>
 }>()("shoal/telemetry/stats/Figures") {}
 
-const answersWithin = "1 second"
+const requestTimeout = "1 second"
 /** How long to wait for peers before using cached values. */
-const waitsFor = "300 millis"
+const maxWait = "300 millis"
 
 /** A peer's most recent statistics. */
-interface Heard {
+interface PeerStats {
   readonly run: number
   readonly tallies: Map<string, CallHistogram.CallHistogram>
 }
 
 const make = Effect.gen(function*() {
   const cluster = yield* ClusterManager
-  const book = yield* FigureBook
+  const local = yield* FigureBook
   const clients = yield* Peers.clientsOf(StatsRpc)
   const scope = yield* Effect.scope
-  const heard = new Map<string, Heard>()
+  const cache = new Map<string, PeerStats>()
   const wanted = new Set<string>()
   const turn = yield* Semaphore.make(1)
 
-  const ask = Effect.fnUntraced(function*({ bootId, id, meta }: ClusterView.MemberView, names: ReadonlyArray<string>) {
+  const fetchStats = Effect.fnUntraced(function*({ bootId, id, meta }: ClusterView.MemberView, names: ReadonlyArray<string>) {
     const peer = PeerAddress.peerOf({ id, bootId, meta })
     if (peer === undefined) return
     const tallies = yield* (yield* clients(peer)).CallFigures({ names })
-    const before = heard.get(id)
+    const before = cache.get(id)
     const known = before?.run === bootId && before.tallies.size < CallHistogram.maxFunctions
       ? before.tallies
       : new Map()
     for (const tally of tallies) known.set(tally.name, tally)
-    heard.set(id, { run: bootId, tallies: known })
-  }, (asking) => Effect.ignoreCause(Effect.timeoutOption(Effect.scoped(asking), answersWithin)))
+    cache.set(id, { run: bootId, tallies: known })
+  }, (asking) => Effect.ignoreCause(Effect.timeoutOption(Effect.scoped(asking), requestTimeout)))
 
   const refresh = Effect.suspend(() => {
     const names = [...wanted].slice(0, maxNames)
@@ -56,8 +56,8 @@ const make = Effect.gen(function*() {
     return Effect.flatMap(cluster.view, ({ members, self }) => {
       const others = members.filter(({ id, meta, status }) => status === "alive" && id !== self && meta !== undefined)
       const there = new Set<string>(others.map(({ id }) => id))
-      for (const id of heard.keys()) if (!there.has(id)) heard.delete(id)
-      return Effect.forEach(others, (member) => ask(member, names), { concurrency: "unbounded", discard: true })
+      for (const id of cache.keys()) if (!there.has(id)) cache.delete(id)
+      return Effect.forEach(others, (member) => fetchStats(member, names), { concurrency: "unbounded", discard: true })
     })
   })
 
@@ -66,11 +66,11 @@ const make = Effect.gen(function*() {
     if (names.length > 0) {
       // Requests that arrive during a refresh are batched into the next one.
       const refreshing = yield* Effect.forkIn(turn.withPermits(1)(refresh), scope)
-      yield* Effect.timeoutOption(Fiber.await(refreshing), waitsFor)
+      yield* Effect.timeoutOption(Fiber.await(refreshing), maxWait)
     }
     const all = new CallHistogram.Tallies()
-    for (const tally of book.read(names)) all.add(tally)
-    for (const { tallies } of heard.values()) {
+    for (const tally of local.read(names)) all.add(tally)
+    for (const { tallies } of cache.values()) {
       for (const name of names) {
         const tally = tallies.get(name)
         if (tally !== undefined) all.add(tally)

@@ -13,7 +13,7 @@ const reign = (epoch: number): Reign => ({
   witnesses: 0
 })
 
-const told = (ask: number, now: number): PendingRegistrations.Told => ({
+const told = (ask: number, now: number): PendingRegistrations.Registration => ({
   _tag: "RegisterReceived",
   now,
   ask,
@@ -23,7 +23,7 @@ const told = (ask: number, now: number): PendingRegistrations.Told => ({
   next: true
 })
 
-const asks = (messages: ReadonlyArray<PendingRegistrations.Told>): Array<number> => messages.map(({ ask }) => ask)
+const asks = (messages: ReadonlyArray<PendingRegistrations.Registration>): Array<number> => messages.map(({ ask }) => ask)
 
 describe("PendingRegistrations", () => {
   it("keeps what it is told until another reign is obeyed, in order", () => {
