@@ -1,4 +1,4 @@
-/** Managers of real layers over RPC on simulated streams, in virtual time; only the membership is scripted. */
+/** Runs real cluster managers over simulated RPC in virtual time, with scripted membership. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -52,7 +52,7 @@ describe("ClusterManager", () => {
     }
   })
 
-  it("makes a registration visible at every replica, also with loss, and shows it to workers who ask", () => {
+  it("replicates registrations despite packet loss and serves them to workers", () => {
     const sim = five(3, { latency: [1, 5], loss: 0.05 })
     registerAll(sim, 10)
     const took = sim.until(
@@ -65,7 +65,7 @@ describe("ClusterManager", () => {
     )
     assert.isDefined(took)
     assert.isTrue(sim.tablesAreEqual())
-    // a lost segment costs 200 ms, more than a look-up waits
+    // A lost segment adds 200 ms, which exceeds the lookup timeout.
     const found = [1, 2, 3, 4].map(() => success(sim.run("n5", (manager) => manager.locate("n4-3"))))
     assert.deepStrictEqual(found.find((one) => one.lease === "none"), {
       nodes: [{ id: sim.node("n4").id, bootId: sim.node("n4").bootId }],
@@ -76,7 +76,7 @@ describe("ClusterManager", () => {
     assert.strictEqual(success(sim.run("n5", (manager) => manager.locate("n4-3"))).lease, "granted")
   })
 
-  it("replaces a killed master within 40 ms, obeyed by all, with every route known", () => {
+  it("fails over within 40 ms without losing routes", () => {
     for (let seed = 1; seed <= 5; seed++) {
       const sim = five(seed)
       registerAll(sim, 5)
@@ -95,7 +95,7 @@ describe("ClusterManager", () => {
     }
   })
 
-  it("refuses registrations whose columns do not fit together", () => {
+  it("rejects registrations with mismatched columns", () => {
     const sim = five(7)
     const [reign, { services }] = [sim.common(), sim.node("n5")]
     if (reign === undefined || services === undefined) throw new Error("not started")
@@ -110,7 +110,7 @@ describe("ClusterManager", () => {
     assert.strictEqual(success(refused)._tag, "Malformed")
   })
 
-  it("lets an old master that was cut off return without deposing anybody", () => {
+  it("keeps the new master when a partitioned one returns", () => {
     const sim = five(3)
     const others = ["n2", "n3", "n4", "n5"].map((id) => sim.node(id).ip)
     sim.net.partition([sim.node("n1").ip], others)
@@ -129,7 +129,7 @@ describe("ClusterManager", () => {
     assert.strictEqual(routesOf(sim, "n2"), 10)
   })
 
-  it("is the same run for the same seed, event by event", () => {
+  it("is deterministic for a given seed", () => {
     const run = () => {
       const sim = five(4, { latency: [0.5, 10], loss: 0.05 })
       registerAll(sim, 3)
@@ -140,7 +140,7 @@ describe("ClusterManager", () => {
     assert.deepStrictEqual(run(), run())
   })
 
-  it("lists a large table in parts, so that its manager goes on meanwhile", () => {
+  it("lists a large table in chunks without blocking the actor", () => {
     const sim = new ControlWorld(18)
     const { id } = sim.start("n1")
     sim.world.runFor(2000)
@@ -158,7 +158,7 @@ describe("ClusterManager", () => {
     assert.isTrue(routes.every(({ nodes }) => nodes.length === 1 && nodes[0]?.id === id))
   })
 
-  it("grants one start of a new function and lets all others wait for it, until it is registered", () => {
+  it("grants one start lease and makes other nodes wait for the registration", () => {
     const sim = five(5)
     const located = sim.running().map((node) => success(sim.run(node.id, (manager) => manager.locate("new"))))
     assert.deepStrictEqual(located.map((one) => one.lease), ["granted", "wait", "wait", "wait", "wait"])
@@ -170,14 +170,14 @@ describe("ClusterManager", () => {
     sim.run("n1", (manager) => manager.register("new"))
     sim.world.runFor(200)
     assert.strictEqual(success(sim.run("n4", (manager) => manager.locate("new"))).lease, "none")
-    // a start that failed passes the lease on at once
+    // A failed start releases the lease immediately.
     assert.strictEqual(success(sim.run("n5", (manager) => manager.locate("other"))).lease, "granted")
     sim.run("n5", (manager) => manager.endLease("other"))
     sim.world.runFor(20)
     assert.strictEqual(success(sim.run("n2", (manager) => manager.locate("other"))).lease, "granted")
   })
 
-  it("answers a look-up within 50 ms when no keeper does, with permission to run it here", () => {
+  it("allows a local start within 50 ms if no replica responds", () => {
     const sim = five(6)
     for (const id of ["n1", "n2", "n3"]) sim.net.pause(sim.node(id).ip)
     const from = sim.world.now
@@ -185,7 +185,7 @@ describe("ClusterManager", () => {
     assert.isAtMost(sim.world.now - from, 51)
   })
 
-  it("asks the next keeper when the one it asks first was killed", () => {
+  it("queries the next replica if the first was killed", () => {
     const sim = five(7)
     registerAll(sim, 1)
     sim.world.runFor(500)
@@ -196,7 +196,7 @@ describe("ClusterManager", () => {
     }
   })
 
-  it("forgets whom gossip has forgotten, with all that it ran", () => {
+  it("drops a forgotten member and its routes", () => {
     const sim = new ControlWorld(17)
     for (const id of ["n1", "n2"]) sim.start(id)
     sim.world.runFor(2000)
@@ -233,7 +233,7 @@ describe("ClusterManager", () => {
 })
 
 describe("calls to the master", () => {
-  it("go to the new master after the old one said that it is none", () => {
+  it("are redirected after NotMaster", () => {
     const sim = five(9)
     const tried: Array<string> = []
     const called = sim.run(
@@ -251,7 +251,7 @@ describe("calls to the master", () => {
     assert.isAbove(tried.length, 1)
   })
 
-  it("are made again at the next master when the one that was called never answers", () => {
+  it("are retried on the new master if the old one hangs", () => {
     const sim = five(13)
     const called = sim.run(
       "n5",
@@ -267,7 +267,7 @@ describe("calls to the master", () => {
     assert.deepStrictEqual(called, Exit.succeed("n2"))
   })
 
-  it("end with NoMaster at the deadline, and at once with the caller's own failures", () => {
+  it("fail with NoMaster on timeout and propagate other errors immediately", () => {
     const sim = five(10)
     const never = sim.run(
       "n5",
@@ -279,24 +279,24 @@ describe("calls to the master", () => {
     assert.deepStrictEqual(Exit.isFailure(own) ? Exit.findErrorOption(own) : own, Option.some("mine" as const))
   })
 
-  it("find a master that reigns above what is written in its catalog", () => {
+  it("reach a master whose epoch exceeds the catalog's", () => {
     const sim = five(19)
     sim.run("n1", (manager) => manager.observeEpoch(40))
     sim.world.runFor(1000)
     sim.peek()
     assert.deepStrictEqual([sim.common()?.id, sim.common()?.epoch], [sim.node("n1").id, 41])
-    // others only remember it, for their next claim
+    // Other nodes only record the epoch for their next claim.
     sim.run("n2", (manager) => manager.observeEpoch(60))
     sim.world.runFor(1000)
     sim.peek()
     assert.strictEqual(sim.common()?.epoch, 41)
   })
 
-  it("tell both ends of a new connection the epoch that the other obeys", () => {
+  it("exchange epochs on a new connection", () => {
     const sim = five(20)
     const { bootId, id, ip, startedAt } = sim.start("n6")
     sim.world.runFor(500)
-    // it hears of a reign that the others do not know
+    // Only this node learns of the reign.
     sim.net.partition([ip], ["n1", "n2", "n3", "n4", "n5"].map((other) => sim.node(other).ip))
     const unknown = { epoch: 9, id: sim.node("n4").id, bootId: 1, startedAt, predecessor: undefined, witnesses: 2 }
     sim.run(id, (manager) => manager.learn({ ...unknown, kind: "witnessed" }))
@@ -317,7 +317,7 @@ describe("calls to the master", () => {
     }
   })
 
-  it("R1: control messages of a lower reign are refused with the one known", () => {
+  it("R1: a message with a lower reign is rejected with the current one", () => {
     const sim = five(11)
     const first = sim.common()
     sim.kill("n1")
@@ -332,7 +332,7 @@ describe("calls to the master", () => {
 })
 
 describe("supervision", () => {
-  it("takes a defect in the answer of another node for no answer", () => {
+  it("treats a peer's defect as a missing response", () => {
     const sim = five(15)
     const { services } = sim.node("n2")
     if (services === undefined) throw new Error("n2 has not started")
@@ -344,7 +344,7 @@ describe("supervision", () => {
     assert.strictEqual(error?._tag, "Unavailable")
   })
 
-  it("starts the actor anew after a defect, with its reign, its members and what it had registered", () => {
+  it("restarts the actor with its reign, members and registrations", () => {
     for (const id of ["n1", "n2", "n5"]) {
       const sim = five(12)
       registerAll(sim, 4)
@@ -365,7 +365,7 @@ describe("supervision", () => {
     }
   })
 
-  it("goes on with the mail behind the message that broke it, and answers who asked", () => {
+  it("processes the remaining messages after a defect", () => {
     for (const id of ["n1", "n2", "n5"]) {
       const sim = five(14)
       const { services } = sim.node(id)
@@ -374,7 +374,7 @@ describe("supervision", () => {
       const bug = (): never => {
         throw new Error("a bug")
       }
-      // all of it is one turn
+      // These all arrive in one batch.
       const broken = sim.world.fork(actor.read(bug))
       const registered = sim.world.fork(manager.register("behind"))
       const reigns = sim.world.fork(actor.read((state) => state.election.reign?.id))

@@ -1,4 +1,4 @@
-/** One node of `ControlSim`: its state machine, its disk, and what the oracle for gossip has told it. */
+/** A `ControlSim` node: its state machine, disk and simulated gossip view. */
 import type * as ClusterMessage from "../../src/cluster/state/ClusterMessage.ts"
 import type * as ClusterState from "../../src/cluster/state/ClusterState.ts"
 import * as Reign from "../../src/cluster/state/Reign.ts"
@@ -10,7 +10,7 @@ type Input = ClusterMessage.Input
 export interface Disk {
   floor: number
   reign: Reign.Reign | undefined
-  /** takes nothing */
+  /** Makes all writes fail. */
   full: boolean
 }
 
@@ -43,22 +43,22 @@ export interface SimNode {
 export interface SimOptions {
   readonly seed: number
   readonly latency?: readonly [number, number]
-  /** share of messages that arrive 200 ms late, as a retransmission does */
+  /** The fraction of messages delayed by a 200 ms retransmission. */
   readonly loss?: number
-  /** breaks a rule: may change the input or the state before a step; undefined drops the input */
+  /** Injects a bug by changing the input or state before a step. Returning undefined drops the input. */
   readonly mutate?: (input: Input, node: SimNode) => Input | undefined
-  /** breaks a rule: a restart finds nothing on disk */
+  /** Injects a bug that clears the disk on restart. */
   readonly forgetful?: boolean
 }
 
-/** What changes when a control message is applied. */
+/** Summarizes the state that control messages can change. */
 export const fingerprint = (node: SimNode): string => {
   const { replica } = node.state
   const { hash, size } = RoutingTable.digest(replica.table)
   return `${size}:${hash}:${replica.applied ?? "-"}`
 }
 
-/** The reign that a control message is for; `obeyed` is the receiver's, which may be the one after that of the message. */
+/** Returns the reign that a message targets. `obeyed` is the receiver's current reign. */
 export const controlReign = (input: Input, obeyed: Reign.Reign | undefined): Reign.Reign | undefined => {
   switch (input._tag) {
     case "SnapshotReceived":
@@ -72,7 +72,7 @@ export const controlReign = (input: Input, obeyed: Reign.Reign | undefined): Rei
   }
 }
 
-/** What gossip makes of another member: suspicion after about 1.5 s, death after 5 to 8 s. True when that is news. */
+/** Simulates failure detection: suspect after about 1.5 s, dead after 5 to 8 s. Returns whether the status changed. */
 export const judge = (
   node: SimNode,
   other: SimNode,

@@ -1,5 +1,4 @@
-/** A control plane of many nodes without sockets or fibers: the pure state machines, a queue of events, and an oracle for
- * gossip. It checks R1 and R2 at every step and R5 on demand; `mutate` breaks one rule to prove the checkers. */
+/** A discrete-event simulation of the pure control plane. Checks R1 and R2 at every step and R5 on demand. */
 import type * as ClusterMessage from "../../src/cluster/state/ClusterMessage.ts"
 import * as ClusterState from "../../src/cluster/state/ClusterState.ts"
 import { draw } from "../../src/cluster/state/ElectionState.ts"
@@ -15,14 +14,14 @@ type WithoutNow<I> = I extends { readonly now: number } ? Omit<I, "now"> : never
 
 export class ControlSim {
   now = 0
-  /** how long a write takes at least */
+  /** The minimum disk write latency. */
   diskMillis = 1
   readonly nodes = new Map<string, SimNode>()
   readonly disks = new Map<string, Disk>()
   readonly log: Array<string> = []
   readonly violations: Array<string> = []
   readonly rejected = new Map<string, number>()
-  /** every change of a node's obeyed reign */
+  /** Every reign change on every node. */
   readonly reigns: Array<{ readonly at: number; readonly node: string; readonly reign: Reign.Reign }> = []
   private readonly cuts = new Set<string>()
   private readonly heap: Array<{ at: number; order: number; run: () => void }> = []
@@ -30,7 +29,7 @@ export class ControlSim {
   private asks = 0
   random: number
   private readonly options: SimOptions
-  /** the highest epoch by which each member ever reigned */
+  /** The highest epoch that each member has held. */
   private readonly claimed = new Map<string, number>()
 
   constructor(options: SimOptions) {
@@ -51,7 +50,7 @@ export class ControlSim {
     const end = this.now + millis
     for (;;) {
       const next = this.heap.at(-1)
-      // a machine that breaks its rules may never come to rest
+      // A mutant may never settle.
       if (next === undefined || next.at > end || this.violations.length > 20) break
       this.heap.pop()
       this.now = next.at
@@ -60,7 +59,7 @@ export class ControlSim {
     this.now = end
   }
 
-  /** Runs until the condition holds; false when it did not within `millis`. */
+  /** Runs until the condition holds, or returns false after `millis`. */
   runUntil(condition: () => boolean, millis: number): boolean {
     const end = this.now + millis
     while (!condition()) {
@@ -179,7 +178,7 @@ export class ControlSim {
     return node?.up === true && node.bootId === bootId
   }
 
-  /** The reign all running nodes obey, if it is one. */
+  /** Returns the reign if all running nodes agree on it. */
   commonReign(): Reign.Reign | undefined {
     const [first, ...rest] = this.running()
     const reign = first?.state.election.reign
@@ -234,7 +233,7 @@ export class ControlSim {
     })
   }
 
-  /** Has a node that may be master hand over; how that ended, if it does. */
+  /** Requests a handover and passes the result to `done`. */
   handover(from: string, to: string, done: (answer: ClusterMessage.Answer) => void = () => undefined): void {
     const node = this.nodes.get(from)
     if (node === undefined || !node.up) return
@@ -262,7 +261,7 @@ export class ControlSim {
     this.step(node, { ...input, ask } as WithoutNow<Input>)
   }
 
-  /** A call to a peer; `undefined` is a failure (refused, or no answer within 1 s). */
+  /** Calls a peer. `undefined` means a refused connection or a 1 s timeout. */
   private call(
     from: SimNode,
     to: Member.Run,
@@ -484,7 +483,7 @@ export class ControlSim {
     }
   }
 
-  /** Repeats the dial while the watch lasts: a refusal is told, silence is silence. */
+  /** Keeps redialing the master. Only refused connections are reported. */
   private dialWatch(node: SimNode, target: Member.Run | undefined): void {
     if (target === undefined) return
     this.after(100, () => {

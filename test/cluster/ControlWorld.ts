@@ -1,5 +1,5 @@
-/** A control plane of real layers in virtual time: manager, actor, RPC over simulated streams, a store per node. Only the
- * membership is scripted: it tells of starts at once, of kills when the test says so, and carries the reign with delay. */
+/** Runs the real control plane layers in virtual time. Membership is scripted, so each test decides when failures
+ * are detected. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
@@ -65,7 +65,7 @@ export class ControlWorld {
   readonly trace: Array<string> = []
   readonly stores = new Map<string, Layer.Layer<Store.Store>>()
 
-  /** What this cluster measures, apart from others of the process. */
+  /** A private registry that isolates this cluster's metrics. */
   readonly metrics: Metric.MetricRegistry = new Map()
   private readonly tracer: Tracer.Tracer
 
@@ -129,7 +129,7 @@ export class ControlWorld {
     return effect.pipe(Effect.withTracer(this.tracer), Effect.provideService(Metric.MetricRegistry, this.metrics))
   }
 
-  /** The process ends at once; gossip learns of it when `fail` is called. */
+  /** Kills a node. Gossip does not notice until `fail` is called. */
   kill(id: string): void {
     const node = this.node(id)
     node.up = false
@@ -137,12 +137,12 @@ export class ControlWorld {
     node.fiber?.interruptUnsafe()
   }
 
-  /** What gossip concludes some seconds after a kill. */
+  /** Makes gossip declare a node dead. */
   fail(id: string): void {
     for (const other of this.running()) this.tell(other, "Failed", this.node(id), "dead")
   }
 
-  /** Gossip keeps the dead for a time. */
+  /** Expires a dead node's tombstone. */
   forget(id: string): void {
     for (const other of this.running()) {
       this.tell(other, "Forgotten", this.node(id), "dead")
@@ -162,7 +162,7 @@ export class ControlWorld {
     return exit
   }
 
-  /** Runs until the condition holds; the time it took, or undefined. */
+  /** Runs until the condition holds and returns the elapsed time, or undefined on timeout. */
   until(condition: () => boolean, millis: number, step = 1): number | undefined {
     const from = this.world.now
     while (!condition()) {
@@ -176,7 +176,7 @@ export class ControlWorld {
     return new Map(this.running().map((node) => [node.id, this.state(node)?.election.reign]))
   }
 
-  /** The reign that all running nodes obey, if it is one. */
+  /** Returns the reign if all running nodes agree on it. */
   common(): Reign.Reign | undefined {
     const [first, ...rest] = [...this.views().values()]
     return rest.every((reign) => Reign.equals(reign, first)) ? first : undefined
@@ -198,7 +198,7 @@ export class ControlWorld {
 
   private readonly peeked = new Map<WorldNode, ClusterState.ClusterState>()
 
-  /** Looks at every node's state; call it after time has passed (a restarted actor has a new state). */
+  /** Refreshes the references to each node's state, which an actor restart replaces. */
   peek(): void {
     for (const node of this.running()) {
       const { services } = node
@@ -252,7 +252,7 @@ export class ControlWorld {
     }
   }
 
-  /** Gossip meets again after a partition. */
+  /** Syncs gossip items after a partition heals. */
   exchangeItems(): void {
     for (const node of this.running()) {
       for (const other of this.running()) if (other.item !== undefined) this.hear(node, other.item)

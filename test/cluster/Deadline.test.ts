@@ -11,7 +11,7 @@ const bounding = Effect.map(
 )
 
 describe("Deadline", () => {
-  it.effect("gives the answer of a call, and the substitute for one that fails", () =>
+  it.effect("returns the result, or the fallback on failure", () =>
     Effect.gen(function*() {
       const bound = yield* bounding
       assert.strictEqual(yield* bound(Effect.succeed("at once")), "at once")
@@ -22,7 +22,7 @@ describe("Deadline", () => {
       assert.strictEqual(yield* Fiber.join(later), "in time")
     }))
 
-  it.effect("gives up each call when its own time is over, and does not wait for it to end", () =>
+  it.effect("times out each call separately without awaiting cancellation", () =>
     Effect.gen(function*() {
       const bound = yield* bounding
       const given = new Map<number, string>()
@@ -43,7 +43,7 @@ describe("Deadline", () => {
       assert.strictEqual(yield* bound(Effect.succeed("again")), "again")
     }))
 
-  it.effect("counts from when a call is on its way, not the work before it", () =>
+  it.effect("excludes setup time from the timeout", () =>
     Effect.gen(function*() {
       const clock = yield* Clock.Clock
       let worked = 0n
@@ -64,7 +64,7 @@ describe("Deadline", () => {
       assert.strictEqual(yield* Fiber.join(waiting), "instead")
     }))
 
-  it.effect("ends a call whose caller goes away", () =>
+  it.effect("cancels a call when its caller is interrupted", () =>
     Effect.gen(function*() {
       const bound = yield* bounding
       let ended = false

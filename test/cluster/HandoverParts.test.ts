@@ -20,7 +20,7 @@ const partOf = (given: Partial<HandoverParts.Part>): HandoverParts.Part => ({
 })
 
 describe("HandoverParts", () => {
-  it.effect("tells a member that does not obey yet from one that was not reached", () =>
+  it.effect("distinguishes an unreachable member from one that has not accepted the reign", () =>
     Effect.gen(function*() {
       const told: Array<HandoverParts.Heard> = []
       const part = partOf({ heard: (_from, _reign, heard) => Effect.sync(() => void told.push(heard)) })
@@ -36,7 +36,7 @@ describe("HandoverParts", () => {
       ])
     }))
 
-  it.effect("waits for a moment without writes, but not for ever", () =>
+  it.effect("waits a limited time for a gap between writes", () =>
     Effect.gen(function*() {
       const [calm, busy] = [partOf({}), partOf({ name: "busy", calm: Effect.never })]
       yield* HandoverParts.calm(new Map([[calm.name, calm]]))

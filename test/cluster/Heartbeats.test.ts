@@ -8,7 +8,7 @@ import type * as RpcServer from "effect/rpc/RpcServer"
 import * as Heartbeats from "../../src/cluster/Heartbeats.ts"
 import { Caller } from "../../src/peers/PeerServer.ts"
 
-/** A connection on which the peer has asked for beats. */
+/** Creates a connection whose peer has subscribed to heartbeats. */
 const asked = Effect.fnUntraced(function*(caller: Caller["Service"], send: Effect.Effect<void>) {
   const request = { _tag: "Request", id: 1, tag: "ClusterBeat", payload: {}, headers: [] } as const
   const sent: Array<unknown> = []
@@ -35,7 +35,7 @@ const asked = Effect.fnUntraced(function*(caller: Caller["Service"], send: Effec
 const caller = () => Caller.of({ id: "a", bootId: 1, epoch: 0 })
 
 describe("Heartbeats", () => {
-  it.effect("are repeated to a peer as long as it listens", () =>
+  it.effect("are sent while the peer is subscribed", () =>
     Effect.gen(function*() {
       const peer = caller()
       const sent = yield* asked(peer, Effect.void)
@@ -49,7 +49,7 @@ describe("Heartbeats", () => {
       assert.deepStrictEqual(sent, [[7, RpcMessage.constPong], [7, RpcMessage.constPong]])
     }).pipe(Effect.scoped))
 
-  it.effect("wait for a peer that does not read, and hold nobody up", () =>
+  it.effect("do not block on a stalled peer", () =>
     Effect.gen(function*() {
       const peer = caller()
       const room = yield* Deferred.make<void>()
@@ -64,7 +64,7 @@ describe("Heartbeats", () => {
       assert.lengthOf(sent, 2)
     }).pipe(Effect.scoped))
 
-  it.effect("are sent whole to a peer whose connection has no way to repeat them", () =>
+  it.effect("are sent in full if the connection lacks brief mode", () =>
     Effect.gen(function*() {
       assert.isFalse(yield* new Heartbeats.Listeners().add(caller()))
     }).pipe(Effect.scoped))

@@ -18,14 +18,14 @@ const known: Found = { _tag: "Known", nodes: [{ id: Member.id("b"), bootId: 7 }]
 
 const binary = Effect.provide(RpcSerialization.RpcSerialization, FrameParser.layer)
 
-/** Both ends of a connection: what one sends, the other hears at once. `served` are the requests that a server got. */
+/** Creates an in-memory connection. `served` records the requests that reach the RPC server. */
 const connected = Effect.fnUntraced(function*(
   glance: Lookups.SyncResolver,
   serialization: RpcSerialization.RpcSerialization["Service"] = RpcSerialization.json
 ) {
   const { codecFor } = serialization
   const ends = { here: serialization.makeUnsafe(), there: serialization.makeUnsafe() }
-  /** As it arrives. */
+  /** Simulates sending a message over the wire. */
   const across = <A>(message: A): A => {
     const bytes = ends.here.encode(message)
     if (bytes === undefined) throw new Error("nothing was sent")
@@ -83,7 +83,7 @@ const connected = Effect.fnUntraced(function*(
 })
 
 describe("Lookups", () => {
-  it.effect("end with a glance, or are left to the server", () =>
+  it.effect("resolve synchronously or fall through to the server", () =>
     Effect.gen(function*() {
       const { ask, begin, served } = yield* connected(({ version }) => version === "f" ? known : undefined)
       assert.deepStrictEqual(yield* ask({ version: "f", live: 0 }), known)
@@ -93,7 +93,7 @@ describe("Lookups", () => {
       assert.isUndefined(other.pollUnsafe())
     }).pipe(Effect.scoped))
 
-  it.effect("travel in short frames, and reach the server as it reads all others", () =>
+  it.effect("use short frames, which are converted for the server", () =>
     Effect.gen(function*() {
       const serialization = yield* binary
       const { ask, begin, served } = yield* connected(
@@ -102,14 +102,14 @@ describe("Lookups", () => {
       )
       assert.deepStrictEqual(yield* ask({ version: "f", live: 3 }), known)
       yield* begin("g")
-      yield* begin("größer") // fits no short frame
+      yield* begin("größer") // This version cannot use a short frame.
       const payloads = served.map((message) => message._tag === "Request" ? message.payload : undefined)
       const decode = Schema.decodeUnknownEffect(serialization.codecFor(Query.payloadSchema))
       const read = yield* Effect.forEach(payloads, (payload) => decode(payload))
       assert.deepStrictEqual(read, [{ version: "g", live: 0 }, { version: "größer", live: 0 }])
     }).pipe(Effect.scoped))
 
-  it.effect("all end with the connection", () =>
+  it.effect("fail when the connection closes", () =>
     Effect.gen(function*() {
       const { begin, hear } = yield* connected(() => undefined)
       const asking = [yield* begin("f"), yield* begin("g")]
@@ -117,7 +117,7 @@ describe("Lookups", () => {
       for (const one of asking) assert.isTrue(Exit.hasDies(yield* Fiber.await(one)))
     }).pipe(Effect.scoped))
 
-  it.effect("end with a defect when the answer is none, and no other call with them", () =>
+  it.effect("die on a malformed response without affecting other calls", () =>
     Effect.gen(function*() {
       const { begin, hear } = yield* connected(() => undefined)
       const [first, second] = [yield* begin("f"), yield* begin("g")]

@@ -14,7 +14,7 @@ const refused = Effect.map(
   ({ count }) => count
 )
 
-/** What a turn hands out, by kind. */
+/** Drains one batch and returns its message tags. */
 const turn = Effect.fnUntraced(function*(mailbox: Mailbox) {
   yield* mailbox.awaitBatch
   const tags: Array<string> = []
@@ -30,8 +30,8 @@ const filled = Effect.gen(function*() {
   return mailbox
 })
 
-describe("a beat that repeats the one before", () => {
-  it.effect("starts no turn, and is taken before all that the next one brings", () =>
+describe("an unchanged heartbeat", () => {
+  it.effect("does not wake the actor and comes first in the next batch", () =>
     Effect.gen(function*() {
       const mailbox = yield* Mailbox.make
       const reign = { ...from, epoch: 1, startedAt: 1, predecessor: undefined, kind: "plain", witnesses: 0 } as const
@@ -43,7 +43,7 @@ describe("a beat that repeats the one before", () => {
 })
 
 describe("a full mailbox", () => {
-  it.effect("refuses what other nodes and callers ask, and counts it", () =>
+  it.effect("rejects and counts requests", () =>
     Effect.gen(function*() {
       const mailbox = yield* filled
       const before = yield* refused
@@ -57,7 +57,7 @@ describe("a full mailbox", () => {
       assert.deepStrictEqual(yield* turn(mailbox), ["LeaseEnded"])
     }))
 
-  it.effect("lets what this node itself says wait for a place", () =>
+  it.effect("makes local events wait", () =>
     Effect.gen(function*() {
       const mailbox = yield* filled
       const posting = yield* Effect.forkChild(mailbox.post({ _tag: "Retiring" }), { startImmediately: true })
@@ -67,7 +67,7 @@ describe("a full mailbox", () => {
       assert.deepStrictEqual(yield* turn(mailbox), ["Retiring"])
     }))
 
-  it.effect("remembers that the timer rang", () =>
+  it.effect("does not lose timer events", () =>
     Effect.gen(function*() {
       const mailbox = yield* filled
       mailbox.ring()
@@ -78,8 +78,8 @@ describe("a full mailbox", () => {
     }))
 })
 
-describe("a turn that a defect ends", () => {
-  it.effect("leaves its rest to the next, behind the members, and answers whoever asked before", () =>
+describe("a batch interrupted by a defect", () => {
+  it.effect("fails the request in progress, restores the members and then continues", () =>
     Effect.gen(function*() {
       const mailbox = yield* Mailbox.make
       const first = yield* Effect.forkChild(Effect.flip(mailbox.ask({ _tag: "WriteAsked" })), {

@@ -1,4 +1,4 @@
-/** What the control plane measures, and its spans, over real layers in virtual time. */
+/** Tests control plane metrics and spans in virtual time. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -22,7 +22,7 @@ const valueOf = <Input, State>(world: ControlWorld, metric: Metric.Metric<Input,
   Effect.runSync(Effect.provideService(Metric.value(metric), Metric.MetricRegistry, world.metrics))
 
 describe("Metrics", () => {
-  it("tell how long a node was without master, from the last beat until another is obeyed", () => {
+  it("measure an outage from the last heartbeat to the next reign", () => {
     const world = cluster(new ControlWorld(3))
     const before = valueOf(world, Metrics.withoutMaster)
     world.kill("n1")
@@ -30,13 +30,13 @@ describe("Metrics", () => {
     world.fail("n1")
     world.world.runFor(1000)
     const after = valueOf(world, Metrics.withoutMaster)
-    // the three witnesses, each for less than a beat and a failover
+    // Each of the three witnesses records less than one heartbeat interval plus the failover.
     assert.strictEqual(after.count - before.count, 3)
     assert.isBelow(after.max, 250)
     assert.strictEqual(valueOf(world, Metrics.hasMaster).value, 1)
   })
 
-  it("tell snapshots, the lag of replicas, and what a handover took", () => {
+  it("record snapshots, replica lag and handover duration", () => {
     const world = cluster(new ControlWorld(2))
     for (let i = 0; i < 20; i++) world.run("n3", (manager) => manager.register(`function-${i}`))
     world.world.runFor(500)
@@ -54,7 +54,7 @@ describe("Metrics", () => {
     assert.isAtLeast(valueOf(world, Metrics.snapshotBytes).count - bytes, 20 * "function-0".length)
   })
 
-  it("have spans across nodes when somebody traces: of the call, at the caller and at the master", () => {
+  it("trace a call on both the caller and the master", () => {
     const spans: Array<Tracer.Span> = []
     const tracer = Tracer.make({
       span: (options) => {

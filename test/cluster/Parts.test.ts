@@ -1,4 +1,4 @@
-/** A program that watches, provides and replaces the parts of the control plane. */
+/** Tests observing and replacing control plane services. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -15,7 +15,7 @@ import * as TestCluster from "../../src/testing/TestCluster.ts"
 
 const master = Effect.flatMap(Roles.Roles, ({ current }) => Effect.map(current, ({ master }) => master))
 
-describe("The parts of the control plane", () => {
+describe("Control plane customization", () => {
   it.effect("lets a program watch the roles", () =>
     Effect.gen(function*() {
       const seen: Array<string> = []
@@ -37,7 +37,7 @@ describe("The parts of the control plane", () => {
       assert.include(seen, "b replica of a")
       const before = seen.length
       yield* TestClock.adjust("1 minute")
-      assert.lengthOf(seen, before) // beats and gossip change no role
+      assert.lengthOf(seen, before) // Heartbeats and gossip do not change roles.
       yield* a.kill
       yield* TestClock.adjust("2 seconds")
       assert.include(seen, "b master of b")
@@ -59,7 +59,7 @@ describe("The parts of the control plane", () => {
       yield* TestClock.adjust("10 seconds")
       const move = (to: string) =>
         Effect.flatMap(ClusterManager.ClusterManager, (manager) => manager.handover(Member.id(to)))
-      // another node asks, the master decides
+      // The master's policy also applies to requests from other nodes.
       assert.strictEqual((yield* c.run(Effect.flip(move("b")))).message, "b is being repaired")
       assert.strictEqual(yield* b.run(master), "a")
       assert.strictEqual((yield* b.run(move("c"))).reign.id, "c")

@@ -8,7 +8,7 @@ import * as TestCluster from "../../src/testing/TestCluster.ts"
 const view = Effect.flatMap(ClusterManager, (manager) => manager.view)
 
 describe("The rank of nodes that started at the same moment", () => {
-  it.effect("is the same at all of them, so that the first of the others follows a killed master", () =>
+  it.effect("is consistent across nodes, so only one succeeds a killed master", () =>
     Effect.gen(function*() {
       for (const seed of [1, 2, 5]) {
         const cluster = yield* TestCluster.makeNodes({ layer: Layer.empty, seed })
@@ -19,7 +19,7 @@ describe("The rank of nodes that started at the same moment", () => {
         assert.deepStrictEqual([starts[1], starts[2]], [starts[0], starts[0]])
         const [, b = 0, c = 0] = starts[0] ?? []
         yield* nodes[0].kill
-        yield* TestClock.adjust("200 millis") // two that both think they are first refuse each other for longer
+        yield* TestClock.adjust("200 millis") // Two competing claimants would take longer than this.
         assert.strictEqual((yield* nodes[2].run(view)).reign?.id, b <= c ? "b" : "c")
       }
     }))

@@ -31,7 +31,7 @@ const failing = Layer.succeed(
 )
 
 describe("ReignStore", () => {
-  it.effect("R2: gives back after a restart the highest floor and reign that were saved, in whatever order", () =>
+  it.effect("R2: restores the highest floor and reign regardless of save order", () =>
     Effect.gen(function*() {
       const first = yield* ReignStore.make
       assert.deepStrictEqual(first.saved, ReignStore.none)
@@ -46,7 +46,7 @@ describe("ReignStore", () => {
       assert.deepStrictEqual(second.saved, { floor: 5, reign: reign(4) })
     }).pipe(Effect.provide(Store.layerMemory)))
 
-  it.effect("ignores a file that is damaged", () =>
+  it.effect("ignores a corrupt file", () =>
     Effect.gen(function*() {
       const store = yield* Store.Store
       yield* store.replace(ReignStore.path, ReignStore.toBytes({ floor: 9, reign: reign(9) }).subarray(0, 20))
@@ -57,7 +57,7 @@ describe("ReignStore", () => {
       assert.deepStrictEqual(Option.map(bytes, ReignStore.fromBytes), Option.some({ floor: 2, reign: undefined }))
     }).pipe(Effect.provide(Store.layerMemory)))
 
-  it.effect("says so when the disk does not take the epoch", () =>
+  it.effect("reports a failed write", () =>
     Effect.gen(function*() {
       const store = yield* ReignStore.make
       assert.isFalse(yield* store.save({ floor: 2, reign: undefined }))

@@ -19,7 +19,7 @@ const directory: PeerCalls.Directory = {
 }
 
 describe("Replication", () => {
-  it.effect("gives up a master without waiting for a connection that is stuck", () =>
+  it.effect("unsubscribes without waiting for a stalled connection", () =>
     Effect.gen(function*() {
       let begun = 0
       const stuck = Effect.suspend(() => {
@@ -47,7 +47,7 @@ describe("Replication", () => {
       yield* TestClock.adjust("1 second")
     }))
 
-  it.effect("takes nothing from a table that cannot be read, and ends the subscription", () =>
+  it.effect("discards a malformed snapshot and ends the subscription", () =>
     Effect.gen(function*() {
       const posted: Array<string> = []
       const junk = { _tag: "Snapshot", reign, sequence: 1, entries: new Uint8Array([9, 9, 9]), last: true }

@@ -9,14 +9,14 @@ const bytes = (text: string) => new TextEncoder().encode(text)
 
 suiteWith("layerMemory", Store.layerMemory)
 
-describe("the seal of a file", () => {
+describe("Store.unseal", () => {
   it.effect.prop(
-    "gives back what was sealed",
+    "returns the sealed contents",
     [Schema.Uint8Array],
     ([content]) => Effect.sync(() => assert.deepStrictEqual(Store.unseal(Store.seal(content)), Option.some(content)))
   )
 
-  it("does not open for a file that is torn or altered anywhere", () => {
+  it("detects any truncation or corruption", () => {
     const sealed = Store.seal(bytes("a manifest"))
     for (let length = 0; length < sealed.length; length++) {
       assert.isTrue(Option.isNone(Store.unseal(sealed.subarray(0, length))))
@@ -30,7 +30,7 @@ describe("the seal of a file", () => {
   })
 
   it.effect.prop(
-    "is total over arbitrary bytes",
+    "never throws on arbitrary bytes",
     [Schema.Uint8Array],
     ([content]) => Effect.sync(() => assert.isTrue(Option.isNone(Store.unseal(content))))
   )

@@ -1,4 +1,4 @@
-/** The keys of a whole cluster over real RPC in virtual time: three nodes with rings, of which some are not there. */
+/** Tests key rotation on three nodes over RPC in virtual time. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -45,7 +45,7 @@ const serve = Layer.effectDiscard(Effect.gen(function*() {
   }
 }))
 
-/** Three nodes; those without a ring have none, the unsaved cannot write theirs. */
+/** Three nodes, which can be set up without a keyring or with a failing disk. */
 class Cluster {
   readonly world = new World({ seed: 1 })
   readonly net = new SimNet(this.world)
@@ -59,7 +59,7 @@ class Cluster {
     this.world.runFor(100)
   }
 
-  /** The disk of a node refuses from now on. */
+  /** Makes a node's disk writes fail. */
   refuse(id: string): void {
     this.unsaved.add(id)
   }
@@ -134,7 +134,7 @@ class Cluster {
     return this.run((keys) => keys.apply(step))
   }
 
-  /** Of every ring: the key that seals, then the others. */
+  /** Lists each node's keys, primary first. */
   held(): Record<string, ReadonlyArray<string>> {
     return Object.fromEntries([...this.rings].map(([id, { ring }]) => [
       id,
@@ -159,12 +159,12 @@ describe("Keys", () => {
     assert.deepStrictEqual(cluster.held(), all(idOf(2), idOf(1)))
     assert.deepStrictEqual(cluster.apply({ _tag: "Remove", id: idOf(1), force: false }), Exit.succeed(done))
     assert.deepStrictEqual(cluster.held(), all(idOf(2)))
-    // each step may be repeated
+    // Every step is idempotent.
     assert.deepStrictEqual(cluster.apply({ _tag: "Install", key: text(2) }), Exit.succeed(done))
     assert.deepStrictEqual(cluster.apply({ _tag: "Use", id: idOf(2), force: false }), Exit.succeed(done))
   })
 
-  it("installs a key that came wrapped with one of the ring, and nothing that does not open", () => {
+  it("installs a wrapped key only if it can be decrypted", () => {
     const cluster = new Cluster()
     const wrapped = ClusterKey.wrap(Context.get(cipher, Cipher), secret(1), secret(3))
     assert.isTrue(Exit.isSuccess(cluster.apply({ _tag: "Install", key: wrapped, wrappedWith: idOf(1) })))
@@ -178,7 +178,7 @@ describe("Keys", () => {
     assert.deepStrictEqual(cluster.held(), all(idOf(1), idOf(3)))
   })
 
-  it("uses no key that a member does not have, and removes none that a member seals with, unless forced", () => {
+  it("requires force to activate a missing key or remove one in use", () => {
     const cluster = new Cluster()
     const only = (id: string) => cluster.rings.get(id)
     cluster.run(() => only("a")?.install(secret(2)) ?? Effect.void)
@@ -201,7 +201,7 @@ describe("Keys", () => {
     assert.deepStrictEqual(cluster.held(), { a: [idOf(2)], b: [idOf(2)], c: [idOf(1)] })
   })
 
-  it("names who cannot be asked, in time, and goes on without it when forced", () => {
+  it("reports unreachable members and skips them when forced", () => {
     const cluster = new Cluster()
     cluster.apply({ _tag: "Install", key: text(2) })
     cluster.net.kill(ipOf("c"))
@@ -211,7 +211,7 @@ describe("Keys", () => {
     const forced = cluster.apply({ _tag: "Use", id: idOf(2), force: true })
     assert.isTrue(Exit.isSuccess(forced) && forced.value[2]?.problem !== undefined)
     assert.deepStrictEqual(cluster.held()["b"], [idOf(2), idOf(1)])
-    // the dead are not asked at all, but they may return
+    // Dead members are not contacted, but may return.
     cluster.gone.add("c")
     for (const _tag of ["Use", "Remove"] as const) {
       const problems = problemsOf(cluster.apply({ _tag, id: idOf(_tag === "Use" ? 2 : 1), force: false }))
@@ -222,7 +222,7 @@ describe("Keys", () => {
     assert.deepStrictEqual(cluster.held()["a"], [idOf(2)])
   })
 
-  it("tells what every member holds, and why that is not known", () => {
+  it("lists each member's keys or error", () => {
     const cluster = new Cluster({ ringless: ["b"], agents: ["c"] })
     const held = cluster.run((keys) => keys.list)
     assert.isTrue(Exit.isSuccess(held))
@@ -233,7 +233,7 @@ describe("Keys", () => {
     assert.strictEqual(held.value[2]?.problem, "no known address")
   })
 
-  it("names the member whose disk refused; the others have the key", () => {
+  it("reports a member's disk failure and installs the key on the rest", () => {
     const cluster = new Cluster()
     cluster.refuse("b")
     const exit = cluster.apply({ _tag: "Install", key: text(2) })
@@ -242,7 +242,7 @@ describe("Keys", () => {
     assert.deepStrictEqual(cluster.held(), { a: [idOf(1), idOf(2)], b: [idOf(1)], c: [idOf(1), idOf(2)] })
   })
 
-  it("fails on a node without a ring", () => {
+  it("fails on a node without a keyring", () => {
     const cluster = new Cluster({ ringless: ["a"] })
     assert.match(problemsOf(cluster.run((keys) => keys.list))[0] ?? "", /without a cluster key/)
   })

@@ -11,21 +11,21 @@ import * as NodeCipher from "../../../src/node/NodeCipher.ts"
 
 const secret = (fill: number) => Result.getOrThrow(ClusterKey.make(new Uint8Array(32).fill(fill)))
 
-/** Opens the ring of a folder that outlives it. */
+/** Opens a keyring backed by `files`. */
 const open = (files: Map<string, Uint8Array>, ...fills: ReadonlyArray<number>) =>
   NodeKeyring.make(fills.map(secret)).pipe(
     Effect.provide(Layer.merge(NodeCipher.layer, Layer.sync(Store.Store, () => Store.makeMemory(files))))
   )
 
-describe("The keyring of a node", () => {
-  it.effect("is none without a key, and writes nothing then", () =>
+describe("NodeKeyring", () => {
+  it.effect("creates nothing without a key", () =>
     Effect.gen(function*() {
       const files = new Map<string, Uint8Array>()
       assert.isUndefined(yield* open(files))
       assert.strictEqual(files.size, 0)
     }))
 
-  it.effect("is found again by the next run, also when that is given no key", () =>
+  it.effect("survives a restart with no configured key", () =>
     Effect.gen(function*() {
       const files = new Map<string, Uint8Array>()
       const first = (yield* open(files, 1)) ?? assert.fail("no ring")
@@ -35,7 +35,7 @@ describe("The keyring of a node", () => {
       assert.deepStrictEqual(yield* again.list, yield* first.list)
     }))
 
-  it.effect("changes nothing when the disk refuses", () =>
+  it.effect("is unchanged after a failed write", () =>
     Effect.gen(function*() {
       const store = Store.makeMemory(new Map())
       let full = false
@@ -82,7 +82,7 @@ describe("The keyring of a node", () => {
       }
     }))
 
-  it.effect("stops the start when its file is torn or altered, and names it", () =>
+  it.effect("fails startup and names the file if it is corrupt", () =>
     Effect.gen(function*() {
       const files = new Map<string, Uint8Array>()
       yield* open(files, 1)

@@ -51,7 +51,7 @@ describe("Leader by gossip", () => {
     assert.isBelow((cluster.steps.find(({ name }) => name === "b")?.at ?? Infinity) - at, 2000)
   })
 
-  it.effect("is found by every member through what it serves while it leads", () =>
+  it.effect("lets every member reach the leader's RPC services", () =>
     Effect.gen(function*() {
       const handlers = Desk.toLayer({
         submit: () => Effect.flatMap(Membership.Membership, ({ self }) => Effect.map(self, ({ id }) => id))
@@ -74,14 +74,14 @@ describe("Leader by gossip", () => {
       assert.deepStrictEqual([first, yield* submit].sort(), ["a", "b"])
     }))
 
-  it("leads nowhere before the first contact", () => {
+  it("elects no leader before first contact", () => {
     const cluster = new LeaderWorld(1, { leader: () => Leader.layer() })
     cluster.start("a", { join: ["10.0.0.9"] })
     cluster.runFor(60)
     assert.deepStrictEqual(cluster.steps, [])
   })
 
-  it("leads once when all members start together", () => {
+  it("elects one leader when all members start together", () => {
     for (const seed of [1, 2, 3, 4, 5]) {
       const cluster = new LeaderWorld(seed, { leader: () => Leader.layer(), rules: [alone] })
       for (const name of ["a", "b", "c", "d", "e"]) cluster.start(name)
@@ -91,7 +91,7 @@ describe("Leader by gossip", () => {
     }
   })
 
-  it("has a leader on each side of a partition, with different fences, and one soon after it healed", () => {
+  it("elects a leader per partition with distinct fences, then converges", () => {
     const cluster = three()
     cluster.partition(["a"], ["b", "c"])
     cluster.runFor(30)
@@ -104,7 +104,7 @@ describe("Leader by gossip", () => {
     assert.strictEqual(last?.fence, cluster.highest)
   })
 
-  it("stops a leader that stood still after one more step, and leaves the work with the next", () => {
+  it("stops a paused leader within one step and keeps its successor", () => {
     const cluster = three()
     cluster.pause("a")
     cluster.runFor(60)
@@ -115,7 +115,7 @@ describe("Leader by gossip", () => {
     assert.strictEqual(cluster.steps.at(-1)?.name, "b")
   })
 
-  it.effect("takes one part in an election for all layers of a program", () =>
+  it.effect("shares one candidacy between a program's layers", () =>
     Effect.gen(function*() {
       const terms: Array<string> = []
       const work = ({ fence }: Leader.Term) => Effect.sync(() => terms.push(`${fence}`))
@@ -127,7 +127,7 @@ describe("Leader by gossip", () => {
       assert.strictEqual(terms[0], terms[1])
     }))
 
-  it("raises the fence when the whole cluster starts again without a memory", () => {
+  it("increases the fence after a full cluster restart", () => {
     const cluster = three()
     for (const name of ["a", "b", "c"]) cluster.kill(name)
     cluster.runFor(5)
@@ -138,8 +138,8 @@ describe("Leader by gossip", () => {
   })
 })
 
-describe("Leader of nodes", () => {
-  it("is the master, and the next master within a second of a crash", () => {
+describe("Leader.layerNode", () => {
+  it("follows the master and fails over within a second", () => {
     const sim = new ControlWorld(1)
     const running: Array<readonly [number, string, number]> = []
     for (const id of ["n1", "n2", "n3", "n4", "n5"]) {

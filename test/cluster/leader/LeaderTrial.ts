@@ -1,7 +1,7 @@
-/** One seed of an election by voters: members are killed, restarted, paused and cut off, with clocks that drift by up to 5 %.
+/** Runs one seeded voter election with crashes, restarts, pauses, partitions and up to 5% clock drift.
  *
- * Checked at every step of the leader's work: no two members lead at once, but for the one step that a process finishes when it
- * resumes, and the fence rises with each term. At the end, after the last fault: one member leads. */
+ * Checks that leaders never overlap, except for one step after a pause, that fences increase, and that a leader
+ * emerges at the end. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Leader from "../../../src/cluster/Leader.ts"
@@ -11,7 +11,7 @@ import { id } from "../../../src/swim/Member.ts"
 import { mulberry32, type Skew } from "../../../src/testing/World.ts"
 import { alone, LeaderWorld } from "./LeaderWorld.ts"
 
-/** Voters that break their promise, and what the checks say of them. */
+/** Faulty voters and the violations they should trigger. */
 export const mutants = {
   "grants everything": {
     judge: (_self, ask) =>
@@ -50,10 +50,10 @@ export interface Result {
 
 const drift = 0.05
 const names = ["a", "b", "c", "d", "e"]
-/** Seconds with faults, and without at the end. */
+/** The duration of the fault phase, in seconds. */
 const troubled = 25
 const settles = 10
-/** Wall clocks differ by up to a second; in some runs by up to an hour, but then no voter forgets. */
+/** Wall clock skew is up to a second, or up to an hour in runs where voters keep their state. */
 const offsets = { set: 1000, wrong: 3_600_000 }
 
 class Trial {
@@ -88,7 +88,7 @@ class Trial {
     return names.filter((name) => this.cluster.process(name).active !== undefined)
   }
 
-  /** Any member, more often one that leads. */
+  /** Picks a random member, favoring the leader. */
   private get any(): string {
     return this.pick(["a", ...names.slice(1), ...this.leading, ...this.leading])
   }
@@ -106,7 +106,7 @@ class Trial {
     if (this.forgets) this.act(`kill ${name}`, () => this.cluster.kill(name))
   }
 
-  /** It leaves, and ends some time later. */
+  /** Makes a member leave, then stops it after a delay. */
   private leave(name: string): void {
     if (!this.forgets || this.cluster.process(name).state !== "running") return
     this.act(`leave ${name}`, () => this.cluster.leave(name))
@@ -126,7 +126,7 @@ class Trial {
     () => this.restartEnded(),
     () => this.restart(names),
     () => {
-      const alone = this.any // the others are replaced at once, and have forgotten it
+      const alone = this.any // The other members restart together and lose their state.
       const others = names.filter((name) => name !== alone)
       this.act(`isolate ${alone}`, () => this.cluster.partition([alone], others))
       this.restart(others)

@@ -1,5 +1,4 @@
-/** Members that run a leader's work, as processes of a simulated world that can be killed, paused and cut off, each with a clock of
- * its own; and what is checked at every step of the work. */
+/** Simulates election members with independent clocks, and checks safety at every step of the leader's work. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -18,12 +17,12 @@ export interface Process {
   readonly skew: Skew
   state: "running" | "paused" | "ended"
   held: Array<() => void>
-  /** its work that has begun and not ended */
+  /** Set while its work is running. */
   active: number | undefined
-  /** steps since it was resumed; `Infinity` when it never stood still */
+  /** Steps since it resumed, or `Infinity` if it was never paused. */
   steps: number
   fiber: Fiber.Fiber<unknown, unknown> | undefined
-  /** says goodbye while the work goes on */
+  /** Leaves the cluster without stopping the work. */
   leave: Effect.Effect<void>
 }
 
@@ -35,7 +34,7 @@ export interface Step {
 
 export type Rule = (self: LeaderWorld, process: Process, fence: number) => string | undefined
 
-/** No two at once, but for the one step that a process finishes when it resumes; a store knows that one by its fence. */
+/** Allows one leader at a time, except for a single fenced step after a pause. */
 export const alone: Rule = ({ highest, processes }, process, fence) => {
   const other = [...processes.values()].find((other) =>
     other !== process && other.state === "running" && other.active !== undefined && other.steps > 1
@@ -45,7 +44,7 @@ export const alone: Rule = ({ highest, processes }, process, fence) => {
   return fence < highest ? undefined : `${process.name} goes on as a former leader with the highest fence`
 }
 
-/** As members that are embedded in a program do: they leave before they end. */
+/** Leaves before shutdown, as an embedded member does. */
 const goodbye = (process: Process) =>
   Layer.effect(
     Membership.Membership,
@@ -81,7 +80,7 @@ export class LeaderWorld {
     return process
   }
 
-  /** `options.name` is what the process calls itself, if not by its own name. */
+  /** `options.name` overrides the member name. */
   start(
     name: string,
     options: { readonly skew?: Skew; readonly join?: ReadonlyArray<string>; readonly name?: string } = {}
@@ -116,7 +115,7 @@ export class LeaderWorld {
     return process
   }
 
-  /** As by `kill -9`. */
+  /** Simulates `kill -9`. */
   kill(name: string): void {
     const process = this.process(name)
     process.state = "ended"
@@ -124,12 +123,12 @@ export class LeaderWorld {
     this.net.kill(process.ip)
   }
 
-  /** As by SIGTERM of a program that closes its layers. */
+  /** Simulates a graceful shutdown. */
   close(name: string): void {
     this.process(name).fiber?.interruptUnsafe()
   }
 
-  /** As by a program that leaves before it closes its layers. */
+  /** Leaves the cluster without closing the layers. */
   leave(name: string): void {
     const process = this.process(name)
     if (process.state === "running") this.world.fork(process.leave)
@@ -159,7 +158,7 @@ export class LeaderWorld {
     this.world.runFor(seconds * 1000)
   }
 
-  /** Who led, in order, since `from` (seconds). */
+  /** Lists the leaders since `from`, in seconds. */
   leaders(from = 0): Array<string> {
     return this.steps.filter(({ at }) => at >= from * 1000).map(({ name }) => name)
       .filter((name, i, all) => name !== all[i - 1])
@@ -195,7 +194,7 @@ export class LeaderWorld {
     })
   }
 
-  /** The clock of a process; its timers wait while it is paused. The wall clock does not drift: machines set it. */
+  /** A process clock whose timers stop during a pause. Only its monotonic time drifts. */
   private clock(process: Process): Clock.Clock {
     const gate = (run: () => void): void => {
       if (process.state === "running") run()

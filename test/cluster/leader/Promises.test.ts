@@ -1,4 +1,4 @@
-/** What `docs/library/leader-election.md` says of each way to elect: seconds of virtual time, three members, profile `lan`. */
+/** Checks each election strategy's documented guarantees with three members on the `lan` profile. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -13,11 +13,11 @@ type Cluster = TestCluster.TestCluster<never, Leader.InvalidVoters>
 
 interface Way {
   readonly make: (work: Work) => Effect.Effect<Cluster, never, Scope.Scope>
-  /** The next member leads so many seconds after the leader was killed, lost its machine, or left. */
+  /** Failover limits in seconds. */
   readonly killed: number
   readonly vanished: number
   readonly left: number
-  /** Whether each side of a partition has a leader, and for how long after it healed. */
+  /** Whether both sides of a partition have a leader. */
   readonly both: boolean
   readonly healed: number
 }
@@ -54,7 +54,7 @@ const ways: Readonly<Record<string, Way>> = {
 
 const now = Effect.map(Clock.currentTimeMillis, (millis) => millis / 1000)
 
-/** Three members of which `a` leads; `steps` is what their leader's work does every 50 ms. */
+/** Starts three members led by `a`. `steps` records the leader's work every 50 ms. */
 const begin = Effect.fnUntraced(function*(way: Way) {
   const steps: Array<{ readonly name: string; readonly at: number; readonly fence: number }> = []
   const cluster = yield* way.make((name) =>
@@ -101,7 +101,7 @@ for (const [name, way] of Object.entries(ways)) {
         assert.lengthOf(new Set(steps.slice(healed).map(({ name }) => name)), 1)
       }))
 
-    it.effect("lets a leader that stood still do one more step, with a lower fence", () =>
+    it.effect("lets a paused leader run one more step with a lower fence", () =>
       Effect.gen(function*() {
         const { a, of, steps } = yield* begin(way)
         yield* a.pause

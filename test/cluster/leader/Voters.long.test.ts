@@ -1,4 +1,4 @@
-/** The trial of `Voters.test.ts` with 300 seeds: three hours of virtual time in 140 seconds of processor time. */
+/** Runs `LeaderTrial` with 300 seeds, which takes about 140 seconds of CPU time. */
 import { assert, describe, it } from "@effect/vitest"
 import * as LeaderTrial from "./LeaderTrial.ts"
 

@@ -30,7 +30,7 @@ const reasons = (cluster: LeaderWorld, name: string): string =>
   cluster.logs.filter((line) => line.includes(` ${name} no leader`)).join("\n")
 
 describe("Leader by voters", () => {
-  it("runs work on one member, and on the next one when the lease of a killed one has ended", () => {
+  it("fails over when a killed leader's lease expires", () => {
     for (const seed of [1, 2, 3]) {
       const cluster = four(seed)
       const at = cluster.world.now
@@ -51,7 +51,7 @@ describe("Leader by voters", () => {
     assert.deepStrictEqual(cluster.violations, [])
   })
 
-  it("moves the work soon when the leader says goodbye while it works", () => {
+  it("fails over promptly when a working leader leaves", () => {
     const cluster = four()
     const at = cluster.world.now
     cluster.leave("a")
@@ -60,7 +60,7 @@ describe("Leader by voters", () => {
     assert.deepStrictEqual(cluster.violations, [])
   })
 
-  it("lets none lead that cannot reach a majority, and names the voters that are missing", () => {
+  it("requires a majority and names the missing voters", () => {
     const cluster = four()
     const at = cluster.world.now / 1000
     cluster.partition(["a", "d"], ["b", "c"])
@@ -88,7 +88,7 @@ describe("Leader by voters", () => {
     assert.deepStrictEqual(cluster.violations, [])
   })
 
-  it("lets a member with another list of voters not lead, and names a voter that differs", () => {
+  it("blocks a member with a different voter list and reports the mismatch", () => {
     const cluster = four(1, (name) => name === "d" ? ["c", "d", "e"] : abc)
     cluster.kill("a")
     cluster.kill("b")
@@ -97,7 +97,7 @@ describe("Leader by voters", () => {
     assert.match(reasons(cluster, "d"), /the voter .*c.* uses a different voter list or lease/)
   })
 
-  it("lets a second process under the name of a voter neither lead nor vote", () => {
+  it("prevents a duplicate voter from leading or voting", () => {
     const cluster = four()
     cluster.start("e", { name: "b" })
     cluster.runFor(10)
@@ -108,7 +108,7 @@ describe("Leader by voters", () => {
     assert.match(reasons(cluster, "e"), /cannot lead or vote: a live member at .* already uses the name/)
   })
 
-  it("refuses voters that cannot elect", () => {
+  it("rejects invalid voter settings", () => {
     const world = new World({ seed: 1 })
     const problem = (voters: ReadonlyArray<string>, lease?: string) => {
       const layer = Leader.layerVoters({ voters, lease: lease as "1 second" | undefined }).pipe(

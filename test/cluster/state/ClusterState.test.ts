@@ -21,7 +21,7 @@ const startAll = (sim: ControlSim, n: number): Array<string> => {
   return ids
 }
 
-/** Whom the node opens a way to when it is time for it. */
+/** Returns the peers whose connections a node warms up. */
 const greeted = (sim: ControlSim, id: string): ReadonlyArray<string> => {
   const { state } = sim.node(id)
   const out: Array<Output> = []
@@ -29,7 +29,7 @@ const greeted = (sim: ControlSim, id: string): ReadonlyArray<string> => {
   return out.flatMap((output) => output._tag === "Greet" ? output.to.map((run) => run.id) : [])
 }
 
-/** One random fault that begins and ends, half of them in the middle of a handover. */
+/** Injects and heals a random fault, half the time during a handover. */
 const fault = (sim: ControlSim, ids: ReadonlyArray<string>): string => {
   const up = sim.running().map((node): string => node.id)
   const master = sim.commonReign()?.id
@@ -66,7 +66,7 @@ const fault = (sim: ControlSim, ids: ReadonlyArray<string>): string => {
   return `pause ${target}`
 }
 
-/** Faults and registrations, then quiet; what is wrong afterwards. */
+/** Runs faults and registrations, lets the cluster settle, and returns any violations. */
 const chaos = (seed: number, options: Partial<SimOptions> = {}): ReadonlyArray<string> => {
   const sim = new ControlSim({ seed, latency: [0.2, 20], loss: 0.05, ...options })
   const ids = startAll(sim, 3 + Math.floor(sim.draw() * 5))
@@ -100,7 +100,7 @@ describe("the control plane under random faults", () => {
     for (let seed = 1; seed <= 40; seed++) assert.deepStrictEqual(chaos(seed), [], `seed ${seed}`)
   })
 
-  it("is the same run for the same seed", () => {
+  it("is deterministic for a given seed", () => {
     const trace = () => {
       const sim = new ControlSim({ seed: 5, latency: [0.2, 20], loss: 0.05 })
       const ids = startAll(sim, 5)
@@ -119,7 +119,7 @@ describe("the checkers", () => {
     return false
   }
 
-  it("R1 catches a replica that applies changes of whoever sends them", () => {
+  it("R1 catches a replica that applies changes from any sender", () => {
     assert.isTrue(caughtBy({
       mutate: (input, { state }) => {
         const { applied, follow } = state.replica
@@ -130,7 +130,7 @@ describe("the checkers", () => {
     }, /^R1/))
   })
 
-  it("R2 catches a node that obeys every reign it hears", () => {
+  it("R2 catches a node that accepts every reign", () => {
     assert.isTrue(caughtBy({
       mutate: (input, { state }) => {
         const { election } = state
@@ -168,7 +168,7 @@ describe("the checkers", () => {
     }, /^R5/))
   })
 
-  it("agreement catches nodes that obey any plain claim while they hear their master", () => {
+  it("agreement catches nodes that accept a plain claim while their master is reachable", () => {
     // the returning node's claim then deposes the master
     let deposed = 0
     for (let seed = 1; seed <= 20; seed++) {
@@ -183,7 +183,7 @@ describe("the checkers", () => {
   })
 })
 
-/** Who is master after one node was cut off for 20 s and came back. */
+/** Returns the master after one node rejoins from a 20 s partition. */
 const masterAfterReturn = (
   seed: number,
   n: number,
@@ -203,7 +203,7 @@ const masterAfterReturn = (
 }
 
 describe("succession", () => {
-  it("replaces a killed master within 30 ms of loopback latency, by a majority of witnesses, first in rank", () => {
+  it("elects the highest-ranked witness within 30 ms of a master crash", () => {
     for (const n of [3, 5, 7, 10]) {
       const sim = new ControlSim({ seed: n })
       startAll(sim, n)
@@ -218,7 +218,7 @@ describe("succession", () => {
     }
   })
 
-  it("says why a role changed: another reign, or other members", () => {
+  it("logs why a role changed", () => {
     const sim = new ControlSim({ seed: 3 })
     startAll(sim, 5)
     const reasons = () =>
@@ -231,7 +231,7 @@ describe("succession", () => {
     assert.deepStrictEqual(reasons().slice(before), ["the members changed"])
   })
 
-  it("waits for no disk to replace a killed master: the next epoch was written with the reign before", () => {
+  it("fails over without a disk write by reserving the next epoch", () => {
     const sim = new ControlSim({ seed: 1 })
     startAll(sim, 5)
     sim.diskMillis = 10_000
@@ -249,7 +249,7 @@ describe("succession", () => {
     assert.isAtMost(sim.now - from, 1000)
   })
 
-  it("lets a witness alone of two claim only when the reconnect is refused", () => {
+  it("lets a lone witness claim only after a refused connection", () => {
     const killed = new ControlSim({ seed: 3 })
     startAll(killed, 2)
     killed.kill("n1")
@@ -264,7 +264,7 @@ describe("succession", () => {
     assert.strictEqual(silent.node("n2").state.election.reign?.kind, "plain")
   })
 
-  it("passes over members that are not eligible", () => {
+  it("skips ineligible members", () => {
     const sim = new ControlSim({ seed: 4 })
     sim.start("n1")
     sim.runFor(100)
@@ -288,7 +288,7 @@ describe("succession", () => {
     assert.strictEqual(sim.commonReign()?.kind, "plain")
   })
 
-  it("keeps ways open between the witnesses of its master and everybody else", () => {
+  it("keeps connections open between witnesses and other nodes", () => {
     const sim = new ControlSim({ seed: 14 })
     startAll(sim, 9)
     const master = sim.master()?.id ?? ""
@@ -305,7 +305,7 @@ describe("succession", () => {
     }
   })
 
-  it("opens a way to who joins within a second", () => {
+  it("connects to a new member within a second", () => {
     const sim = new ControlSim({ seed: 14 })
     startAll(sim, 5)
     const [witness = ""] = sim.node("n5").state.election.witnesses
@@ -316,7 +316,7 @@ describe("succession", () => {
     assert.deepStrictEqual(greeted(sim, witness), ["n6"])
   })
 
-  it("supports no claim that is only a greeting, also in the first reign and by who lost its master", () => {
+  it("never supports a warm-up claim, even in the first reign or without a master", () => {
     const sim = new ControlSim({ seed: 13 })
     startAll(sim, 3)
     const { state } = sim.node("n3")
@@ -334,7 +334,7 @@ describe("succession", () => {
     assert.strictEqual(state.election.supported, supported)
   })
 
-  it("asks nobody when the witnesses support it with their verdicts, for this epoch and just now", () => {
+  it("skips the support round given recent advance votes for the epoch", () => {
     const cases = [
       { vote: 2, after: 0, asks: false },
       { vote: 2, after: 400, asks: true },
@@ -352,7 +352,7 @@ describe("succession", () => {
         const from = sim.node(id).state.self
         ClusterState.step(state, { _tag: "VerdictReceived", now: sim.now, from, reign, lost: true, vote }, out)
       }
-      // late, but not so late that it takes itself for having slept
+      // Use steps short enough not to trigger pause detection.
       for (let now = sim.now; now <= sim.now + after; now += 100) {
         ClusterState.step(state, { _tag: "TimerFired", now }, out)
       }
@@ -363,7 +363,7 @@ describe("succession", () => {
     }
   })
 
-  it("gives its word to no younger witness while those of the others are on their way to it", () => {
+  it("rejects a younger witness's claim while expecting votes", () => {
     const answers = [100, 400].map((after) => {
       const sim = new ControlSim({ seed: 15 })
       startAll(sim, 5)
@@ -385,7 +385,7 @@ describe("succession", () => {
     assert.deepStrictEqual(answers, ["refused", "supported"])
   })
 
-  it("loses a moment only when the heir whom all support died with the master", () => {
+  it("recovers quickly when the likely successor dies with the master", () => {
     const sim = new ControlSim({ seed: 15 })
     startAll(sim, 7)
     const from = sim.now
@@ -396,7 +396,7 @@ describe("succession", () => {
     assert.deepStrictEqual(sim.violations, [])
   })
 
-  it("discards what a witness that slept took for silence", () => {
+  it("discards a paused witness's evidence", () => {
     const sim = new ControlSim({ seed: 6 })
     startAll(sim, 5)
     for (const id of ["n2", "n3", "n4"]) sim.pause(id)
@@ -410,8 +410,8 @@ describe("succession", () => {
     for (let seed = 1; seed <= 10; seed++) assert.strictEqual(masterAfterReturnOfMaster(seed), "n2")
   })
 
-  it("believes its own beats, and gives a master time to deny, when a node that was cut off says that it is dead", () => {
-    // a witness, and a node that watches nobody
+  it("trusts heartbeats over a stale death report and lets the master refute it", () => {
+    // Test both a witness and a non-witness.
     for (const [id, watches] of [["n3", true], ["n5", false]] as const) {
       const sim = new ControlSim({ seed: 21 })
       startAll(sim, 6)
@@ -450,7 +450,7 @@ describe("succession", () => {
     assert.deepStrictEqual(sim.violations, [])
   })
 
-  it("merges two clusters that grew apart under the older master", () => {
+  it("merges two separate clusters under the older master", () => {
     const sim = new ControlSim({ seed: 8 })
     const ids = names(4)
     sim.partition(["n1", "n2"], ["n3", "n4"])
@@ -467,7 +467,7 @@ describe("succession", () => {
     assert.deepStrictEqual(sim.violations, [])
   })
 
-  it("has one master within seconds of a meeting, also while the disk of either is full", () => {
+  it("resolves competing masters within seconds, even with a full disk", () => {
     for (const full of ["n1", "n3"]) {
       const sim = new ControlSim({ seed: 8 })
       const ids = names(4)
@@ -485,7 +485,7 @@ describe("succession", () => {
     }
   })
 
-  it("waits 3 s for a first contact before it claims, when it was started to join others", () => {
+  it("waits 3 s for first contact before claiming when joining", () => {
     const sim = new ControlSim({ seed: 9 })
     sim.start("n1", { joining: true })
     sim.runFor(2900)
@@ -494,7 +494,7 @@ describe("succession", () => {
     assert.strictEqual(sim.node("n1").state.role, "master")
   })
 
-  it("claims nothing when it was told to leave before its first contact, or as the first in rank", () => {
+  it("never claims while shutting down", () => {
     const sim = new ControlSim({ seed: 9 })
     const alone = sim.start("n1", { joining: true })
     sim.runFor(100)
@@ -511,7 +511,7 @@ describe("succession", () => {
     assert.deepStrictEqual(leaving.violations, [])
   })
 
-  it("goes above every epoch it had before all nodes were restarted", () => {
+  it("uses a higher epoch after a full cluster restart", () => {
     const sim = new ControlSim({ seed: 10 })
     const ids = startAll(sim, 5)
     sim.kill("n1")
@@ -554,7 +554,7 @@ describe("routes", () => {
     assert.isTrue(sim.tablesAreEqual())
   })
 
-  it("are taken by the next master the moment it reigns when their node found the last one gone", () => {
+  it("reach the successor as soon as it becomes master", () => {
     const sim = new ControlSim({ seed: 13 })
     const ids = startAll(sim, 10)
     sim.kill("n1")
@@ -568,7 +568,7 @@ describe("routes", () => {
     assert.include(sim.log.join("\n"), "accepted the first registration of its reign")
   })
 
-  it("go to the master again when it was not gone after all", () => {
+  it("return to the master after a false alarm", () => {
     const sim = new ControlSim({ seed: 14 })
     startAll(sim, 5)
     const node = sim.node("n4")
@@ -582,7 +582,7 @@ describe("routes", () => {
     assert.deepStrictEqual(sim.violations, [])
   })
 
-  it("grants one start of a new function although every node asks at once", () => {
+  it("grants one start lease when all nodes request it at once", () => {
     const sim = new ControlSim({ seed: 12 })
     const ids = startAll(sim, 8)
     const answers: Array<string> = []

@@ -27,7 +27,7 @@ const runs = (entries: ReadonlyArray<Entry>): ReadonlyArray<string> =>
 
 describe("Columns", () => {
   it.effect.prop(
-    "give every entry again, those of a run together: digests first, each kind in its order",
+    "round-trip entries grouped by process, with digests first",
     [Entries],
     ([list]) =>
       Effect.sync(() => {
@@ -42,7 +42,7 @@ describe("Columns", () => {
       })
   )
 
-  it("are not read from other bytes", () => {
+  it("reject invalid bytes", () => {
     assert.isUndefined(Columns.unpack(new Uint8Array([9, 9, 9])))
     const packed = Columns.pack([{ version: "f", node: Member.id("a"), bootId: 1, counter: 7, live: true }])
     for (let length = 0; length < packed.length; length++) {
@@ -50,13 +50,13 @@ describe("Columns", () => {
     }
   })
 
-  it("name digests by 32 bytes", () => {
+  it("encode digests in 32 bytes", () => {
     const entry = (version: string): Entry => ({ version, node: Member.id("a"), bootId: 1, counter: 7, live: true })
     const packed = (version: string): number => Columns.pack([entry(version)]).length
     assert.isBelow(packed("a".repeat(64)), packed("A".repeat(64)) - 28)
   })
 
-  it("are refused unless each entry has its counter", () => {
+  it("reject a missing counter", () => {
     const run = { id: Member.id("a"), bootId: 1 }
     const digests = new Uint8Array(32)
     const withdrawn = [0, 5]

@@ -4,7 +4,7 @@ import { beatInterval } from "../../../src/cluster/state/ElectionState.ts"
 import { ControlSim } from "../ControlSim.ts"
 
 describe("Election", () => {
-  it("a master wakes for no heartbeat while it is alone, and for each when others are there", () => {
+  it("a master schedules heartbeats only when it has peers", () => {
     const sim = new ControlSim({ seed: 1 })
     sim.start("n1")
     sim.runFor(10_000)
@@ -15,7 +15,7 @@ describe("Election", () => {
     assert.isAtMost(Election.nextWake(election, topology, sim.now) - sim.now, beatInterval(2))
   })
 
-  it("a witness wakes for heartbeats that arrive, and by itself only when one is late", () => {
+  it("a witness's timer fires only when a heartbeat is late", () => {
     const sim = new ControlSim({ seed: 1 })
     for (const id of ["n1", "n2"]) sim.start(id)
     sim.runFor(5000)

@@ -4,7 +4,7 @@ import * as Exit from "effect/Exit"
 import * as Member from "../../../src/swim/Member.ts"
 import { ControlWorld } from "../ControlWorld.ts"
 
-/** A cluster of `n` nodes that obeys `n1`. */
+/** Starts `n` nodes with `n1` as master. */
 const cluster = (n: number, seed = 1): ControlWorld => {
   const world = new ControlWorld(seed)
   for (let i = 1; i <= n; i++) {
@@ -26,7 +26,7 @@ const handover = (world: ControlWorld, at: string, to: string) =>
   world.run(at, (manager) => manager.handover(Member.id(to)))
 
 describe("HandoverDriver", () => {
-  it("hands over to a worker, a replica and back, asked at any node, each within a few round trips", () => {
+  it("hands over to a worker, a replica and back within a few round trips each", () => {
     const world = cluster(5)
     for (const [at, to] of [["n1", "n5"], ["n2", "n2"], ["n4", "n1"]] as const) {
       const before = world.world.now
@@ -35,7 +35,7 @@ describe("HandoverDriver", () => {
       if (!Exit.isSuccess(exit)) return
       assert.strictEqual<string>(exit.value.reign.id, to)
       assert.strictEqual(exit.value.reign.kind, "granted")
-      // H1: three messages of at most some milliseconds, and no timer
+      // H1: the pause covers three quick messages and no timer.
       assert.isBelow(exit.value.closedMs, 20)
       assert.isBelow(world.world.now - before, 100)
       world.world.runFor(50)
@@ -46,7 +46,7 @@ describe("HandoverDriver", () => {
     }
   })
 
-  it("keeps every acknowledged registration in the table of the target, and those under way find it", () => {
+  it("preserves acknowledged and in-flight registrations", () => {
     const world = cluster(5)
     for (let i = 0; i < 50; i++) world.run("n3", (manager) => manager.register(`before-${i}`))
     world.world.runFor(500)
@@ -60,7 +60,7 @@ describe("HandoverDriver", () => {
     assert.deepStrictEqual(world.run("n4", (manager) => manager.routes), Exit.succeed(70))
   })
 
-  it("says why it does not: no member, the master itself, dead", () => {
+  it("rejects a target that is unknown, dead or already master", () => {
     const world = cluster(3)
     const reason = (to: string) => {
       const exit = world.run("n2", (manager) => Effect.flip(manager.handover(Member.id(to))))
@@ -75,7 +75,7 @@ describe("HandoverDriver", () => {
     assert.deepStrictEqual(obeyed(world, ["n1", "n2"]), ["n1", "n1"])
   })
 
-  it("goes on as master when the target dies while it prepares", () => {
+  it("remains master if the target dies while preparing", () => {
     const world = cluster(4)
     world.world.fork(Effect.ignore(world.node("n1").services?.manager.handover(Member.id("n3")) ?? Effect.void))
     world.kill("n3")
@@ -112,7 +112,7 @@ describe("HandoverDriver", () => {
     })
   }
 
-  it("hands over before it leaves, and takes nothing over from then on", () => {
+  it("hands over before leaving and rejects later handovers", () => {
     const world = cluster(4)
     assert.isTrue(Exit.isSuccess(world.run("n2", (manager) => manager.retire)))
     assert.isTrue(Exit.isSuccess(world.run("n1", (manager) => manager.retire)))

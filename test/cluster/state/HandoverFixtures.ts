@@ -1,4 +1,4 @@
-/** One of every message of a handover, as the frozen fixtures have them. */
+/** One example of each handover message, matching the frozen fixtures. */
 import type { Message } from "../../../src/cluster/state/HandoverMessage.ts"
 import type * as Reign from "../../../src/cluster/state/Reign.ts"
 import * as Member from "../../../src/swim/Member.ts"

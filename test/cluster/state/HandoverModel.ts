@@ -1,9 +1,7 @@
-/** Every run of a handover that loss, doubling, delay, reordering and crashes allow, one step at a time.
+/** An exhaustive model of a handover under crashes, clock drift, and lost, duplicated or reordered messages.
  *
- * Two sides with the real machine, an observer `W` that stands for the rest of the cluster (it keeps a copy of every
- * acknowledged write and may be elected when a master has crashed), a network that is a set of messages (each may be
- * delivered any number of times, in any order, or never), clocks that run apart, writes that begin and end. `actions`
- * gives what can happen next; states are immutable, so all of them can be walked. */
+ * Both sides run the real state machine. `W` represents the rest of the cluster: it stores acknowledged writes and
+ * can be elected. */
 import type * as HandoverEvent from "../../../src/cluster/state/HandoverEvent.ts"
 import type { Message } from "../../../src/cluster/state/HandoverMessage.ts"
 import * as HandoverState from "../../../src/cluster/state/HandoverState.ts"
@@ -34,7 +32,7 @@ interface Node {
   readonly hand: HandoverState.Handover
   readonly reign: Reign.Reign
   readonly now: number
-  /** the writes it has, as bits */
+  /** A bit set of the stored writes. */
   readonly has: number
 }
 
@@ -51,14 +49,14 @@ export interface State {
   readonly T: Node
   readonly W: { readonly reign: Reign.Reign; readonly has: number }
   readonly net: ReadonlyArray<Mail>
-  /** begun at the old master, not yet acknowledged */
+  /** Unacknowledged writes on the old master. */
   readonly flying: number
   readonly ackedBy: Readonly<Record<Name, number>>
   readonly written: number
   readonly load: Load | undefined
   readonly reserving: number | undefined
   readonly draining: number | undefined
-  /** what the old master had when its last write had finished, before it hears of that */
+  /** A `Drained` event that has not been delivered yet. */
   readonly drained: Extract<HandoverEvent.Event, { readonly _tag: "Drained" }> | undefined
   readonly reclaim: number | undefined
   readonly committed: boolean
@@ -66,7 +64,7 @@ export interface State {
   readonly elections: number
 }
 
-/** What may go wrong, at most. */
+/** Limits the faults in a run. */
 export interface Budget {
   readonly starts: number
   readonly writes: number
@@ -79,9 +77,9 @@ export interface Budget {
 export interface Rules {
   readonly step: typeof HandoverState.step
   readonly isOpen: (hand: HandoverState.Handover) => boolean
-  /** whether a target may write before it reigns */
+  /** Whether a target may write before becoming master. */
   readonly eager: (hand: HandoverState.Handover) => boolean
-  /** the old master may take the target for gone */
+  /** Whether the old master may consider the target gone. */
   readonly deems: (state: State) => boolean
   readonly drains: (state: State) => boolean
   readonly loads: boolean
@@ -170,7 +168,7 @@ const mailKey = ({ from, message }: Mail): string => {
   return `${from} ${message._tag} ${message.reign.epoch}/${message.attempt} ${need}${grant}`
 }
 
-/** What must hold in every state; undefined when it does. */
+/** Returns the violated invariant, if any. */
 export const violation = (state: State, using: Rules): string | undefined => {
   const old = accepts(state, "O", using)
   const target = accepts(state, "T", using)
@@ -217,13 +215,13 @@ const perform = (state: State, side: Side, output: HandoverEvent.Output, using: 
   }
 }
 
-/** R1: only a higher reign is obeyed. */
+/** R1: accepts only a higher reign. */
 const obey = (state: State, side: Side, reign: Reign.Reign, using: Rules): State =>
   Reign.isLower(state[side].reign, reign)
     ? feed({ ...state, [side]: { ...state[side], reign } }, side, { _tag: "Settle" }, using)
     : state
 
-/** What a master that was not granted its reign does first: it takes what everybody has. */
+/** The writes that an elected master collects from all live nodes. */
 const gathered = (state: State): number => state.W.has | (state.O.up ? state.O.has : 0) | (state.T.up ? state.T.has : 0)
 
 export interface Action {
@@ -231,7 +229,7 @@ export interface Action {
   readonly run: () => State
 }
 
-/** What brings a run without further faults to its end, the most urgent first. */
+/** The fault-free actions, in priority order. */
 const progress = (state: State, using: Rules): Array<Action> => {
   const actions: Array<Action> = []
   const add = (name: string, run: () => State) => actions.push({ name, run })
@@ -239,7 +237,7 @@ const progress = (state: State, using: Rules): Array<Action> => {
     add("a write is acknowledged", () => {
       const bits = state.flying
       const done = { ...state, flying: 0 }
-      // the writer looks at its reign before it shows the write
+      // The writer rechecks its reign before publishing.
       if (!state.O.up || !Reign.isHeldBy(state.O.reign, runs.O)) return done
       return {
         ...done,
@@ -389,7 +387,7 @@ export const begin = (state: State, using: Rules): State =>
     using
   )
 
-/** Everything that may happen next. */
+/** Lists all possible next actions. */
 export const actions = (state: State, budget: Budget, using: Rules): Array<Action> => {
   const all = [
     ...progress(state, using),
@@ -431,12 +429,12 @@ export const crash = (state: State, side: Side): State => ({
     : { load: undefined })
 })
 
-/** The next step of a run without further faults; undefined at its end. */
+/** Returns the next fault-free action, or undefined when the run is over. */
 export const fair = (state: State, using: Rules): Action | undefined =>
   progress(state, using)[0] ?? deliveries(state, using)[0] ?? detections(state, using)[0] ?? elections(state)[0] ??
     gossip(state, using)[0] ?? ticks(state, using)[0]
 
-/** At the end of a run: one master that lives, accepts, is obeyed by all that live, and has every write. */
+/** Checks that a run ends with one live, agreed master that accepts writes and has lost none. */
 export const unfinished = (state: State, using: Rules): string | undefined => {
   const living = (["O", "T", "W"] as const).filter((name) => name === "W" || state[name].up)
   const [first, ...rest] = living.map((name) => state[name].reign)

@@ -14,9 +14,9 @@ import { walk } from "./HandoverWalk.ts"
 
 const whole: Model.Budget = { starts: 1, writes: 3, crashes: ["O", "T"], elections: 2, cancels: true }
 
-describe("Handover (H1), every run", () => {
+describe("Handover model check (H1)", () => {
   it(
-    "keeps one side writing, loses no acknowledged write and ends with one master, whatever is lost, doubled, late, out of order or crashes",
+    "keeps a single writer and all acknowledged writes despite message faults and crashes",
     () => {
       const { states, steps, violation } = walk(whole)
       assert.isUndefined(violation)
@@ -25,18 +25,18 @@ describe("Handover (H1), every run", () => {
     }
   )
 
-  it("keeps both apart with writes before, during and after it", () => {
+  it("keeps a single writer with writes before, during and after the handover", () => {
     const { violation } = walk({ starts: 1, writes: 3, crashes: ["T"], elections: 0, cancels: false })
     assert.isUndefined(violation)
   })
 
-  it("takes no message of a former attempt for one of the next", () => {
+  it("ignores messages from an earlier attempt", () => {
     const { violation } = walk({ starts: 2, writes: 0, crashes: [], elections: 0, cancels: true }, Model.rules, 60_000)
     assert.isUndefined(violation)
   })
 })
 
-/** Each breaks one rule; the walk must find out. */
+/** Each mutant breaks one rule, which the model checker must detect. */
 const mutants: ReadonlyArray<readonly [string, Partial<Model.Rules>, RegExp]> = [
   [
     "an old master that does not close when it commits",
@@ -134,7 +134,7 @@ const tags = (out: ReadonlyArray<HandoverEvent.Output>): ReadonlyArray<string> =
   out.map((output) => output._tag === "Send" ? output.message._tag : output._tag)
 
 describe("Handover, step by step", () => {
-  it("waits for no timer in a run without faults: two messages pass while writes wait", () => {
+  it("pauses writes for only two messages when nothing fails", () => {
     const a = drive(old)
     const b = drive(target)
     assert.deepStrictEqual(tags(a.give({ _tag: "Start", target, need })), ["Prepare"])
@@ -160,14 +160,14 @@ describe("Handover, step by step", () => {
     assert.isFalse(a.open())
   })
 
-  it("aborts what is not ready in time and serves on", () => {
+  it("aborts and keeps serving if the target is not ready in time", () => {
     const a = drive(old)
     a.give({ _tag: "Start", target, need })
     assert.deepStrictEqual(tags(a.give({ _tag: "Settle" }, HandoverState.defaults.prepareWithin)), ["Abort", "Ended"])
     assert.isTrue(a.open())
   })
 
-  it("opens again when the last writes take too long, and commits none that finishes later", () => {
+  it("resumes writes after a drain timeout and ignores a late drain", () => {
     const a = drive(old)
     a.give({ _tag: "Start", target, need })
     a.hear(target, { _tag: "Ready", reign, attempt: 1 })
@@ -177,7 +177,7 @@ describe("Handover, step by step", () => {
     assert.isTrue(a.open())
   })
 
-  it("goes on when the target cannot load the rest in time, however often it is granted the reign", () => {
+  it("resumes writes if the final load times out, despite repeated commits", () => {
     const a = drive(old)
     const b = drive(target)
     a.give({ _tag: "Start", target, need })
@@ -197,14 +197,14 @@ describe("Handover, step by step", () => {
     assert.deepStrictEqual(tags(b.hear(old, commit.message)), ["Abort"])
   })
 
-  it("does not close when the epoch of the grant cannot be written down", () => {
+  it("does not pause writes if the new epoch cannot be saved", () => {
     const a = drive(old)
     a.give({ _tag: "Start", target, need })
     a.hear(target, { _tag: "Ready", reign, attempt: 1 })
     assert.deepStrictEqual(tags(a.give({ _tag: "Reserved", attempt: 1, epoch: 5, ok: false })), ["Abort", "Ended"])
   })
 
-  it("makes one attempt at a time, as master only, and to another only", () => {
+  it("rejects concurrent attempts, non-masters and handovers to itself", () => {
     const a = drive(old)
     assert.deepStrictEqual(tags(a.give({ _tag: "Start", target: old, need })), ["Ended"])
     a.give({ _tag: "Start", target, need })
@@ -213,7 +213,7 @@ describe("Handover, step by step", () => {
     assert.deepStrictEqual(tags(drive(target).give({ _tag: "Start", target: old, need })), ["Ended"])
   })
 
-  it("follows nobody but its master", () => {
+  it("accepts a handover only from its master", () => {
     const b = drive(target)
     const other: Member.Run = { id: Member.id("c"), bootId: 3 }
     assert.deepStrictEqual(tags(b.hear(other, { _tag: "Prepare", reign, attempt: 1, need })), ["Abort"])
@@ -229,7 +229,7 @@ const folder = Path.join(import.meta.dirname, "fixtures")
 const Json = Schema.toCodecJson(HandoverMessage.Message)
 
 describe("HandoverMessage", () => {
-  it("is written as the frozen fixtures say, byte for byte", () => {
+  it("encodes to the frozen fixtures byte for byte", () => {
     const encodeJson = Schema.encodeSync(Json)
     const binary = SchemaBinary.toCodec(HandoverMessage.Message)
     for (const message of messages) {
@@ -243,7 +243,7 @@ describe("HandoverMessage", () => {
     }
   })
 
-  it("is read from the frozen fixtures", () => {
+  it("decodes the frozen fixtures", () => {
     const decode = Schema.decodeUnknownSync(Json)
     for (const message of messages) {
       const { json } = JSON.parse(Fs.readFileSync(Path.join(folder, nameOf(message)), "utf8"))
@@ -252,7 +252,7 @@ describe("HandoverMessage", () => {
     }
   })
 
-  it("is refused when a number or a text is out of its range", () => {
+  it("is rejected if a field is out of range", () => {
     const bad: ReadonlyArray<HandoverMessage.Message> = [
       { _tag: "Accepted", reign, attempt: 0 },
       { _tag: "Accepted", reign: { ...reign, epoch: Reign.limit }, attempt: 1 },

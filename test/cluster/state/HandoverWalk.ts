@@ -1,5 +1,5 @@
-/** Walks every state of a handover's model: breadth first, so that the way to a violation is a shortest one. From every
- * state it also follows the run without further faults to its end. */
+/** Explores the handover model breadth first to find the shortest counterexample, and checks that every state can
+ * finish cleanly. */
 import * as Model from "./HandoverModel.ts"
 
 export interface Walked {
@@ -13,7 +13,7 @@ const patience = 150
 export const walk = (budget: Model.Budget, using: Model.Rules = Model.rules, most = 1_000_000): Walked => {
   const parents = new Map<string, readonly [string, string]>()
   const seen = new Set<string>()
-  /** from here on a run without faults is known to end well */
+  /** States already known to finish cleanly. */
   const good = new Set<string>()
   let steps = 0
   const wayTo = (key: string, ...end: ReadonlyArray<string>): ReadonlyArray<string> => {

@@ -7,7 +7,7 @@ const [a, b] = [run("a"), run("b")]
 const alive = () => true
 
 describe("Leases", () => {
-  it("lets one node start a function and names it to all others", () => {
+  it("grants one lease and refers other nodes to its holder", () => {
     const leases = Leases.make()
     assert.deepStrictEqual(Leases.acquire(leases, "f", a, 0, alive), { _tag: "Granted" })
     assert.deepStrictEqual(Leases.acquire(leases, "f", b, 1, alive), { _tag: "Wait", holder: a })
@@ -15,7 +15,7 @@ describe("Leases", () => {
     assert.deepStrictEqual(Leases.acquire(leases, "g", b, 3, alive), { _tag: "Granted" })
   })
 
-  it("passes on when the holder did not renew for 300 ms and has been tried for 100 more", () => {
+  it("reassigns a lease after 300 ms plus a 100 ms grace period", () => {
     const leases = Leases.make()
     Leases.acquire(leases, "f", a, 0, alive)
     assert.isTrue(Leases.renew(leases, "f", a, 200))
@@ -26,13 +26,13 @@ describe("Leases", () => {
     assert.isFalse(Leases.renew(leases, "f", a, 810))
   })
 
-  it("passes on at once what ran out long ago", () => {
+  it("skips the grace period for a long-expired lease", () => {
     const leases = Leases.make()
     Leases.acquire(leases, "f", a, 0, alive)
     assert.strictEqual(Leases.acquire(leases, "f", b, 600, alive)._tag, "Granted")
   })
 
-  it("passes on at once when the holder ended it or is no longer a member", () => {
+  it("reassigns a lease immediately if its holder releases it or leaves", () => {
     const leases = Leases.make()
     Leases.acquire(leases, "f", a, 0, alive)
     Leases.end(leases, "f", b)
@@ -42,7 +42,7 @@ describe("Leases", () => {
     assert.strictEqual(Leases.acquire(leases, "f", a, 2, (r) => r.id !== "b")._tag, "Granted")
   })
 
-  it("stays bounded: beyond its capacity everybody may start", () => {
+  it("allows every start once the table is full", () => {
     const leases = Leases.make()
     for (let i = 0; i < Leases.maxLeases; i++) Leases.acquire(leases, `f${i}`, a, 0, alive)
     assert.strictEqual(Leases.acquire(leases, "one more", a, 1, alive)._tag, "Granted")

@@ -17,7 +17,7 @@ const meta: NodeMeta.NodeMeta = {
 }
 
 describe("NodeMeta", () => {
-  it("comes back from its bytes", () => {
+  it("round-trips", () => {
     const bytes = NodeMeta.encode(meta)
     assert.isDefined(bytes)
     assert.deepStrictEqual(NodeMeta.decode(bytes ?? new Uint8Array(0)), meta)
@@ -52,17 +52,17 @@ describe("NodeMeta", () => {
     assert.deepStrictEqual(rewritten.map((one) => NodeMeta.decode(one)?.level), [7, 7, 7, 7])
   })
 
-  it("is refused when its tags do not fit into a member's metadata", () => {
+  it("rejects tags that exceed the size limit", () => {
     assert.isUndefined(NodeMeta.encode({ ...meta, tags: { long: "x".repeat(NodeMeta.maxBytes) } }))
   })
 
-  it("is unknown for a member that has none or another program's", () => {
+  it("decodes empty or foreign metadata as undefined", () => {
     assert.isUndefined(NodeMeta.decode(new Uint8Array(0)))
     assert.isUndefined(NodeMeta.decode(new TextEncoder().encode("{\"role\":\"db\"}")))
   })
 
   it.effect.prop(
-    "reading is total over arbitrary bytes",
+    "never throws on arbitrary bytes",
     [Schema.Uint8Array],
     ([bytes]) => Effect.sync(() => void NodeMeta.decode(bytes))
   )

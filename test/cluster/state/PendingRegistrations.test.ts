@@ -26,7 +26,7 @@ const told = (ask: number, now: number): PendingRegistrations.Registration => ({
 const asks = (messages: ReadonlyArray<PendingRegistrations.Registration>): Array<number> => messages.map(({ ask }) => ask)
 
 describe("PendingRegistrations", () => {
-  it("keeps what it is told until another reign is obeyed, in order", () => {
+  it("buffers messages in order until the reign changes", () => {
     const heir = PendingRegistrations.make()
     for (const ask of [1, 2, 3]) assert.isTrue(PendingRegistrations.keep(heir, told(ask, ask), reign(1)))
     assert.deepStrictEqual(PendingRegistrations.release(heir, reign(1)), [])
@@ -35,7 +35,7 @@ describe("PendingRegistrations", () => {
     assert.strictEqual(PendingRegistrations.nextWake(heir), Number.POSITIVE_INFINITY)
   })
 
-  it("gives up after a quarter of a second: then the master may have been there all the time", () => {
+  it("expires messages after 250 ms", () => {
     const heir = PendingRegistrations.make()
     PendingRegistrations.keep(heir, told(1, 0), reign(1))
     PendingRegistrations.keep(heir, told(2, 100), reign(1))
@@ -45,7 +45,7 @@ describe("PendingRegistrations", () => {
     assert.deepStrictEqual(asks(PendingRegistrations.expire(heir, 1000)), [2])
   })
 
-  it("refuses what comes beyond its bound", () => {
+  it("rejects messages when full", () => {
     const heir = PendingRegistrations.make()
     for (let ask = 0; ask < PendingRegistrations.maxKept; ask++) PendingRegistrations.keep(heir, told(ask, 0), reign(1))
     assert.isFalse(PendingRegistrations.keep(heir, told(-1, 0), reign(1)))

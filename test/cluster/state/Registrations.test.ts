@@ -6,12 +6,12 @@ const run = (id: string) => ({ id: Member.id(id), bootId: 1 })
 
 const versions = (entries: ReadonlyArray<{ readonly version: string }>): Array<string> => entries.map((e) => e.version)
 
-/** The answer to what was taken last. */
+/** Responds to the batch in flight. */
 const answer = (own: Registrations.Registrations, live: number | undefined, now: number): void =>
   Registrations.answered(own, own.inFlight?.entries ?? [], live, now)
 
 describe("Registrations", () => {
-  it("tells every change once, with a counter that grows, in one call at a time", () => {
+  it("sends each change once with an increasing counter, one request at a time", () => {
     const own = Registrations.make(run("a"))
     assert.strictEqual(Registrations.change(own, "f", true, 0)?.counter, 1)
     assert.isUndefined(Registrations.change(own, "f", true, 0))
@@ -24,7 +24,7 @@ describe("Registrations", () => {
     assert.strictEqual(own.sendAt, Number.POSITIVE_INFINITY)
   })
 
-  it("repeats what was not acknowledged, with growing pauses of at most a second", () => {
+  it("retries with a backoff capped at one second", () => {
     const own = Registrations.make(run("a"))
     Registrations.change(own, "f", true, 0)
     let now = 0
@@ -38,7 +38,7 @@ describe("Registrations", () => {
     assert.deepStrictEqual(pauses, [100, 200, 400, 800, 1000, 1000])
   })
 
-  it("does not take a change for acknowledged that was made while the call was under way", () => {
+  it("keeps a change pending if it was made during a request", () => {
     const own = Registrations.make(run("a"))
     Registrations.change(own, "f", true, 0)
     Registrations.take(own, 0)
@@ -47,7 +47,7 @@ describe("Registrations", () => {
     assert.deepStrictEqual(Registrations.take(own, 2).map((e) => e.live), [false])
   })
 
-  it("tells everything again on a new reign, withdrawals too, and ignores the answer of the former master", () => {
+  it("resends all entries in a new reign and ignores the old master's response", () => {
     const own = Registrations.make(run("a"))
     for (const version of ["f", "g"]) Registrations.change(own, version, true, 0)
     Registrations.change(own, "g", false, 0)
@@ -62,7 +62,7 @@ describe("Registrations", () => {
     assert.strictEqual(Registrations.nextWake(own), Number.POSITIVE_INFINITY)
   })
 
-  it("does not repeat at once what the next master was told before everything is told again", () => {
+  it("does not resend acknowledged entries before the scheduled renewal", () => {
     const own = Registrations.make(run("a"))
     for (const version of ["f", "g"]) Registrations.change(own, version, true, 0)
     Registrations.take(own, 0)
@@ -75,7 +75,7 @@ describe("Registrations", () => {
     assert.strictEqual(Registrations.acknowledged(own), 0)
   })
 
-  it("comes to rest when everything falls due while all of it is under way", () => {
+  it("settles when a renewal is due while all entries are in flight", () => {
     const own = Registrations.make(run("a"))
     Registrations.change(own, "f", true, 0)
     Registrations.renew(own, 5, 0)
@@ -85,7 +85,7 @@ describe("Registrations", () => {
     assert.strictEqual(Registrations.nextWake(own), Number.POSITIVE_INFINITY)
   })
 
-  it("tells everything again when the master counts differently, at most every 5 s", () => {
+  it("resends all entries on a count mismatch, at most every 5 s", () => {
     const own = Registrations.make(run("a"))
     Registrations.change(own, "f", true, 0)
     Registrations.take(own, 0)
@@ -95,7 +95,7 @@ describe("Registrations", () => {
     assert.deepStrictEqual(Registrations.take(own, 100), [])
   })
 
-  it("sends at most a batch at once and keeps a bounded number of withdrawals", () => {
+  it("limits the batch size and retained withdrawals", () => {
     const own = Registrations.make(run("a"))
     for (let i = 0; i < 3000; i++) Registrations.change(own, `f${i}`, true, 0)
     const seen = new Set<string>()
@@ -114,7 +114,7 @@ describe("Registrations", () => {
     assert.isAtMost(own.own.size, Registrations.maxWithdrawn)
   })
 
-  it("tells everything again when no answer came within 3 s, and takes a late one for none to that", () => {
+  it("resends after a 3 s timeout and ignores the late response", () => {
     const own = Registrations.make(run("a"))
     Registrations.change(own, "f", true, 0)
     const lost = Registrations.take(own, 0)

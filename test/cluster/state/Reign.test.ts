@@ -36,7 +36,7 @@ const compareBytes = (a: Uint8Array, b: Uint8Array): number => {
 }
 
 describe("Reign", () => {
-  it.effect.prop("R1: the bytes are ordered like the reigns", [AnyReign, AnyReign], ([x, y]) =>
+  it.effect.prop("R1: byte order matches reign order", [AnyReign, AnyReign], ([x, y]) =>
     Effect.sync(() => {
       const a = toReign(x)
       const b = toReign(y)
@@ -56,20 +56,20 @@ describe("Reign", () => {
       })
   )
 
-  it.effect.prop("comes back from its bytes, which fit into a gossip item", [AnyReign], ([x]) =>
+  it.effect.prop("round-trips and fits in a gossip item", [AnyReign], ([x]) =>
     Effect.sync(() => {
       const bytes = Reign.toBytes(toReign(x))
       assert.isAtMost(bytes.length, Reign.maxBytes)
       assert.deepStrictEqual(Reign.fromBytes(bytes), toReign(x))
     }))
 
-  it.effect.prop("reading is total over arbitrary bytes", [Schema.Uint8Array], ([bytes]) =>
+  it.effect.prop("never throws on arbitrary bytes", [Schema.Uint8Array], ([bytes]) =>
     Effect.sync(() => {
       const read = Reign.fromBytes(bytes)
       if (read !== undefined) assert.deepStrictEqual(Reign.toBytes(read), bytes)
     }))
 
-  it("fits into its item with the longest name, and not with a longer one", () => {
+  it("fits the maximum name length exactly", () => {
     assert.strictEqual(Reign.toBytes(reign({ id: Member.id("x".repeat(Reign.maxIdBytes)) })).length, Reign.maxBytes)
     assert.isFalse(Reign.isValid(reign({ id: Member.id("x".repeat(Reign.maxIdBytes + 1)) })))
   })

@@ -21,7 +21,7 @@ describe("Rendezvous", () => {
     for (const count of counts.values()) assert.isBelow(Math.abs(count - 1000), 120)
   })
 
-  it("moves only the keys of a node that went", () => {
+  it("moves only the keys of a removed node", () => {
     const before = nodes(5)
     const after = before.filter((node) => node.id !== "n3")
     for (const key of keys) {

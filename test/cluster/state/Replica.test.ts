@@ -65,7 +65,7 @@ const follow = (self: Replica.Replica, source: Replica.Replica, now: number): vo
 }
 
 describe("the master's changes", () => {
-  it("leave at once when it was quiet, then in one batch per 100 ms", () => {
+  it("are published immediately when idle, then every 100 ms", () => {
     const self = master()
     Replica.accept(self, [entry("f0")], 500, [])
     const first = publish(self, 600)
@@ -77,7 +77,7 @@ describe("the master's changes", () => {
     assert.strictEqual(rest.reduce((sum, { delta }) => sum + delta.entries.length, 0), 20)
   })
 
-  it("do not wait when something was withdrawn", () => {
+  it("are published immediately after a withdrawal", () => {
     const self = master()
     Replica.accept(self, [entry("f")], 500, [])
     publish(self, 510)
@@ -85,7 +85,7 @@ describe("the master's changes", () => {
     assert.deepStrictEqual(publish(self, 520).map(({ at }) => at), [520])
   })
 
-  it("are told once, as the newest is", () => {
+  it("are coalesced per entry", () => {
     const self = master()
     for (const [counter, live] of [[1, true], [2, false], [3, true]] as const) {
       Replica.accept(self, [entry("f", counter, live), entry("g", 10)], 500, [])
@@ -95,7 +95,7 @@ describe("the master's changes", () => {
     assert.deepStrictEqual(more, [])
   })
 
-  it("are numbered without a gap and carry the digest of the table after them", () => {
+  it("have consecutive numbers and the resulting table's digest", () => {
     const self = master()
     for (let i = 0; i < 5; i++) Replica.accept(self, [entry(`f${i}`, i + 1)], i * 300, [])
     const published = publish(self, 4000)
@@ -121,7 +121,7 @@ describe("a replica", () => {
     assert.deepStrictEqual(RoutingTable.digest(self.table), RoutingTable.digest(source.table))
   })
 
-  it("subscribes anew after a gap and ignores what it already has", () => {
+  it("resubscribes after a gap and ignores duplicates", () => {
     const source = master()
     const self = replica()
     follow(self, source, 0)
@@ -141,7 +141,7 @@ describe("a replica", () => {
     assert.strictEqual(self.table.size, 1)
   })
 
-  it("R1: applies nothing of another reign or of another master", () => {
+  it("R1: ignores updates from another reign or master", () => {
     const self = replica(reign(2))
     const out: Array<Output> = []
     const old = { from, reign: reign(1), sequence: 0, entries: [entry("f")], last: true }
@@ -151,7 +151,7 @@ describe("a replica", () => {
     assert.strictEqual(self.table.size, 0)
   })
 
-  it("repairs a silent difference by a new snapshot that replaces its table", () => {
+  it("repairs a diverged table with a new snapshot", () => {
     const source = master()
     Replica.accept(source, [entry("a")], 0, [])
     publish(source, 10)
@@ -166,7 +166,7 @@ describe("a replica", () => {
     assert.deepStrictEqual(RoutingTable.digest(self.table), RoutingTable.digest(source.table))
   })
 
-  it("R5: drops with the master what was withdrawn some minutes ago", () => {
+  it("R5: drops old withdrawals in step with the master", () => {
     const source = master()
     const self = replica()
     follow(self, source, 0)
@@ -179,7 +179,7 @@ describe("a replica", () => {
     }
     assert.deepStrictEqual(out, [])
     assert.deepStrictEqual(RoutingTable.digest(self.table), RoutingTable.digest(source.table))
-    // also one that subscribes later takes none of them back
+    // A late subscriber must not resurrect them either.
     const late = replica()
     follow(late, source, 3 * Replica.collectInterval)
     for (const { table } of [source, self, late]) assert.isFalse(RoutingTable.merge(table, entry("f3", 4)))

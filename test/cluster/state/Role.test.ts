@@ -32,19 +32,19 @@ describe("Role", () => {
     for (const [n, k] of table) assert.strictEqual(Role.replicaCount(n), k, `of ${n}`)
   })
 
-  it("ranks the eligible first, then the older, then the smaller id", () => {
+  it("ranks by eligibility, then age, then ID", () => {
     const members = [node("canary", 0, false), node("b", 1), node("a", 1), node("c", 0)]
     assert.deepStrictEqual(ids(members.toSorted(Role.compareRank)), ["c", "a", "b", "canary"])
   })
 
-  it("makes the holder of the reign master whatever its rank, and the next in rank replicas", () => {
+  it("makes the reign's holder master and the highest-ranked others replicas", () => {
     const { master, replicas, workers } = Role.assign(five, reignOf(node("d", 4)))
     assert.strictEqual(master?.id, "d")
     assert.deepStrictEqual(ids(replicas), ["a", "b"])
     assert.deepStrictEqual(ids(workers), ["c", "e"])
   })
 
-  it("knows no master while the holder's run is not among the members", () => {
+  it("assigns no master if the reign's holder is absent", () => {
     assert.isUndefined(Role.assign(five, { id: Member.id("a"), bootId: 999 }).master)
   })
 
@@ -80,14 +80,14 @@ describe("Role", () => {
       assert.deepStrictEqual(ids(after.replicas).slice(0, before.replicas.length), ids(before.replicas))
     }))
 
-  it("takes the oldest others as witnesses, at least three where there are", () => {
+  it("picks the oldest other members as witnesses, at least three if possible", () => {
     assert.deepStrictEqual(ids(Role.witnesses(five, Member.id("a"))), ["b", "c", "d"])
     assert.deepStrictEqual(ids(Role.witnesses(five.slice(0, 2), Member.id("a"))), ["e"])
     assert.deepStrictEqual(Role.majority(3), 2)
     assert.deepStrictEqual(Role.majority(4), 3)
   })
 
-  it("grows at once and shrinks after 30 s of fewer members", () => {
+  it("adds replicas immediately and removes them after 30 s", () => {
     let size = Role.resize(Role.initialSize, 10, 0)
     assert.strictEqual(size.k, 3)
     size = Role.resize(size, 4, 1000)
@@ -95,7 +95,7 @@ describe("Role", () => {
     size = Role.resize(size, 4, 30_999)
     assert.strictEqual(size.k, 3)
     assert.strictEqual(Role.resize(size, 4, 31_000).k, 2)
-    // members that came back in between start the time anew
+    // Returning members reset the timer.
     size = Role.resize(Role.resize(size, 10, 20_000), 4, 30_000)
     assert.strictEqual(Role.resize(size, 4, 31_000).k, 3)
   })

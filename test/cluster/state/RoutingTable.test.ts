@@ -49,7 +49,7 @@ describe("RoutingTable", () => {
     }))
 
   it.effect.prop(
-    "knows of each version where it is live, whatever was merged and erased",
+    "tracks where each version is live across merges and erasures",
     [Entries],
     ([x]) =>
       Effect.sync(() => {
@@ -110,12 +110,12 @@ describe("RoutingTable", () => {
       })
   )
 
-  it("has a digest that other releases compute too", () => {
+  it("keeps its digest stable across releases", () => {
     const table = tableOf([entry("f", "a", 7), entry("g", "b", 2 ** 40 + 8, false, 1_797_508_000_123)])
     assert.deepStrictEqual(RoutingTable.digest(table), { size: 2, hash: 986_821_410 })
   })
 
-  it("has another digest when any part of an entry differs", () => {
+  it("changes its digest when any entry field changes", () => {
     const digests = [
       entry("f", "a", 7),
       entry("g", "a", 7),
@@ -128,7 +128,7 @@ describe("RoutingTable", () => {
     assert.strictEqual(new Set(digests).size, digests.length)
   })
 
-  it("leaves out the runs that the reader does not see alive, without forgetting them", () => {
+  it("hides inactive processes without deleting their entries", () => {
     const table = tableOf([entry("f", "a"), entry("f", "b")])
     const onlyB = (run: Member.Run) => run.id === "b"
     assert.deepStrictEqual(RoutingTable.nodes(table, "f", onlyB), [{ id: Member.id("b"), bootId: 1 }])
@@ -141,7 +141,7 @@ describe("RoutingTable", () => {
     assert.deepStrictEqual(RoutingTable.nodes(table, "f", all), [])
   })
 
-  it("drops what was withdrawn up to a counter, and takes nothing older of it again", () => {
+  it("drops withdrawals up to a watermark and ignores older entries", () => {
     const table = tableOf([
       entry("f", "a", 1),
       entry("g", "a", 2),
@@ -157,7 +157,7 @@ describe("RoutingTable", () => {
     assert.isTrue(RoutingTable.merge(table, entry("g", "a", 5)))
   })
 
-  it("refuses entries of a writer beyond its share, counts them, and has room again for what was withdrawn", () => {
+  it("enforces the per-writer limit and reclaims withdrawn entries", () => {
     const table = RoutingTable.make()
     for (let i = 0; i < RoutingTable.maxPerWriter; i++) RoutingTable.merge(table, entry(`f${i}`, "a", i + 1))
     assert.isFalse(RoutingTable.merge(table, entry("one more", "a", 1e6)))

@@ -38,7 +38,7 @@ const rolesOf = (members: ReadonlyArray<Member.Member>) => {
 }
 
 describe("Topology", () => {
-  it("gives no role, no vote and no share of the count to a member of the membership alone, however old", () => {
+  it("excludes membership-only nodes from roles, votes and counts", () => {
     const { roles, topology } = rolesOf([
       member("agent", 0, { meta: new Uint8Array(0) }),
       member("foreign", 1, { meta: new TextEncoder().encode("{}") }),
@@ -59,7 +59,7 @@ describe("Topology", () => {
     assert.deepStrictEqual(Topology.keepers(topology).map(({ id }): string => id), ["b", "c", "d"])
   })
 
-  it("gives no role to who is gone, and keeps that of a suspect", () => {
+  it("removes a departed member's role but keeps a suspect's", () => {
     const { roles } = rolesOf([
       member("a", 1, { status: "dead" }),
       member("b", 2),
@@ -69,7 +69,7 @@ describe("Topology", () => {
     assert.deepStrictEqual(roles, { a: undefined, b: "master", c: "replica", d: undefined })
   })
 
-  it("names the master that its witnesses lost, until gossip must have seen what became of it", () => {
+  it("reports a lost master until gossip has had time to catch up", () => {
     const { topology } = rolesOf([member("a", 1), member("b", 2), member("c", 3)])
     assert.isUndefined(Topology.lost(topology))
     const witnessed = { ...reign, epoch: 2, predecessor: { epoch: 1, bootId: 2 }, kind: "witnessed" } as const
@@ -81,7 +81,7 @@ describe("Topology", () => {
     assert.isUndefined(Topology.lost(topology))
   })
 
-  it("says that something changed when that master counts again, also if no role does", () => {
+  it("reports a change when a lost master is trusted again", () => {
     const topology = Topology.make()
     Topology.replace(topology, ["a", "b", "c", "d", "young"].map((id, i) => member(id, i + 1)))
     const witnessed = { ...reign, epoch: 2, predecessor: { epoch: 1, bootId: 6 }, kind: "witnessed" } as const

@@ -13,7 +13,7 @@ const draft = (name: string | undefined, text: string): Line.Draft => ({
 const texts = ({ lines }: Journal.Read): string => lines.map(({ text }) => text).join("")
 
 describe("Journal", () => {
-  it("keeps the last lines of each function, whatever another one writes", () => {
+  it("retains each function's lines independently", () => {
     const journal = new Journal.Journal({ node: "a", run: 1 })
     journal.append(draft("quiet", "q"))
     journal.append(draft(undefined, "n"))
@@ -34,7 +34,7 @@ describe("Journal", () => {
       let total = 0
       for (let step = 0; step < 400; step++) {
         const name = names[Prng.below(random, names.length)]
-        // Some are so long that few of them are kept.
+        // Include long lines to hit the size limit.
         const text = "x".repeat(Prng.below(random, 10) === 0 ? 200_000 : 10)
         for (let times = Prng.below(random, 80); times > 0; times--) {
           journal.append(draft(name, text))
@@ -42,7 +42,7 @@ describe("Journal", () => {
           total++
         }
         const reader = readers[Prng.below(random, readers.length)]
-        // The node's own lines alone are not read by a cursor.
+        // There is no cursor for just the node's own lines.
         if (reader === undefined || reader.name === undefined) continue
         const limits = { most: 1 + Prng.below(random, 2000), size: 1 + Prng.below(random, 1_000_000) }
         const read = journal.read(reader.name === "all" ? undefined : reader.name, reader.next, limits)
@@ -64,7 +64,7 @@ describe("Journal", () => {
     }
   })
 
-  it("stays within its size, and forgets functions that were silent for the longest", () => {
+  it("enforces its size limit and evicts the least recently active functions", () => {
     const journal = new Journal.Journal({ node: "a", run: 1 })
     for (let at = 0; at < 1500; at++) journal.append(draft(`f${at}`, "x".repeat(100_000)))
     let size = 0

@@ -19,7 +19,7 @@ const line = (node: string, seq: number, at: number, more: Partial<Line.Line> = 
 const texts = (lines: ReadonlyArray<Line.Line>): string => lines.map(({ text }) => text).join(" ")
 
 describe("Line.select", () => {
-  it("gives what sorting all and taking the newest that fit gives", () => {
+  it("matches a full sort followed by truncation", () => {
     for (let seed = 1; seed <= 100; seed++) {
       const random = Prng.make(seed)
       const spread = 10 ** Prng.below(random, 9)
@@ -46,7 +46,7 @@ describe("Line.select", () => {
 })
 
 describe("Ordering", () => {
-  it("brings lines of several nodes in the order of their times, though one comes late", () => {
+  it("sorts lines from several nodes despite late arrivals", () => {
     const ordering = new Ordering()
     ordering.push([line("a", 1, 10), line("a", 2, 30)])
     assert.strictEqual(texts(ordering.take()), "")
@@ -58,8 +58,8 @@ describe("Ordering", () => {
   })
 })
 
-describe("Copies", () => {
-  it("keeps the last 1,000 lines of a run, each once", () => {
+describe("LogReplicas", () => {
+  it("keeps a process's last 1,000 lines without duplicates", () => {
     const copies = new LogReplicas()
     const all = Array.from({ length: 1500 }, (_, seq) => line("a", seq, seq))
     copies.add(all.slice(0, 800))
@@ -70,7 +70,7 @@ describe("Copies", () => {
     assert.lengthOf(copies.lines, 1001)
   })
 
-  it("forgets the runs that wrote the longest ago when they are too many or too large", () => {
+  it("evicts the least recently active processes at the limit", () => {
     const copies = new LogReplicas()
     for (let run = 0; run < 300; run++) copies.add([line("a", 0, run, { run })])
     assert.deepStrictEqual([copies.lines.length, copies.lines[0]?.run], [256, 44])
@@ -82,7 +82,7 @@ describe("Copies", () => {
 })
 
 describe("Event", () => {
-  it("puts what was lost before the line that follows", () => {
+  it("reports dropped lines before the next line", () => {
     const events = Event.ofLine(line("a", 1, 0, { function: "hello", lost: 3 }))
     assert.deepStrictEqual(events.map(({ event }) => event), ["lost", "line"])
     assert.deepStrictEqual(events[0], {
@@ -96,7 +96,7 @@ describe("Event", () => {
 })
 
 describe("Since", () => {
-  it("takes a time, or how long ago", () => {
+  it("accepts a timestamp or a duration", () => {
     const now = Date.UTC(2026, 0, 31, 12)
     const parse = (text: string) => Option.getOrUndefined(Since.parse(text, now))
     assert.strictEqual(parse("90s"), now - 90_000)

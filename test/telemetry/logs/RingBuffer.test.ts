@@ -3,7 +3,7 @@ import * as Prng from "../../../src/swim/Prng.ts"
 import { RingBuffer } from "../../../src/telemetry/logs/RingBuffer.ts"
 
 describe("RingBuffer", () => {
-  it("gives every reader each piece in order, or counts exactly what it missed", () => {
+  it("delivers items in order and counts those a reader missed", () => {
     for (let seed = 1; seed <= 50; seed++) {
       const random = Prng.make(seed)
       const ring = new RingBuffer<number>(20)
@@ -35,7 +35,7 @@ describe("RingBuffer", () => {
     }
   })
 
-  it("keeps the last piece, however large it is", () => {
+  it("keeps the newest item regardless of size", () => {
     const ring = new RingBuffer<string>(10)
     const { end } = ring
     ring.push({ value: "small", size: 1, count: 1 })

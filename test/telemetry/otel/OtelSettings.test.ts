@@ -5,7 +5,7 @@ const read = (env: Record<string, string>) => OtelSettings.read(env, { instance:
 const settings = (env: Record<string, string>) => read(env).settings
 
 describe("OtelSettings.read", () => {
-  it("exports nothing unless it is asked to", () => {
+  it("exports nothing by default", () => {
     const endpoint = { OTEL_EXPORTER_OTLP_ENDPOINT: "http://collector:4318" }
     assert.isUndefined(settings({}))
     assert.isUndefined(settings({ OTEL_SERVICE_NAME: "shop", OTEL_EXPORTER_OTLP_ENDPOINT: " " }))
@@ -13,7 +13,7 @@ describe("OtelSettings.read", () => {
     assert.isUndefined(settings({ ...endpoint, OTEL_TRACES_EXPORTER: "none", OTEL_METRICS_EXPORTER: "console" }))
   })
 
-  it("needs only the address of a collector, or the wish to use the one of this machine", () => {
+  it("needs only an endpoint or an exporter, which defaults to localhost", () => {
     const both = settings({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://collector:4318" })
     assert.deepInclude(both, { traces: "http/protobuf", metrics: "http/protobuf" })
     assert.deepInclude(both?.variables, { OTEL_SERVICE_NAME: "shoal", OTEL_TRACES_EXPORTER: "otlp" })
