@@ -219,7 +219,9 @@ const locate = (actor: Actor, version: string): Effect.Effect<Found> =>
     const where = actor.peek((state) => ClusterState.glance(state, version))
     if (where !== undefined) return followReferral(actor, version, where)
     return actor.ask({ _tag: "Locate", version }).pipe(
-      Effect.flatMap((answer) => answer._tag === "Located" ? followReferral(actor, version, answer.where) : grantedHere),
+      Effect.flatMap((answer) =>
+        answer._tag === "Located" ? followReferral(actor, version, answer.where) : grantedHere
+      ),
       Effect.catchTag("Busy", () => grantedHere)
     )
   })
@@ -245,13 +247,20 @@ const askReplicas =
     let cancelRest: (() => void) | undefined
     const cancel = client.lookUp(payload, (answer) => {
       if (answer._tag === "Success") return done(answer.value)
-      cancelRest = replicaAnswer.forked(Effect.catch(PeerCalls.mapFailure(first, answer.cause), () => oneOf(rest)))(done)
+      cancelRest = replicaAnswer.forked(Effect.catch(PeerCalls.mapFailure(first, answer.cause), () => oneOf(rest)))(
+        done
+      )
     })
     return () => (cancelRest ?? cancel)()
   }
 
 /** Renews or releases a lease on the node that granted it, if any. */
-const updateLease = (actor: Actor, home: Run | undefined, version: string, what: "renew" | "end"): Effect.Effect<void> => {
+const updateLease = (
+  actor: Actor,
+  home: Run | undefined,
+  version: string,
+  what: "renew" | "end"
+): Effect.Effect<void> => {
   if (home === undefined) return Effect.void
   if (home.id === actor.self.id) {
     return what === "renew"

@@ -117,7 +117,11 @@ const caller = (actor: Actor, reign: Reign.Reign): Effect.Effect<Member.Run, Mal
   })
 
 /** Processes a reign received directly from a peer, and returns the reign that this node now follows. */
-const receiveReign = (actor: Actor, reign: Reign.Reign, from: Member.Run): Effect.Effect<Reign.Reign | undefined, Busy> =>
+const receiveReign = (
+  actor: Actor,
+  reign: Reign.Reign,
+  from: Member.Run
+): Effect.Effect<Reign.Reign | undefined, Busy> =>
   Effect.map(
     actor.ask({ _tag: "Contested", from, reign }),
     (answer) => answer._tag === "Acknowledged" ? answer.reign : undefined

@@ -24,8 +24,9 @@ export type Answer = Exit.Exit<Found, Busy | RpcClientError.RpcClientError>
 export type LookupClient = (payload: Payload, done: (answer: Answer) => void) => () => void
 
 /** Wraps a callback-based lookup in an effect. */
-export const toEffect = (ask: LookupClient) => (payload: Payload): Effect.Effect<Found, Busy | RpcClientError.RpcClientError> =>
-  Effect.callback((resume) => Effect.sync(ask(payload, resume)))
+export const toEffect =
+  (ask: LookupClient) => (payload: Payload): Effect.Effect<Found, Busy | RpcClientError.RpcClientError> =>
+    Effect.callback((resume) => Effect.sync(ask(payload, resume)))
 
 const exitSchema = Rpc.exitSchema(Query)
 

@@ -56,7 +56,9 @@ const policy = {
   HandoverAsked: "refused"
 } as const satisfies Record<Input["_tag"], Policy>
 
-type TagsWithPolicy<P extends Policy> = { [Tag in Input["_tag"]]: (typeof policy)[Tag] extends P ? Tag : never }[Input["_tag"]]
+type TagsWithPolicy<P extends Policy> = {
+  [Tag in Input["_tag"]]: (typeof policy)[Tag] extends P ? Tag : never
+}[Input["_tag"]]
 type TicketedInput = Extract<Unstamped, { readonly ask: number }>
 
 /** A message whose sender waits if the mailbox is full. */

@@ -26,7 +26,9 @@ const asked = Effect.fnUntraced(function*(caller: Caller["Service"], send: Effec
     supportsNotifications: false,
     codecFor: RpcSerialization.json.codecFor
   }
-  const running = Heartbeats.withBriefHeartbeats(protocol).run((_client, message) => Effect.sync(() => void served.push(message)))
+  const running = Heartbeats.withBriefHeartbeats(protocol).run((_client, message) =>
+    Effect.sync(() => void served.push(message))
+  )
   yield* Effect.forkScoped(Effect.provideService(running, Caller, caller), { startImmediately: true })
   assert.deepStrictEqual(served, [request])
   return sent

@@ -8,7 +8,9 @@ import * as PeerCalls from "../../src/cluster/PeerCalls.ts"
 /** Polls a process that stops listening after `millis`, and returns whether it was reported gone. */
 const isReportedGone = Effect.fnUntraced(function*(millis: number) {
   const closesAt = (yield* Clock.currentTimeMillis) + millis
-  const polling = yield* Effect.forkChild(PeerCalls.pollBriefly(Effect.map(Clock.currentTimeMillis, (now) => now >= closesAt)))
+  const polling = yield* Effect.forkChild(
+    PeerCalls.pollBriefly(Effect.map(Clock.currentTimeMillis, (now) => now >= closesAt))
+  )
   yield* TestClock.adjust("1 second")
   return yield* Fiber.join(polling)
 })

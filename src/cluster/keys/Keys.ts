@@ -103,8 +103,7 @@ const make = Effect.gen(function*() {
       Effect.scoped,
       Effect.timeoutOrElse({
         duration: callTimeout,
-        orElse: () =>
-          Effect.fail(new Peers.PeerUnavailable({ id: member.id, reason: "Timeout", detail: "timed out" }))
+        orElse: () => Effect.fail(new Peers.PeerUnavailable({ id: member.id, reason: "Timeout", detail: "timed out" }))
       })
     )
 

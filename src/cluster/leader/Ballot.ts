@@ -6,7 +6,7 @@
 import type { MemberId } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import * as Fence from "./Fence.ts"
-import type { LeaseResponse, LeaseAction } from "./Voter.ts"
+import type { LeaseAction, LeaseResponse } from "./Voter.ts"
 
 /** A voter's latest response, with times on the local clock. */
 interface Vote {

@@ -167,7 +167,10 @@ export const make = Effect.fnUntraced(function*(
   return elections
 })
 
-const requestOf = ({ machine: { candidate, fence, time }, name }: Election, wish: Voter.LeaseAction): VoteChannel.Request => {
+const requestOf = (
+  { machine: { candidate, fence, time }, name }: Election,
+  wish: Voter.LeaseAction
+): VoteChannel.Request => {
   const key = keyOf(name)
   return { key, election: VoteBatch.electionId(key), candidate, wish, at: time, fence }
 }

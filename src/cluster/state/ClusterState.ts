@@ -104,7 +104,9 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
     Topology.refresh(self.topology, self.election.reign, now)
   }
   settleRole(self, now, out)
-  for (const pending of PendingRegistrations.release(self.heir, self.election.reign)) apply(self, { ...pending, now }, out)
+  for (const pending of PendingRegistrations.release(self.heir, self.election.reign)) {
+    apply(self, { ...pending, now }, out)
+  }
   for (const { ask } of PendingRegistrations.expire(self.heir, now)) refuse(self, ask, out)
   settleRegistrations(self, now, out)
   Replica.settle(self.replica, self.topology, now, out)

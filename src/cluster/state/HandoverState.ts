@@ -185,7 +185,12 @@ const settle = (self: Handover, context: Context, out: Array<Output>): Handover 
       return now >= phase.resendAt ? repeat(self, phase, now, out) : self
     case "Following":
       if (now < phase.deadline) return self
-      return abandon(self, phase, phase.grant === undefined ? "the old master stopped responding" : "loading took too long", out)
+      return abandon(
+        self,
+        phase,
+        phase.grant === undefined ? "the old master stopped responding" : "loading took too long",
+        out
+      )
     case "Reclaiming":
       return self
   }

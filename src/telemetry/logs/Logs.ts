@@ -72,7 +72,9 @@ const make = Effect.gen(function*() {
     const view = yield* cluster.view
     const sources = sourcesOf(view)
     const size = Math.floor(share / Math.max(1, sources.length))
-    const all = yield* Effect.forEach(sources, (source) => historyOf(source, filter, size), { concurrency: maxConcurrency })
+    const all = yield* Effect.forEach(sources, (source) => historyOf(source, filter, size), {
+      concurrency: maxConcurrency
+    })
     const now = yield* Clock.currentTimeMillis
     const lines = new Map<string, Line.Line>()
     /** The last sequence number seen from each process. */

@@ -48,7 +48,10 @@ const logger = (logStore: LogStore["Service"]) =>
   })
 
 /** Runs `effect` with an additional logger that writes to the store. */
-export const provide = <A, E, R>(effect: Effect.Effect<A, E, R>, logStore: LogStore["Service"]): Effect.Effect<A, E, R> =>
+export const provide = <A, E, R>(
+  effect: Effect.Effect<A, E, R>,
+  logStore: LogStore["Service"]
+): Effect.Effect<A, E, R> =>
   Effect.flatMap(
     Logger.CurrentLoggers,
     (loggers) => Effect.provideService(effect, Logger.CurrentLoggers, new Set([...loggers, logger(logStore)]))

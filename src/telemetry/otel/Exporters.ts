@@ -83,7 +83,10 @@ export const traces = (
   protocol: Protocol,
   log: Log
 ): Layer.Layer<OtlpExporter.Flusher> =>
-  Layer.provide(OtlpTracer.layerFromConfig(resourceOf(settings)), exporterDependencies(settings, "TRACES", protocol, log))
+  Layer.provide(
+    OtlpTracer.layerFromConfig(resourceOf(settings)),
+    exporterDependencies(settings, "TRACES", protocol, log)
+  )
 
 /** Exports all registered metrics at the configured interval. */
 export const metrics = (
@@ -91,4 +94,7 @@ export const metrics = (
   protocol: Protocol,
   log: Log
 ): Layer.Layer<OtlpExporter.Flusher> =>
-  Layer.provide(OtlpMetrics.layerFromConfig(resourceOf(settings)), exporterDependencies(settings, "METRICS", protocol, log))
+  Layer.provide(
+    OtlpMetrics.layerFromConfig(resourceOf(settings)),
+    exporterDependencies(settings, "METRICS", protocol, log)
+  )

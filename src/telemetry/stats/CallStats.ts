@@ -37,17 +37,20 @@ const make = Effect.gen(function*() {
   const wanted = new Set<string>()
   const turn = yield* Semaphore.make(1)
 
-  const fetchStats = Effect.fnUntraced(function*({ bootId, id, meta }: ClusterView.MemberView, names: ReadonlyArray<string>) {
-    const peer = PeerAddress.peerOf({ id, bootId, meta })
-    if (peer === undefined) return
-    const tallies = yield* (yield* clients(peer)).CallFigures({ names })
-    const before = cache.get(id)
-    const known = before?.run === bootId && before.tallies.size < CallHistogram.maxFunctions
-      ? before.tallies
-      : new Map()
-    for (const tally of tallies) known.set(tally.name, tally)
-    cache.set(id, { run: bootId, tallies: known })
-  }, (asking) => Effect.ignoreCause(Effect.timeoutOption(Effect.scoped(asking), requestTimeout)))
+  const fetchStats = Effect.fnUntraced(
+    function*({ bootId, id, meta }: ClusterView.MemberView, names: ReadonlyArray<string>) {
+      const peer = PeerAddress.peerOf({ id, bootId, meta })
+      if (peer === undefined) return
+      const tallies = yield* (yield* clients(peer)).CallFigures({ names })
+      const before = cache.get(id)
+      const known = before?.run === bootId && before.tallies.size < CallHistogram.maxFunctions
+        ? before.tallies
+        : new Map()
+      for (const tally of tallies) known.set(tally.name, tally)
+      cache.set(id, { run: bootId, tallies: known })
+    },
+    (asking) => Effect.ignoreCause(Effect.timeoutOption(Effect.scoped(asking), requestTimeout))
+  )
 
   const refresh = Effect.suspend(() => {
     const names = [...wanted].slice(0, maxNames)

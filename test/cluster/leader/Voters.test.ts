@@ -67,7 +67,10 @@ describe("Leader by voters", () => {
     cluster.runFor(30)
     assert.deepStrictEqual(cluster.leaders(at), ["a", "b"], cluster.logs.join("\n"))
     assert.deepStrictEqual(cluster.leaders(at + 10), ["b"])
-    assert.match(reasons(cluster, "a"), /2 of 3 voters must respond, but 1 does; missing: .*b.* \(stopped or unreachable\)/)
+    assert.match(
+      reasons(cluster, "a"),
+      /2 of 3 voters must respond, but 1 does; missing: .*b.* \(stopped or unreachable\)/
+    )
     cluster.net.heal()
     cluster.runFor(30)
     assert.deepStrictEqual(cluster.leaders(at + 10), ["b"])

@@ -23,7 +23,8 @@ const told = (ask: number, now: number): PendingRegistrations.Registration => ({
   next: true
 })
 
-const asks = (messages: ReadonlyArray<PendingRegistrations.Registration>): Array<number> => messages.map(({ ask }) => ask)
+const asks = (messages: ReadonlyArray<PendingRegistrations.Registration>): Array<number> =>
+  messages.map(({ ask }) => ask)
 
 describe("PendingRegistrations", () => {
   it("buffers messages in order until the reign changes", () => {
