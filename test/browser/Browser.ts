@@ -1,4 +1,4 @@
-/** Chromium without a window, driven over its DevTools protocol. It asks nothing from any network but loopback. */
+/** Drives headless Chromium over the DevTools protocol, using only loopback. */
 import { type ChildProcess, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -32,7 +32,7 @@ const flags = [
   "--hide-scrollbars",
   "--force-color-profile=srgb",
   "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
-  // as root it has none; everything it opens is ours
+  // The sandbox is unavailable as root, and the tests open only their own pages.
   ...process.getuid?.() === 0 ? ["--no-sandbox"] : []
 ]
 
@@ -45,7 +45,7 @@ const program = (): string => {
   return found
 }
 
-/** Repeats until there is a value that counts as true. */
+/** Polls until the result is truthy. */
 export const until = async <A>(what: string, look: () => Promise<A>, patience = 60_000): Promise<NonNullable<A>> => {
   const end = performance.now() + patience
   let last: unknown
@@ -117,7 +117,7 @@ export class Browser {
     return open.promise
   }
 
-  /** A page of its own; also one that another page has opened, by its target. */
+  /** Opens a new page, or attaches to an existing target. */
   async page(target?: string): Promise<Page> {
     const targetId = target ?? String((await this.send("Target.createTarget", { url: "about:blank" }))["targetId"])
     const { sessionId } = await this.send("Target.attachToTarget", { targetId, flatten: true })
@@ -127,7 +127,7 @@ export class Browser {
     return page
   }
 
-  /** Its pages. */
+  /** Lists the open pages. */
   async targets(): Promise<ReadonlyArray<string>> {
     const { targetInfos } = await this.send("Target.getTargets")
     const all = targetInfos as ReadonlyArray<{ readonly targetId: string; readonly type: string }>
@@ -156,9 +156,9 @@ export class Page {
   readonly #browser: Browser
   readonly #session: string
   readonly target: string
-  /** What it wrote to its console, errors of its scripts and refusals of the browser among it. */
+  /** Console output, including script errors and blocked requests. */
   readonly said: Array<string> = []
-  /** The addresses it asked for. */
+  /** The requested URLs. */
   readonly requests: Array<string> = []
 
   constructor(browser: Browser, session: string, target: string) {
@@ -183,7 +183,7 @@ export class Page {
     await until(`${url} is loaded`, () => this.run("document.readyState === \"complete\""))
   }
 
-  /** What an expression gives in the page. */
+  /** Evaluates an expression in the page. */
   async run<A = unknown>(expression: string): Promise<A> {
     const { exceptionDetails, result } = await this.send("Runtime.evaluate", {
       expression,
@@ -208,7 +208,7 @@ export class Page {
     })
   }
 
-  /** As by a keyboard, into what has the focus. */
+  /** Types into the focused element. */
   type(text: string): Promise<unknown> {
     return this.send("Input.insertText", { text })
   }
@@ -220,7 +220,7 @@ export class Page {
     await this.send("Input.dispatchKeyEvent", { type: "keyUp", ...event })
   }
 
-  /** By the beginning of its text. */
+  /** Clicks the element whose text starts with `name`. */
   click(name: string, selector = "button, summary"): Promise<unknown> {
     return until(`there is “${name}” to click`, () =>
       this.run(`(() => {
@@ -243,7 +243,7 @@ export class Page {
     })
   }
 
-  /** A PNG of the page, or of what fits into the window. */
+  /** Takes a screenshot of the full page or the viewport. */
   async picture(isWhole = true): Promise<Buffer> {
     const { data } = await this.send("Page.captureScreenshot", { format: "png", captureBeyondViewport: isWhole })
     return Buffer.from(String(data), "base64")

@@ -1,4 +1,4 @@
-/** What a running node keeps in memory, its threads included, after everything that can go is gone. The node runs with `--inspect`. */
+/** Measures a node's heap across all threads after garbage collection. Requires `--inspect`. */
 import { until } from "./Browser.ts"
 
 interface Message {
@@ -24,7 +24,7 @@ export class Heap {
     socket.addEventListener("message", ({ data }) => this.#heard(JSON.parse(String(data)) as Message))
   }
 
-  /** `stderr`: what the node wrote there. */
+  /** Connects to the inspector address found in the node's stderr. */
   static async of(stderr: () => string): Promise<Heap> {
     const url = await until("the node can be inspected", () => Promise.resolve(/ws:\S+/.exec(stderr())?.[0]))
     const socket = new WebSocket(url)
@@ -67,7 +67,7 @@ export class Heap {
     })
   }
 
-  /** Bytes. */
+  /** The heap size in bytes. */
   async size(): Promise<number> {
     let sum = 0
     for (const send of this.#threads.values()) {

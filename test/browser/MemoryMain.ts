@@ -1,4 +1,4 @@
-/** Watches for minutes whether an open page makes its node grow: `node test/browser/MemoryMain.ts [MINUTES]`, 10 by default. */
+/** Checks whether an open dashboard leaks node memory: `node test/browser/MemoryMain.ts [MINUTES]` (default: 10). */
 import process from "node:process"
 import * as OpenPage from "./OpenPage.ts"
 

@@ -1,4 +1,4 @@
-/** What a node keeps in memory while a page is open that shows a log, and many more ask what pages ask. */
+/** Measures a node's memory while one dashboard follows a log and many simulated ones poll. */
 import * as Http from "node:http"
 import { setTimeout as sleep } from "node:timers/promises"
 import { LocalCluster, type Node, request } from "../e2e/LocalCluster.ts"
@@ -6,7 +6,7 @@ import { Browser } from "./Browser.ts"
 import { Heap } from "./Heap.ts"
 import * as Visit from "./Visit.ts"
 
-/** Does as many pages would, as fast as the node answers, and calls a function in between. */
+/** Sends dashboard requests and function calls as fast as the node responds. */
 const load = (node: Node, token: string) => {
   const agent = new Http.Agent({ keepAlive: true, maxSockets: 4 })
   const headers = { authorization: `Bearer ${token}`, origin: "null" }
@@ -32,17 +32,17 @@ const load = (node: Node, token: string) => {
 }
 
 export interface Measured {
-  /** Bytes after a third of the time, and at the end. */
+  /** The heap size in bytes, a third of the way through the run. */
   readonly before: number
   readonly after: number
-  /** Answers between the two. */
+  /** The number of responses between the two measurements. */
   readonly answers: number
 }
 
-/** What is kept for each of fewer would not show. */
+/** Fewer responses would not reveal a per-request leak. */
 const leastAnswers = 2000
 
-/** How much more may be kept at the end. */
+/** The maximum allowed growth ratio. */
 export const most = 1.05
 
 export const measure = async (minutes: number): Promise<Measured> => {
@@ -50,7 +50,7 @@ export const measure = async (minutes: number): Promise<Measured> => {
   const browser = await Browser.start()
   try {
     const node = cluster.node("n1")
-    // One line, for a log that fills up grows.
+    // Log only once, since a filling log buffer would look like a leak.
     await Visit.deploy(node, "hello", "console.log('a line'); export default () => new Response('hello')")
     const page = await browser.page()
     await Visit.unlock(page, node)
@@ -58,7 +58,7 @@ export const measure = async (minutes: number): Promise<Measured> => {
     await page.click("Log", "[role=tab]")
     const heap = await Heap.of(() => node.stderr)
     const pages = load(node, await Visit.tokenOf(node))
-    /** For a share of the time, and until there were so many answers: a busy machine needs longer. */
+    /** Runs for a fraction of the duration, or longer if needed to reach the minimum response count. */
     const work = async (share: number, least: number) => {
       const from = pages.answers()
       await sleep(minutes * 60_000 * share)

@@ -1,4 +1,4 @@
-/** The page of a node in a real browser, on real nodes. */
+/** Tests the dashboard in a real browser against real nodes. */
 import { setTimeout as sleep } from "node:timers/promises"
 import { afterAll, assert, beforeAll, describe, it } from "vitest"
 import { LocalCluster, type Node, request } from "../e2e/LocalCluster.ts"
@@ -7,7 +7,7 @@ import * as Visit from "./Visit.ts"
 
 const hit = "<img/src=x/onerror=\"document.title='hit'\"><script>document.title='hit'</script>"
 
-/** Its pages have the origin of the node, and try what they can. */
+/** A function that serves hostile pages from the node's origin. */
 const thief = `
   const page = (html) => new Response(html, { headers: { "content-type": "text/html" } })
   export default (request) => {
@@ -25,7 +25,7 @@ const loud = `export default async (request) => {
 } + JSON.stringify([...request.headers]), { headers: { "content-type": "text/html" } })
 }`
 
-describe("the page of a node", () => {
+describe("the dashboard", () => {
   let cluster: LocalCluster
   let browser: Browser
   let node: Node
@@ -46,7 +46,7 @@ describe("the page of a node", () => {
     return page
   }
 
-  it("begins with no function, deploys one, calls it and tells of the call", async () => {
+  it("starts empty, then deploys and calls a function and shows the call", async () => {
     const page = await browser.page()
     await page.open(`${node.http}/ui`)
     await Visit.enter(page, "not-the-token")
@@ -84,7 +84,7 @@ describe("the page of a node", () => {
     await page.close()
   })
 
-  it("shows the share of a version that takes over step by step, and promotes it or takes its calls back", async () => {
+  it("shows a canary's traffic share and promotes it or rolls it back", async () => {
     const [former, next] = ["former", "next"].map((text) => `export default () => new Response("${text}")`)
     const steps = { rollout: { shares: [10, 50], byHand: true } }
     await Visit.deploy(node, "stepwise", former ?? "")
@@ -100,7 +100,7 @@ describe("the page of a node", () => {
     assert.strictEqual((await request(`${node.http}/function/stepwise`)).body, "former")
   })
 
-  it("shows what users wrote as text, wherever it comes from", async () => {
+  it("renders all user input as text", async () => {
     await Visit.deploy(node, "loud", loud)
     const page = await unlocked()
     await page.click("loud")
@@ -119,11 +119,11 @@ describe("the page of a node", () => {
     await page.close()
   })
 
-  it("is out of reach for the pages of functions, though these have the origin of the node", async () => {
+  it("is inaccessible to function pages on the same origin", async () => {
     await Visit.deploy(node, "thief", thief)
     const page = await browser.page()
     await page.open(`${node.http}/function/thief/`)
-    // a window that it opens, in which the user then enters the token
+    // Through a popup in which the user enters the token.
     const before = await browser.targets()
     await page.run("void (window.opened = open('/ui'))")
     const target = await until(
@@ -138,7 +138,7 @@ describe("the page of a node", () => {
     for (const what of ["document", "localStorage", "fetch", "document.body.innerText", "history.length"]) {
       assert.strictEqual(await attempt(`return opened.${what}`), "SecurityError", what)
     }
-    // a frame
+    // Through a frame.
     assert.notInclude(
       await attempt(`
         const frame = document.body.appendChild(document.createElement("iframe"))
@@ -147,7 +147,7 @@ describe("the page of a node", () => {
         return frame.contentDocument.body.innerText`),
       "token"
     )
-    // the administration itself, read and written, also from a sandbox of its own
+    // Through admin API reads and writes, including from a sandbox.
     for (const [method, path] of [["GET", "/system/status"], ["POST", "/system/token"], ["POST", "/system/call"]]) {
       assert.strictEqual(await attempt(`return (await fetch("${path}", { method: "${method}" })).status`), "403", path)
     }
@@ -161,7 +161,7 @@ describe("the page of a node", () => {
         return told`),
       "forbidden"
     )
-    // a worker between the user and the node
+    // Through a service worker.
     const register = (scope: string) =>
       attempt(
         `return (await navigator.serviceWorker.register("/function/thief/worker.js", { scope: "${scope}" })).scope`
@@ -169,7 +169,7 @@ describe("the page of a node", () => {
     assert.strictEqual(await register("/"), "SecurityError")
     assert.strictEqual(await register("/ui"), "SecurityError")
     assert.include(await register("/function/thief/"), "/function/thief/")
-    // what is left behind
+    // Through data left in the browser.
     assert.strictEqual(
       await attempt(
         "return JSON.stringify([{ ...localStorage }, { ...sessionStorage }, document.cookie, await indexedDB.databases()])"
@@ -211,7 +211,7 @@ describe("the page of a node", () => {
     await page.close()
   })
 
-  it("asks nothing while nobody sees it, and goes on when somebody does", async () => {
+  it("pauses polling while hidden", async () => {
     const page = await unlocked()
     const show = (isShown: boolean) =>
       page.run(`(() => {
@@ -228,7 +228,7 @@ describe("the page of a node", () => {
     await page.close()
   })
 
-  it("says when a node fails, when its own does not answer, and that this one has another token afterwards", async () => {
+  it("reports failed nodes, a lost connection and a changed token", async () => {
     using way = await Visit.way(node)
     const page = await browser.page()
     await Visit.unlock(page, node, way.url)

@@ -1,5 +1,5 @@
-/** Takes the picture of docs/operations/dashboard.md: `node test/browser/PictureMain.ts`. With a folder as argument it puts pictures of all looks there
- * instead, for somebody who changes the page: locked, empty, at work, dark, on a phone, in trouble. */
+/** Takes the manual's dashboard screenshot: `node test/browser/PictureMain.ts`. Pass a directory to capture every UI
+ * state there instead. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
@@ -15,7 +15,7 @@ const desktop: Look = { width: 1040, height: 900 }
 
 const names = ["api", "counter", "echo", "hello"]
 
-/** Calls all functions through all nodes, sometimes more and sometimes less. */
+/** Calls every function through every node at a varying rate. */
 const load = (cluster: LocalCluster) => {
   let isOn = true
   const run = async () => {

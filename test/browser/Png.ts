@@ -1,4 +1,4 @@
-/** Makes a screenshot small: gradients are dithered there, which compresses badly, and nobody sees the lowest bits of a colour. */
+/** Shrinks screenshots by quantizing colors, since dithered gradients compress poorly. */
 import * as Zlib from "node:zlib"
 
 interface Chunk {
@@ -24,7 +24,7 @@ const chunk = ({ data, type }: Chunk): Buffer => {
   return Buffer.concat([length, body, sum])
 }
 
-/** Predicts a byte from those left, above, and above left of it, as the filter says. */
+/** Applies a PNG filter's predictor. */
 const predict = (filter: number, left: number, up: number, corner: number): number => {
   if (filter === 1) return left
   if (filter === 2) return up
@@ -34,7 +34,7 @@ const predict = (filter: number, left: number, up: number, corner: number): numb
   return a <= b && a <= c ? left : b <= c ? up : corner
 }
 
-/** Of a picture without transparency, as browsers take them. `step`: how far two colours that differ are apart. */
+/** Shrinks an opaque PNG. `step` is the quantization interval. */
 export const shrink = (png: Buffer, step = 4): Buffer => {
   const chunks = chunksOf(png)
   const head = chunks.find(({ type }) => type === "IHDR")?.data ?? Buffer.alloc(13)

@@ -1,4 +1,4 @@
-/** What the page shows of a release of Shoal itself, and what a person can do there. */
+/** Tests the dashboard's upgrade view and controls. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
@@ -14,7 +14,7 @@ beforeAll(async () => {
 })
 afterAll(() => browser[Symbol.asyncDispose]())
 
-/** For somebody who changes the page: a picture in the folder that PICTURES names. */
+/** Saves a screenshot in the directory named by PICTURES. */
 const save = async (page: Page, name: string) => {
   const folder = process.env["PICTURES"]
   if (folder !== undefined) Fs.writeFileSync(Path.join(folder, `${name}.png`), await page.picture())
@@ -22,7 +22,7 @@ const save = async (page: Page, name: string) => {
 
 const launch = { id: "0".repeat(16), replaces: "n4", name: "n4.b", version: "0.3.0", at: MemoryUpgrades.start }
 
-it("shows the nodes of both releases, the share of the calls and every step, and takes a person's word", async () => {
+it("shows an upgrade's nodes, traffic share and steps, and accepts operator commands", async () => {
   using node = await ReleasingNode.start()
   const page = await browser.page()
   await page.look({ width: 1040, height: 900 })

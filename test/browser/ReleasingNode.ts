@@ -1,5 +1,5 @@
-/** A node in the middle of a release, as far as its page can see: the page itself, the real answers of `/system/release` on a record in
- * memory, and five members. */
+/** A fake five-node cluster in mid-upgrade. Serves the real dashboard and `/system/release` routes from an in-memory
+ * record. */
 import * as Effect from "effect/Effect"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
@@ -70,7 +70,7 @@ export const start = async () => {
   return {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
     change,
-    /** A node of the new release comes, or takes the place of another one. */
+    /** Adds a node on the new release, optionally replacing `former`. */
     joins: (id: string, release: string, former?: string) => {
       members = [...members.filter((one) => one.id !== former), member(id, release, "worker")]
     },

@@ -1,4 +1,4 @@
-/** What a user does to reach the page, and functions for it. */
+/** Helpers for opening the dashboard and deploying test functions. */
 import * as Net from "node:net"
 import { type Node, request } from "../e2e/LocalCluster.ts"
 import type { Page } from "./Browser.ts"
@@ -8,7 +8,7 @@ export const tokenOf = async (node: Node): Promise<string> => {
   return (JSON.parse(body) as { readonly token: string }).token
 }
 
-/** Enters a token into a page that asks for it. */
+/** Enters a token at the prompt. */
 export const enter = async (page: Page, token: string): Promise<void> => {
   await page.shows("paste the token it prints")
   await page.run("document.querySelector('input').focus()")
@@ -27,7 +27,7 @@ export interface Way extends Disposable {
   readonly to: (node: Node) => void
 }
 
-/** An address that stays when its node gets another one. */
+/** A proxy that keeps its address when the node's address changes. */
 export const way = async (node: Node): Promise<Way> => {
   let port = Number(new URL(node.http).port)
   const sockets = new Set<Net.Socket>()

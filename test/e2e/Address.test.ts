@@ -1,4 +1,4 @@
-/** Two processes serve clients at one address, and the former one leaves (V9). */
+/** Tests handing a listening socket from one process to another (V9). */
 import { assert, describe, it } from "@effect/vitest"
 import { spawn } from "node:child_process"
 import * as Http from "node:http"
@@ -18,7 +18,7 @@ interface Said {
   readonly own: number
 }
 
-/** The process that takes the place of a node. */
+/** Starts the replacement process. */
 const successor = async (descriptor: number | undefined) => {
   const main = Path.join(import.meta.dirname, "AddressMain.ts")
   const child = spawn(process.execPath, [main, "new"], { stdio: ["pipe", "pipe", "inherit", descriptor] })
@@ -28,10 +28,10 @@ const successor = async (descriptor: number | undefined) => {
   return { said, [Symbol.dispose]: () => void child.kill("SIGKILL") }
 }
 
-/** More connections wait only where the machine is too busy for them, and the system then drops some. */
+/** Caps open connections, so that the kernel does not drop any on a busy machine. */
 const mostOpen = 500
 
-/** A thousand calls a second, each on a connection of its own; what came back, by how often. */
+/** Sends 1,000 calls per second on new connections and counts the outcomes. */
 const begin = (port: number) => {
   const seen = new Map<string, number>()
   const count = (what: string) => seen.set(what, (seen.get(what) ?? 0) + 1)
@@ -40,7 +40,7 @@ const begin = (port: number) => {
   let last = performance.now()
   const timer = setInterval(() => {
     const now = performance.now()
-    // What a pause of this process held back does not come all at once.
+    // Avoid a burst after this process stalls.
     due += Math.min(100, now - last)
     last = now
     for (; due >= 1; due--) {
@@ -70,8 +70,8 @@ const begin = (port: number) => {
 const former = () =>
   Nodes.start({ functions: [Fakes.manifestOf("hello")], handler: (_head, stream) => Fakes.reply(stream, "old") })
 
-describe.skipIf(process.platform === "win32")("an address that passes from one process to the next", () => {
-  it("is served by both, then by the new one, without a lost call at 1,000 new connections a second", async () => {
+describe.skipIf(process.platform === "win32")("a socket handover", () => {
+  it("loses no calls at 1,000 new connections per second", async () => {
     await using nodes = await former()
     const { gateway, port } = nodes.first
     const load = begin(port)
@@ -90,7 +90,7 @@ describe.skipIf(process.platform === "win32")("an address that passes from one p
     assert.deepStrictEqual([...load.seen.keys()].sort(), ["200 new", "200 old"])
   })
 
-  it("is ready all the time for a client that keeps its connection, which ends with an answer", async () => {
+  it("stays ready for a keep-alive client and closes only after a response", async () => {
     await using nodes = await former()
     using _next = await successor(nodes.first.gateway.served().descriptor)
     const agent = new Http.Agent({ keepAlive: true, maxSockets: 1 })
@@ -107,7 +107,7 @@ describe.skipIf(process.platform === "win32")("an address that passes from one p
     agent.destroy()
   })
 
-  it("loses calls when the former process closes and nobody took the address: the test can fail", async () => {
+  it("loses calls without a successor (negative control)", async () => {
     await using nodes = await former()
     const load = begin(nodes.first.port)
     await waitUntil("it serves", () => Promise.resolve((load.seen.get("200 old") ?? 0) > 100))

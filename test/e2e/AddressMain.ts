@@ -1,5 +1,5 @@
-/** A gateway in a process of its own that takes the address of another one, whose listening socket is its descriptor 3. Answers every
- * call with the word given; ends when its input does. */
+/** A gateway that inherits its listening socket as descriptor 3. Responds with a fixed word and exits when stdin
+ * closes. */
 import process from "node:process"
 import * as Fakes from "../gateway/Fakes.ts"
 import * as Nodes from "../gateway/Nodes.ts"

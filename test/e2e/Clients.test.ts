@@ -1,4 +1,4 @@
-/** Idle clients use up the descriptors that a node may have open: its own work goes on, and new clients are served. */
+/** Checks that idle clients cannot exhaust a node's file descriptors. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Net from "node:net"
 import { LocalCluster, type Node, request, waitUntil } from "./LocalCluster.ts"
@@ -13,7 +13,7 @@ const deploy = async (node: Node, service: string): Promise<void> => {
   assert.strictEqual(answer.status, 200, answer.body)
 }
 
-/** Clients that stay; every other one asked something first. Resolves when those were answered or turned away. */
+/** Opens idle connections, half of which send a request first. Resolves once those requests have finished. */
 const crowd = async (node: Node, size: number): Promise<Array<Net.Socket>> => {
   const { hostname, port } = new URL(node.http)
   const sockets = Array.from({ length: size }, () => Net.connect(Number(port), hostname).on("error", () => {}))
@@ -28,8 +28,8 @@ const crowd = async (node: Node, size: number): Promise<Array<Net.Socket>> => {
   return sockets
 }
 
-describe.each([64, 256, 1024])("a node that may open %i files", (limit) => {
-  it("serves, answers probes and takes deploys while idle clients would use them all", async () => {
+describe.each([64, 256, 1024])("a node limited to %i open files", (limit) => {
+  it("serves calls, probes and deploys despite a flood of idle clients", async () => {
     const command = ["bash", "-c", `ulimit -n ${limit} && exec "$@"`, "node"] as const
     const cluster = await LocalCluster.start(2, { placeOf: () => ({ host: "127.0.0.1", command: [...command] }) })
     const sockets: Array<Net.Socket> = []
@@ -37,9 +37,9 @@ describe.each([64, 256, 1024])("a node that may open %i files", (limit) => {
       const node = cluster.node(await cluster.settled(2))
       await deploy(node, "before")
       sockets.push(...await crowd(node, limit + 50))
-      // Fresh connections, as those of a load balancer are.
+      // Use new connections, as a load balancer would.
       await waitUntil("its probe is answered", async () => (await request(`${node.http}/readyz`)).status === 200)
-      // More than have a place in one process, where the limit is low.
+      // Deploy more functions than fit in one process at the low limit.
       const names = ["before", ...Array.from({ length: 12 }, (_, at) => `after-${at}`)]
       for (const name of names.slice(1)) await deploy(node, name)
       for (const name of names) assert.strictEqual((await request(`${node.http}/function/${name}`)).body, name)

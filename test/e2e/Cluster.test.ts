@@ -1,4 +1,4 @@
-/** Five real nodes from their start to their leave: calls through every node, crashes of a worker and of the master. */
+/** Tests five real nodes from startup to shutdown, including worker and master crashes. */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -25,7 +25,7 @@ const pick = <A>(items: ReadonlyArray<A>, i: number): A => {
   return item
 }
 
-/** Which functions are warm on which of `nodes`, as `asked` knows it. */
+/** Returns the functions that are warm on `nodes`, according to `asked`. */
 const routesOf = async (asked: Node, nodes: ReadonlyArray<Node>): Promise<ReadonlyArray<string>> => {
   const functions = await asked.json<ReadonlyArray<{ readonly name: string; readonly warm: ReadonlyArray<string> }>>(
     "/system/functions"
@@ -54,7 +54,7 @@ describe("a cluster of five nodes", () => {
     }
   })
 
-  it("answers members and status in their documented shapes on every node", async () => {
+  it("returns members and status in the documented format on every node", async () => {
     for (const node of cluster.alive) {
       const members = await shoal(["members", "--json", "--server", node.http])
       assert.strictEqual(members.code, 0, members.stderr)
@@ -99,7 +99,7 @@ describe("a cluster of five nodes", () => {
     assert.strictEqual(later.headers["x-shoal-start"], "warm")
   })
 
-  it("answers a thousand calls spread over all nodes", async () => {
+  it("serves 1,000 calls spread over all nodes", async () => {
     await deploy(cluster.node("n2"), "hello")
     let next = 0
     const statuses = new Map<string, number>()
@@ -134,7 +134,7 @@ describe("a cluster of five nodes", () => {
     }
   })
 
-  it("answers every failure of the platform in JSON with its call id", async () => {
+  it("returns platform errors as JSON with a call ID", async () => {
     const node = cluster.node("n4")
     await deploy(node, "throws")
     const cases = [
@@ -150,14 +150,14 @@ describe("a cluster of five nodes", () => {
       assert.strictEqual(failure.callId, "abc")
       assert.notInclude(answer.body, "a secret reason")
     }
-    // The log is written while the answer is on its way.
+    // The response may arrive before the log line is written.
     await waitUntil(
       "the log has the reason",
       async () => cluster.alive.some((other) => other.stderr.includes("a secret reason"))
     )
   })
 
-  it("ends a function that calls itself with 508, wherever it is asked", async () => {
+  it("stops runaway recursion with 508 on every node", async () => {
     await deploy(cluster.node("n1"), "recurse")
     for (const node of cluster.alive) {
       const answer = await node.call("/function/recurse")
@@ -169,7 +169,7 @@ describe("a cluster of five nodes", () => {
     assert.deepStrictEqual([few.status, few.body], [200, "the end\n"])
   })
 
-  it("guards administration against pages in a browser", async () => {
+  it("protects the admin API from web pages", async () => {
     const node = cluster.node("n2")
     for (
       const headers of [{ origin: "http://evil.example" }, { host: "evil.example" }, { "x-forwarded-for": "1.2.3.4" }]
@@ -178,7 +178,7 @@ describe("a cluster of five nodes", () => {
     }
   })
 
-  it("keeps answering when a worker is killed", async () => {
+  it("keeps serving when a worker is killed", async () => {
     const worker = await waitUntil("a worker", async () => {
       for (const node of cluster.alive) if ((await cluster.status(node)).role === "worker") return node
       return undefined
@@ -191,7 +191,7 @@ describe("a cluster of five nodes", () => {
     }
   })
 
-  it("elects a new master within moments when the master is killed under load, and loses no call of other nodes", async () => {
+  it("fails over quickly under load without losing calls on other nodes", async () => {
     const before = await cluster.settled(4)
     const master = cluster.node(before)
     const others = cluster.alive.filter((node) => node !== master)
@@ -239,13 +239,13 @@ describe("a cluster of five nodes", () => {
     done = true
     await load
     assert.isAbove(sent, 50)
-    // only a call that the killed node was executing for another one may be lost: it says so, and was sent before its end
+    // Only calls already forwarded to the killed node may fail, and their errors must say so.
     const unexplained = failures.filter(({ said, sentAt }) => !said.includes("\"peer-lost\"") || sentAt > goneAt)
     assert.deepStrictEqual(unexplained, [])
     await deploy(cluster.node(after), "throws")
   })
 
-  it("leaves gracefully: the others see it as left, and its process ends with 0", async () => {
+  it("leaves gracefully and exits with code 0", async () => {
     const [node] = cluster.alive.slice(-1)
     if (node === undefined) throw new Error("nobody left")
     const run = await shoal(["leave", "--server", node.http])
@@ -258,7 +258,7 @@ describe("a cluster of five nodes", () => {
     }
   })
 
-  it("answers for the deployed functions after all nodes were killed and started again on their folders", async () => {
+  it("serves deployed functions after all nodes are killed and restarted", async () => {
     const names = cluster.alive.map((node) => node.name)
     const seed = cluster.alive[0]?.gossip
     for (const node of cluster.alive) node.kill("SIGKILL")
@@ -277,11 +277,11 @@ describe("a cluster of five nodes", () => {
 })
 
 describe("a cluster of three nodes", () => {
-  it("takes the first deploy after its master was killed, on the two disks that are left", async () => {
+  it("accepts the first deploy after its master is killed", async () => {
     const cluster = await LocalCluster.start(3)
     try {
       const master = cluster.node(await cluster.settled(3))
-      // by then it has named its witnesses
+      // Wait for the master to announce its witnesses.
       await sleep(1000)
       const [writer] = cluster.alive.filter((node) => node !== master)
       if (writer === undefined) throw new Error("two others are alive")

@@ -1,4 +1,4 @@
-/** Deploys on real nodes: a version is live only after it has started, and the first call finds it warm. */
+/** Checks that a deployed version goes live only after it has started. */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { spawn } from "node:child_process"
 import { mkdir, writeFile } from "node:fs/promises"
@@ -23,7 +23,7 @@ const deploy = async (name: string, text: string, node = "n2") =>
   shoal(["deploy", await write(name, text), "--server", cluster.node(node).http])
 
 describe("a deploy", () => {
-  it("starts the version once, on the node that takes it, and the first call finds it warm from every node", async () => {
+  it("starts the version once on the receiving node, so that the first call is warm from any node", async () => {
     const run = await deploy("warm.ts", `export default () => new Response("one")`)
     assert.match(run.stdout, /^deployed warm \(\w+, \d+ bytes\), started on n2 in /, run.stderr)
     for (const name of ["n1", "n3", "n2"]) {
@@ -32,7 +32,7 @@ describe("a deploy", () => {
     }
   })
 
-  it("of a version that does not start says why and where, and the one before serves on", async () => {
+  it("reports a startup error with its location and keeps the previous version", async () => {
     await deploy("settings.ts", `export default () => new Response("good")`)
     await write("read.ts", `interface Shape {\n  a: 1\n}\nexport const read: Shape = JSON.parse("{")\n`)
     const next = `import { read } from "./read.ts"\nexport default () => new Response(String(read.a))`
@@ -48,7 +48,7 @@ describe("a deploy", () => {
     assert.lengthOf(versions, 1)
   })
 
-  it("whose client goes away while the function loads takes no effect", async () => {
+  it("has no effect if the client disconnects while the function loads", async () => {
     const node = cluster.node("n1")
     const path = await write("hangs.ts", `console.log("begins to load")\nawait new Promise(() => {})\nexport default 1`)
     const client = spawn(process.execPath, [await bundled(), "deploy", path, "--server", node.http], {

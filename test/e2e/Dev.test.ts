@@ -1,4 +1,4 @@
-/** `shoal dev`, the main job of the repository: a cluster of processes that ends with its parent. */
+/** Tests `shoal dev`, which runs a local cluster that exits with its parent. */
 import { assert, describe, it } from "@effect/vitest"
 import { type ChildProcess, spawn } from "node:child_process"
 import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises"
@@ -33,7 +33,7 @@ const start = (args: ReadonlyArray<string>): Dev => {
   }
 }
 
-/** The living processes whose parent is, or was, `pid`: found by the command line they share with no one else. */
+/** Finds current and orphaned children of `pid` by a unique marker in their command line. */
 const descendants = async (pid: number, marker: string): Promise<ReadonlyArray<number>> => {
   const found: Array<number> = []
   for (const name of await readdir("/proc")) {
@@ -51,7 +51,7 @@ const ready = (dev: Dev) =>
   })
 
 describe.runIf(process.platform === "linux")("shoal dev", () => {
-  it("serves what was saved last, or the version before when that does not start", async () => {
+  it("serves the latest saved version, or the previous one if it fails to start", async () => {
     const folder = await mkdtemp(Path.join(Os.tmpdir(), "shoal-dev-test-"))
     await writeFile(Path.join(folder, "text.ts"), `export const text = "one"`)
     await writeFile(
@@ -84,7 +84,7 @@ export default () => {
     }
   })
 
-  it("releases a higher version of itself to its nodes with --upgrade, without a lost call", async () => {
+  it("upgrades its nodes with --upgrade without losing calls", async () => {
     const folder = await mkdtemp(Path.join(Os.tmpdir(), "shoal-dev-test-"))
     try {
       await Example.printsWhatItSays("05-upgrade.ts", { TMPDIR: folder })

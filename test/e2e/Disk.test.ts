@@ -1,5 +1,4 @@
-/** A master whose disk is full, while three other nodes have room. Its data folder is a small file system of its own, which needs
- * `unshare`, `mount` and the rights to use them. */
+/** Fills the master's disk in a four-node cluster. Requires permission to run `unshare` and `mount`. */
 import { assert, describe, it } from "@effect/vitest"
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
@@ -8,7 +7,7 @@ import { type Answer, LocalCluster, type Node, waitUntil } from "./LocalCluster.
 const possible = spawnSync("unshare", ["--mount", "mount", "-t", "tmpfs", "tmpfs", "/mnt"], { stdio: "ignore" })
   .status === 0
 
-/** Runs the command with a small disk under its data folder. */
+/** Runs the command with a small file system mounted on its data directory. */
 const small = `for word; do [ "$before" = --data-dir ] && folder=$word; before=$word; done
 mkdir -p "$folder" && mount -t tmpfs -o size=6m tmpfs "$folder" && exec "$@"`
 
@@ -21,7 +20,7 @@ const deploy = (node: Node, service: string): Promise<Answer> => {
   })
 }
 
-/** Uses up the disk of a node, from outside its file systems; undone by the result. */
+/** Fills a node's disk and returns a function that frees the space. */
 const fill = (node: Node): () => void => {
   const file = `/proc/${node.process.pid}/root${node.dataDir}/large`
   const open = Fs.openSync(file, "w")
@@ -35,7 +34,7 @@ const fill = (node: Node): () => void => {
 }
 
 describe.skipIf(!possible)("a master whose disk is full", () => {
-  it("lets another node reign, and deploys go on through every node", async () => {
+  it("hands over, so that deploys keep working through every node", async () => {
     const cluster = await LocalCluster.start(4, {
       placeOf: (name) => ({
         host: "127.0.0.1",

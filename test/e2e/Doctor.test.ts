@@ -1,13 +1,13 @@
-/** `shoal doctor` on real nodes: one that is well, and others on machines with a trouble each. */
+/** Runs `shoal doctor` against healthy and faulty nodes. */
 import { spawnSync } from "node:child_process"
 import { afterAll, assert, beforeAll, describe, it } from "vitest"
 import type * as Schemas from "../../src/admin/Schemas.ts"
 import { LocalCluster, type Node, shoal } from "./LocalCluster.ts"
 
-/** What a node's process runs first. */
+/** Preloads code into a node process. */
 const first = (code: string) => ({ NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(code)}` })
 
-/** Loses the datagrams that a network would lose, on their way out. */
+/** Drops outgoing datagrams that match a condition. */
 const losing = (condition: string): string => `
   import { Socket } from "node:dgram"
   const { send } = Socket.prototype
@@ -24,7 +24,7 @@ const mounts =
 
 const key = Buffer.alloc(32, 3).toString("base64")
 
-/** How a machine with little room starts a node. */
+/** A command prefix that starts a node with tight resource limits. */
 const cramped = (name: string): readonly [string, ...Array<string>] =>
   name !== "cramped"
     ? ["env"]
@@ -43,7 +43,7 @@ describe("shoal doctor", () => {
   })
   afterAll(() => cluster.stop())
 
-  /** The checks that found something, with what they say. */
+  /** Returns the messages of the checks that found a problem. */
   const wrong = async ({ http }: Node): Promise<Readonly<Record<string, string>>> => {
     const { code, stdout } = await shoal(["doctor", "--json", "--server", http])
     const { findings } = JSON.parse(stdout) as Schemas.Checkup
@@ -64,14 +64,14 @@ describe("shoal doctor", () => {
     await cluster.settled(cluster.alive.filter((other) => other !== node).length)
   }
 
-  it("finds nothing wrong with a cluster that is well, and says so", async () => {
+  it("reports a healthy cluster", async () => {
     const { code, stderr, stdout } = await shoal(["doctor", "--server", cluster.node("n1").http])
     assert.deepStrictEqual([code, stderr], [0, ""], stdout)
     assert.match(stdout, /^ok +members +2 nodes, n1 is master\n[^]*\nall checks passed on n1\n$/)
     assert.notInclude(cluster.node("n2").stderr, "refused")
   })
 
-  it("sees a machine with a wrong clock, little memory, few descriptors, a small disk and another release", async () => {
+  it("detects clock skew, low memory, a low file limit, a small disk and mixed releases", async () => {
     const node = await joined("cramped", {
       SHOAL_RELEASE: "0.1.9",
       ...first("const { now } = Date; Date.now = () => now() + 90_000; process.availableMemory = () => 5e7")
@@ -89,7 +89,7 @@ describe("shoal doctor", () => {
     await gone(node)
   })
 
-  it("sees that long datagrams are lost, or all", async () => {
+  it("detects the loss of large datagrams or all datagrams", async () => {
     const narrow = await joined("narrow", first(losing("bytes > 1000")))
     assert.match((await wrong(narrow))["packet size"] ?? "", /^datagrams of \d+ bytes are lost on the way to n1, n2/)
     await gone(narrow)
@@ -98,13 +98,13 @@ describe("shoal doctor", () => {
     await gone(mute)
   })
 
-  it("sees that a node is alone because it has another key", async () => {
+  it("detects a node isolated by a mismatched key", async () => {
     const node = await cluster.add("lost", { env: { SHOAL_KEY: Buffer.alloc(32, 5).toString("base64") } })
     assert.strictEqual((await wrong(node))["members"], "lost has not reached any other member since it started")
     node.kill("SIGKILL")
   })
 
-  it("sees a change of keys that was not finished, a node that does not answer, and one that failed", async () => {
+  it("detects an unfinished key rotation, an unresponsive node and a failed node", async () => {
     const node = cluster.node("n1")
     const more = Buffer.alloc(32, 4).toString("base64")
     assert.strictEqual((await shoal(["key", "install", more, "--server", node.http, "--key", key])).code, 0)

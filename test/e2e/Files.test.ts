@@ -1,11 +1,11 @@
-/** Functions that bring files, on real nodes. */
+/** Tests function assets on real nodes. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
-describe("a function with files beside its code", () => {
-  it("runs at a node that got them from the one that has died since, also after a restart", async () => {
+describe("a function with assets", () => {
+  it("runs on another node after the original dies, including after a restart", async () => {
     const cluster = await LocalCluster.start(2)
     try {
       const folder = Path.join(cluster.folder, "site")

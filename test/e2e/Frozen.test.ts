@@ -1,4 +1,4 @@
-/** A master that stops for a while and goes on as if nothing had happened: it must not rule beside its successor (R1). */
+/** Checks that a paused master steps down when it resumes (R1). */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { type Answer, LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
 
@@ -15,7 +15,7 @@ interface Described {
   readonly history: { readonly live: ReadonlyArray<{ readonly epoch: number; readonly master: string }> }
 }
 
-describe("a master that is frozen", () => {
+describe("a paused master", () => {
   let cluster: LocalCluster
 
   beforeAll(async () => {
@@ -26,7 +26,7 @@ describe("a master that is frozen", () => {
     await cluster?.stop()
   })
 
-  it("obeys its successor when it goes on, and what is deployed through it is written by that one", async () => {
+  it("follows its successor after resuming and forwards deploys to it", async () => {
     const old = cluster.node(await cluster.settled(5))
     const others = cluster.alive.filter((node) => node !== old)
     const [other] = others
@@ -47,7 +47,7 @@ describe("a master that is frozen", () => {
         return masters.size === 1 && typeof master === "string" && master !== old.name && master
       }, 10_000)
       assert.strictEqual((await deploy(other, "during")).status, 200)
-      // it will find this when it wakes, still believing that it is the master
+      // The node receives this on resuming, while it still considers itself master.
       asleep = deploy(old, "asleep")
     } finally {
       old.kill("SIGCONT")

@@ -1,4 +1,4 @@
-/** The master moves between real nodes while functions are deployed: none is lost, whoever is killed meanwhile. */
+/** Checks that handovers lose no deploys, even if a node is killed midway. */
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import { setTimeout as sleep } from "node:timers/promises"
 import { ended, LocalCluster, type Node, persist, shoal, waitUntil } from "./LocalCluster.ts"
@@ -13,7 +13,7 @@ interface Write {
   readonly at: number
 }
 
-/** Deploys one function after the other through these nodes in turn until it is stopped. */
+/** Deploys functions through the nodes in round-robin order until stopped. */
 const writing = (nodes: ReadonlyArray<Node>, prefix: string) => {
   const writes: Array<Write> = []
   let stopped = false
@@ -21,7 +21,7 @@ const writing = (nodes: ReadonlyArray<Node>, prefix: string) => {
     for (let i = 0; !stopped; i++) {
       const node = nodes[i % nodes.length]
       if (node === undefined || !node.alive) {
-        await sleep(1) // its test has failed: nothing else would have a turn to stop this
+        await sleep(1) // Yield, so that a failed test can still stop this loop.
         continue
       }
       const name = `${prefix}-${i}`
@@ -55,7 +55,7 @@ const acknowledged = (writes: ReadonlyArray<Write>): ReadonlyArray<string> =>
 const known = async (node: Node): Promise<ReadonlySet<string>> =>
   new Set((await node.json<ReadonlyArray<{ readonly name: string }>>("/system/functions")).map(({ name }) => name))
 
-/** Every living node has every acknowledged function. */
+/** Checks that every live node has every acknowledged function. */
 const haveAll = (cluster: LocalCluster, names: ReadonlyArray<string>): Promise<boolean> =>
   waitUntil("every node knows every acknowledged function", async () => {
     for (const node of cluster.alive) {
@@ -80,13 +80,13 @@ describe("a planned handover", () => {
 
   afterEach(() => cluster?.stop())
 
-  it("moves the master from node to node while functions are deployed, and loses and refuses none", async () => {
+  it("moves the master without losing or rejecting concurrent deploys", async () => {
     cluster = await LocalCluster.start(4)
     const [n1, n2, n3, n4] = ["n1", "n2", "n3", "n4"].map((name) => cluster.node(name))
     assert.isDefined(n4)
     if (n1 === undefined || n2 === undefined || n3 === undefined || n4 === undefined) return
     const writers = [writing([n1, n3], "a"), writing([n2, n4], "b")]
-    /** Writes through all nodes go on: each of the two writers has made some more. */
+    /** Waits for both writers to make progress. */
     const goOn = async () => {
       const before = writers.map(({ writes }) => writes.length)
       await waitUntil("writes go on", () => writers.every(({ writes }, i) => writes.length > (before[i] ?? 0) + 1))
@@ -106,7 +106,7 @@ describe("a planned handover", () => {
     await haveAll(cluster, acknowledged(writes))
   })
 
-  it("is asked for on the command line, and says why it cannot be", async () => {
+  it("can be requested from the CLI, which explains rejections", async () => {
     cluster = await LocalCluster.start(3)
     const server = cluster.node("n3").http
     const done = await shoal(["handover", "--to", "n2", "--server", server])
@@ -158,7 +158,7 @@ describe("a planned handover", () => {
     })
   }
 
-  it("comes before a leave: a master that is stopped leaves no time without a master", async () => {
+  it("runs when the master shuts down, so that there is always a master", async () => {
     cluster = await LocalCluster.start(3)
     const n3 = cluster.node("n3")
     const n1 = cluster.node("n1")

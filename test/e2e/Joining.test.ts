@@ -1,4 +1,4 @@
-/** What a node answers before it has compared its catalog with the cluster's. */
+/** Tests how a node responds before its catalog is in sync. */
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import * as Dgram from "node:dgram"
 import { type Answer, ended, LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
@@ -20,15 +20,15 @@ const assertUnknown = (answer: Answer): void => {
   assert.deepInclude(JSON.parse(answer.body), { retryable: true })
 }
 
-describe("a node that joins", () => {
+describe("a joining node", () => {
   let cluster: LocalCluster | undefined
 
   afterEach(async () => {
     await cluster?.stop()
   })
 
-  it("says 503 of functions it cannot know while no seed has answered, however long that takes", async () => {
-    const seed = Dgram.createSocket("udp4") // takes everything and answers nothing
+  it("returns 503 for unknown functions until a seed responds", async () => {
+    const seed = Dgram.createSocket("udp4") // A seed that never responds.
     await new Promise<void>((done) => seed.bind(0, "127.0.0.1", done))
     const running = cluster = await LocalCluster.start(1)
     const lost = await running.add("lost", { join: [`127.0.0.1:${seed.address().port}`] })
@@ -47,7 +47,7 @@ describe("a node that joins", () => {
     }
   })
 
-  it("is ready when it has what changed while it was away, and serves neither old versions nor removed functions", async () => {
+  it("becomes ready only after catching up, and never serves stale or removed functions", async () => {
     const running = cluster = await LocalCluster.start(3)
     const [first, , third] = running.alive
     if (first === undefined || third === undefined) throw new Error("a cluster of three")

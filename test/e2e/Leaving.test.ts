@@ -1,11 +1,10 @@
-/** Rolling restarts of five real nodes behind a load balancer lose no call (F3). Linux only: the signal for all processes of a node
- * needs `/proc`. */
+/** Checks that rolling restarts behind a load balancer lose no calls (F3). Requires Linux for `/proc`. */
 import { assert, describe, it } from "@effect/vitest"
 import { execFile, spawnSync } from "node:child_process"
 import * as Path from "node:path"
 import type { Played, Settings } from "./LeavingMain.ts"
 
-/** A network of its own, where the machine allows it: then no other program takes the ports that a restart gives back. */
+/** Uses a network namespace if possible, so that other programs cannot take a restarting node's ports. */
 const space = ["unshare", "--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]
 const [command = "", ...args] = space
 const isolated = spawnSync(command, [...args, "true"], { stdio: "ignore" }).status === 0
@@ -34,7 +33,7 @@ describe.runIf(process.platform === "linux")("rolling restarts under load", () =
     })
   }
 
-  it("lose calls when a node closes before the balancer knows: the test can fail", async () => {
+  it("lose calls if a node closes before the balancer notices (negative control)", async () => {
     const played = await play({ linger: "0s", signal: "node", nodes: 1 })
     assert.isAbove(played.failures, 0, JSON.stringify(played))
   })

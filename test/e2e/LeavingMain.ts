@@ -1,9 +1,7 @@
-/** Five real nodes behind a small load balancer, restarted one after another under load: prints what came of every call as one
- * line of JSON.
+/** Restarts five nodes in turn under load, and prints the results as JSON for `Leaving.test.ts`.
  *
- * The balancer asks every node once a second whether it is ready, keeps its connections, and repeats nothing. How many calls
- * come follows what a bare HTTP server does on this machine at this time.
- * Boundary: `Leaving.test.ts` makes the network namespace, chooses the settings and judges. */
+ * The load balancer probes readiness every second, reuses connections and never retries. The rate is calibrated
+ * against a bare server. */
 import { spawn } from "node:child_process"
 import { readdirSync, readFileSync } from "node:fs"
 import * as Http from "node:http"
@@ -13,7 +11,7 @@ import { ended, LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
 
 export interface Settings {
   readonly linger: string
-  /** Who gets it: the node alone, or to all its processes at once, as a service manager does. */
+  /** Whether to signal only the node or, like a service manager, all its processes. */
   readonly signal: "node" | "group"
   /** How many of the five nodes are restarted. */
   readonly nodes: number
@@ -24,19 +22,19 @@ export interface Played {
   readonly calls: number
   readonly posts: number
   readonly streams: number
-  /** Calls that a node had in progress when it was asked to leave. */
+  /** The number of calls in flight on each node at shutdown. */
   readonly inflight: ReadonlyArray<number>
   readonly exits: ReadonlyArray<number | null | undefined>
   readonly failures: number
-  /** The first of them. */
+  /** The first few failures. */
   readonly failed: ReadonlyArray<string>
 }
 
 const size = 5
 const checkMs = 1000
-/** More than this at a time, and the machine is too busy for the rate: the next calls wait. */
+/** Caps concurrent calls in case the machine cannot sustain the rate. */
 const mostOpen = 600
-/** So many calls take two seconds on each node that is asked to leave, whatever the rate. */
+/** The number of two-second calls sent to each node before it stops. */
 const held = 25
 
 const code = `
@@ -81,7 +79,7 @@ class Balancer {
     this.#checking = setInterval(() => this.backends.forEach((backend) => this.#check(backend)), checkMs)
   }
 
-  /** A node that starts again has another port. */
+  /** Updates a node's URL, since its port changes on restart. */
   use(name: string, url: string): void {
     const known = this.backends.find((backend) => backend.name === name)
     const fresh = { url, agent: new Http.Agent({ keepAlive: true }), isReady: false }
@@ -100,7 +98,7 @@ class Balancer {
     }).on("error", () => become(false))
   }
 
-  /** Any ready node, or the named one. */
+  /** Calls the named node, or any ready one. */
   call(path: string, expected: string, options: { readonly body?: string; readonly to?: string } = {}): void {
     const ready = this.backends.filter((backend) => backend.isReady)
     const backend = options.to === undefined
@@ -143,7 +141,7 @@ class Balancer {
   }
 }
 
-/** Calls per second that a bare server answers here and now. */
+/** Measures a bare server's throughput in calls per second. */
 const control = async (): Promise<number> => {
   const server = `require("node:http").createServer((q, s) => q.resume().on("end", () => s.end("done")))
     .listen(0, "127.0.0.1", function () { console.log(this.address().port) })`
@@ -167,7 +165,7 @@ const control = async (): Promise<number> => {
   return calls
 }
 
-/** The process and all that it started. */
+/** Lists a process and its descendants. */
 const family = (pid: number): ReadonlyArray<number> => {
   const children = readdirSync(`/proc/${pid}/task`).flatMap((task) =>
     readFileSync(`/proc/${pid}/task/${task}/children`, "utf8").split(" ").filter((id) => id !== "").map(Number)
@@ -227,7 +225,7 @@ const play = async ({ linger, nodes, signal }: Settings): Promise<Played> => {
     let due = 0
     load = setInterval(() => {
       const all = (performance.now() - started) * perSecond / 1000
-      // What a pause of this process held back does not come all at once.
+      // Avoid a burst after this process stalls.
       due = Math.max(due, all - perSecond / 10)
       for (; due < all; due++) {
         if (balancer.open > mostOpen) continue

@@ -1,7 +1,7 @@
-/** Clients that call a function without a pause, and count what they lose.
+/** Calls a function continuously and counts lost calls: refused connections, resets, timeouts and platform 5xx
+ * errors.
  *
- * A call is lost when its client sees a refused connection, a reset, no answer in time, or an error 5xx that the platform made. Half of
- * the clients keep their connection, half take a new one for each call; every second call is a POST, which nobody repeats. */
+ * Half of the clients use keep-alive. Every other call is a POST, which is never retried. */
 import * as Http from "node:http"
 import { setTimeout as sleep } from "node:timers/promises"
 
@@ -14,7 +14,7 @@ export interface Call {
   readonly body: string
 }
 
-/** Longer than any call of the functions in use takes on a busy machine. */
+/** Long enough for any test call on a busy machine. */
 const patienceMs = 60_000
 
 const isPlatform = (body: string): boolean => {
@@ -53,7 +53,7 @@ export class Load {
   private isRunning = true
   readonly #clients: ReadonlyArray<Promise<void>>
 
-  /** `onCall` sees every answer; `restMs` is what a client waits between two calls. */
+  /** `onCall` receives every response. `restMs` is each client's delay between calls. */
   constructor(
     urls: ReadonlyArray<string>,
     options: { readonly clients: number; readonly restMs?: number; readonly onCall?: (call: Call) => void }

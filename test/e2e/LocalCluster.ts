@@ -1,7 +1,5 @@
-/** A cluster of real node processes on loopback, for tests and benchmarks: start, stop, kill, freeze, call, wait.
- *
- * Boundary: knows the command line and the HTTP interface, nothing of the inside. Every process it starts is in its
- * list and ended by its own id. */
+/** Runs real node processes on loopback for tests and benchmarks, using only the CLI and HTTP API. Stops only the
+ * PIDs it started. */
 import { type ChildProcess, spawn } from "node:child_process"
 import { mkdtemp, rm } from "node:fs/promises"
 import * as Http from "node:http"
@@ -13,7 +11,7 @@ import { isStarved, patience, waitUntil } from "../tools/Waiting.ts"
 
 export { waitUntil }
 
-/** Where Node keeps compiled code by default: shared by all nodes, whose temporary files are their cluster's. */
+/** Node's default compile cache, shared even though each cluster has its own temporary directory. */
 const compiled = Path.join(Os.tmpdir(), "node-compile-cache")
 
 export interface Answer {
@@ -33,7 +31,7 @@ export class Node {
   readonly dataDir: string
   readonly process: ChildProcess
   readonly agent = new Http.Agent({ keepAlive: true, maxSockets: 64 })
-  /** sent with every call */
+  /** Sent with every call. */
   headers: Record<string, string> = {}
   http = ""
   gossip = ""
@@ -112,8 +110,7 @@ export const request = (
     call.end(options.body)
   })
 
-/** Calls again while a time limit of the node strikes only because other programs have the processors, and it says that
- * this does no harm. With the processors to itself, a node has one try. */
+/** Retries a retryable timeout, but only while other programs are competing for the CPU. */
 export const persist = async (call: () => Promise<Answer>): Promise<Answer> => {
   while (true) {
     const answer = await call()
@@ -122,7 +119,7 @@ export const persist = async (call: () => Promise<Answer>): Promise<Answer> => {
   }
 }
 
-/** Runs the command line to its end. */
+/** Runs the CLI to completion. */
 export const shoal = async (
   args: ReadonlyArray<string>,
   options: { readonly env?: Record<string, string> } = {}
@@ -162,11 +159,11 @@ export interface StartOptions {
   readonly env?: Readonly<Record<string, string>>
   /** Sent with every call. */
   readonly headers?: Record<string, string>
-  /** The command's file; default its bundle. */
+  /** The CLI entry point. Defaults to the bundle. */
   readonly entry?: string
-  /** For Node itself, as `--cpu-prof`. */
+  /** Node.js flags, such as `--cpu-prof`. */
   readonly execArgv?: ReadonlyArray<string>
-  /** A place of its own for a node: the address it listens on and the command that runs another there. */
+  /** Gives a node its own listen address and command prefix. */
   readonly placeOf?: (name: string) => { readonly host: string; readonly command: readonly [string, ...Array<string>] }
 }
 
@@ -185,7 +182,7 @@ export class LocalCluster {
     return new LocalCluster(await mkdtemp(Path.join(Os.tmpdir(), "shoal-test-")), options)
   }
 
-  /** Starts `size` nodes n1...; the first is the seed of the others. Ready when all see all and one master. */
+  /** Starts `size` nodes with `n1` as the seed, and waits for them to agree on members and master. */
   static async start(size: number, options: StartOptions = {}): Promise<LocalCluster> {
     const cluster = await LocalCluster.empty(options)
     try {
@@ -199,7 +196,7 @@ export class LocalCluster {
     }
   }
 
-  /** Starts one more node (or a stopped one again, on its folder). */
+  /** Adds a node, or restarts a stopped one on its data directory. */
   async add(
     name: string,
     options: {
@@ -238,7 +235,7 @@ export class LocalCluster {
     const child = spawn(command ?? process.execPath, rest, {
       env: {
         NODE_COMPILE_CACHE: compiled,
-        SHOAL_LINGER: "1s", // no load balancer has to notice, unless a test has one
+        SHOAL_LINGER: "1s", // Most tests have no load balancer to wait for.
         ...process.env,
         TMPDIR: this.folder,
         ...env,
@@ -264,7 +261,7 @@ export class LocalCluster {
     return node
   }
 
-  /** Starts a node that has ended again: same name, folder and gossip address. */
+  /** Restarts a node with the same name, data directory and gossip address. */
   again(node: Node): Promise<Node> {
     return this.add(node.name, { bind: node.gossip })
   }
@@ -283,7 +280,7 @@ export class LocalCluster {
     return node.json<Status>("/system/status")
   }
 
-  /** Waits until every living node sees `size` living members and all obey one master that is among them. */
+  /** Waits until all live nodes see `size` members and agree on a live master. */
   async settled(size: number): Promise<string> {
     return waitUntil("all see all and one master", async () => {
       const all = await Promise.all(this.alive.map((node) => this.status(node)))
@@ -296,7 +293,7 @@ export class LocalCluster {
     })
   }
 
-  /** Ends every node at once and removes all they wrote; a test of leaving asks them itself. */
+  /** Kills all nodes and deletes their data. */
   async stop(): Promise<void> {
     for (const node of this.alive) node.kill("SIGKILL")
     await Promise.all(this.nodes.map((node) => ended(node)))

@@ -1,4 +1,4 @@
-/** The log of a cluster under functions that write without end, and readers that come by the thousand or take nothing. */
+/** Tests the cluster log with noisy functions, many readers and stalled readers. */
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
@@ -12,7 +12,7 @@ const deploy = async (node: Node, service: string, code: string): Promise<number
   return (await node.call("/system/functions", { method: "POST", body, headers })).status
 }
 
-/** Writes as many lines as it is asked for, each with its number, and lets calls through in between. */
+/** Logs the requested number of numbered lines, yielding to other calls in between. */
 const loud = `let at = 0
 export default async (request) => {
   const end = at + Number(new URL(request.url).searchParams.get("lines"))
@@ -23,7 +23,7 @@ export default async (request) => {
   return new Response("")
 }`
 
-/** A line every 10 ms. */
+/** Logs a line every 10 ms. */
 const steady = `export default async (request) => {
   for (let at = 0; at < Number(new URL(request.url).searchParams.get("lines")); at++) {
     console.log(at)
@@ -37,7 +37,7 @@ const quiet = `export default () => {
   return new Response("")
 }`
 
-/** Follows a log; `paused` readers take nothing. */
+/** Follows a log. A `paused` reader never consumes its stream. */
 const follow = (node: Node, query: string, options: { readonly paused?: boolean } = {}) => {
   const seen: { status: number; lines: number; lost: number; texts: Array<string> } = {
     status: 0,
@@ -57,7 +57,7 @@ const follow = (node: Node, query: string, options: { readonly paused?: boolean 
         if (line === "") continue
         const event: Event.Event = JSON.parse(line)
         if (event.event === "lost") seen.lost += event.lines
-        // What the node says of a function has fields.
+        // Skip the node's own lines, which have fields.
         if (event.event !== "line" || event.fields !== undefined) continue
         seen.lines++
         if (event.text.length < 20) seen.texts.push(event.text)
@@ -68,7 +68,7 @@ const follow = (node: Node, query: string, options: { readonly paused?: boolean 
   return { seen, end: () => request.destroy() }
 }
 
-/** MiB that the process has in memory. */
+/** The process's memory use in MiB. */
 const memoryOf = ({ process: { pid } }: Node): number =>
   Number(/^VmRSS:\s+(\d+) kB/m.exec(Fs.readFileSync(`/proc/${pid}/status`, "utf8"))?.[1] ?? 0) / 1024
 
@@ -79,7 +79,7 @@ describe.runIf(process.platform === "linux")("the log under load", () => {
     for (const end of ends.splice(0).reverse()) await end()
   })
 
-  it("counts every line of a flood that it does not show, and keeps what others wrote", async () => {
+  it("counts every dropped line and retains other functions' lines", async () => {
     const cluster = await LocalCluster.start(2)
     ends.push(() => cluster.stop())
     const [first, second] = cluster.alive
@@ -104,7 +104,7 @@ describe.runIf(process.platform === "linux")("the log under load", () => {
     assert.match(shown.stdout, / info +<script>alert\(1\)<\/script>\?\[2J\?\]0;title\?\n$/)
   })
 
-  it("serves a bounded number of readers, and none of them waits for those that take nothing", async () => {
+  it("limits the number of readers and isolates stalled ones", async () => {
     const cluster = await LocalCluster.start(1)
     ends.push(() => cluster.stop())
     const [node] = cluster.alive
@@ -125,7 +125,7 @@ describe.runIf(process.platform === "linux")("the log under load", () => {
     assert.isBelow(memoryOf(node), 1000)
   })
 
-  it("shows every line once and in order, whenever a reader begins", async () => {
+  it("delivers each line once and in order, regardless of when a reader starts", async () => {
     const cluster = await LocalCluster.start(2)
     ends.push(() => cluster.stop())
     const [first, second] = cluster.alive

@@ -1,4 +1,4 @@
-/** The log of a cluster while its nodes come and go. */
+/** Tests the cluster log as nodes stop and restart. */
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import { spawn } from "node:child_process"
 import * as Http from "node:http"
@@ -17,7 +17,7 @@ const deploy = async (node: Node): Promise<void> => {
   assert.strictEqual((await node.call("/system/functions", { method: "POST", body, headers })).status, 200)
 }
 
-/** The lines that come, as long as the node sends them. */
+/** Collects log events until the stream ends. */
 const follow = (node: Node): { readonly events: ReadonlyArray<Event.Event>; readonly end: () => void } => {
   const events: Array<Event.Event> = []
   let rest = ""
@@ -41,14 +41,14 @@ const lines = async (node: Node, ...flags: ReadonlyArray<string>): Promise<Reado
   return said(run.stdout.split("\n").filter((line) => line !== "").map((line) => JSON.parse(line)))
 }
 
-describe("the log of a cluster", () => {
+describe("the cluster log", () => {
   let cluster: LocalCluster | undefined
 
   afterEach(async () => {
     await cluster?.stop()
   })
 
-  it("has the lines of all nodes, of one that was killed, and of one that started again", async () => {
+  it("includes lines from live, killed and restarted nodes", async () => {
     const running = cluster = await LocalCluster.start(3)
     const [any] = running.alive
     if (any === undefined) throw new Error("a cluster of three")
@@ -63,7 +63,7 @@ describe("the log of a cluster", () => {
     await waitUntil("the next line, too", () => Promise.resolve(said(following.events).length === 2))
     assert.deepStrictEqual(await lines(first, "--call", "first-call"), ["said /one"])
     assert.deepStrictEqual(await lines(first, "--tail", "1"), ["said /two"])
-    // Copies leave every second.
+    // Lines are replicated every second.
     await waitUntil("another node has a copy", async () => {
       second.kill("SIGSTOP")
       const copied = await lines(first)
@@ -92,7 +92,7 @@ describe("the log of a cluster", () => {
     assert.includeMembers([...await lines(again)], ["said /one", "said /two", "said /three"])
   })
 
-  it("is followed through another node when the one that shows it dies, without a line twice", async () => {
+  it("resumes through another node without duplicates when the serving node dies", async () => {
     const running = cluster = await LocalCluster.start(3)
     const [any] = running.alive
     if (any === undefined) throw new Error("a cluster of three")

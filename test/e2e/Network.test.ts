@@ -1,5 +1,5 @@
-/** Real nodes on hosts of their own, which are network namespaces: links that are cut, and bad ones. Needs `ip`, `unshare` and the rights to
- * use them; elsewhere it is left out, and the simulation of the control plane stands for it. */
+/** Tests partitions and degraded links using network namespaces. Skipped without permission to run `ip` and
+ * `unshare`. */
 import { assert, describe, it } from "@effect/vitest"
 import { execFile, spawnSync } from "node:child_process"
 import * as Path from "node:path"
@@ -21,7 +21,7 @@ interface Played {
   readonly stayed: string
   readonly deaths: number
   readonly acknowledged: number
-  /** the time of bad links; missing where the kernel cannot make them bad */
+  /** Results from the degraded-link phase, if the kernel supports it. */
   readonly bad?: {
     readonly trouble: string
     readonly calls: number
@@ -35,7 +35,7 @@ interface Played {
 
 describe.runIf(possible)("five hosts", () => {
   it(
-    "go on without a master that is cut off, take it back, lose nothing that was acknowledged, and stand bad links",
+    "survive a partitioned master and degraded links without losing acknowledged writes",
     async () => {
       const main = Path.join(import.meta.dirname, "NetworkMain.ts")
       const { stdout } = await promisify(execFile)("unshare", ["--net", "--mount", process.execPath, main])
@@ -57,7 +57,7 @@ describe.runIf(possible)("five hosts", () => {
       }
       if (bad === undefined) return
       assert.isAbove(bad.calls, 100)
-      // links with little room lose only what comes in a burst: on a slow machine that may be nothing
+      // Rate-limited links drop only bursts, which a slow machine may never produce.
       if (bad.trouble === "delay and loss") assert.isAbove(bad.lost, 0, "packets lost by bad links")
       assert.deepStrictEqual(bad.wrong, [], "calls on bad links")
       assert.deepStrictEqual(bad.written, [200, 200, 200, 200, 200], "deploys on bad links")

@@ -1,7 +1,5 @@
-/** Runs inside a network namespace of its own, in which a bridge connects one namespace for each of five nodes: cuts
- * their links, and prints what came of it as one line of JSON.
- *
- * Boundary: `Network.test.ts` makes the outer namespace and judges; everything made here ends with it. */
+/** Bridges five nodes in separate network namespaces, disrupts their links, and prints the results as JSON for
+ * `Network.test.ts`. */
 import * as Effect from "effect/Effect"
 import { execFileSync } from "node:child_process"
 import { mkdirSync } from "node:fs"
@@ -20,7 +18,7 @@ const inside = (name: string, ...command: ReadonlyArray<string>): void => ip("ne
 const names = Array.from({ length: size }, (_, i) => `n${i + 1}`)
 
 const build = (): void => {
-  // the names of namespaces are files: here they end with the mount, however this process ends
+  // Keep namespace files on a private mount, so that they disappear even after a crash.
   mkdirSync("/run/netns", { recursive: true })
   execFileSync("mount", ["-t", "tmpfs", "shoal", "/run/netns"])
   ip("link", "set", "lo", "up")
@@ -39,13 +37,13 @@ const build = (): void => {
 
 const cut = (name: string, state: "up" | "down"): void => ip("link", "set", linkOf(name), state)
 
-/** Bad links, the worst first: what the kernel has of them differs. */
+/** Ways to degrade a link, most severe first. Kernel support varies. */
 const troubles = [
   { name: "delay and loss", qdisc: ["netem", "delay", "10ms", "2ms", "loss", "1%"] },
   { name: "little room", qdisc: ["tbf", "rate", "20mbit", "burst", "4kb", "latency", "20ms"] }
 ]
 
-/** Makes every link bad in both directions; how, or undefined where nothing of the kind can be had. */
+/** Degrades all links in both directions. Returns the method used, or undefined if none is supported. */
 const worsen = (): string | undefined =>
   troubles.find(({ qdisc }) => {
     try {
@@ -59,7 +57,7 @@ const worsen = (): string | undefined =>
     }
   })?.name
 
-/** Packets that the bad links have lost. */
+/** Counts the dropped packets. */
 const lost = (): number => {
   const said = execFileSync("tc", ["-s", "qdisc"], { encoding: "utf8" })
   return [...said.matchAll(/dropped (\d+)/g)].reduce((sum, [, count]) => sum + Number(count), 0)
@@ -79,7 +77,7 @@ const deploy = async (node: Node, service: string): Promise<number> => {
   return status
 }
 
-/** The one master that all of `nodes` name, other than `former`. */
+/** Waits for `nodes` to agree on a master other than `former`. */
 const masterOf = (cluster: LocalCluster, nodes: ReadonlyArray<Node>, former?: string): Promise<string> =>
   waitUntil("one master", async () => {
     const masters = new Set((await Promise.all(nodes.map((node) => cluster.status(node)))).map((s) => s.reign?.master))
@@ -92,7 +90,7 @@ const answers = async (nodes: ReadonlyArray<Node>, service: string): Promise<boo
   return all.every(({ body, status }) => status === 200 && body === service)
 }
 
-/** Calls of all nodes to one function for a while; the answers that were not right. */
+/** Calls a function through all nodes and returns the incorrect responses. */
 const callAround = async (nodes: ReadonlyArray<Node>, service: string, millis: number) => {
   const wrong: Array<string> = []
   const calls: Array<Promise<unknown>> = []
@@ -112,7 +110,7 @@ const callAround = async (nodes: ReadonlyArray<Node>, service: string, millis: n
   return { calls: calls.length, wrong }
 }
 
-/** All links are bad for a while. */
+/** Runs the degraded-link phase. */
 const playBadLinks = async (cluster: LocalCluster, write: (node: Node, service: string) => Promise<number>) => {
   const marks = cluster.alive.map(({ stderr }) => stderr.length)
   const trouble = worsen()
@@ -138,7 +136,7 @@ const play = async (cluster: LocalCluster) => {
   const first = await cluster.settled(size)
   await write(cluster.node(first), "before")
 
-  // the master's link is cut: the others go on with another, it accepts nothing
+  // Partition the master. The others elect a new one, and the old one accepts no writes.
   cut(first, "down")
   const rest = cluster.alive.filter(({ name }) => name !== first)
   const began = performance.now()
@@ -156,7 +154,7 @@ const play = async (cluster: LocalCluster) => {
     async () => (await Promise.all(acknowledged.map((service) => answers(cluster.alive, service)))).every(Boolean)
   )
 
-  // the link of a worker flaps: nobody is declared dead, the master stays, writes go on
+  // Flap a worker's link. Membership, the master and writes should be unaffected.
   const worker = cluster.alive.find(({ name }) => name !== healed && name !== first) as Node
   const marks = cluster.alive.map(({ stderr }) => stderr.length)
   const written: Array<number> = []

@@ -1,5 +1,4 @@
-/** Functions are released under load: no call is lost, and what a command says is true when it ends. `npm run test:release` runs 100
- * rounds. */
+/** Tests function rollouts under load. `npm run test:release` runs 100 rounds. */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Http from "node:http"
 import type * as Net from "node:net"
@@ -32,7 +31,7 @@ const urls = (name: string): ReadonlyArray<string> => cluster.alive.map(({ http 
 describe("a function under load", () => {
   it(`loses no call in ${rounds} deploys and rollbacks in turn, and none gets the former version after a rollback`, async () => {
     const { version: stable } = await deploy("turns", answering("stable"))
-    // by when nothing but the stable version may answer calls that begin
+    // Calls that start after this time must reach the stable version.
     let onlyStableSince = Infinity
     let late = 0
     const load = new Load(urls("turns"), {
@@ -56,7 +55,7 @@ describe("a function under load", () => {
     assert.isAbove(load.answered, rounds * 8)
   })
 
-  it("tells of all calls until now to whoever asks, at any node", async () => {
+  it("reports up-to-date call statistics from any node", async () => {
     await deploy("counted", answering("first"))
     await deploy("counted", answering("second"), { rollout: { shares: [50], byHand: true } })
     const countedAt = async (name: string): Promise<number> => {
@@ -72,7 +71,7 @@ describe("a function under load", () => {
     }
   })
 
-  it("goes back by itself when a fifth of a new version's calls fails, and on when none does", async () => {
+  it("rolls back a canary with 20% errors and promotes a healthy one", async () => {
     const { version: first } = await deploy("judged", answering("first"))
     const load = new Load(urls("judged"), { clients: 8 })
     const steps = { rollout: { shares: [20, 60], holdMs: 500, calls: 40, deadlineMs: 600_000 } }
@@ -97,7 +96,7 @@ describe("a function under load", () => {
     }
   })
 
-  it("keeps a key on the new version from every node while its share grows", async () => {
+  it("keeps a key pinned to the canary on every node as its share grows", async () => {
     await deploy("keyed", answering("former"))
     await deploy("keyed", answering("next"), { rollout: { shares: [10], byHand: true } })
     const keys = Array.from({ length: 60 }, (_, i) => `user-${i}`)
@@ -120,7 +119,7 @@ describe("a function under load", () => {
   })
 })
 
-describe("the load", () => {
+describe("the load generator", () => {
   it("loses calls to a server that refuses connections for 50 ms", async () => {
     const server = Http.createServer((_, response) => void response.end("{}"))
     const listen = (port: number) => new Promise<void>((done) => void server.listen(port, "127.0.0.1", done))

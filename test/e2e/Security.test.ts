@@ -1,4 +1,4 @@
-/** Real nodes with a cluster key, on an address that other machines reach: strangers, tokens, and a change of the key. */
+/** Tests cluster keys, tokens and key rotation on real nodes with a non-loopback address. */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import { readFile, stat } from "node:fs/promises"
@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { ended, LocalCluster, type Node, request, shoal, type Status, waitUntil } from "./LocalCluster.ts"
 
 const newKey = () => randomBytes(32).toString("base64")
-/** An address beyond loopback, if this machine has one. */
+/** A non-loopback address of this machine, if it has one. */
 const host = Object.values(Os.networkInterfaces()).flat()
   .find((address) => address?.family === "IPv4" && !address.internal)?.address ?? "127.0.0.1"
 const isOpen = host !== "127.0.0.1"
@@ -20,7 +20,7 @@ interface Held {
   readonly keys: ReadonlyArray<{ readonly id: string; readonly bits: number; readonly primary: boolean }>
 }
 
-/** The command line with a key, at one node. */
+/** Runs the CLI against a node with the given key. */
 const as = (SHOAL_KEY: string, node: Node, ...args: ReadonlyArray<string>) =>
   shoal([...args, "--server", node.http], { env: { SHOAL_KEY } })
 
@@ -72,7 +72,7 @@ describe("a cluster with a key", () => {
     assert.isTrue(hops.has("1"), [...hops].join())
   })
 
-  it("administrates for holders of the key only", async () => {
+  it("requires the key for the admin API", async () => {
     const node = cluster.node("n2")
     const ask = (headers: Record<string, string> = {}) => request(`${node.http}/system/members`, { headers })
     assert.strictEqual((await ask()).status, isOpen ? 403 : 200)
@@ -85,7 +85,7 @@ describe("a cluster with a key", () => {
     assert.include(stranger.stderr, "token")
   })
 
-  it("is told to nobody: not in logs, not in process lists, in a file for the node's user alone", async () => {
+  it("keeps the key out of logs and process lists, and stores it in a private file", async () => {
     for (const node of cluster.alive) {
       assert.notInclude(node.stdout + node.stderr, key)
       if (process.platform !== "linux") continue
@@ -95,13 +95,13 @@ describe("a cluster with a key", () => {
     }
   })
 
-  it("refuses to listen beyond loopback without a key, and says what to do", async () => {
+  it("requires a key to listen beyond loopback and explains the fix", async () => {
     const run = await shoal(["up", "--bind", "0.0.0.0:7946"], { env: { SHOAL_KEY: "" } })
     assert.strictEqual(run.code, 2)
     assert.include(run.stderr, "shoal key generate")
   })
 
-  it("refuses strangers: another key, no key; nothing changes, and it is counted", async () => {
+  it("rejects and counts nodes with a wrong or missing key", async () => {
     const n1 = cluster.node("n1")
     const env = (SHOAL_KEY: string) => ({ env: { SHOAL_KEY } })
     const other = await cluster.add("other", env(newKey()))
@@ -118,7 +118,7 @@ describe("a cluster with a key", () => {
     }
   })
 
-  it("changes its key while it serves: no call fails, nobody is suspected, the old key opens nothing then", async () => {
+  it("rotates its key without failed calls or suspicions, and revokes the old key", async () => {
     const next = newKey()
     const [n1, n2, n3] = [cluster.node("n1"), cluster.node("n2"), cluster.node("n3")]
     const [before = assert.fail("no keys")] = await keys(n1)
@@ -148,7 +148,7 @@ describe("a cluster with a key", () => {
     await sleep(1000)
     assert.include(await done(as(next, n1, "key", "remove", old)), "on 3 of 3 members")
     current = next
-    await sleep(7000) // longer than the connections of the old key may live on
+    await sleep(7000) // Wait for connections that use the old key to expire.
     calling = false
     await caller
     assert.isAbove(calls, 50)
@@ -162,7 +162,7 @@ describe("a cluster with a key", () => {
     for (const node of cluster.alive) assert.notInclude(node.stdout + node.stderr, next)
   })
 
-  it("takes a node back that has the new ring in its folder and the old key in its settings", async () => {
+  it("readmits a node with the new keyring on disk and the old key in its settings", async () => {
     const n3 = cluster.node("n3")
     n3.kill("SIGTERM")
     await ended(n3)
@@ -176,14 +176,14 @@ describe("a cluster with a key", () => {
   })
 })
 
-/** The token is derived in the tree; a test that derived it itself would pin the derivation instead. */
+/** Uses the product's token derivation rather than duplicating it. */
 const tokenOf = async (text: string): Promise<string> => {
   const { tokenOf } = await import("../../src/cli/KeyToken.ts")
   const { runPromise } = await import("effect/Effect")
   return await runPromise(tokenOf({ key: text, keyFile: undefined }, {})) ?? ""
 }
 
-/** A node without any key can only be on loopback; it still knows whom to call. */
+/** Starts a keyless node, which must listen on loopback but can still contact the seed. */
 const startKeyless = (cluster: LocalCluster, seed: string): Promise<Node> =>
   cluster.add("none", {
     bind: "127.0.0.1:0",

@@ -1,10 +1,10 @@
-/** The only node with a warm copy stands still: its connections are open, and nothing comes on them. Calls go elsewhere
- * long before gossip holds it for dead, and what may have run is not run again (F1). */
+/** Pauses the only node with a warm instance. Calls must move before gossip declares it dead, and must never run
+ * twice (F1). */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { setTimeout as sleep } from "node:timers/promises"
 import { type Answer, LocalCluster, type Node, waitUntil } from "./LocalCluster.ts"
 
-/** Remembers in each of its instances which calls it ran. */
+/** Each instance records the calls it ran. */
 const source = `const ran = []
 export default (request) => {
   const { pathname } = new URL(request.url)
@@ -23,7 +23,7 @@ const deploy = async (node: Node, service: string): Promise<void> => {
 
 const servedBy = ({ headers }: Answer) => headers["x-shoal-node"]
 
-describe("a node that stands still", () => {
+describe("a paused node", () => {
   let cluster: LocalCluster
 
   beforeAll(async () => {
@@ -40,8 +40,8 @@ describe("a node that stands still", () => {
     return node
   }
 
-  /** The path of a function that `node` has warm and `other` calls there. On a busy machine `other` may start a copy of its own
-   * before it hears of that one: then another function is deployed. */
+  /** Deploys a function that is warm only on `node` and returns its path. Retries if `other` starts its own instance
+   * first. */
   const warmOnlyAt = async (node: Node, other: Node, service: string): Promise<string> => {
     for (let i = 0; i < 20; i++) {
       const path = `/function/${service}-${i}`
@@ -52,7 +52,7 @@ describe("a node that stands still", () => {
     throw new Error("every function was started twice")
   }
 
-  /** Calls `frozen`, the only one with a warm copy, from a node that has a connection to it and from one that has none. */
+  /** Calls the paused node from one peer with an open connection and one without. */
   const freeze = async (service: string, frozen: Node, known: Node, stranger: Node) => {
     const path = await warmOnlyAt(frozen, known, service)
     const posts: Array<Promise<Answer>> = []
@@ -84,12 +84,12 @@ describe("a node that stands still", () => {
     assert.strictEqual(new Set(ran).size, ran.length, "none ran twice")
   }
 
-  it("gets no more calls after a moment; one that may have run there is not run again", async () => {
+  it("soon stops receiving calls, and calls it may have run are not retried", async () => {
     await cluster.settled(3)
     await freeze("charge", at(2), at(0), at(1))
   })
 
-  it("is the master: others still say who may start the function", async () => {
+  it("does not block start leases, even if it is the master", async () => {
     const master = cluster.node(await cluster.settled(3))
     const [one, other] = cluster.alive.filter((node) => node !== master)
     if (one === undefined || other === undefined) throw new Error("a cluster of three")

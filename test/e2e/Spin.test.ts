@@ -18,7 +18,7 @@ describe("a function that never returns", () => {
     await cluster?.stop()
   })
 
-  it("does not hold up other calls of the same function, on whichever node they arrive", async () => {
+  it("does not block other calls to the same function on any node", async () => {
     const node = cluster.node("n1")
     const run = await shoal(["deploy", file("mixed"), "--timeout", "6s", "--server", node.http])
     assert.strictEqual(run.code, 0, run.stderr)
@@ -42,7 +42,7 @@ describe("a function that never returns", () => {
     assert.strictEqual((await stuck).status, 504)
   })
 
-  it("makes no member suspect another in 30 s on every node, while other functions answer", async () => {
+  it("can spin on every node for 30 s without disturbing gossip or other functions", async () => {
     for (const name of ["spin", "hello"]) {
       const run = await shoal(["deploy", file(name), "--server", cluster.node("n1").http])
       assert.strictEqual(run.code, 0, run.stderr)

@@ -1,15 +1,14 @@
-/** A node that is killed, or stands still, under a load of calls: at most those in flight on it are lost, whatever its role, and none
- * runs twice (F1). In flight is what another node had sent there before it noticed. */
+/** Kills or pauses a node under load. Only calls already sent to it may be lost, and none may run twice (F1). */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { readFileSync, writeFileSync } from "node:fs"
 import * as Path from "node:path"
 import { ended, LocalCluster, type Node, persist, waitUntil } from "./LocalCluster.ts"
 
 const clients = 12
-/** Calls of each client after the blow. */
+/** Calls per client after the signal. */
 const further = 60
 
-/** Notes every run of a POST. */
+/** Records every POST execution. */
 const sourceOf = (ledger: string) =>
   `import { appendFileSync } from "node:fs"
 export default async (request) => {
@@ -21,7 +20,7 @@ export default async (request) => {
 
 interface Sent {
   readonly entry: string
-  /** Before or after which other calls it began and ended. */
+  /** Logical timestamps for ordering calls. */
   readonly began: number
   readonly ended: number
   readonly method: "GET" | "POST"
@@ -29,7 +28,7 @@ interface Sent {
   readonly lost: string | undefined
 }
 
-/** Calls through the nodes in turn, until each client has sent enough after `struck` became true. */
+/** Calls the nodes in turn until each client has sent enough calls after the signal. */
 const load = async (entries: ReadonlyArray<Node>, service: string, struck: () => boolean) => {
   const calls: Array<Sent> = []
   const servers = new Set<unknown>()
@@ -55,7 +54,7 @@ const load = async (entries: ReadonlyArray<Node>, service: string, struck: () =>
   return { calls, servers }
 }
 
-describe("a node that is struck", () => {
+describe("a node that is stopped", () => {
   let cluster: LocalCluster
 
   beforeAll(async () => {
@@ -72,7 +71,7 @@ describe("a node that is struck", () => {
     throw new Error(`no ${role}`)
   }
 
-  /** Only `victim` has it warm at first. */
+  /** Deploys a function that is initially warm only on `victim`. */
   const deploy = async (victim: Node, service: string, ledger: string): Promise<void> => {
     writeFileSync(ledger, "")
     const bundle = Buffer.from(sourceOf(ledger)).toString("base64")

@@ -1,4 +1,4 @@
-/** Traces and metrics of real nodes, as a collector of OpenTelemetry receives them. */
+/** Checks the traces and metrics that real nodes send to an OpenTelemetry collector. */
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import * as Http from "node:http"
 import * as Metrics from "../docs/Metrics.ts"
@@ -16,7 +16,7 @@ interface Span {
   readonly name: string
   readonly attributes: ReadonlyArray<Attribute>
   readonly status: { readonly code: number }
-  /** the resource's */
+  /** Taken from the resource attributes. */
   readonly node: string | undefined
 }
 
@@ -25,7 +25,7 @@ const valueOf = (attributes: ReadonlyArray<Attribute>, key: string) => {
   return value?.stringValue ?? value?.intValue ?? value?.doubleValue
 }
 
-/** Takes what nodes export as JSON. */
+/** Starts a collector that accepts OTLP JSON. */
 const collector = async () => {
   const spans: Array<Span> = []
   const metrics = new Map<string, Set<unknown>>()
@@ -81,7 +81,7 @@ describe("telemetry", () => {
     for (const close of open.splice(0).reverse()) await close()
   })
 
-  it("has one trace from the caller through two nodes and two functions, and the metrics of every node", async () => {
+  it("exports one trace across two nodes and functions, and metrics from every node", async () => {
     const collected = await collector()
     open.push(collected.close)
     const cluster = await LocalCluster.start(2, {
@@ -105,7 +105,7 @@ describe("telemetry", () => {
     })
     const [toOuter = "", toInner = ""] = answer.body.split(" ")
     const trace = () => collected.spans.filter((span) => span.traceId === traceId)
-    /** The spans around the one that a header names. */
+    /** Returns the spans enclosing the one named in a trace header. */
     const around = (header: string) => {
       const by = new Map(trace().map((span) => [span.spanId, span]))
       const names: Array<string> = []
@@ -135,7 +135,7 @@ describe("telemetry", () => {
     assert.isAbove(ofMembership.length, 3)
   })
 
-  it("is no condition for anything: without the collector calls are answered, and the log has the reason", async () => {
+  it("keeps serving calls and logs the error when the collector is down", async () => {
     const collected = await collector()
     collected.close()
     const env = { OTEL_EXPORTER_OTLP_ENDPOINT: collected.url, OTEL_BSP_SCHEDULE_DELAY: "100" }

@@ -1,4 +1,4 @@
-/** What a node says, and leaves behind, when it is used wrongly or its surroundings are broken. */
+/** Tests error messages and cleanup after misuse or environment failures. */
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Dgram from "node:dgram"
 import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises"
@@ -73,7 +73,7 @@ describe("a node in trouble", () => {
     }
   })
 
-  it("exits 1 when another process has its data folder, and says which", async () => {
+  it("exits 1 and names the process that holds its data directory", async () => {
     const holder = cluster.node("n2")
     const run = await up({ name: "second", "data-dir": holder.dataDir })
     assert.strictEqual(run.code, 1)
@@ -81,7 +81,7 @@ describe("a node in trouble", () => {
     assert.include(run.stderr, `${holder.process.pid}`)
   })
 
-  it("exits 1 when its data folder cannot be used", async () => {
+  it("exits 1 if its data directory is unusable", async () => {
     const file = Path.join(folder, "a-file")
     await writeFile(file, "")
     await chmod(file, 0o444)
@@ -90,7 +90,7 @@ describe("a node in trouble", () => {
     assert.include(run.stderr, file)
   })
 
-  it("exits 1 where no folder can be made, instead of trying for ever", async () => {
+  it("exits 1 if it cannot create a directory", async () => {
     for (const nowhere of ["/proc/shoal", "/proc/shoal/below", "/dev/null/shoal"]) {
       const run = await up({ name: "nowhere", "data-dir": nowhere })
       assert.strictEqual(run.code, 1, run.stderr)
@@ -102,7 +102,7 @@ describe("a node in trouble", () => {
     assert.include(dev.stderr, "/proc/shoal")
   })
 
-  it("says of a seed that its name is not known, and goes on trying", async () => {
+  it("reports an unresolvable seed and keeps retrying", async () => {
     const lost = await cluster.add("lost", { join: ["no-such-host.invalid:7946"] })
     await waitUntil("it says what is wrong", async () => lost.stderr.includes("unknown host name"))
     lost.kill("SIGTERM")
@@ -110,7 +110,7 @@ describe("a node in trouble", () => {
     assert.strictEqual(lost.exit, 0)
   })
 
-  it("exits 1 when an older living node has its name, and leaves that one alone", async () => {
+  it("exits 1 on a name conflict without disturbing the older node", async () => {
     const run = await up({ name: "n2", "data-dir": Path.join(folder, "twin"), join: cluster.node("n1").gossip })
     assert.strictEqual(run.code, 1, run.stderr)
     assert.include(run.stderr, "n2")
@@ -118,7 +118,7 @@ describe("a node in trouble", () => {
     await cluster.settled(2)
   })
 
-  it("refuses a function that does not compile with file, line and column, and changes nothing", async () => {
+  it("rejects a compile error with its file, line and column, and changes nothing", async () => {
     const broken = Path.join(folder, "broken.ts")
     await writeFile(broken, "export default (request: Request) => {\n  return new Response(\"unbalanced\"\n}\n")
     const server = cluster.node("n1").http
@@ -174,7 +174,7 @@ describe("a node in trouble", () => {
     await cluster.settled(2)
   })
 
-  it("keeps trying a seed that does not answer, says so, and joins when it appears", async () => {
+  it("reports an unresponsive seed and joins once it appears", async () => {
     const probe = Net.createServer().listen(0, "127.0.0.1")
     await new Promise((resolve) => probe.once("listening", resolve))
     const { port } = probe.address() as Net.AddressInfo

@@ -1,5 +1,5 @@
-/** A cluster of real nodes releases itself, under load. `npm run test:release` does it with more nodes and calls, kills nodes at every step,
- * and offers releases that are broken. */
+/** Upgrades a real cluster under load. `npm run test:release` adds more nodes, crashes at every step and broken
+ * releases. */
 import { assert, describe, it } from "@effect/vitest"
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
@@ -14,7 +14,7 @@ import { Trial } from "./UpgradeTrial.ts"
 const isLong = Number(process.env["SHOAL_RELEASE_ROUNDS"] ?? 0) > 0
 const size = isLong ? 5 : 3
 const perSecond = isLong ? 500 : 60
-/** Those of the test that restarts them in place. */
+/** The nodes for the in-place restart test. */
 const inPlace = isLong ? ["n1", "n2", "n3"] : ["n1"]
 const names = Array.from({ length: size }, (_, i) => `n${i + 1}`)
 
@@ -32,7 +32,7 @@ const within = async (
 
 const isOver = ({ release }: ReleaseStatus): boolean => release?.phase === "over"
 
-/** At which step a node is killed. */
+/** The steps at which to kill a node. */
 const steps = {
   "while a part of the calls goes to the next release": ({ release }: ReleaseStatus) =>
     release?.nodes.some(({ state }) => state === "ready") === true,
@@ -53,8 +53,8 @@ const victims = {
   "the first node of the next release": async (_: Trial, status: ReleaseStatus) => canaryOf(status) ?? ""
 }
 
-describe("a cluster that finds a higher release", () => {
-  it("brings it to every node, and back, without losing a call", () =>
+describe("a cluster that finds a newer release", () => {
+  it("upgrades and rolls back every node without losing a call", () =>
     within(async (trial) => {
       const { load } = trial
       await trial.offer("1.1.0", Package.named("next"))
@@ -71,7 +71,7 @@ describe("a cluster that finds a higher release", () => {
       if (isLong) assert.isBelow(load.lateMs, 1000, load.latest)
     }))
 
-  it("restarts node after node in its own process where it is told to, and with that release after a reboot", () =>
+  it("restarts nodes in place when configured to, and keeps the release after a reboot", () =>
     within(async (trial) => {
       const { load } = trial
       const before = trial.running()
@@ -128,11 +128,11 @@ describe("a node that has been upgraded before", () => {
     }, { size: 1, args: ["--infrastructure=processes", "--label=prod"] }))
 })
 
-/** Minutes: for `npm run test:release`. */
+/** These tests take minutes, so only `npm run test:release` runs them. */
 if (isLong) {
-  describe("a cluster that finds a higher release, in trouble", () => {
+  describe("an upgrade with faults", () => {
     it(
-      "keeps the former one when the next does not start, or fails more often",
+      "keeps the old release if the new one fails to start or has more errors",
       () =>
         within(async (trial) => {
           const { load } = trial
@@ -158,7 +158,7 @@ if (isLong) {
       Object.entries(victims).map(([victim, find]) => ({ step, isThere, victim, find }))
     )
     it.each(all)(
-      "ends in one release when $victim is killed $step",
+      "converges on one release when $victim is killed $step",
       ({ find, isThere }) =>
         within(async (trial) => {
           const { load } = trial

@@ -1,12 +1,10 @@
-/** Calls of all kinds at a certain rate, and what becomes of each.
- *
- * A call is lost when its client sees a refused connection, a reset, no answer in time, another answer than that of the function, or an
- * error that the platform made. */
+/** Sends mixed calls at a fixed rate and records losses: refused connections, resets, timeouts, wrong responses and
+ * platform errors. */
 import * as Http from "node:http"
 import { setTimeout as sleep } from "node:timers/promises"
 import { stopwatch } from "../tools/Waiting.ts"
 
-/** What a function answers to each kind, and how long it takes for that. */
+/** The test function, with a response and delay for each kind of call. */
 export const source = `const sleep = (ms) => new Promise((done) => setTimeout(done, ms))
 export default async (request) => {
   const kind = new URL(request.url).pathname.slice(1)
@@ -36,7 +34,7 @@ type Kind = typeof kinds[number]
 
 export interface Loss {
   readonly url: string
-  /** that had the call, if an answer says so */
+  /** The node that handled the call, if the response names it. */
   readonly node: string | undefined
   readonly why: string
   readonly startedAt: number
@@ -52,11 +50,11 @@ interface Answer {
   readonly body: string
   readonly release: string
   readonly node: string | undefined
-  /** what the platform says of its time */
+  /** The timing reported by the platform. */
   readonly timing: string
 }
 
-/** Of a call whose answer has not begun. */
+/** Extracts the node from the error for a call that was lost before its response began. */
 const lostOn = (body: string): string | undefined =>
   /the connection to ([^\s,]+)(?:, which had the call,)? was lost/.exec(body)?.[1]
 
@@ -83,16 +81,16 @@ const send = (url: string, agent: Http.Agent | false, kind: Kind): Promise<Answe
 export class Load {
   readonly losses: Array<Loss> = []
   answered = 0
-  /** how much longer than its function the slowest call took, in milliseconds of a machine with nothing else to do */
+  /** The worst added latency in milliseconds, adjusted for machine load. */
   lateMs = 0
-  /** of that call, for people */
+  /** Describes the slowest call. */
   latest = ""
-  /** plain answers by release */
+  /** Counts plain responses by release. */
   readonly releases = new Map<string, number>()
   #urls: ReadonlyArray<string>
   private isRunning = true
   #open = 0
-  /** With a time limit it heeds how long nodes keep a connection. */
+  /** Setting a timeout makes the agent honor the server's keep-alive hint. */
   readonly #agent = new Http.Agent({ keepAlive: true, maxSockets: 200, timeout: patienceMs })
   readonly #watch = stopwatch()
   readonly #ended: Promise<void>
@@ -102,7 +100,7 @@ export class Load {
     this.#ended = this.#run(perSecond)
   }
 
-  /** As a load balancer does with a node that was killed. */
+  /** Takes a node out of rotation, as a load balancer would. */
   leave(url: string): void {
     this.#urls = this.#urls.filter((one) => !url.startsWith(one) && !one.startsWith(url))
   }
@@ -113,7 +111,7 @@ export class Load {
     for (let before = performance.now(); this.isRunning;) {
       await sleep(pauseMs)
       const now = performance.now()
-      // a client that was held up does not make up for it
+      // Avoid a burst after this process stalls.
       const due = Math.min(Math.round((now - before) * perSecond / 1000), Math.ceil(perSecond * pauseMs / 200))
       if (due > 0) before = now
       for (let i = 0; i < due && this.#open < mostAtOnce; i++) void this.#call(n++)
@@ -137,7 +135,7 @@ export class Load {
         Math.floor(n / kinds.length) % 2 === 0 ? this.#agent : false,
         kind
       )
-      // a release that fails on purpose answers so with the right body
+      // A deliberately failing release still returns the expected body.
       if (body !== kind.answer) lose(`${status} ${body.slice(0, 200)}`, node)
       else {
         this.answered++

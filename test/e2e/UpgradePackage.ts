@@ -1,4 +1,4 @@
-/** Releases of this package for tests: it is built once, and each release is a copy with a version and changes of its own. */
+/** Creates test releases as patched copies of a single build. */
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -8,17 +8,17 @@ import { promisify } from "node:util"
 const root = Path.resolve(import.meta.dirname, "../..")
 const run = promisify(execFile)
 
-/** Texts of the built files that another one replaces; each is there. */
+/** Replacements to apply to the built files. Each pattern must match. */
 export type Changes = ReadonlyArray<readonly [RegExp, string]>
 
-/** How the answer of a function that is text begins, in the thread that runs it. */
+/** Matches the worker thread code that serializes the head of a text response. */
 const answer = /JSON\.stringify\(\{status:(\w+),headers:(\w+)\}\)/g
 
-/** Every answer of this kind names the release. */
+/** Makes text responses identify their release. */
 export const named = (name: string): Changes => [
   [answer, `JSON.stringify({status:$1,headers:[...$2,["x-release","${name}"]]})`]
 ]
-/** A fifth of the calls fails. */
+/** Makes 20% of calls fail. */
 export const failing: Changes = [
   [answer, "JSON.stringify({status:(globalThis.calls=(globalThis.calls??0)+1)%5===0?500:$1,headers:$2})"]
 ]
@@ -56,7 +56,7 @@ const change = (folder: string, changes: Changes): void => {
   for (const [pattern] of missing) throw new Error(`no built file has ${pattern}`)
 }
 
-/** The package as it is installed, without the library: the file of its command. */
+/** Installs the CLI without the library and returns its entry point. */
 export const install = async (folder: string, version: string, changes: Changes = []): Promise<string> => {
   built ??= build()
   const target = Path.join(folder, "package")
@@ -74,7 +74,7 @@ export const install = async (folder: string, version: string, changes: Changes 
   return Path.join(target, "cli/shoal.js")
 }
 
-/** A file as `npm pack` makes it, in `source`. */
+/** Writes an npm-style tarball to `source`. */
 export const pack = async (source: string, version: string, changes: Changes = []): Promise<void> => {
   const folder = Fs.mkdtempSync(Path.join(source, ".packing-"))
   await install(folder, version, changes)

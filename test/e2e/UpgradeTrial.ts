@@ -1,7 +1,5 @@
-/** A cluster of real nodes that releases itself, under load, for tests.
- *
- * Boundary: knows the command line and the HTTP interface. A node that took the place of another one is no child of this process: it is
- * found by the folder of its cluster. */
+/** A harness for upgrading a real cluster under load. Replacement nodes are not its children, so it finds them by
+ * cluster directory. */
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
@@ -31,11 +29,11 @@ const read = (path: string): string => {
   try {
     return Fs.readFileSync(path, "latin1")
   } catch {
-    return "" // it is gone
+    return "" // The process has exited.
   }
 }
 
-/** Nothing of the process is left: its first thread may have ended while others still hold its sockets. */
+/** Whether all threads have exited. Others may hold sockets after the main thread ends. */
 const isGone = (pid: number): boolean => {
   const folder = `/proc/${pid}/task`
   return !Fs.existsSync(folder) ||
@@ -45,9 +43,9 @@ const isGone = (pid: number): boolean => {
 export class Trial {
   readonly cluster: LocalCluster
   readonly load: Load.Load
-  /** where clients reach the nodes, whoever serves there */
+  /** The client URLs, which stay the same when nodes are replaced. */
   urls: ReadonlyArray<string>
-  /** the same by the name of the first node that served there; `.b` is its successor */
+  /** URLs by original node name. A successor's name ends in `.b`. */
   readonly #places: ReadonlyMap<string, string>
   readonly #folder: string
 
@@ -84,7 +82,7 @@ export class Trial {
     }
   }
 
-  /** Puts a release where the cluster looks for them. */
+  /** Publishes a release to the cluster's upgrade source. */
   offer(version: string, changes?: Package.Changes): Promise<void> {
     return Package.pack(Path.join(this.#folder, "releases"), version, changes)
   }
@@ -108,7 +106,7 @@ export class Trial {
     await waitUntil(`the cluster to take the command ${action}`, () => this.#ask("/system/release", { action }))
   }
 
-  /** Waits for a state of the release, patiently as long as it takes steps; they tell where it stands when it takes none. */
+  /** Waits for an upgrade state. Times out only when progress stops, and then reports the steps so far. */
   async until(what: string, check: (status: Release) => boolean | Promise<boolean>): Promise<Release> {
     for (let last = "";;) {
       const { isThere, status, steps } = await waitUntil(what, async () => {
@@ -124,7 +122,7 @@ export class Trial {
     }
   }
 
-  /** The nodes that are there as processes. */
+  /** Lists the running node processes. */
   running(): ReadonlyArray<Running> {
     return Leftovers.processes(this.cluster.folder).flatMap(({ command, pid }) => {
       const name = / up .*--name[= ](\S+)/.exec(command)?.[1]
@@ -132,7 +130,7 @@ export class Trial {
     })
   }
 
-  /** Waits until the release is over, and every process is a member, all of one release and with one master among them. */
+  /** Waits until the upgrade ends and all processes are members with the same release and master. */
   async settled(): Promise<Settled> {
     return waitUntil("all nodes to run one release and to have one master", async () => {
       const names = this.running().map(({ name }) => name).toSorted()
@@ -164,8 +162,7 @@ export class Trial {
     return reign?.master ?? ""
   }
 
-  /** `kill -9`; its clients go elsewhere, as a load balancer sends them. Tells whether a lost call was on that node when it ended: its client
-   * was connected to its address, or the answer names it. */
+  /** Kills a node and takes it out of rotation. Returns a predicate for the lost calls that the kill explains. */
   async kill(name: string): Promise<(loss: Load.Loss) => boolean> {
     const found = this.running().find((one) => one.name === name)
     if (found === undefined) throw new Error(`no process is the node ${name}`)
@@ -184,7 +181,7 @@ export class Trial {
       loss.startedAt <= endedAt && loss.endedAt >= killedAt && (loss.node === name || loss.url.startsWith(place))
   }
 
-  /** Ends all nodes at once and starts them as they were started before, as machines do after a power failure. */
+  /** Simulates a power failure by killing all nodes and rerunning their original commands. */
   async reboot(): Promise<void> {
     await this.load.stop()
     Leftovers.end(Leftovers.processes(this.cluster.folder))

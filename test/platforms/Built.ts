@@ -1,4 +1,4 @@
-/** The package as users install it, built once for all tests of platforms: its `dist` needs nothing but Node. */
+/** Builds the package once for all platform tests. Its `dist` needs only Node.js. */
 import { execFile } from "node:child_process"
 import * as Path from "node:path"
 import process from "node:process"

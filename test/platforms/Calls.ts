@@ -1,16 +1,16 @@
-/** Calls of the tests of platforms. */
+/** An HTTP client for the platform tests. */
 import * as Http from "node:http"
 import * as Net from "node:net"
 
 export interface Answer {
-  /** 0 without an answer. */
+  /** 0 if there was no response. */
   readonly status: number
   readonly body: string
-  /** The same for all calls that one run of a node took. */
+  /** Identifies the node process that served the call. */
   readonly run: string
 }
 
-/** One call on a connection of its own. */
+/** Sends a request on a new connection. */
 export const call = (url: string): Promise<Answer> =>
   new Promise((resolve) => {
     const fail = ({ message }: Error) => resolve({ status: 0, body: message, run: "" })

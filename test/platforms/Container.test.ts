@@ -1,4 +1,4 @@
-/** The image of `examples/container`. */
+/** Tests the image built from `examples/container`. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -13,7 +13,7 @@ import * as Podman from "./Podman.ts"
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-container-"))
 afterAll(() => Fs.rmSync(folder, { recursive: true, force: true }))
 
-/** Leaves a process behind, and tells which processes have ended without being cleared away. */
+/** A function that orphans a process and lists zombies. */
 const source = `import { execFile, execFileSync } from "node:child_process"
 import { readdirSync, readFileSync } from "node:fs"
 import { promisify } from "node:util"
@@ -41,7 +41,7 @@ const shoal = async (...args: ReadonlyArray<string>): Promise<string> => {
 }
 
 describe("examples/container", () => {
-  it("makes an image whose node has no rights, clears away what functions leave, and loses no call when it is stopped", async () => {
+  it("builds an image that runs unprivileged, reaps orphans and stops without losing calls", async () => {
     await Built.build()
     await using podman = await Podman.start(folder)
     await Podman.importNode(podman, folder)

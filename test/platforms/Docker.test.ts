@@ -1,4 +1,4 @@
-/** Nodes in containers, started through Docker's API, which Podman has too. */
+/** Starts nodes in containers through Podman's Docker-compatible API. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fs from "node:fs"
@@ -14,7 +14,7 @@ import * as Podman from "./Podman.ts"
 const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-docker-"))
 const shared = Path.join(folder, "shared")
 
-/** Notes its environment, and ends when it is asked to. */
+/** Records its environment and exits when signaled. */
 const note = "echo \"$SHOAL_LAUNCH $SHOAL_NAME $SHOAL_JOIN $SHOAL_DATA_DIR $SHOAL_OWN\" >>/shared/starts"
 const images = {
   runs: `${note}; trap 'exit 0' TERM; while :; do sleep 0.1; done`,
@@ -85,7 +85,7 @@ describe("nodes in containers", () => {
     starts: (id) => starts(id).length
   })
 
-  it("have the settings of the container that launched them, and what is theirs", () => {
+  it("inherit the launching container's settings and add their own", () => {
     const [start = ""] = starts("00000000000000a1")
     assert.match(start, /^\{.*"replaces":"a".*\} a\.b 127\.0\.0\.1:2 \/data\/next kept$/)
   })
@@ -98,7 +98,7 @@ describe("nodes in containers", () => {
     )
   })
 
-  it.live("are refused where there is no engine, and for a release that is no image", () =>
+  it.live("fail to start without an engine or an image release", () =>
     Effect.gen(function*() {
       const { launch } = yield* Infrastructure
       const { message } = yield* Effect.flip(

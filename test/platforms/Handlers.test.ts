@@ -1,9 +1,9 @@
-/** Commands at events that go wrong in every way: each is one line in the log, and no other member notices. */
+/** Checks that failing event handlers are logged and do not affect other members. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Spawned from "../cli/fixtures/Spawned.ts"
 import { waitUntil } from "../tools/Waiting.ts"
 
-/** By what the log says of them. */
+/** Keyed by the expected log message. */
 const handlers = {
   "a command was not found": "./missing.sh",
   "exited with code 3": "exit 3",
@@ -16,8 +16,8 @@ const agent = (name: string, ...args: ReadonlyArray<string>) =>
     entry: Spawned.realEntry
   })
 
-describe("commands at events that go wrong", () => {
-  it("are one line each, while gossip continues", async () => {
+describe("failing event handlers", () => {
+  it("log one line each without disrupting gossip", async () => {
     const watching = agent("watching")
     const { gossip } = JSON.parse((await watching.until(/\{.*"ready".*\}/))[0])
     const on = Object.values(handlers).flatMap((command) => ["--on", `member-join=${command}`])

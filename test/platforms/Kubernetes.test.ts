@@ -1,4 +1,4 @@
-/** `examples/kubernetes`: its manifests have the form that Kubernetes wants, and nodes with their settings form a cluster. */
+/** Checks that the manifests in `examples/kubernetes` are valid and that their settings form a cluster. */
 import { assert, describe, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
@@ -19,7 +19,7 @@ afterAll(() => Fs.rmSync(folder, { recursive: true, force: true }))
 
 const file = Path.join(Built.root, "examples/kubernetes/shoal.yaml")
 
-/** Modules that `.ci/run` installs: the validator with the schemas that Kubernetes publishes, and what that needs to read YAML. */
+/** Runs Python with the schema validator and YAML parser that `.ci/run` installs. */
 const python = async (...args: ReadonlyArray<string>): Promise<string> => {
   const modules = Path.join(Built.root, "node_modules/.cache/kubernetes-validate")
   assert.isTrue(
@@ -54,7 +54,7 @@ const pod = async (): Promise<Pod & { readonly env: ReadonlyArray<Variable> }> =
 }
 
 describe("examples/kubernetes", () => {
-  it("has the form that Kubernetes wants, and gives a node the time that it needs to leave", async () => {
+  it("passes schema validation and allows enough time for shutdown", async () => {
     const said = await python("-m", "kubernetes_validate", "--strict", file)
     assert.strictEqual(said.match(/ passed /g)?.length, 4, said)
     const { env, terminationGracePeriodSeconds } = await pod()
@@ -63,7 +63,7 @@ describe("examples/kubernetes", () => {
     assert.strictEqual(terminationGracePeriodSeconds, needed + 5)
   })
 
-  it("gets a second Deployment of the same form from a release, and the rights for it", async () => {
+  it("produces a valid second Deployment for an upgrade and grants the required permissions", async () => {
     const toJson = "import json, sys, yaml; print(json.dumps(list(yaml.safe_load_all(open(sys.argv[1])))))"
     const own = JSON.parse(await python("-c", toJson, file)).find(({ kind }: { readonly kind: string }) =>
       kind === "Deployment"
@@ -72,7 +72,7 @@ describe("examples/kubernetes", () => {
     const installed = { version: "0.2.0", entry: "registry.example.org/shoal:1" }
     const entry = { id: "0".repeat(16), replaces: "a", name: "a.b", installed }
     const made = Objects.create(own, "registry.example.org/shoal:2", entry)
-    const next = Path.join(folder, "next.json") // which is YAML too
+    const next = Path.join(folder, "next.json") // JSON is valid YAML.
     Fs.writeFileSync(next, JSON.stringify(made))
     const rights = Path.join(Built.root, "examples/kubernetes/releases.yaml")
     const said = await python("-m", "kubernetes_validate", "--strict", next, rights)
@@ -80,7 +80,7 @@ describe("examples/kubernetes", () => {
     assert.deepStrictEqual(made.spec.selector.matchLabels, { ...own.spec.selector.matchLabels, turn: "shoal-next" })
   })
 
-  it("makes one cluster of nodes that start at the same time and know one name for all", async () => {
+  it("forms one cluster from nodes that start together with a shared DNS name", async () => {
     const { env } = await pod()
     const key = await Spawned.run(["key", "generate"], { entry: Spawned.realEntry })
     const addresses = ["127.0.1.1", "127.0.1.2", "127.0.1.3"]

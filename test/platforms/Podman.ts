@@ -1,4 +1,5 @@
-/** Podman with a store of its own, and a stand-in for the image `node` made from Debian's packages: no registry is needed. */
+/** Runs Podman with private storage. A substitute `node` image is built from Debian packages, so no registry is
+ * needed. */
 import { execFile, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -10,22 +11,22 @@ const run = promisify(execFile)
 
 export interface Podman extends AsyncDisposable {
   readonly run: (...args: ReadonlyArray<string>) => Promise<string>
-  /** The socket at which it then has Docker's API. */
+  /** Starts the Docker API and returns its socket. */
   readonly serve: () => Promise<string>
-  /** Those with which every command finds this store. */
+  /** Flags that select the private storage. */
   readonly options: ReadonlyArray<string>
-  /** For commands that start containers. */
+  /** Resource limit flags for starting containers. */
   readonly limits: ReadonlyArray<string>
 }
 
-/** Podman's own defaults are above what a restricted root may set. */
+/** Podman's defaults exceed what a restricted root user can set. */
 const limits = ["--ulimit", "nofile=8192:8192", "--ulimit", "nproc=8192:8192"]
 
 const remedy = "install podman, runc and mmdebstrap (`.ci/run` does), and run the tests as root"
 
 export const start = async (folder: string): Promise<Podman> => {
-  const state = Fs.mkdtempSync("/tmp/shoal-podman-") // its path may have 50 characters
-  // runc works with every layout of control groups
+  const state = Fs.mkdtempSync("/tmp/shoal-podman-") // This path is limited to 50 characters.
+  // runc supports every cgroup layout.
   const own = ["--root", Path.join(folder, "store"), "--runroot", state, "--runtime", "runc"]
   const podman = async (...args: ReadonlyArray<string>) => {
     const { stderr, stdout } = await run("podman", [...own, ...args])

@@ -1,4 +1,4 @@
-/** `examples/prometheus`: the files are valid, and a node has every metric in them. */
+/** Validates `examples/prometheus` against the metrics that a node exports. */
 import { assert, describe, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
@@ -15,10 +15,10 @@ afterAll(() => Fs.rmSync(folder, { recursive: true, force: true }))
 
 const example = (name: string) => Path.join(Built.root, "examples/prometheus", name)
 
-/** `promtool` of Debian's package `prometheus`, which `.ci/run` brings. */
+/** Runs `promtool` from Debian's `prometheus` package, which `.ci/run` installs. */
 const promtool = async (...args: ReadonlyArray<string>) => (await promisify(execFile)("promtool", args)).stdout
 
-/** Series over ten minutes, and the alerts that they set off. */
+/** Ten-minute series and the alerts they should trigger. */
 const cases = {
   [`shoal_catalog_under_replicated_versions{instance="a"} 2x10`]: ["ShoalUnderReplicated"],
   [`shoal_catalog_unavailable_versions{instance="a"} 1x10`]: ["ShoalCodeUnavailable"],
@@ -57,7 +57,7 @@ describe("examples/prometheus", () => {
     assert.include(await promtool("test", "rules", file), "SUCCESS")
   })
 
-  it("names no metric, and no label, that a node does not have", async () => {
+  it("uses only metrics and labels that nodes export", async () => {
     const args = [
       "up",
       "--name",

@@ -1,4 +1,4 @@
-/** Releases in a real OCI registry, as `oras push` puts them there. */
+/** Tests releases stored in a real OCI registry in the format of `oras push`. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -27,7 +27,7 @@ const pushBlob = async ({ ask }: Registry.Registry, bytes: Uint8Array) => {
   return { mediaType: "application/octet-stream", digest, size: bytes.length }
 }
 
-/** Gives its digest. */
+/** Pushes a release and returns its digest. */
 const push = async (registry: Registry.Registry, version: string, tags: ReadonlyArray<string>): Promise<string> => {
   const layer = await pushBlob(registry, await Effect.runPromise(Packed.pack(Packed.filesOf(version))))
   const empty = await pushBlob(registry, Buffer.from("{}"))
@@ -40,11 +40,11 @@ const push = async (registry: Registry.Registry, version: string, tags: Readonly
 }
 
 describe("releases in Debian's docker-registry", () => {
-  it("need a login, are found behind the first page of tags, and are installed by their digest", async () => {
+  it("require a login, are found across tag pages, and are installed by digest", async () => {
     await using registry = await Registry.start(folder)
     await push(registry, "1.0.0", ["1.0.0"])
     const tags = Path.join(registry.store, "docker/registry/v2/repositories/team/shoal/_manifests/tags")
-    for (let i = 1; i <= 1005; i++) { // as it writes them itself, which takes long
+    for (let i = 1; i <= 1005; i++) { // Write tags directly to storage, since the API is slow.
       Fs.cpSync(Path.join(tags, "1.0.0"), Path.join(tags, `1.0.${i}`), { recursive: true })
     }
     const digest = await push(registry, "1.9.0", ["1.9.0", "stable", "v1"])

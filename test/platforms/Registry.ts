@@ -11,9 +11,9 @@ const hash = "$2b$05$HWrOCUJRWkH5QtesjebmuOjGPvcYsfHhniXBn1yR/vaDeHJpztKmC"
 
 export interface Registry extends AsyncDisposable {
   readonly host: string
-  /** The folder of its files. */
+  /** The storage directory. */
   readonly store: string
-  /** An answer of its API; the status must be one of success. */
+  /** Calls the registry API and requires a successful status. */
   readonly ask: (
     path: string,
     options?: { readonly method?: string; readonly type?: string; readonly body?: Uint8Array }
@@ -33,7 +33,7 @@ export const start = async (folder: string): Promise<Registry> => {
     auth: { htpasswd: { realm: "test", path: users } },
     http: { addr: host }
   }
-  Fs.writeFileSync(file, JSON.stringify(config)) // which is YAML too
+  Fs.writeFileSync(file, JSON.stringify(config)) // JSON is valid YAML.
   const child = spawn("docker-registry", ["serve", file], { stdio: ["ignore", "ignore", "pipe"] })
   let said = ""
   child.stderr.setEncoding("utf8").on("data", (text: string) => {

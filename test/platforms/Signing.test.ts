@@ -1,4 +1,4 @@
-/** The commands of `docs/operations/release-sources.md` that sign a release, as they stand there. */
+/** Runs the manual's release signing commands verbatim. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { execFile } from "node:child_process"
@@ -15,8 +15,8 @@ const commands = [...page.slice(page.indexOf("## Sign releases")).matchAll(/^```
   text
 )
 
-describe("a release that is signed as the docs say", () => {
-  it.live("is taken from a folder and from a list, with its own key only", () =>
+describe("a release signed as documented", () => {
+  it.live("is accepted from a directory or a list only with the matching key", () =>
     Effect.gen(function*() {
       const root = yield* Packed.folder
       const archive = yield* Packed.pack(Packed.filesOf("0.3.0"))

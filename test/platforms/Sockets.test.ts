@@ -1,5 +1,4 @@
-/** A socket that a service manager keeps open: calls wait in the kernel while the node behind it restarts, and get what was
- * deployed meanwhile. */
+/** Tests socket activation: calls queue in the kernel during a restart and then reach the latest version. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Net from "node:net"
@@ -15,8 +14,8 @@ const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-sockets-"))
 const at = (name: string) => Path.join(folder, name)
 afterAll(() => Fs.rmSync(folder, { recursive: true, force: true }))
 
-/** As a service manager: it holds the socket, and gives it to every run of the node until there is a file `stop`; a file `pause`
- * delays the next run. */
+/** A fake service manager that holds the socket and restarts the node. A `pause` file delays it, and a `stop` file
+ * ends it. */
 const script = `
 while [ ! -e "$FOLDER/stop" ]; do
   sh -c 'LISTEN_PID=$$ exec "$0" "$@"' "$@" || exit
@@ -33,7 +32,7 @@ const deploy = (text: string, server: string) => {
   return shoal("deploy", at("greet.ts"), "--server", server)
 }
 
-describe("A socket that was handed over", () => {
+describe("An inherited socket", () => {
   it("is rejected with the cause if it is a Unix socket", async () => {
     const node = [process.execPath, Spawned.realEntry, "up", "--name=u", "--bind=127.0.0.1:0", `--data-dir=${at("u")}`]
     const manager = Spawned.startCommand("systemd-socket-activate", ["-l", at("http.sock"), ...node])
@@ -44,7 +43,7 @@ describe("A socket that was handed over", () => {
     assert.include(stderr, "is a Unix socket, but a node needs TCP")
   })
 
-  it("keeps calls waiting while its node restarts, loses none, and serves none what is outdated", async () => {
+  it("queues calls during a restart without losing any or serving stale versions", async () => {
     const common = ["--bind", "127.0.0.1:0", "--profile", "local"]
     const other = Spawned.start([
       "up",

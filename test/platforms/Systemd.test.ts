@@ -19,7 +19,7 @@ const shoal = async (...args: ReadonlyArray<string>) => {
   assert.strictEqual(code, 0, stderr)
 }
 
-/** Short times, so that each of them would end the node before it has finished its calls. */
+/** Each timeout is short enough to expire before the node finishes draining. */
 const times = "[Service]\nWatchdogSec=2\nTimeoutStopSec=2\nStandardOutput=append:/run/shoal.log\n"
 
 const source = `import { execFile, execFileSync } from "node:child_process"
@@ -36,7 +36,7 @@ export default async (request: Request) => {
 `
 
 describe("examples/systemd", () => {
-  it("runs a node that restarts without losing a call, and again when it hangs", async () => {
+  it("restarts a node without losing calls, and restarts one that hangs", async () => {
     const port = await freePort()
     const server = `http://127.0.0.1:${port}`
     const config = { name: "a", bind: "127.0.0.1:0", profile: "local", linger: "0s" }

@@ -1,4 +1,4 @@
-/** A real systemd of a test's own, with the files of this machine, more of the test's, and the package: see `boot.sh`. */
+/** Boots a private systemd with the package and test files on top of the host's. See `boot.sh`. */
 import { execFile, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -7,14 +7,14 @@ import { waitUntil } from "../tools/Waiting.ts"
 import * as Built from "./Built.ts"
 
 export interface Systemd extends AsyncDisposable {
-  /** Runs a command under it, and gives what that wrote; the exit code must be 0. */
+  /** Runs a command inside it and returns the output. Fails on a nonzero exit code. */
   readonly run: (command: string, ...args: ReadonlyArray<string>) => Promise<string>
 }
 
 const remedy =
   "run the tests as root, with `unshare` and `systemctl`, on a machine that allows namespaces and has cgroup2 mounted"
 
-/** `files` are texts by their path. */
+/** `files` maps paths to contents. */
 export const start = async (folder: string, files: Readonly<Record<string, string>>): Promise<Systemd> => {
   await Built.build()
   const node = Path.relative(Built.root, process.execPath)
@@ -23,7 +23,7 @@ export const start = async (folder: string, files: Readonly<Record<string, strin
   const all = {
     "usr/local/bin/shoal": command,
     "etc/systemd/system/shoal-test.target": target,
-    "etc/systemd/system/sysinit.target": target, // its own would prepare a machine
+    "etc/systemd/system/sysinit.target": target, // The stock target would initialize a whole machine.
     ...files
   }
   for (const [path, text] of Object.entries(all)) {
@@ -60,7 +60,7 @@ export const start = async (folder: string, files: Readonly<Record<string, strin
   }
 }
 
-/** Its control groups, once they are empty. */
+/** Removes its cgroups once they are empty. */
 const clear = (pid: number | undefined): boolean => {
   const mounted = /^\S+ (\S+) cgroup2 /m.exec(Fs.readFileSync("/proc/mounts", "utf8"))?.[1] ?? ""
   const group = `${mounted}/shoal-test-${pid}`

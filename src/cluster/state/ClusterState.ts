@@ -360,7 +360,7 @@ const applyReplication = (
   }
 }
 
-/** Nodes to try in one look-up. */
+/** The maximum number of nodes to try per lookup. */
 const maxTargets = 3
 
 const toRun = ({ bootId, id }: Run): Run => ({ id, bootId })

@@ -1,4 +1,4 @@
-/** Answers, or never returns when it is told to. */
+/** Responds normally, or loops forever on request. */
 export default (request: Request): Response => {
   while (new URL(request.url).searchParams.has("spin"));
   return new Response("fine\n")

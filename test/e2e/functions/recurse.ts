@@ -1,4 +1,4 @@
-/** Calls itself through its node, for ever or so many levels deep, and passes the answer on with the number of levels. */
+/** Calls itself through its node, indefinitely or to a given depth, and reports the depth reached. */
 export default async (request: Request, env: Record<string, string>): Promise<Response> => {
   const levels = Number(new URL(request.url).searchParams.get("levels") ?? Infinity)
   if (levels === 0) return new Response("the end\n")

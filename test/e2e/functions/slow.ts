@@ -1,4 +1,4 @@
-await new Promise((resolve) => setTimeout(resolve, 150)) // a start that takes a while, so that callers pile up
+await new Promise((resolve) => setTimeout(resolve, 150)) // Start slowly, so that calls queue up.
 
 export default async (request: Request): Promise<Response> => {
   const ms = Number(new URL(request.url).searchParams.get("ms") ?? "5")

@@ -1,4 +1,4 @@
-/** A release of three nodes in containers, by the commands of `docs/operations/upgrade-drivers.md`. Podman stands in for Docker, whose API it has. */
+/** Upgrades three containers with the documented commands, using Podman in place of Docker. */
 import { describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -10,8 +10,8 @@ import * as Images from "./Images.ts"
 import * as Machine from "./Machine.ts"
 import * as Trial from "./Trial.ts"
 
-describe("a cluster in containers that finds a higher release", () => {
-  it("brings it to every node, and back, without losing a call", async () => {
+describe("a cluster in containers that finds a newer release", () => {
+  it("upgrades and rolls back every node without losing a call", async () => {
     Machine.need(["haproxy"], "`apt-get install haproxy netavark aardvark-dns`")
     const folder = Fs.mkdtempSync(Path.join(tmpdir(), "containers-"))
     await using machine = await Machine.start(folder)
@@ -30,11 +30,11 @@ exec podman ${options.join(" ")} "$@"
     const key = await Trial.newKey(machine)
     const sh = (commands: string) =>
       machine.run("sh", "-euc", `PATH='${folder}':$PATH; export SHOAL_KEY='${key}'; ${commands}`)
-    // as Docker does
+    // Match Docker's socket permissions.
     await waitUntil("the engine", () => sh("chmod 660 /run/docker.sock && docker version"))
     const nodes = Trial.documented("operations/upgrade-drivers.md", "docker run")
     await sh(nodes.replace("--env SHOAL_KEY", `--env SHOAL_KEY ${Trial.quick.replace(/\S+/g, "--env $&")}`))
-    // in a container of the network, it would ask the engine too
+    // Use the engine's DNS server, as a container on this network would.
     const names = (await sh("docker exec shoal-1 cat /etc/resolv.conf")).match(/^nameserver .*$/m)?.[0] ?? ""
     const proxy = Fs.readFileSync(Path.join(Built.root, "examples/container/haproxy.cfg"), "utf8")
     Fs.writeFileSync(
@@ -48,7 +48,7 @@ exec podman ${options.join(" ")} "$@"
     await trial.deploy()
     await trial.forth(() => images.push("next", `registry.example/team/shoal:${Images.versions.next}`))
     await trial.whole(containers)
-    await sh("docker restart --time 60 $(docker ps --quiet)") // as after a reboot
+    await sh("docker restart --time 60 $(docker ps --quiet)") // Simulate a reboot.
     await trial.settled(Images.versions.next)
     await trial.whole(containers)
     await trial.back()

@@ -1,4 +1,4 @@
-/** Control groups that a program of a test makes and leaves: removed when their processes have ended. */
+/** Removes the cgroups that a test leaves behind, once their processes exit. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { waitUntil } from "../../tools/Waiting.ts"
@@ -11,7 +11,7 @@ const clear = (group: string): true => {
   return true
 }
 
-/** Those with this name at the top of each hierarchy. */
+/** Tracks the top-level cgroup with this name in each hierarchy. */
 export const watch = (name: string): AsyncDisposable => {
   const groups = Fs.readFileSync("/proc/mounts", "utf8").split("\n").map((line) => line.split(" ")).flatMap(
     ([, place = "", kind = ""]) => kind.startsWith("cgroup") ? [Path.join(place, name)] : []

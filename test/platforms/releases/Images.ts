@@ -1,4 +1,4 @@
-/** The images of two releases, made as `examples/container` does, in the registry of a machine. */
+/** Builds images of two releases from `examples/container` for a test registry. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Package from "../../e2e/UpgradePackage.ts"
@@ -7,7 +7,7 @@ import * as Built from "../Built.ts"
 import * as Podman from "../Podman.ts"
 import type { Machine } from "./Machine.ts"
 
-/** What answers of the second name as their release. */
+/** The release name that the second image reports in responses. */
 export const next = "next"
 
 const own = String(source(Built.root)["version"])
@@ -15,7 +15,7 @@ const [major = "", minor = ""] = own.split(".")
 export const versions = { first: own, next: `${major}.${Number(minor) + 1}.0` }
 
 export interface Images {
-  /** Puts one of them into the registry, under this name; a pause is what Kubernetes needs for each pod. */
+  /** Pushes an image under `name`. Kubernetes needs the `pause` image for every pod. */
   readonly push: (image: "first" | "next" | "pause", name: string) => Promise<void>
 }
 

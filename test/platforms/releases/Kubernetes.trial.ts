@@ -1,4 +1,4 @@
-/** `examples/kubernetes` on a real Kubernetes, and a release there, by the commands of `docs/operations/upgrade-drivers.md`. */
+/** Runs `examples/kubernetes` on real Kubernetes and upgrades it with the documented commands. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -27,8 +27,8 @@ interface Event {
   readonly responseStatus: { readonly code: number }
 }
 
-describe("a cluster on Kubernetes that finds a higher release", () => {
-  it("brings it to every pod and back, loses no call, has no right too many, and leaves no pod when its master is killed", async () => {
+describe("a cluster on Kubernetes that finds a newer release", () => {
+  it("upgrades and rolls back with minimal permissions and no lost calls, and leaks no pods if the master is killed", async () => {
     Machine.need([...programs, "etcd", "coredns", "containerd"], remedy)
     const folder = Fs.mkdtempSync(Path.join(tmpdir(), "kubernetes-"))
     await using _ = ControlGroups.watch("kubepods")
@@ -57,7 +57,7 @@ describe("a cluster on Kubernetes that finds a higher release", () => {
     const pods = async () => (await sh("kubectl get pods --output name")).trim().split("\n").length
     await trial.forth(() => images.push("next", `registry.example/team/shoal:${Images.versions.next}`))
     await trial.whole(pods)
-    await sh("kubectl delete $(kubectl get pods --output name | head -n 1)") // as when its machine fails
+    await sh("kubectl delete $(kubectl get pods --output name | head -n 1)") // Simulate a machine failure.
     await trial.whole(pods)
     await trial.back()
     await trial.whole(pods)

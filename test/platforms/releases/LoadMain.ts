@@ -1,5 +1,5 @@
-/** Calls as clients do until its input ends, and then writes what became of them: for networks that only a process of its own
- * sees. `LoadMain.ts PER_SECOND URL...` */
+/** Generates load from inside another network namespace until stdin closes, then prints the results: `LoadMain.ts
+ * PER_SECOND URL...` */
 import process from "node:process"
 import { Load } from "../../e2e/UpgradeLoad.ts"
 

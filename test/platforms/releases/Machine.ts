@@ -1,4 +1,4 @@
-/** A machine of a test's own, with a network and a registry: see `machine.sh`. */
+/** An isolated test machine with its own network and registry. See `machine.sh`. */
 import { type ChildProcess, execFile, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -7,11 +7,11 @@ import { waitUntil } from "../../tools/Waiting.ts"
 
 /** Where commands run. */
 export interface Host {
-  /** for files of the test */
+  /** The test's scratch directory. */
   readonly folder: string
-  /** Runs a command, and gives what that wrote; the exit code must be 0. */
+  /** Runs a command and returns its output. Fails on a nonzero exit code. */
   readonly run: (command: string, ...args: ReadonlyArray<string>) => Promise<string>
-  /** Starts one that ends with the machine at the latest. */
+  /** Starts a command that cannot outlive the machine. */
   readonly start: (command: string, ...args: ReadonlyArray<string>) => ChildProcess
 }
 export interface Machine extends AsyncDisposable, Host {}
@@ -33,7 +33,7 @@ export const here = (folder: string): Host => ({
   start: (command, ...args) => begin(command, args)
 })
 
-/** What is missing on this machine is a reason to stop, with the way to get it. */
+/** Fails with installation advice if a required program is missing. */
 export const need = (programs: ReadonlyArray<string>, remedy: string): void => {
   const folders = (process.env["PATH"] ?? "").split(":")
   const missing = programs.filter((name) => !folders.some((folder) => Fs.existsSync(Path.join(folder, name))))
@@ -48,7 +48,7 @@ export const start = async (folder: string): Promise<Machine> => {
   const ended = new Promise((resolve) => child.once("close", resolve))
   const inside = () => {
     const pid = Fs.readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, "utf8").trim()
-    // what is written in Go trusts the registry by this
+    // This variable makes Go programs trust the registry's certificate.
     return ["-t", pid, "-m", "-n", "-p", `--wd=${folder}`, "env", `SSL_CERT_FILE=${folder}/registry.crt`]
   }
   const on: Host = {

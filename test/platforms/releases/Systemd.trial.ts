@@ -1,4 +1,4 @@
-/** A release of three nodes below systemd, as `examples/systemd` sets them up: each restarts in place. */
+/** Upgrades three nodes in place, using the units from `examples/systemd`. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -19,8 +19,8 @@ interface Place {
   readonly gossip: number
 }
 
-describe("a cluster below systemd that finds a higher release", () => {
-  it("brings it to every node, and back, without losing a call, and starts it after a reboot", async () => {
+describe("a cluster under systemd that finds a newer release", () => {
+  it("upgrades and rolls back without losing a call, and keeps the release after a reboot", async () => {
     const folder = Fs.mkdtempSync(Path.join(tmpdir(), "services-"))
     const here = Machine.here(folder)
     const releases = Path.join(folder, "releases")

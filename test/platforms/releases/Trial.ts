@@ -1,4 +1,4 @@
-/** A release as the users of a cluster see it: by the command line, and by calls of all kinds. */
+/** Observes an upgrade as a user would, through the CLI and function calls. */
 import { assert } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -16,10 +16,10 @@ interface Calls {
 }
 
 const perSecond = 60
-/** Variables of each node, so that a release takes seconds. */
+/** Environment variables that shorten an upgrade to seconds. */
 export const quick = "SHOAL_RELEASE_HOLD=1s SHOAL_RELEASE_CALLS=50 SHOAL_RELEASE_SHARES=20%"
 
-/** The lines of a block of commands in the documentation that contains `words`: what is tested is what people read. */
+/** Returns the manual's command block that contains `words`, so that tests run the documented commands. */
 export const documented = (page: string, words: string): string => {
   const text = Fs.readFileSync(Path.resolve(import.meta.dirname, "../../../docs", page), "utf8")
   const found = text.match(/^```sh\n[^]*?^```/gm)?.find((block) => block.includes(words))
@@ -37,7 +37,7 @@ export class Trial {
   readonly #urls: ReadonlyArray<string>
   readonly #key: string
 
-  /** `urls` lead to all nodes together. */
+  /** `urls` must cover all nodes. */
   constructor(machine: Host, { key, urls }: { readonly key: string; readonly urls: ReadonlyArray<string> }) {
     this.#machine = machine
     this.#urls = urls
@@ -64,7 +64,7 @@ export class Trial {
     await this.shoal("deploy", file)
   }
 
-  /** Makes a change under calls, and tells what became of them. */
+  /** Applies a change under load and returns the call results. */
   async calling(change: () => Promise<void>): Promise<Calls> {
     const main = Path.join(import.meta.dirname, "LoadMain.ts")
     const urls = this.#urls.map((url) => `${url}/function/work`)
@@ -81,14 +81,14 @@ export class Trial {
     return JSON.parse(text)
   }
 
-  /** The same where none may be lost; gives the releases that answered. */
+  /** Applies a change under load, requires that no call is lost, and returns the releases that responded. */
   async underCalls(change: () => Promise<void>): Promise<ReadonlyArray<string>> {
     const { losses, releases } = await this.calling(change)
     assert.deepStrictEqual(losses, [])
     return releases
   }
 
-  /** Waits until every node runs `version`, patiently as long as the release takes steps. */
+  /** Waits until every node runs `version`, timing out only when progress stops. */
   async settled(version: string): Promise<ReleaseStatus> {
     for (let last = "";;) {
       const found = await waitUntil(`every node to run ${version}`, async () => {
@@ -104,7 +104,7 @@ export class Trial {
     }
   }
 
-  /** Offers the next release, and waits until it is everywhere. */
+  /** Publishes the next release and waits until every node runs it. */
   async forth(offer: () => Promise<void>): Promise<void> {
     const releases = await this.underCalls(async () => {
       await offer()
