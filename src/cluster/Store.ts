@@ -8,6 +8,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Bytes from "../wire/Bytes.ts"
 
 /** A file operation failed. `Full`: out of disk space. `Permission`: access denied. `Path`: invalid path.
  * `TooLarge`: over 64 MiB.
@@ -157,10 +158,7 @@ export const makeMemory = (files: Map<string, Uint8Array>): Store["Service"] =>
       Effect.suspend(() => {
         const before = files.get(path) ?? new Uint8Array(0)
         return Effect.map(check("append", path, { length: before.length + bytes.length }), () => {
-          const after = new Uint8Array(before.length + bytes.length)
-          after.set(before)
-          after.set(bytes, before.length)
-          files.set(path, after)
+          files.set(path, Bytes.concat([before, bytes]))
         })
       }),
     move: (from, to) =>
