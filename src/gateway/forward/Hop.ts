@@ -2,6 +2,7 @@
  *
  * Decoders validate every field and return undefined for invalid input. The function's response head is embedded
  * verbatim, so only the entry node parses it. */
+import * as Bytes from "../../wire/Bytes.ts"
 import type * as Headers from "../http/Headers.ts"
 
 export interface Request {
@@ -182,16 +183,14 @@ const maxPrefixed = 256 * 1024
 
 /** Reads a length-prefixed head from the start of the response data. */
 export class PrefixReader {
-  #bytes = new Uint8Array(0)
+  #bytes: Uint8Array = new Uint8Array(0)
 
   /** Returns the head and the remaining data, `more` if the head is incomplete, or `broken` if it is too large. */
   push(chunk: Uint8Array): { readonly head: Uint8Array; readonly rest: Uint8Array } | "more" | "broken" {
-    const bytes = new Uint8Array(this.#bytes.length + chunk.length)
-    bytes.set(this.#bytes)
-    bytes.set(chunk, this.#bytes.length)
+    const bytes = Bytes.concat([this.#bytes, chunk])
     this.#bytes = bytes
     if (bytes.length < 4) return "more"
-    const length = new DataView(bytes.buffer).getUint32(0)
+    const length = new DataView(bytes.buffer, bytes.byteOffset).getUint32(0)
     if (length > maxPrefixed) return "broken"
     if (bytes.length < 4 + length) return "more"
     return { head: bytes.subarray(4, 4 + length), rest: bytes.subarray(4 + length) }
