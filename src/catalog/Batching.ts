@@ -1,5 +1,6 @@
 /** Sorts and encodes long function lists in batches, yielding in between so that the control plane stays responsive. */
 import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
 
 const turn = 256
 
@@ -43,21 +44,11 @@ export const jsonArray = Effect.fnUntraced(function*<A>(
   encode: (some: ReadonlyArray<A>) => Effect.Effect<string>
 ) {
   const encoder = new TextEncoder()
-  const pieces: Array<Uint8Array> = []
-  let size = 0
+  const pieces: Array<Uint8Array> = [encoder.encode("[")]
   for (let i = 0; i < items.length; i += turn) {
     const piece = encoder.encode(`${i === 0 ? "" : ","}${(yield* encode(items.slice(i, i + turn))).slice(1, -1)}`)
     pieces.push(piece)
-    size += piece.length
     yield* Effect.yieldNow
   }
-  const whole = new Uint8Array(size + 2)
-  whole[0] = 0x5b
-  let at = 1
-  for (const piece of pieces) {
-    whole.set(piece, at)
-    at += piece.length
-  }
-  whole[at] = 0x5d
-  return whole
+  return yield* Stream.mkUint8Array(Stream.fromArray([...pieces, encoder.encode("]")]))
 })

@@ -39,16 +39,6 @@ const retryMs = 10_000
 
 const isDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text)
 
-const join = (pieces: ReadonlyArray<Uint8Array>): Uint8Array => {
-  const whole = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.length, 0))
-  let at = 0
-  for (const piece of pieces) {
-    whole.set(piece, at)
-    at += piece.length
-  }
-  return whole
-}
-
 export const split = (bytes: Uint8Array): ReadonlyArray<Uint8Array> =>
   Array.from(
     { length: Math.ceil(bytes.length / pieceBytes) },
@@ -60,12 +50,11 @@ const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {
   const peers = yield* CatalogPeers.CatalogPeers
   const digests = yield* Digest.Digest
   let size = 0
-  const pieces = yield* peers.call({ id, within: fetchTimeout }, (client) =>
+  const bytes = yield* peers.call({ id, within: fetchTimeout }, (client) =>
     client.CatalogBundle({ digest }).pipe(
       Stream.takeWhile((piece) => (size += piece.length) <= maxBundleBytes),
-      Stream.runCollect
+      Stream.mkUint8Array
     ))
-  const bytes = join(pieces)
   if ((yield* digests.digestHex(Digest.sha256, bytes)) === digest) return bytes
   yield* Effect.logWarning("bundle from a peer failed its checksum").pipe(
     Effect.annotateLogs({ peer: id, digest })

@@ -5,13 +5,12 @@ import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import * as Result from "effect/Result"
 import { RpcClientError } from "effect/rpc/RpcClientError"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as PeerAddress from "../cluster/PeerAddress.ts"
 import type * as ClusterView from "../cluster/state/ClusterView.ts"
-import * as Discovery from "../membership/Discovery.ts"
 import * as Peers from "../peers/Peers.ts"
 import * as Member from "../swim/Member.ts"
 import { CatalogRpc } from "./CatalogRpc.ts"
@@ -43,10 +42,7 @@ const isTyped = <E>(error: E): error is Exclude<E, RpcClientError> => !isTranspo
 /** Includes members that have just left, because they may still be handing over bundles. */
 const peerOf = (view: ClusterView.ClusterView, id: string): Peers.Peer | undefined => {
   const member = view.members.find((one) => one.id === id && one.status !== "dead")
-  const rpc = member?.meta === undefined ? undefined : Discovery.parseAddress(member.meta.rpc)
-  return member === undefined || rpc === undefined || Result.isFailure(rpc)
-    ? undefined
-    : { id, bootId: member.bootId, rpc: rpc.success }
+  return member && PeerAddress.peerOf(member)
 }
 
 /** Lists active peers in rank order: the master, replicas, workers, then suspects. Excludes membership-only agents,
