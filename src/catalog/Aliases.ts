@@ -43,7 +43,7 @@ export const merge = (a: History, b: History, removed: Stamp | undefined): Histo
 
 /** Returns the rollback stack, with the current version last. Returning to an earlier version pops the versions
  * after it. */
-export const line = (history: History): ReadonlyArray<string> => {
+export const rollbackStack = (history: History): ReadonlyArray<string> => {
   const versions: Array<string> = []
   for (const { version } of history.toReversed()) {
     const at = versions.indexOf(version)

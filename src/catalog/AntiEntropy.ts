@@ -30,12 +30,12 @@ const callTimeout = "1 second"
 const bucketTimeout = "5 seconds"
 const arrivalPoll = "1 millis"
 /** Retry interval for the initial sync. */
-const meetEvery = "50 millis"
+const initialSyncRetry = "50 millis"
 /** How long a joining node waits for a peer before it reports ready anyway. */
-const aloneAfter = "10 seconds"
+const initialSyncTimeout = "10 seconds"
 /** Disks that must store a change before it is acknowledged. Smaller clusters use every node. */
 export const copies = 3
-const breadth = 16
+const maxConcurrency = 16
 
 export interface AntiEntropy {
   /** Pulls missing records from a member and returns its number of prepared changes. */
@@ -60,7 +60,7 @@ export interface AntiEntropy {
   readonly run: Effect.Effect<never>
 }
 
-interface Parts {
+interface Dependencies {
   readonly cluster: ClusterManager["Service"]
   readonly peers: CatalogPeers.CatalogPeers["Service"]
   readonly ledger: RecordStore
@@ -75,7 +75,7 @@ interface Parts {
   readonly scope: Scope.Scope
 }
 
-const pullBucket = Effect.fnUntraced(function*({ ledger, peers }: Parts, id: string, bucket: number) {
+const pullBucket = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, id: string, bucket: number) {
   yield* peers.call(
     { id, within: bucketTimeout },
     (client) =>
@@ -92,7 +92,7 @@ const pullBucket = Effect.fnUntraced(function*({ ledger, peers }: Parts, id: str
 })
 
 /** Pulls a member's records and returns its number of prepared changes. */
-const pull = Effect.fnUntraced(function*(parts: Parts, id: string) {
+const pull = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
   const { cluster, ledger, peers } = parts
   const { prepared, same } = yield* peers.call(
     { id, within: callTimeout },
@@ -117,16 +117,16 @@ const pull = Effect.fnUntraced(function*(parts: Parts, id: string) {
 
 /** Whether the current master started this write and will finish it. Two reigns can share an epoch, so the ID must
  * match too. */
-const isUnderWay = (stamp: Aliases.Stamp, reign: Reign.Reign): boolean =>
+const isInFlight = (stamp: Aliases.Stamp, reign: Reign.Reign): boolean =>
   stamp.epoch === reign.epoch && stamp.master === reign.id
 
-const promote = Effect.fnUntraced(function*({ ledger, peers }: Parts, change: CatalogState.CatalogRecord) {
+const promote = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, change: CatalogState.CatalogRecord) {
   const stamp = CatalogState.stampOf(change)
   if (stamp === undefined || CatalogState.verdict(ledger.get(CatalogState.idOf(change)), stamp) !== "unknown") {
     return false
   }
   const { reign } = yield* peers.view
-  if (reign !== undefined && isUnderWay(stamp, reign)) return false
+  if (reign !== undefined && isInFlight(stamp, reign)) return false
   yield* Effect.logInfo("committing a change prepared by a previous master").pipe(
     Effect.annotateLogs({ function: change.name, epoch: stamp.epoch, sequence: stamp.sequence, master: stamp.master })
   )
@@ -139,7 +139,7 @@ export const markOf = (ledger: RecordStore): string =>
   `${CatalogState.digest(ledger.state)}${ledger.pending.length === 0 ? "" : ` ${ledger.pending.length}`}`
 
 /** Pulls a member's records and returns its prepared changes. */
-const pullAll = Effect.fnUntraced(function*(parts: Parts, id: string) {
+const pullAll = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
   const prepared = yield* pull(parts, id)
   if (prepared === 0) return []
   return yield* parts.peers.call(
@@ -148,7 +148,7 @@ const pullAll = Effect.fnUntraced(function*(parts: Parts, id: string) {
   )
 })
 
-const spread = Effect.fnUntraced(function*(parts: Parts, records: ReadonlyArray<CatalogState.CatalogRecord>) {
+const spread = Effect.fnUntraced(function*(parts: Dependencies, records: ReadonlyArray<CatalogState.CatalogRecord>) {
   const view = yield* parts.peers.view
   const { reign } = view
   if (reign === undefined) return
@@ -158,25 +158,25 @@ const spread = Effect.fnUntraced(function*(parts: Parts, records: ReadonlyArray<
       (_, i) => some.slice(i * maxPushed, (i + 1) * maxPushed)
     )
   const functions = records.filter(({ kind }) => kind === undefined)
-  const tell = (id: string) =>
+  const push = (id: string) =>
     Effect.forEach(
       batchesOf(CatalogPeers.hasValues(view, id) ? records : functions),
       (batch) =>
         parts.peers.call({ id, within: callTimeout }, (client) => client.CatalogPush({ reign, records: batch }))
     ).pipe(Effect.ignore)
   // The master that was reported lost may still be alive.
-  if (view.lost !== undefined && view.lost !== view.self) yield* Effect.forkIn(tell(view.lost), parts.scope)
-  yield* Effect.forEach(CatalogPeers.others(view), tell, { concurrency: breadth, discard: true })
+  if (view.lost !== undefined && view.lost !== view.self) yield* Effect.forkIn(push(view.lost), parts.scope)
+  yield* Effect.forEach(CatalogPeers.others(view), push, { concurrency: maxConcurrency, discard: true })
 })
 
 /** Sends changes left over from earlier reigns to the current master, which resolves them. */
-const settle = Effect.fnUntraced(function*(parts: Parts) {
+const forwardPrepared = Effect.fnUntraced(function*(parts: Dependencies) {
   const { ledger, peers } = parts
   const { reign, self } = yield* peers.view
   if (reign === undefined || reign.id === self) return
   for (const change of ledger.pending) {
     const stamp = CatalogState.stampOf(change)
-    if (stamp === undefined || stamp.epoch > reign.epoch || isUnderWay(stamp, reign)) continue
+    if (stamp === undefined || stamp.epoch > reign.epoch || isInFlight(stamp, reign)) continue
     yield* Effect.ignore(
       peers.call({ id: reign.id, within: callTimeout }, (client) => client.CatalogPromote({ change }))
     )
@@ -184,7 +184,7 @@ const settle = Effect.fnUntraced(function*(parts: Parts) {
 })
 
 /** Fetches this node's share of the bundles, and deletes those that no version needs. */
-const collect = Effect.fnUntraced(function*({ bundles, ledger, repair }: Parts) {
+const collect = Effect.fnUntraced(function*({ bundles, ledger, repair }: Dependencies) {
   yield* repair.maintain
   const needed = CatalogState.bundles(ledger.state)
   const prepared = new Set(
@@ -193,23 +193,23 @@ const collect = Effect.fnUntraced(function*({ bundles, ledger, repair }: Parts) 
   yield* bundles.sweep((digest) => needed.has(digest) || prepared.has(digest))
 })
 
-const comparing = (parts: Parts) => {
+const makeSyncRound = (parts: Dependencies) => {
   const { ledger, peers } = parts
   let other: string | undefined
   /** Set when the last round found nothing new. The next round is then skipped unless a peer reports a difference. */
-  let isRested = false
+  let canSkipRound = false
   const compare = Effect.gen(function*() {
     const others = CatalogPeers.others(yield* peers.view)
-    const [asked, rests] = [other, isRested]
+    const [asked, rests] = [other, canSkipRound]
     other = undefined
-    isRested = false
+    canSkipRound = false
     if (others.length > 0 && (asked !== undefined || !rests)) {
       const before = CatalogState.digest(ledger.state)
       const index = yield* Random.nextIntBetween(0, others.length, { halfOpen: true })
       const isCompared = yield* Effect.isSuccess(pull(parts, asked ?? others[index] ?? ""))
-      isRested = isCompared && before === CatalogState.digest(ledger.state)
+      canSkipRound = isCompared && before === CatalogState.digest(ledger.state)
     }
-    yield* settle(parts)
+    yield* forwardPrepared(parts)
   })
   const differs = (id: string): void => {
     other = id
@@ -217,7 +217,7 @@ const comparing = (parts: Parts) => {
   return { compare, differs }
 }
 
-export const make = (parts: Parts): AntiEntropy => {
+export const make = (parts: Dependencies): AntiEntropy => {
   const { cluster, ledger, peers } = parts
   /** The outgoing master whose final state this node has loaded. */
   let loadedFrom: Run | undefined
@@ -231,7 +231,7 @@ export const make = (parts: Parts): AntiEntropy => {
   const offering = Semaphore.makeUnsafe(1)
   const take = (changes: ReadonlyArray<CatalogState.CatalogRecord>) =>
     offering.withPermit(Effect.forEach(changes, offer, { discard: true }))
-  const gathering = MasterCatchUp.make({
+  const catchUp = MasterCatchUp.make({
     others: Effect.map(peers.view, CatalogPeers.others),
     reign: Effect.map(peers.view, ({ reign }) => reign),
     own: Effect.suspend(() => take(ledger.pending)),
@@ -240,9 +240,9 @@ export const make = (parts: Parts): AntiEntropy => {
     copies,
     scope: parts.scope
   })
-  const complete = gathering.complete
+  const complete = catchUp.complete
   // After a handover, this node already has every acknowledged write, so it can catch up in the background.
-  const ready = (reign: Reign.Reign) => isHanded(reign) ? Effect.void : gathering.ready(reign)
+  const ready = (reign: Reign.Reign) => isHanded(reign) ? Effect.void : catchUp.ready(reign)
   const load = Effect.fnUntraced(function*(from: Run, mark: string | undefined) {
     const isHere = () => mark === CatalogState.digest(ledger.state)
     // The outgoing master has already pushed its last change, which may arrive before the pull finishes.
@@ -253,14 +253,14 @@ export const make = (parts: Parts): AntiEntropy => {
     else if (!isHere()) yield* Effect.raceFirst(arrives, pull(parts, from.id))
     if (mark !== undefined) loadedFrom = from
   })
-  const { compare, differs } = comparing(parts)
+  const { compare, differs } = makeSyncRound(parts)
   /** Triggers repair and garbage collection on each sync round, so they need no timer of their own. */
   const isDue = Latch.makeUnsafe(false)
   const pause = Effect.flatMap(Random.nextIntBetween(intervalMs / 2, intervalMs), Effect.sleep)
   let met = false
   /** On startup and on each new reign, the master pulls from all members and they pull from the master. Pulls that
    * are only a precaution are delayed so that queued writes go first. */
-  const following = cluster.views.pipe(
+  const followReigns = cluster.views.pipe(
     Stream.changesWith((a, b) => Reign.equals(a.reign, b.reign) && a.role === b.role),
     Stream.switchMap(({ reign, role }) => {
       if (reign === undefined) return Stream.empty
@@ -275,7 +275,7 @@ export const make = (parts: Parts): AntiEntropy => {
   )
   let compared = !parts.joining
   /** Performs the initial sync, then marks the catalog as ready. */
-  const meet = Effect.gen(function*() {
+  const initialSync = Effect.gen(function*() {
     while (!compared) {
       const view = yield* peers.view
       const [first] = CatalogPeers.others(view)
@@ -283,20 +283,20 @@ export const make = (parts: Parts): AntiEntropy => {
         if (view.role === "master") yield* complete(view.reign)
         compared = yield* Effect.isSuccess(pull(parts, first))
       }
-      if (!compared) yield* Effect.sleep(meetEvery)
+      if (!compared) yield* Effect.sleep(initialSyncRetry)
     }
     yield* parts.repair.fill
     ledger.feed.complete()
   })
-  const alone = Effect.gen(function*() {
-    yield* Effect.sleep(aloneAfter)
+  const readyOnTimeout = Effect.gen(function*() {
+    yield* Effect.sleep(initialSyncTimeout)
     // A new node that can see its cluster must not pass for a replacement before it has the data.
     while (!compared && parts.repair.isNew && CatalogPeers.others(yield* peers.view).length > 0) yield* pause
     if (compared) return
     yield* Effect.logWarning("no other member responded; serving functions from the local catalog")
     ledger.feed.complete()
   })
-  const supervised = <A>(name: string, loop: Effect.Effect<A>): Effect.Effect<never> =>
+  const supervise = <A>(name: string, loop: Effect.Effect<A>): Effect.Effect<never> =>
     loop.pipe(
       Effect.tapCause((cause) =>
         Effect.logError("catalog background task failed", cause).pipe(Effect.annotateLogs({ name }))
@@ -311,20 +311,20 @@ export const make = (parts: Parts): AntiEntropy => {
     ready,
     complete: (reign) => isHanded(reign) ? Effect.void : complete(reign),
     load,
-    heard: gathering.heard,
+    heard: catchUp.heard,
     spread: (records) => spread(parts, records),
     promote: offer,
     differs,
     isCompared: () => compared,
     run: Effect.andThen(
       Effect.all([
-        meet,
-        alone,
-        supervised("compare", Effect.forever(Effect.andThen(pause, Effect.andThen(isDue.open, compare)))),
+        initialSync,
+        readyOnTimeout,
+        supervise("compare", Effect.forever(Effect.andThen(pause, Effect.andThen(isDue.open, compare)))),
         // Runs separately so that fetching many bundles after a join does not delay sync rounds.
-        supervised("collect", Effect.andThen(parts.bundles.examine, Effect.forever(collecting))),
-        supervised("follow", following),
-        supervised("flush", ledger.flushing)
+        supervise("collect", Effect.andThen(parts.bundles.examine, Effect.forever(collecting))),
+        supervise("follow", followReigns),
+        supervise("flush", ledger.flushLoop)
       ], {
         concurrency: "unbounded",
         discard: true

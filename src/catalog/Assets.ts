@@ -24,14 +24,14 @@ import type { RecordStore } from "./RecordStore.ts"
 /** Timeouts for replicating a batch of parts and a single part. */
 const keepTimeout = "15 seconds"
 const keepOneTimeout = "5 seconds"
-const breadth = 4
+const maxConcurrency = 4
 /** Maximum unreferenced parts per node. These belong to unfinished or abandoned deploys. */
 const maxWaiting = 512
 /** How long unused assets stay extracted. */
 const idleMs = 10 * 60_000
 const sweepMs = 60_000
 /** Maximum bytes of extracted assets per node. Reaching it evicts all unused directories. */
-const maxLaidOut = 8 * 1024 * 1024 * 1024
+const maxExtractedBytes = 8 * 1024 * 1024 * 1024
 
 /** Some nodes run 0.1.0, which does not support assets. Nothing was changed. Retry after upgrading those nodes. */
 export class OldNodes extends Schema.TaggedError<OldNodes>()("OldNodes", { nodes: Schema.Array(Schema.String) }) {
@@ -59,7 +59,7 @@ export interface Assets {
   readonly run: Effect.Effect<never>
 }
 
-interface Parts {
+interface Dependencies {
   readonly cluster: ClusterManager["Service"]
   readonly peers: CatalogPeers.CatalogPeers["Service"]
   readonly ledger: RecordStore
@@ -74,14 +74,14 @@ const oldNodes = (view: ClusterView): ReadonlyArray<string> =>
     .filter(({ meta, status }) => Member.isActive(status) && meta !== undefined && !meta.files)
     .map(({ id }): string => id).sort()
 
-const ready = ({ peers }: Parts): Effect.Effect<void, OldNodes> =>
+const checkSupported = ({ peers }: Dependencies): Effect.Effect<void, OldNodes> =>
   Effect.flatMap(peers.view, (view) => {
     const nodes = oldNodes(view)
     return nodes.length === 0 ? Effect.void : Effect.fail(new OldNodes({ nodes }))
   })
 
 /** Copies parts to peers, in rank order, until enough disks have them. */
-const replicate = Effect.fnUntraced(function*({ peers }: Parts, name: string, digests: ReadonlyArray<string>) {
+const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: string, digests: ReadonlyArray<string>) {
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
   const needed = Math.min(others.length + 1, copies)
@@ -110,14 +110,18 @@ const replicate = Effect.fnUntraced(function*({ peers }: Parts, name: string, di
 })
 
 /** Counts the local parts that no local bundle references. */
-const waiting = ({ bundles }: Parts): number => {
+const countUnreferenced = ({ bundles }: Dependencies): number => {
   const needed = bundles.neededParts()
   let count = 0
-  for (const digest of bundles.parts.shelf.seen.keys()) if (!needed.has(digest)) count++
+  for (const digest of bundles.parts.blobs.verifiedAt.keys()) if (!needed.has(digest)) count++
   return count
 }
 
-const platformProblem = ({ folders }: Parts, { platforms }: AssetIndex.Index, node: string): string | undefined =>
+const platformProblem = (
+  { folders }: Dependencies,
+  { platforms }: AssetIndex.Index,
+  node: string
+): string | undefined =>
   platforms === undefined || folders === undefined || platforms.includes(folders.platform)
     ? undefined
     : `the function has native add-ons for ${
@@ -125,17 +129,17 @@ const platformProblem = ({ folders }: Parts, { platforms }: AssetIndex.Index, no
     }, and ${node} is ${folders.platform}: ` +
       "install its packages for that platform (npm install --os --cpu --libc), then deploy again"
 
-const admit = Effect.fnUntraced(function*(parts: Parts, name: string, bundle: Uint8Array) {
+const admit = Effect.fnUntraced(function*(parts: Dependencies, name: string, bundle: Uint8Array) {
   const index = AssetIndex.decode(bundle)
   if (Result.isFailure(index)) return yield* new Invalid({ detail: `invalid assets for ${name}: ${index.failure}` })
   if (index.success === undefined) return
-  yield* Effect.mapError(ready(parts), ({ message }) => new Invalid({ detail: message }))
+  yield* Effect.mapError(checkSupported(parts), ({ message }) => new Invalid({ detail: message }))
   const { self } = yield* parts.peers.view
   const problem = platformProblem(parts, index.success, self)
   if (problem !== undefined) return yield* new Invalid({ detail: problem })
   const digests = index.success.parts.map(({ digest }) => digest)
   yield* Effect.forEach(digests, (digest) => parts.bundles.parts.ensure(digest), {
-    concurrency: breadth,
+    concurrency: maxConcurrency,
     discard: true
   })
     .pipe(
@@ -145,42 +149,42 @@ const admit = Effect.fnUntraced(function*(parts: Parts, name: string, bundle: Ui
 })
 
 /** Tracks the extracted asset directories and when each was last used. */
-class LaidOut {
+class ExtractedAssets {
   private readonly used = new Map<string, { readonly bytes: number; at: number }>()
-  private readonly one = Semaphore.makeUnsafe(1)
-  private readonly parts: Parts
+  private readonly lock = Semaphore.makeUnsafe(1)
+  private readonly parts: Dependencies
 
-  constructor(parts: Parts) {
+  constructor(parts: Dependencies) {
     this.parts = parts
   }
 
-  private readonly read = Effect.fnUntraced({ self: this }, function*(this: LaidOut, digest: string) {
+  private readonly read = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, digest: string) {
     const { bundles } = this.parts
     yield* bundles.parts.ensure(digest)
-    const bytes = yield* bundles.parts.shelf.read(digest)
+    const bytes = yield* bundles.parts.blobs.read(digest)
     if (Option.isSome(bytes)) return bytes.value
     // The read found a corrupt file and set it aside, so fetch the part again.
     yield* bundles.parts.ensure(digest)
-    const again = yield* bundles.parts.shelf.read(digest)
+    const again = yield* bundles.parts.blobs.read(digest)
     return Option.isSome(again) ? again.value : yield* new NoCopy({ detail: "cannot read an asset part" })
   })
 
-  readonly open = Effect.fnUntraced({ self: this }, function*(this: LaidOut, bundle: string) {
+  readonly open = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, bundle: string) {
     const { bundles, folders, peers } = this.parts
     const index = yield* bundles.index(bundle)
     if (index === undefined) return undefined
     if (folders === undefined) return yield* new NoCopy({ detail: "this node has no directory for function assets" })
     const problem = platformProblem(this.parts, index, (yield* peers.view).self)
     if (problem !== undefined) return yield* new NoCopy({ detail: problem })
-    yield* this.one.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
+    yield* this.lock.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
       const known = this.used.get(bundle)
       const now = yield* monotonicTime
       if (known !== undefined) return void (known.at = now)
       const bytes = index.files.reduce((sum, { slices }) => sum + slices.reduce((all, [, , size]) => all + size, 0), 0)
-      if (this.bytes + bytes > maxLaidOut) yield* this.clear(now)
-      if (this.bytes + bytes > maxLaidOut) {
+      if (this.bytes + bytes > maxExtractedBytes) yield* this.clear(now)
+      if (this.bytes + bytes > maxExtractedBytes) {
         return yield* new NoCopy({
-          detail: `the assets of running functions would exceed this node's limit of ${maxLaidOut} bytes`
+          detail: `the assets of running functions would exceed this node's limit of ${maxExtractedBytes} bytes`
         })
       }
       yield* Effect.catchTag(
@@ -193,11 +197,11 @@ class LaidOut {
     return folders.location(bundle, index.entry)
   })
 
-  readonly repair = Effect.fnUntraced({ self: this }, function*(this: LaidOut, bundle: string) {
+  readonly repair = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, bundle: string) {
     const { bundles, folders } = this.parts
     const index = yield* bundles.index(bundle)
     if (folders === undefined || index === undefined || !this.used.has(bundle)) return false
-    return yield* this.one.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
+    return yield* this.lock.withPermit(Effect.uninterruptible(Effect.gen({ self: this }, function*() {
       if (yield* folders.isWhole(bundle, index, this.read)) return false
       yield* Effect.logWarning("function assets were modified on disk; extracting them again").pipe(
         Effect.annotateLogs({ folder: folders.location(bundle, "") })
@@ -245,17 +249,17 @@ class LaidOut {
 
   readonly sweep: Effect.Effect<void> = Effect.flatMap(
     monotonicTime,
-    (now) => this.one.withPermit(this.clear(now - idleMs))
+    (now) => this.lock.withPermit(this.clear(now - idleMs))
   )
 }
 
-export const make = (parts: Parts): Assets => {
+export const make = (parts: Dependencies): Assets => {
   const { bundles, digests } = parts
-  const laidOut = new LaidOut(parts)
-  const { shelf } = bundles.parts
-  const roomFor = (digests: ReadonlyArray<string>) =>
+  const extracted = new ExtractedAssets(parts)
+  const { blobs } = bundles.parts
+  const checkCapacity = (digests: ReadonlyArray<string>) =>
     Effect.suspend(() =>
-      digests.every((digest) => shelf.seen.has(digest)) || waiting(parts) < maxWaiting
+      digests.every((digest) => blobs.verifiedAt.has(digest)) || countUnreferenced(parts) < maxWaiting
         ? Effect.void
         : new NoCopy({
           detail:
@@ -264,37 +268,37 @@ export const make = (parts: Parts): Assets => {
     )
   return {
     missing: Effect.fnUntraced(function*(wanted) {
-      yield* ready(parts)
+      yield* checkSupported(parts)
       const found = yield* Effect.forEach(
         wanted,
         (digest) => Effect.map(Effect.option(bundles.parts.ensure(digest)), Option.isSome),
-        { concurrency: breadth }
+        { concurrency: maxConcurrency }
       )
       return wanted.filter((_, i) => found[i] !== true)
     }),
     receive: Effect.fnUntraced(function*(digest, bytes) {
-      yield* ready(parts)
+      yield* checkSupported(parts)
       if (bytes.length > AssetIndex.maxPartBytes || digest !== (yield* digests.digestHex(Digest.sha256, bytes))) {
         return yield* new Invalid({
           detail: `expected at most ${AssetIndex.maxPartBytes} bytes with the SHA-256 in the path`
         })
       }
       const failed = (detail: string) => new NotDurable({ name: digest, copies: 0, needed: 1, detail })
-      yield* Effect.mapError(roomFor([digest]), ({ detail }) => failed(detail))
-      yield* Effect.mapError(shelf.put(digest, bytes), ({ message }) => failed(message))
+      yield* Effect.mapError(checkCapacity([digest]), ({ detail }) => failed(detail))
+      yield* Effect.mapError(blobs.put(digest, bytes), ({ message }) => failed(message))
       yield* replicate(parts, digest, [digest])
     }),
     admit: (name, bundle) => admit(parts, name, bundle),
     keep: (digests, holder) =>
       Effect.andThen(
-        roomFor(digests),
+        checkCapacity(digests),
         Effect.forEach(digests, (digest) => bundles.parts.ensure(digest, holder), {
-          concurrency: breadth,
+          concurrency: maxConcurrency,
           discard: true
         })
       ),
-    open: laidOut.open,
-    repair: laidOut.repair,
-    run: Effect.forever(Effect.andThen(Effect.sleep(sweepMs), laidOut.sweep))
+    open: extracted.open,
+    repair: extracted.repair,
+    run: Effect.forever(Effect.andThen(Effect.sleep(sweepMs), extracted.sweep))
   }
 }

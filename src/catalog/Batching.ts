@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 
-const turn = 256
+const batchSize = 256
 
 interface Named {
   readonly name: string
@@ -45,8 +45,8 @@ export const jsonArray = Effect.fnUntraced(function*<A>(
 ) {
   const encoder = new TextEncoder()
   const pieces: Array<Uint8Array> = [encoder.encode("[")]
-  for (let i = 0; i < items.length; i += turn) {
-    const piece = encoder.encode(`${i === 0 ? "" : ","}${(yield* encode(items.slice(i, i + turn))).slice(1, -1)}`)
+  for (let i = 0; i < items.length; i += batchSize) {
+    const piece = encoder.encode(`${i === 0 ? "" : ","}${(yield* encode(items.slice(i, i + batchSize))).slice(1, -1)}`)
     pieces.push(piece)
     yield* Effect.yieldNow
   }

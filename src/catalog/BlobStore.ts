@@ -17,7 +17,7 @@ import { maxBundleBytes } from "../functions/Manifest.ts"
 import { monotonicTime } from "../membership/Alarm.ts"
 import * as CatalogMetrics from "./CatalogMetrics.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
-import { NoCopy, pieceBytes } from "./CatalogRpc.ts"
+import { chunkBytes, NoCopy } from "./CatalogRpc.ts"
 import { setAside } from "./RecordStore.ts"
 
 /** Grace period before an unreferenced file is deleted, in case a deploy or a starting instance still needs it. */
@@ -26,14 +26,14 @@ const graceMs = 10 * 60_000
 const freshMs = 60_000
 const fetchTimeout = "10 seconds"
 /** Maximum peers to try for one file. */
-const maxAsked = 8
+const maxPeers = 8
 
 /** Number of files to verify between pauses. */
-const looksAtOnce = 64
-const betweenLooks = "100 millis"
+const verifyBatchSize = 64
+const verifyPause = "100 millis"
 
 /** Capacity of the overflow store, in bytes. */
-const maxSpare = 256 * 1024 * 1024
+const maxOverflowBytes = 256 * 1024 * 1024
 /** Interval between attempts to move overflow files to the disk. */
 const retryMs = 10_000
 
@@ -41,8 +41,8 @@ const isDigest = (text: string): boolean => /^[0-9a-f]{64}$/.test(text)
 
 export const split = (bytes: Uint8Array): ReadonlyArray<Uint8Array> =>
   Array.from(
-    { length: Math.ceil(bytes.length / pieceBytes) },
-    (_, i) => bytes.subarray(i * pieceBytes, (i + 1) * pieceBytes)
+    { length: Math.ceil(bytes.length / chunkBytes) },
+    (_, i) => bytes.subarray(i * chunkBytes, (i + 1) * chunkBytes)
   )
 
 /** Fetches a file from one peer and verifies its digest. */
@@ -68,10 +68,10 @@ const fetch = Effect.fnUntraced(function*(digest: string, holder: string | undef
   const view = yield* peers.view
   const [first, ...rest] = CatalogPeers.others(view)
   const others = [...(first === undefined ? [] : [first]), ...(yield* Random.shuffle(rest))]
-  const asked = [...new Set(holder === undefined || holder === view.self ? others : [holder, ...others])]
-    .slice(0, maxAsked)
+  const candidates = [...new Set(holder === undefined || holder === view.self ? others : [holder, ...others])]
+    .slice(0, maxPeers)
   const silent: Array<string> = []
-  for (const id of asked) {
+  for (const id of candidates) {
     const bytes = yield* Effect.result(fetchFrom(id, digest))
     const outcome = Result.isSuccess(bytes) ? "ok" : "failed"
     yield* Metric.update(Metric.withAttributes(CatalogMetrics.fetches, { outcome }), 1)
@@ -82,20 +82,20 @@ const fetch = Effect.fnUntraced(function*(digest: string, holder: string | undef
     return yield* new NoCopy({ detail: `cannot fetch the bundle from ${silent.join(", ")}`, transient: true })
   }
   return yield* new NoCopy({
-    detail: asked.length === 0
+    detail: candidates.length === 0
       ? "there is no other node to fetch the bundle from"
-      : `none of ${asked.join(", ")} has the bundle`
+      : `none of ${candidates.join(", ")} has the bundle`
   })
 })
 
 /** Tracks and verifies local files. Operations on the same file are serialized. */
 export class BlobStore {
   /** When each file was last verified. */
-  readonly seen = new Map<string, number>()
+  readonly verifiedAt = new Map<string, number>()
   /** Files that were corrupted or deleted and have not been restored. */
   readonly lost = new Set<string>()
   /** Files that have not been verified since startup. */
-  readonly unread = new Set<string>()
+  readonly unverified = new Set<string>()
   /** When each file became unreferenced. */
   private readonly unneeded = new Map<string, number>()
   private readonly locks = Array.from({ length: 64 }, () => Semaphore.makeUnsafe(1))
@@ -105,7 +105,7 @@ export class BlobStore {
   private readonly learn: (digest: string, bytes: Uint8Array) => void
   private readonly spare: Store["Service"] | undefined
   /** The size of each file in the overflow store. */
-  private readonly spared = new Map<string, number>()
+  private readonly overflowSizes = new Map<string, number>()
   private retryAt = 0
 
   /** `learn` is called with each file that is stored or verified. */
@@ -127,12 +127,12 @@ export class BlobStore {
     return `${this.folder}${digest}`
   }
 
-  private home(digest: string): Store["Service"] {
-    return this.spare !== undefined && this.spared.has(digest) ? this.spare : this.store
+  private storeOf(digest: string): Store["Service"] {
+    return this.spare !== undefined && this.overflowSizes.has(digest) ? this.spare : this.store
   }
 
   location(digest: string): string {
-    return this.home(digest).location(this.at(digest))
+    return this.storeOf(digest).location(this.at(digest))
   }
 
   private lock<A, E>(digest: string, effect: Effect.Effect<A, E>): Effect.Effect<A, E> {
@@ -142,45 +142,48 @@ export class BlobStore {
 
   /** Whether the file is on the disk, where it counts as a copy. */
   holds(digest: string): boolean {
-    return this.seen.has(digest) && !this.spared.has(digest)
+    return this.verifiedAt.has(digest) && !this.overflowSizes.has(digest)
   }
 
   /** Detects files that another program has deleted. */
   readonly audit: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
-    if (this.seen.size === 0) return
+    if (this.verifiedAt.size === 0) return
     const paths = new Set(yield* this.store.list(this.folder))
-    const gone = [...this.seen.keys()].filter((digest) => this.holds(digest) && !paths.has(this.at(digest)))
+    const gone = [...this.verifiedAt.keys()].filter((digest) => this.holds(digest) && !paths.has(this.at(digest)))
     yield* Effect.forEach(gone, (digest) => this.check(digest), { discard: true })
   }).pipe(Effect.ignore)
 
   isFresh(digest: string, now: number): boolean {
-    return now - (this.seen.get(digest) ?? -Infinity) < freshMs
+    return now - (this.verifiedAt.get(digest) ?? -Infinity) < freshMs
   }
 
   /** Reads and verifies a file, setting it aside if it is corrupt. */
-  private look(digest: string): Effect.Effect<Option.Option<Uint8Array>> {
-    return Effect.flatMap(Effect.result(this.home(digest).read(this.at(digest))), (read) => this.judge(digest, read))
+  private verify(digest: string): Effect.Effect<Option.Option<Uint8Array>> {
+    return Effect.flatMap(
+      Effect.result(this.storeOf(digest).read(this.at(digest))),
+      (read) => this.verifyRead(digest, read)
+    )
   }
 
-  private judge(digest: string, read: Read): Effect.Effect<Option.Option<Uint8Array>> {
+  private verifyRead(digest: string, read: Read): Effect.Effect<Option.Option<Uint8Array>> {
     return Effect.gen({ self: this }, function*() {
       const path = this.at(digest)
-      const home = this.home(digest)
-      this.unread.delete(digest)
+      const storeOf = this.storeOf(digest)
+      this.unverified.delete(digest)
       const bytes = Result.getOrElse(read, () => Option.none<Uint8Array>())
       if (Option.isSome(bytes) && digest === (yield* this.digests.digestHex(Digest.sha256, bytes.value))) {
-        this.seen.set(digest, yield* monotonicTime)
+        this.verifiedAt.set(digest, yield* monotonicTime)
         this.lost.delete(digest)
         this.learn(digest, bytes.value)
         return bytes
       }
-      const isNews = this.seen.delete(digest) || (Result.isFailure(read) && !this.lost.has(digest))
+      const isNews = this.verifiedAt.delete(digest) || (Result.isFailure(read) && !this.lost.has(digest))
       if (isNews || Option.isSome(bytes)) this.lost.add(digest)
-      this.spared.delete(digest)
-      if (Option.isSome(bytes)) yield* setAside(home, path, "checksum mismatch")
+      this.overflowSizes.delete(digest)
+      if (Option.isSome(bytes)) yield* setAside(storeOf, path, "checksum mismatch")
       else if (isNews) {
         yield* Effect.logWarning("cannot read a bundle or asset file").pipe(Effect.annotateLogs({
-          file: home.location(path),
+          file: storeOf.location(path),
           cause: Result.isFailure(read) ? read.failure.message : "the file is missing"
         }))
       }
@@ -193,10 +196,10 @@ export class BlobStore {
     return this.lock(
       digest,
       Effect.gen({ self: this }, function*() {
-        if (!this.seen.has(digest)) return Option.none()
+        if (!this.verifiedAt.has(digest)) return Option.none()
         const isFresh = this.isFresh(digest, yield* monotonicTime)
-        const bytes = isFresh ? yield* Effect.option(this.home(digest).read(this.at(digest))) : Option.none()
-        return Option.isSome(bytes) && Option.isSome(bytes.value) ? bytes.value : yield* this.look(digest)
+        const bytes = isFresh ? yield* Effect.option(this.storeOf(digest).read(this.at(digest))) : Option.none()
+        return Option.isSome(bytes) && Option.isSome(bytes.value) ? bytes.value : yield* this.verify(digest)
       })
     )
   }
@@ -204,8 +207,8 @@ export class BlobStore {
   /** Verifies a known file again and returns whether it is intact. */
   check(digest: string): Effect.Effect<boolean> {
     return Effect.suspend(() =>
-      this.seen.has(digest) || this.lost.has(digest)
-        ? Effect.map(this.lock(digest, this.look(digest)), Option.isSome)
+      this.verifiedAt.has(digest) || this.lost.has(digest)
+        ? Effect.map(this.lock(digest, this.verify(digest)), Option.isSome)
         : Effect.succeed(false)
     )
   }
@@ -218,32 +221,32 @@ export class BlobStore {
         readEach(
           this.store,
           paths,
-          (path, read) => Effect.asVoid(this.judge(path.slice(this.folder.length), read))
+          (path, read) => Effect.asVoid(this.verifyRead(path.slice(this.folder.length), read))
         )
     )
   )
 
   /** Indexes the directory without reading any files. */
-  readonly note: Effect.Effect<void, StoreError> = Effect.suspend(() =>
+  readonly scan: Effect.Effect<void, StoreError> = Effect.suspend(() =>
     Effect.map(this.store.list(this.folder), (paths) => {
-      for (const path of paths) this.seen.set(path.slice(this.folder.length), -Infinity)
+      for (const path of paths) this.verifiedAt.set(path.slice(this.folder.length), -Infinity)
     })
   )
 
   /** Indexes the directory and queues each file for verification, either in the background or on first use. */
-  readonly postpone: Effect.Effect<void, StoreError> = Effect.suspend(() =>
-    Effect.map(this.note, () => {
-      for (const digest of this.seen.keys()) this.unread.add(digest)
+  readonly scanAndQueue: Effect.Effect<void, StoreError> = Effect.suspend(() =>
+    Effect.map(this.scan, () => {
+      for (const digest of this.verifiedAt.keys()) this.unverified.add(digest)
     })
   )
 
   /** Verifies the queued files in throttled batches. */
-  readonly examine: Effect.Effect<void> = Effect.suspend(() => {
-    let looks = 0
-    return readEach(this.store, [...this.unread].map((digest) => this.at(digest)), (path, read) => {
+  readonly verifyQueued: Effect.Effect<void> = Effect.suspend(() => {
+    let count = 0
+    return readEach(this.store, [...this.unverified].map((digest) => this.at(digest)), (path, read) => {
       const digest = path.slice(this.folder.length)
-      const look = this.unread.has(digest) ? this.lock(digest, this.judge(digest, read)) : Effect.void
-      return ++looks % looksAtOnce === 0 ? Effect.andThen(look, Effect.sleep(betweenLooks)) : Effect.asVoid(look)
+      const verify = this.unverified.has(digest) ? this.lock(digest, this.verifyRead(digest, read)) : Effect.void
+      return ++count % verifyBatchSize === 0 ? Effect.andThen(verify, Effect.sleep(verifyPause)) : Effect.asVoid(verify)
     })
   })
 
@@ -253,9 +256,14 @@ export class BlobStore {
       Effect.gen({ self: this }, function*() {
         const now = yield* monotonicTime
         this.unneeded.delete(digest)
-        if (this.isFresh(digest, now) || (this.seen.has(digest) && Option.isSome(yield* this.look(digest)))) return
-        yield* Effect.catch(this.store.replace(this.at(digest), bytes), (error) => this.save(digest, bytes, error))
-        this.seen.set(digest, now)
+        if (this.isFresh(digest, now) || (this.verifiedAt.has(digest) && Option.isSome(yield* this.verify(digest)))) {
+          return
+        }
+        yield* Effect.catch(
+          this.store.replace(this.at(digest), bytes),
+          (error) => this.saveToOverflow(digest, bytes, error)
+        )
+        this.verifiedAt.set(digest, now)
         this.lost.delete(digest)
         this.learn(digest, bytes)
       })
@@ -263,18 +271,18 @@ export class BlobStore {
   }
 
   /** Falls back to the overflow store after a failed disk write. */
-  private save(digest: string, bytes: Uint8Array, refusal: StoreError): Effect.Effect<void, StoreError> {
-    const total = [...this.spared.values()].reduce((sum, size) => sum + size, bytes.length)
-    if (this.spare === undefined || total > maxSpare) return refusal
+  private saveToOverflow(digest: string, bytes: Uint8Array, refusal: StoreError): Effect.Effect<void, StoreError> {
+    const total = [...this.overflowSizes.values()].reduce((sum, size) => sum + size, bytes.length)
+    if (this.spare === undefined || total > maxOverflowBytes) return refusal
     return this.spare.replace(this.at(digest), bytes).pipe(
       Effect.mapError(() => refusal),
-      Effect.andThen(Effect.sync(() => void this.spared.set(digest, bytes.length)))
+      Effect.andThen(Effect.sync(() => void this.overflowSizes.set(digest, bytes.length)))
     )
   }
 
   /** Moves a file from the overflow store to the disk. */
-  keep(digest: string): Effect.Effect<void, StoreError> {
-    const { spare, spared } = this
+  persist(digest: string): Effect.Effect<void, StoreError> {
+    const { spare, overflowSizes: spared } = this
     if (spare === undefined || !spared.has(digest)) return Effect.void
     const path = this.at(digest)
     return this.lock(
@@ -298,13 +306,15 @@ export class BlobStore {
   readonly sweep = Effect.fnUntraced({ self: this }, function*(this: BlobStore, isNeeded: (digest: string) => boolean) {
     const now = yield* monotonicTime
     for (const digest of this.lost) if (!isNeeded(digest)) this.lost.delete(digest)
-    for (const digest of this.seen.keys()) {
+    for (const digest of this.verifiedAt.keys()) {
       if (isNeeded(digest)) this.use(digest)
       else yield* this.expire(digest, now)
     }
     if (now < this.retryAt) return
     this.retryAt = now + retryMs
-    yield* Effect.ignore(Effect.forEach([...this.spared.keys()], (digest) => this.keep(digest), { discard: true }))
+    yield* Effect.ignore(
+      Effect.forEach([...this.overflowSizes.keys()], (digest) => this.persist(digest), { discard: true })
+    )
   })
 
   /** Deletes a file after its grace period, unless it is used again before the lock is acquired. */
@@ -316,49 +326,49 @@ export class BlobStore {
       digest,
       Effect.suspend(() => {
         if (!this.unneeded.delete(digest)) return Effect.void
-        this.seen.delete(digest)
-        this.unread.delete(digest)
-        const home = this.home(digest)
-        this.spared.delete(digest)
-        return Effect.ignore(home.remove(this.at(digest)))
+        this.verifiedAt.delete(digest)
+        this.unverified.delete(digest)
+        const storeOf = this.storeOf(digest)
+        this.overflowSizes.delete(digest)
+        return Effect.ignore(storeOf.remove(this.at(digest)))
       })
     )
   }
 }
 
 /** A blob store that fetches missing files from peers. */
-export interface Stock {
-  readonly shelf: BlobStore
+export interface FetchingStore {
+  readonly blobs: BlobStore
   /** Fetches the file if it is missing. Passing `holder` tries that node first and also requires a verified, durable
    * copy. */
   readonly ensure: (digest: string, holder?: string) => Effect.Effect<void, NoCopy>
 }
 
-export const stock = Effect.fnUntraced(function*(shelf: BlobStore) {
+export const withFetching = Effect.fnUntraced(function*(blobs: BlobStore) {
   const holders = new Map<string, string>()
   const refused = (error: StoreError) => new NoCopy({ detail: error.message, disk: true })
   const have = Effect.fnUntraced(function*(digest: string) {
-    if (yield* shelf.check(digest)) return
+    if (yield* blobs.check(digest)) return
     const bytes = yield* fetch(digest, holders.get(digest))
-    yield* Effect.mapError(shelf.put(digest, bytes), refused)
+    yield* Effect.mapError(blobs.put(digest, bytes), refused)
   })
   const fetches = yield* Cache.makeWith(have, {
     capacity: 1024,
     timeToLive: (exit) => Exit.isSuccess(exit) ? 0 : "200 millis"
   })
-  const ensure: Stock["ensure"] = Effect.fnUntraced(function*(digest, holder) {
+  const ensure: FetchingStore["ensure"] = Effect.fnUntraced(function*(digest, holder) {
     if (!isDigest(digest)) return yield* new NoCopy({ detail: "invalid SHA-256 digest" })
     const now = yield* monotonicTime
-    shelf.use(digest)
+    blobs.use(digest)
     const isKnown = holder === undefined
-      ? shelf.seen.has(digest) && !shelf.unread.has(digest)
-      : shelf.isFresh(digest, now)
+      ? blobs.verifiedAt.has(digest) && !blobs.unverified.has(digest)
+      : blobs.isFresh(digest, now)
     if (!isKnown) {
       if (holder !== undefined) holders.set(digest, holder)
       yield* Effect.ensuring(Cache.get(fetches, digest), Effect.sync(() => holders.delete(digest)))
     }
-    if (holder !== undefined) yield* Effect.mapError(shelf.keep(digest), refused)
+    if (holder !== undefined) yield* Effect.mapError(blobs.persist(digest), refused)
   })
-  const made: Stock = { shelf, ensure }
+  const made: FetchingStore = { blobs, ensure }
   return made
 })

@@ -9,10 +9,10 @@ import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import type { Store, StoreError } from "../cluster/Store.ts"
 import * as AssetIndex from "../functions/AssetIndex.ts"
-import { BlobStore, split, type Stock, stock } from "./BlobStore.ts"
+import { BlobStore, type FetchingStore, split, withFetching } from "./BlobStore.ts"
 import { NoCopy } from "./CatalogRpc.ts"
 
-const breadth = 4
+const maxConcurrency = 4
 
 export interface Bundles {
   /** Whether the bundle and all its parts are on this disk. */
@@ -40,69 +40,71 @@ export interface Bundles {
   readonly neededParts: () => ReadonlySet<string>
   /** Returns the bundle's asset index, if it has one. */
   readonly index: (digest: string) => Effect.Effect<AssetIndex.Index | undefined, NoCopy>
-  readonly parts: Stock
+  readonly parts: FetchingStore
 }
 
 const noParts: ReadonlyArray<string> = []
 
 export const make = Effect.fnUntraced(function*(store: Store["Service"], spare?: Store["Service"]) {
   const digests = yield* Digest.Digest
-  const made = new Map<string, ReadonlyArray<string>>()
+  const partsByBundle = new Map<string, ReadonlyArray<string>>()
   const learn = (digest: string, bytes: Uint8Array) => {
     const index = Result.getOrElse(AssetIndex.decode(bytes), () => undefined)
-    if (index !== undefined) made.set(digest, index.parts.map((part) => part.digest))
+    if (index !== undefined) partsByBundle.set(digest, index.parts.map((part) => part.digest))
   }
-  const whole = yield* stock(new BlobStore({ store, digests, folder: "bundles/", learn, spare }))
-  const parts = yield* stock(new BlobStore({ store, digests, folder: "files/" }))
-  yield* parts.shelf.note
+  const whole = yield* withFetching(new BlobStore({ store, digests, folder: "bundles/", learn, spare }))
+  const parts = yield* withFetching(new BlobStore({ store, digests, folder: "files/" }))
+  yield* parts.blobs.scan
   // If there are parts, read the bundles now to find out which parts are still referenced.
-  yield* parts.shelf.seen.size > 0 ? whole.shelf.open : whole.shelf.postpone
-  const { seen } = whole.shelf
-  const partsOf = (digest: string) => made.get(digest) ?? noParts
-  const neededParts = () => new Set([...made.values()].flat())
+  yield* parts.blobs.verifiedAt.size > 0 ? whole.blobs.open : whole.blobs.scanAndQueue
+  const { verifiedAt: seen } = whole.blobs
+  const partsOf = (digest: string) => partsByBundle.get(digest) ?? noParts
+  const neededParts = () => new Set([...partsByBundle.values()].flat())
   const ensure: Bundles["ensure"] = Effect.fnUntraced(function*(digest, holder) {
     yield* whole.ensure(digest, holder)
     yield* Effect.forEach(partsOf(digest), (part) => parts.ensure(part, holder), {
-      concurrency: breadth,
+      concurrency: maxConcurrency,
       discard: true
     })
   })
   const read = Effect.fnUntraced(function*(digest: string) {
-    const bytes = yield* (seen.has(digest) ? whole : parts).shelf.read(digest)
+    const bytes = yield* (seen.has(digest) ? whole : parts).blobs.read(digest)
     return Option.isSome(bytes) ? bytes.value : yield* new NoCopy({ detail: "this node does not have the bundle" })
   })
   const bundles: Bundles = {
-    holds: (digest) => whole.shelf.holds(digest) && partsOf(digest).every((part) => parts.shelf.holds(part)),
-    audit: Effect.andThen(whole.shelf.audit, parts.shelf.audit),
-    isLost: (digest) => whole.shelf.lost.has(digest) || partsOf(digest).some((part) => parts.shelf.lost.has(part)),
-    location: (digest) => whole.shelf.location(digest),
+    holds: (digest) => whole.blobs.holds(digest) && partsOf(digest).every((part) => parts.blobs.holds(part)),
+    audit: Effect.andThen(whole.blobs.audit, parts.blobs.audit),
+    isLost: (digest) => whole.blobs.lost.has(digest) || partsOf(digest).some((part) => parts.blobs.lost.has(part)),
+    location: (digest) => whole.blobs.location(digest),
     put: Effect.fnUntraced(function*(bytes) {
       const digest = yield* digests.digestHex(Digest.sha256, bytes)
-      yield* whole.shelf.put(digest, bytes)
+      yield* whole.blobs.put(digest, bytes)
       return digest
     }),
     pieces: (digest) =>
       Stream.unwrap(Effect.map(read(digest), (bytes) => Stream.fromIterable(split(bytes)))).pipe(Stream.rechunk(1)),
     ensure,
     repair: Effect.fnUntraced(function*(digest) {
-      const sound = yield* whole.shelf.check(digest)
-      const checks = yield* Effect.forEach(partsOf(digest), (part) => parts.shelf.check(part), { concurrency: breadth })
+      const sound = yield* whole.blobs.check(digest)
+      const checks = yield* Effect.forEach(partsOf(digest), (part) => parts.blobs.check(part), {
+        concurrency: maxConcurrency
+      })
       if (sound && checks.every(Boolean)) return false
       yield* ensure(digest)
       return true
     }),
-    examine: whole.shelf.examine,
+    examine: whole.blobs.verifyQueued,
     sweep: Effect.fnUntraced(function*(isNeeded) {
-      yield* whole.shelf.sweep(isNeeded)
-      for (const digest of made.keys()) {
-        if (!seen.has(digest) && !whole.shelf.lost.has(digest)) made.delete(digest)
+      yield* whole.blobs.sweep(isNeeded)
+      for (const digest of partsByBundle.keys()) {
+        if (!seen.has(digest) && !whole.blobs.lost.has(digest)) partsByBundle.delete(digest)
       }
       const needed = neededParts()
-      yield* parts.shelf.sweep((digest) => needed.has(digest))
+      yield* parts.blobs.sweep((digest) => needed.has(digest))
     }),
     neededParts,
     index: Effect.fnUntraced(function*(digest) {
-      if (!made.has(digest)) return undefined
+      if (!partsByBundle.has(digest)) return undefined
       return Result.getOrElse(AssetIndex.decode(yield* read(digest)), () => undefined)
     }),
     parts

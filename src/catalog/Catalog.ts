@@ -20,7 +20,7 @@ import * as Aliases from "./Aliases.ts"
 import type { Assets } from "./Assets.ts"
 import * as Batching from "./Batching.ts"
 import * as CatalogBackup from "./CatalogBackup.ts"
-import { warmHere } from "./CatalogHandlers.ts"
+import { listLocalWarm } from "./CatalogHandlers.ts"
 import { CatalogNode } from "./CatalogNode.ts"
 import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, type NoCopy, NotDurable, type NotErased, NotFound, type Put, type Warm } from "./CatalogRpc.ts"
@@ -138,11 +138,11 @@ const warmTimeout = "500 millis"
 const lookupTimeout = "1 second"
 /** How long a node has to confirm a change. */
 const followTimeout = "2 seconds"
-const lookAgainAfter = "50 millis"
+const pollInterval = "50 millis"
 /** Nodes to query for an unknown function: the master and two others. */
-const asked = 3
+const lookupFanout = 3
 /** How long a failed lookup is cached. */
-const unknownFor = "1 second"
+const negativeCacheTtl = "1 second"
 
 const isName = Schema.is(Manifest.FunctionName)
 
@@ -155,8 +155,8 @@ const Input = Schema.Struct({
 const decodeInput = Schema.decodeUnknownEffect(Input)
 
 /** Merges the peers' records of a function, and returns how many peers were queried and how many responded. */
-const ask = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: string) {
-  const others = CatalogPeers.others(yield* node.peers.view).slice(0, asked)
+const queryPeers = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: string) {
+  const others = CatalogPeers.others(yield* node.peers.view).slice(0, lookupFanout)
   const answers = yield* Effect.forEach(
     others,
     (id) =>
@@ -164,13 +164,13 @@ const ask = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: stri
         Effect.tap(({ record }) => record === undefined ? Effect.void : node.ledger.learn(record)),
         Effect.option
       ),
-    { concurrency: asked }
+    { concurrency: lookupFanout }
   )
   return { asked: others.length, answered: answers.filter(Option.isSome).length }
 })
 
 /** On a worker node, queries the routing table of the master or a replica. Falls back to the local table. */
-const fromTable = Effect.fnUntraced(function*<A, E>(
+const queryRoutingTable = Effect.fnUntraced(function*<A, E>(
   node: CatalogNode["Service"],
   ask: (client: CatalogPeers.Client) => Effect.Effect<A, E>,
   own: Effect.Effect<A>
@@ -194,7 +194,7 @@ const resolveLocal = (
 }
 
 /** Provides read-your-writes consistency by pulling from the master if its push has not arrived yet. */
-const seen = (
+const ensureVisible = (
   node: CatalogNode["Service"],
   master: string,
   name: string,
@@ -234,7 +234,7 @@ const publish = (
               (client) => client.CatalogDeploy({ ...publication, epoch: master.reign.epoch })
             ),
             ({ version }) =>
-              seen(
+              ensureVisible(
                 node,
                 master.id,
                 publication.draft.name,
@@ -253,7 +253,7 @@ const recordsOf = (
 
 /** Waits for a node to apply a record. Nodes on 0.1.0 do not support `CatalogFollow`, so their catalog is polled
  * instead. */
-const isFollowedAt = (
+const awaitApplied = (
   { ledger, peers }: CatalogNode["Service"],
   { hasFollow, id, name }: {
     readonly id: string
@@ -273,7 +273,7 @@ const isFollowedAt = (
   )
   const asking: Effect.Effect<boolean> = Effect.flatMap(
     Effect.orElseSucceed(hasIt, () => false),
-    (has) => has ? Effect.succeed(true) : Effect.andThen(Effect.sleep(lookAgainAfter), Effect.suspend(() => asking))
+    (has) => has ? Effect.succeed(true) : Effect.andThen(Effect.sleep(pollInterval), Effect.suspend(() => asking))
   )
   return Effect.map(Effect.timeoutOption(asking, followTimeout), Option.isSome)
 }
@@ -282,12 +282,12 @@ const follow = Effect.fnUntraced(function*(node: CatalogNode["Service"], name: s
   if (recordsOf(node.ledger, name).length === 0) return []
   const { members, self } = yield* node.peers.view
   const asked = members.filter(({ id, meta, status }) => Member.isActive(status) && meta !== undefined && id !== self)
-  const here = Effect.map(Effect.timeoutOption(node.ledger.feed.followed(name), followTimeout), Option.isSome)
+  const here = Effect.map(Effect.timeoutOption(node.ledger.feed.awaitApplied(name), followTimeout), Option.isSome)
   const answers = yield* Effect.all([
     Effect.map(here, (follows) => ({ id: self, follows })),
     ...asked.map(({ id, meta }) =>
       Effect.map(
-        isFollowedAt(node, { id, name, hasFollow: meta?.files === true }),
+        awaitApplied(node, { id, name, hasFollow: meta?.files === true }),
         (follows) => ({ id, follows })
       )
     )
@@ -356,7 +356,7 @@ const stage = Effect.fnUntraced(function*(
     node.bundles.put(bundle),
     (error) => new NotDurable({ name, copies: 0, needed: 1, detail: `${self}: ${error.message}` })
   )
-  yield* node.carried.admit(name, bundle)
+  yield* node.assets.admit(name, bundle)
   const { alias: moved, ...rest } = input
   const options = { draft: { ...rest, bundle: digest, size: bundle.length }, alias: moved, holder: self }
   return { manifest: yield* node.writer.manifest(options.draft), publish: publish(node, cluster, options) }
@@ -376,7 +376,7 @@ const remove = Effect.fnUntraced(function*(
         : Effect.andThen(
           node.peers.call({ id: master.id, within: masterTimeout }, (client) =>
             client.CatalogRemove({ name, epoch: master.reign.epoch })),
-          seen(node, master.id, name, (record) =>
+          ensureVisible(node, master.id, name, (record) =>
             !CatalogState.isVisible(record))
         ),
     { within: masterTimeout, retryOn: (error) => error._tag === "Unreachable" }
@@ -396,7 +396,7 @@ const erase = Effect.fn("Catalog.erase")(function*(
     ({ id, reign: { epoch } }) =>
       id === self ? Erasure.erase(node, target) : Effect.tap(
         node.peers.call({ id, within: masterTimeout }, (client) => client.CatalogErase({ ...target, epoch })),
-        (erased) => seen(node, id, name, (record) => CatalogState.manifestOf(record, erased) === undefined)
+        (erased) => ensureVisible(node, id, name, (record) => CatalogState.manifestOf(record, erased) === undefined)
       ),
     { within: masterTimeout, retryOn: (error) => error._tag === "Unreachable" }
   ).pipe(Effect.catchTag("Unreachable", () => noMaster(node)))
@@ -405,10 +405,10 @@ const erase = Effect.fn("Catalog.erase")(function*(
 const make = Effect.gen(function*() {
   const node = yield* CatalogNode
   const cluster = yield* ClusterManager
-  const { bundles, carried, ledger } = node
-  const lookups = yield* Cache.makeWith((name: string) => ask(node, name), {
+  const { bundles, assets, ledger } = node
+  const lookups = yield* Cache.makeWith((name: string) => queryPeers(node, name), {
     capacity: 4096,
-    timeToLive: (exit) => Exit.isSuccess(exit) ? unknownFor : 0
+    timeToLive: (exit) => Exit.isSuccess(exit) ? negativeCacheTtl : 0
   })
   const resolve = Effect.fnUntraced(function*(name: string, reference: string | undefined) {
     const parsed = Aliases.parse(reference)
@@ -453,24 +453,24 @@ const make = Effect.gen(function*() {
       Effect.sync(() => Option.filter(Option.fromUndefinedOr(ledger.get(name)), CatalogState.isVisible)),
     list: Effect.suspend(() => Batching.sorted(CatalogState.visibleIn(ledger.state))),
     changes: ledger.feed.changes,
-    taken: (piece) => Effect.sync(() => ledger.feed.taken(piece)),
+    taken: (piece) => Effect.sync(() => ledger.feed.acknowledge(piece)),
     count: Effect.sync(() => ledger.state.visible),
-    warm: fromTable(node, (client) => Stream.runCollect(client.CatalogWarm()), warmHere(cluster)),
-    routes: fromTable(node, (client) => client.CatalogRoutes(), cluster.routes),
+    warm: queryRoutingTable(node, (client) => Stream.runCollect(client.CatalogWarm()), listLocalWarm(cluster)),
+    routes: queryRoutingTable(node, (client) => client.CatalogRoutes(), cluster.routes),
     resolve,
     bundlePath: (digest) =>
       bundles.ensure(digest).pipe(
-        Effect.andThen(carried.open(digest)),
+        Effect.andThen(assets.open(digest)),
         Effect.map((entry) => entry ?? bundles.location(digest))
       ),
     repairBundle: (digest) =>
-      Effect.flatMap(bundles.repair(digest), (repaired) => repaired ? Effect.succeed(true) : carried.repair(digest)),
+      Effect.flatMap(bundles.repair(digest), (repaired) => repaired ? Effect.succeed(true) : assets.repair(digest)),
     redundancy: Effect.sync(() => node.repair.latest),
     inspect: node.repair.inspect,
     handOver: node.departure.handOver,
     backup: CatalogBackup.make(node, cluster),
-    missingParts: carried.missing,
-    receivePart: carried.receive
+    missingParts: assets.missing,
+    receivePart: assets.receive
   })
 })
 

@@ -188,7 +188,7 @@ export const commit = Effect.fnUntraced(function*(node: Node, options: RestoreOp
 })
 
 const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, options: RestoreOptions) {
-  const { carried, peers, sync, writer } = node
+  const { assets, peers, sync, writer } = node
   const { name } = options.snapshot
   yield* checkSupport(node)
   for (const manifest of options.snapshot.versions) {
@@ -201,7 +201,7 @@ const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
   // Only the live version has to suit this platform: an old one with other native add-ons must not block the restore.
   const live = write?.versions.find(({ version }) => version === Snapshot.target(write, Manifest.live))
   const code = live === undefined ? Option.none() : yield* read(node, live.bundle)
-  if (Option.isSome(code)) yield* carried.admit(name, code.value)
+  if (Option.isSome(code)) yield* assets.admit(name, code.value)
   const request = { ...options, holder: (yield* peers.view).self }
   return yield* cluster.masterCall(
     ({ id, reign: { epoch } }) =>

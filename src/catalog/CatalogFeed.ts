@@ -12,10 +12,10 @@ import type * as Link from "../functions/protocol/Link.ts"
 import * as CatalogState from "./CatalogState.ts"
 
 /** Maximum functions per batch. */
-export const pieceSize = 256
+export const batchSize = 256
 
 /** A caller waiting for a reader to acknowledge a function's latest change. */
-interface Waiting {
+interface Waiter {
   readonly name: string
   /** The batch that contains the change, once it has been sent. */
   piece: number | undefined
@@ -32,7 +32,7 @@ interface Reader {
   /** The number of the last batch sent. `isTaken` is set when the reader acknowledges it. */
   sent: number
   isTaken: boolean
-  readonly waiting: Set<Waiting>
+  readonly waiting: Set<Waiter>
 }
 
 /** Returns the traffic split of a function's active rollout. */
@@ -94,7 +94,7 @@ export class CatalogFeed {
   }
 
   /** Acknowledges a batch. */
-  taken(piece: number): void {
+  acknowledge(piece: number): void {
     for (const reader of this.readers) {
       if (reader.sent === piece) reader.isTaken = true
       for (const waiting of reader.waiting) if (waiting.piece === piece) finish(reader, waiting)
@@ -102,7 +102,7 @@ export class CatalogFeed {
   }
 
   /** Waits until all current readers have acknowledged the function's current state. */
-  followed(name: string): Effect.Effect<void> {
+  awaitApplied(name: string): Effect.Effect<void> {
     return Effect.suspend(() => {
       const all = Array.from(this.readers, (reader): Effect.Effect<void> => {
         const isSent = !reader.changed.has(name)
@@ -141,22 +141,22 @@ export class CatalogFeed {
     const { changed, first, news } = reader
     const functions: Array<Link.Function> = []
     const removed: Array<string> = []
-    const tell = (name: string) => {
+    const append = (name: string) => {
       changed.delete(name)
       const record = CatalogState.get(this.state, name)
       if (record !== undefined && CatalogState.isVisible(record)) {
         functions.push(toListed(record, splitOf(this.state, name)))
       } else removed.push(name)
     }
-    for (let n = 0; n < pieceSize && !reader.isWhole; n++) {
+    for (let n = 0; n < batchSize && !reader.isWhole; n++) {
       const { done, value } = first.next()
       if (done === true) reader.isWhole = true
-      else tell(value)
+      else append(value)
     }
     if (reader.isWhole) {
       for (const name of changed) {
-        if (functions.length + removed.length >= pieceSize) break
-        tell(name)
+        if (functions.length + removed.length >= batchSize) break
+        append(name)
       }
       if (changed.size === 0) news.closeUnsafe()
     }
@@ -171,7 +171,7 @@ export class CatalogFeed {
   }
 }
 
-const finish = (reader: Reader, waiting: Waiting): void => {
+const finish = (reader: Reader, waiting: Waiter): void => {
   reader.waiting.delete(waiting)
   Deferred.doneUnsafe(waiting.done, Exit.void)
 }

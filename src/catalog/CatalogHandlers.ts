@@ -31,7 +31,7 @@ const admit = Effect.fnUntraced(function*(reign: Reign.Reign): Effect.fn.Return<
 })
 
 /** Fails unless this node is still the master in the epoch that the caller addressed. */
-const stillMaster = (cluster: ClusterManager["Service"], epoch: number | undefined): Effect.Effect<void, NotMaster> =>
+const checkMaster = (cluster: ClusterManager["Service"], epoch: number | undefined): Effect.Effect<void, NotMaster> =>
   Effect.flatMap(
     cluster.mastership,
     (reign) => epoch === undefined || epoch === reign.epoch ? Effect.void : Effect.fail(new NotMaster({ reign }))
@@ -86,7 +86,7 @@ const digestOf = Effect.fnUntraced(function*() {
 })
 
 /** Returns the records in `buckets` that differ from the caller's. */
-const unknownTo = (
+const diffRecords = (
   { state }: CatalogNode["Service"]["ledger"],
   { buckets, known, values }: {
     readonly buckets: ReadonlyArray<number>
@@ -106,7 +106,7 @@ const unknownTo = (
 const perMessage = 64
 
 /** Groups records into messages. An oversized record gets its own message. */
-const inMessages = (
+const batchRecords = (
   records: ReadonlyArray<CatalogState.CatalogRecord>
 ): ReadonlyArray<ReadonlyArray<CatalogState.CatalogRecord>> => {
   const messages: Array<Array<CatalogState.CatalogRecord>> = []
@@ -124,7 +124,7 @@ const inMessages = (
 }
 
 /** Lists the warm versions in the local routing table. */
-export const warmHere = (cluster: ClusterManager["Service"]): Effect.Effect<ReadonlyArray<Warm>> =>
+export const listLocalWarm = (cluster: ClusterManager["Service"]): Effect.Effect<ReadonlyArray<Warm>> =>
   Effect.map(
     cluster.routesOf,
     (routes) => routes.map(({ nodes, version }) => ({ version, nodes: nodes.map((node): string => node.id) }))
@@ -133,19 +133,21 @@ export const warmHere = (cluster: ClusterManager["Service"]): Effect.Effect<Read
 const layerOf = Effect.gen(function*() {
   const node = yield* CatalogNode
   const cluster = yield* ClusterManager
-  const { bundles, carried, ledger, sync, writer } = node
-  const here = <A, E>(effect: Effect.Effect<A, E, CatalogNode | ClusterManager>): Effect.Effect<A, E> =>
+  const { bundles, assets, ledger, sync, writer } = node
+  const provide = <A, E>(effect: Effect.Effect<A, E, CatalogNode | ClusterManager>): Effect.Effect<A, E> =>
     effect.pipe(Effect.provideService(CatalogNode, node), Effect.provideService(ClusterManager, cluster))
   return CatalogRpc.of({
-    CatalogDeploy: ({ epoch, ...options }) => Effect.andThen(stillMaster(cluster, epoch), writer.deploy(options)),
-    CatalogRemove: ({ epoch, name }) => Effect.andThen(stillMaster(cluster, epoch), writer.remove(name)),
-    CatalogErase: ({ epoch, ...target }) => Effect.andThen(stillMaster(cluster, epoch), Erasure.erase(node, target)),
+    CatalogDeploy: ({ epoch, ...options }) => Effect.andThen(checkMaster(cluster, epoch), writer.deploy(options)),
+    CatalogRemove: ({ epoch, name }) => Effect.andThen(checkMaster(cluster, epoch), writer.remove(name)),
+    CatalogErase: ({ epoch, ...target }) => Effect.andThen(checkMaster(cluster, epoch), Erasure.erase(node, target)),
     CatalogRestore: ({ epoch, ...options }) =>
-      Effect.andThen(stillMaster(cluster, epoch), CatalogBackup.commit(node, options)),
-    CatalogPut: ({ epoch, ...put }) => Effect.andThen(stillMaster(cluster, epoch), writer.put(put)),
-    CatalogPrepare: (message) => here(prepare(message)),
+      Effect.andThen(checkMaster(cluster, epoch), CatalogBackup.commit(node, options)),
+    CatalogPut: ({ epoch, ...put }) => Effect.andThen(checkMaster(cluster, epoch), writer.put(put)),
+    CatalogPrepare: (message) => provide(prepare(message)),
     CatalogPush: ({ records, reign }) =>
-      here(Effect.andThen(admit(reign), Effect.forEach(records, (record) => ledger.learn(record), { discard: true }))),
+      provide(
+        Effect.andThen(admit(reign), Effect.forEach(records, (record) => ledger.learn(record), { discard: true }))
+      ),
     CatalogPromote: ({ change }) => writer.promote(change),
     CatalogCompare: ({ whole }) =>
       Effect.map(Effect.serviceOption(Caller), (caller) => {
@@ -153,8 +155,8 @@ const layerOf = Effect.gen(function*() {
         if (!same && Option.isSome(caller)) sync.differs(caller.value.id)
         return { same, prepared: ledger.pending.length }
       }),
-    CatalogDigest: () => here(digestOf()),
-    CatalogRecords: (wanted) => Stream.fromArrays(...inMessages(unknownTo(ledger, wanted))),
+    CatalogDigest: () => provide(digestOf()),
+    CatalogRecords: (wanted) => Stream.fromArrays(...batchRecords(diffRecords(ledger, wanted))),
     CatalogPrepared: () => Stream.rechunk(Stream.fromIterable(ledger.pending), 1),
     CatalogLookup: ({ name }) =>
       Effect.sync(() => {
@@ -164,16 +166,16 @@ const layerOf = Effect.gen(function*() {
     CatalogFollow: ({ records }) =>
       Effect.andThen(
         Effect.forEach(records, (record) => ledger.learn(record)),
-        Effect.forEach(new Set(records.map(({ name }) => name)), (name) => ledger.feed.followed(name), {
+        Effect.forEach(new Set(records.map(({ name }) => name)), (name) => ledger.feed.awaitApplied(name), {
           discard: true
         })
       ),
-    CatalogWarm: () => Stream.unwrap(Effect.map(warmHere(cluster), (all) => Stream.fromIterable(all))),
+    CatalogWarm: () => Stream.unwrap(Effect.map(listLocalWarm(cluster), (all) => Stream.fromIterable(all))),
     CatalogRoutes: () => cluster.routes,
-    CatalogKeep: ({ digests, holder }) => carried.keep(digests, holder),
-    CatalogSummary: (request) => here(summarize(request)),
+    CatalogKeep: ({ digests, holder }) => assets.keep(digests, holder),
+    CatalogSummary: (request) => provide(summarize(request)),
     CatalogInventory: ({ digests }) => Effect.sync(() => digests.filter(bundles.holds)),
-    CatalogAdopt: (request) => here(adopt(request)),
+    CatalogAdopt: (request) => provide(adopt(request)),
     CatalogBundle: ({ digest }) => bundles.pieces(digest)
   })
 })

@@ -22,7 +22,7 @@ import { Repair } from "./Repair.ts"
 export class CatalogNode extends Context.Service<CatalogNode, {
   readonly ledger: RecordStore
   readonly bundles: Bundles.Bundles
-  readonly carried: Assets.Assets
+  readonly assets: Assets.Assets
   readonly repair: Repair
   readonly departure: Departure.Departure
   readonly sync: AntiEntropy.AntiEntropy
@@ -31,7 +31,7 @@ export class CatalogNode extends Context.Service<CatalogNode, {
 }>()("shoal/catalog/CatalogNode") {}
 
 /** Time allowed for the final flush at shutdown. */
-const lastFlush = "5 seconds"
+const finalFlushTimeout = "5 seconds"
 
 /** Whether the node was started with peers to join. */
 export const Joining = Context.Reference<boolean>("shoal/catalog/Joining", { defaultValue: () => false })
@@ -62,7 +62,7 @@ const open = Effect.gen(function*() {
   const departure = Departure.make({ peers, ledger, bundles })
   const sync = AntiEntropy.make({ cluster, peers, ledger, bundles, repair, joining: yield* Joining, scope })
   const folders = Option.getOrUndefined(yield* Effect.serviceOption(AssetCache))
-  const carried = Assets.make({ cluster, peers, ledger, bundles, digests, folders })
+  const assets = Assets.make({ cluster, peers, ledger, bundles, digests, folders })
   const writer = CatalogWriter.make({ cluster, peers, ledger, bundles, sync, digests, scope })
   yield* cluster.takesPart({
     name: "catalog",
@@ -73,10 +73,10 @@ const open = Effect.gen(function*() {
     load: ({ from, mark }) => sync.load(from, mark)
   })
   // The backlog can be large, and other nodes already store those records, so the flush may be cut short.
-  yield* Effect.addFinalizer(() => Effect.timeoutOption(Effect.interruptible(ledger.flush), lastFlush))
+  yield* Effect.addFinalizer(() => Effect.timeoutOption(Effect.interruptible(ledger.flush), finalFlushTimeout))
   yield* Effect.forkScoped(sync.run)
-  yield* Effect.forkScoped(carried.run)
-  return CatalogNode.of({ ledger, bundles, carried, repair, departure, sync, writer, peers })
+  yield* Effect.forkScoped(assets.run)
+  return CatalogNode.of({ ledger, bundles, assets, repair, departure, sync, writer, peers })
 })
 
 /** Opens the catalog and keeps it in sync until the scope closes. */

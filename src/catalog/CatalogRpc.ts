@@ -16,7 +16,7 @@ import * as Kind from "./Kind.ts"
 import { Outcome, Snapshot } from "./Snapshot.ts"
 
 /** Chunk size for bundle transfers, well below the frame size limit. */
-export const pieceBytes = 256 * 1024
+export const chunkBytes = 256 * 1024
 /** Maximum asset parts per `CatalogKeep` request. */
 export const maxKept = 8
 /** Bundles in one inventory request. */
@@ -98,7 +98,7 @@ export type Warm = typeof Warm.Type
 
 /** The epoch of the master that the caller addressed. A request from an earlier epoch is rejected, because the
  * caller has since retried with another master. Older releases omit this field. */
-const asked = { epoch: Schema.optionalKey(Schema.Finite) }
+const epochField = { epoch: Schema.optionalKey(Schema.Finite) }
 
 export class CatalogRpc extends RpcGroup.make(
   /** Asks the master to create a version and move the alias to it. `holder` has the bundle. */
@@ -111,31 +111,31 @@ export class CatalogRpc extends RpcGroup.make(
       over: Schema.optionalKey(Aliases.Stamp),
       /** The sequence to backdate the move to. Masters before 0.3.0 ignore it. */
       asOf: Schema.optionalKey(Schema.Int),
-      ...asked
+      ...epochField
     },
     success: Manifest.Manifest,
     error: Schema.Union([NotMaster, NotDurable, Invalid])
   }),
   /** Asks the master to remove a function. */
   Rpc.make("CatalogRemove", {
-    payload: { name: Manifest.FunctionName, ...asked },
+    payload: { name: Manifest.FunctionName, ...epochField },
     error: Schema.Union([NotMaster, NotDurable, NotFound])
   }),
   /** Asks the master to erase the version with this prefix, and returns the full version. Requires feature level 1. */
   Rpc.make("CatalogErase", {
-    payload: { name: Manifest.FunctionName, prefix: Schema.String, ...asked },
+    payload: { name: Manifest.FunctionName, prefix: Schema.String, ...epochField },
     success: Schema.String,
     error: Schema.Union([NotMaster, NotDurable, NotFound, NotErased, Invalid, FeatureUnavailable])
   }),
   /** Asks the master to restore a function from a backup. `holder` has its bundles. Since 0.3.0. */
   Rpc.make("CatalogRestore", {
-    payload: { snapshot: Snapshot, overwrite: Schema.Boolean, holder: Schema.String, ...asked },
+    payload: { snapshot: Snapshot, overwrite: Schema.Boolean, holder: Schema.String, ...epochField },
     success: Outcome,
     error: Schema.Union([NotMaster, NotDurable, Invalid])
   }),
   /** Asks the master to compare and swap a value. Since 0.2.0. */
   Rpc.make("CatalogPut", {
-    payload: { ...Put.fields, ...asked },
+    payload: { ...Put.fields, ...epochField },
     success: CatalogRecord,
     error: Schema.Union([NotMaster, NotDurable, Changed])
   }),

@@ -180,14 +180,14 @@ export const removal = (name: Manifest.FunctionName, stamp: Stamp.Stamp): Functi
 })
 
 /** Builds a change that marks a write as aborted. */
-export const abortion = (name: Manifest.FunctionName, stamp: Stamp.Stamp, kind?: string): CatalogRecord => ({
+export const abortMarker = (name: Manifest.FunctionName, stamp: Stamp.Stamp, kind?: string): CatalogRecord => ({
   ...empty(name),
   ...(kind === undefined ? {} : { kind }),
   aborted: [stamp]
 })
 
 /** Builds a change that writes a value. */
-export const valuation = (kind: string, name: Manifest.FunctionName, value: Kind.Value): CatalogRecord => ({
+export const valueChange = (kind: string, name: Manifest.FunctionName, value: Kind.Value): CatalogRecord => ({
   ...empty(name),
   kind,
   value
@@ -251,7 +251,8 @@ export const targets = (record: FunctionRecord): Record<string, string> =>
 
 /** Returns the newest retained version that an alias previously pointed to, skipping versions that were rolled back. */
 export const previous = (record: FunctionRecord, alias: string): Manifest.Manifest | undefined =>
-  Aliases.line(record.aliases[alias] ?? []).filter((version) => version !== current(record, alias)?.version).reverse()
+  Aliases.rollbackStack(record.aliases[alias] ?? []).filter((version) => version !== current(record, alias)?.version)
+    .reverse()
     .map((version) => manifestOf(record, version)).find((manifest) => manifest !== undefined)
 
 /** Whether the function is callable, which requires at least one alias. */
@@ -327,7 +328,7 @@ export const buckets = 64
 
 export const bucketOf = (name: string): number => (hash(name)[0] ?? 0) % buckets
 
-interface Kept {
+interface StoredRecord {
   readonly record: CatalogRecord
   readonly digest: Words
 }
@@ -336,7 +337,7 @@ interface Kept {
 export interface CatalogState {
   readonly kinds: Kind.Kinds
   /** Records indexed by bucket, then by ID. */
-  readonly kept: ReadonlyArray<Map<string, Kept>>
+  readonly kept: ReadonlyArray<Map<string, StoredRecord>>
   /** Value records by ID. */
   readonly values: Map<string, CatalogRecord>
   /** The number of retained versions that reference each bundle digest. */
@@ -413,11 +414,11 @@ const forget = (self: CatalogState): void => {
   self.forgotten.push(first)
 }
 
-function* all(self: CatalogState): Generator<Kept, undefined> {
+function* all(self: CatalogState): Generator<StoredRecord, undefined> {
   for (const bucket of self.kept) yield* bucket.values()
 }
 
-const keptOf = (self: CatalogState, id: string): Kept | undefined => self.kept[bucketOf(id)]?.get(id)
+const keptOf = (self: CatalogState, id: string): StoredRecord | undefined => self.kept[bucketOf(id)]?.get(id)
 
 /** Looks up a record by ID. A function's ID is its name. */
 export const get = (self: CatalogState, id: string): CatalogRecord | undefined => keptOf(self, id)?.record
@@ -507,7 +508,7 @@ export const records = (self: CatalogState): ReadonlyArray<CatalogRecord> =>
 export const recordsIn = (self: CatalogState, bucket: number): ReadonlyArray<CatalogRecord> =>
   Array.from(self.kept[bucket]?.values() ?? [], toRecord)
 
-const toRecord = ({ record }: Kept): CatalogRecord => record
+const toRecord = ({ record }: StoredRecord): CatalogRecord => record
 
 /** Yields the callable functions one bucket at a time. */
 export function* visibleIn(self: CatalogState): Generator<ReadonlyArray<FunctionRecord>, undefined> {

@@ -38,7 +38,7 @@ import * as Stamp from "./Stamp.ts"
 const deadline = "2 seconds"
 const hedgeMs = 200
 /** How long the response waits for the push to all nodes, so that callers can usually read their write anywhere. */
-const spreadPatience = "100 millis"
+const pushTimeout = "100 millis"
 /** Maximum extra nodes to try beyond the required number. */
 const maxHedges = 6
 export const maxFunctions = 100_000
@@ -75,7 +75,7 @@ export interface CatalogWriter {
   readonly promote: (change: CatalogState.CatalogRecord) => Effect.Effect<void, NotMaster>
 }
 
-interface Parts {
+interface Dependencies {
   readonly cluster: ClusterManager["Service"]
   readonly peers: CatalogPeers.CatalogPeers["Service"]
   readonly ledger: RecordStore
@@ -104,7 +104,7 @@ class GivesWay extends Schema.TaggedError<GivesWay>()("GivesWay", {
 }) {}
 
 /** Prepares a change on one peer. If the peer reports a higher reign, this node adopts it. */
-const copyAt = Effect.fnUntraced(function*(parts: Parts, { holder, record, reign }: Change, id: string) {
+const prepareOn = Effect.fnUntraced(function*(parts: Dependencies, { holder, record, reign }: Change, id: string) {
   const { cluster, peers } = parts
   return yield* peers.call(
     { id, within: deadline },
@@ -118,7 +118,7 @@ const copyAt = Effect.fnUntraced(function*(parts: Parts, { holder, record, reign
 
 /** Replicates a change with hedged requests, so that one hung peer cannot use up the deadline. Starts with `missing
  * + 1` peers, and adds another after each failure or `hedgeMs`. */
-const replicate = Effect.fnUntraced(function*(parts: Parts, change: Change, missing: number) {
+const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Change, missing: number) {
   const reasons: Array<string> = []
   const holders: Array<MemberId> = []
   if (missing === 0) return { holders, reasons }
@@ -128,7 +128,7 @@ const replicate = Effect.fnUntraced(function*(parts: Parts, change: Change, miss
   const silent = new Set<MemberId>()
   const ask = (id: MemberId) =>
     Effect.flatMap(
-      Effect.andThen(Effect.sync(() => silent.add(id)), copyAt(parts, change, id)),
+      Effect.andThen(Effect.sync(() => silent.add(id)), prepareOn(parts, change, id)),
       (answer) =>
         Effect.andThen(
           Queue.offer(answers, { id, answer }),
@@ -170,11 +170,11 @@ const detailOf = (error: { readonly _tag: string; readonly detail?: string }): s
 
 /** Records and broadcasts an abort. Fails with `NotMaster` if the reign has changed, so that the caller retries with
  * the new master. */
-const abort = Effect.fnUntraced(function*(parts: Parts, { record, reign }: Change, failure: NotDurable) {
+const abort = Effect.fnUntraced(function*(parts: Dependencies, { record, reign }: Change, failure: NotDurable) {
   const stamp = CatalogState.stampOf(record)
   yield* Metric.update(Metric.withAttributes(CatalogMetrics.writes, { outcome: "not-durable" }), 1)
   if (stamp !== undefined) {
-    const mark = CatalogState.abortion(record.name, stamp, record.kind)
+    const mark = CatalogState.abortMarker(record.name, stamp, record.kind)
     yield* parts.ledger.merge(mark)
     yield* Effect.forkIn(parts.sync.spread([mark]), parts.scope)
   }
@@ -191,7 +191,7 @@ const abort = Effect.fnUntraced(function*(parts: Parts, { record, reign }: Chang
 })
 
 /** Makes a change durable, then visible. */
-const write = Effect.fnUntraced(function*(parts: Parts, change: Change) {
+const write = Effect.fnUntraced(function*(parts: Dependencies, change: Change) {
   const { cluster, ledger, peers, scope, sync } = parts
   const { record, refusal, reign } = change
   const view = yield* peers.view
@@ -228,14 +228,14 @@ const write = Effect.fnUntraced(function*(parts: Parts, change: Change) {
 })
 
 /** The result of a write, and the fiber that is pushing it to other nodes. */
-interface Done<A> {
+interface WriteResult<A> {
   readonly value: A
-  readonly told: Fiber.Fiber<void>
+  readonly push: Fiber.Fiber<void>
 }
 
 /** Waits for the master to catch up and returns its reign. If the catalog contains a higher epoch, triggers a reign
  * renewal and fails with `NotMaster` so that the caller retries. */
-const begin = Effect.fnUntraced(function*({ cluster, ledger, sync }: Parts, needs: "ready" | "complete") {
+const begin = Effect.fnUntraced(function*({ cluster, ledger, sync }: Dependencies, needs: "ready" | "complete") {
   const reign = yield* cluster.mastership
   yield* sync[needs](reign)
   if (ledger.epoch <= reign.epoch) return reign
@@ -249,7 +249,7 @@ const usesClock = (cluster: FeatureGate.Cluster): boolean =>
   FeatureGate.isOpen(cluster, FeatureLevel.v1)
 
 /** Returns a source of strictly increasing stamps for one write. */
-const stamper = Effect.fnUntraced(function*({ ledger, peers }: Parts, { epoch, id: master }: Reign.Reign) {
+const stamper = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, { epoch, id: master }: Reign.Reign) {
   const now = usesClock({ view: yield* peers.view, state: ledger.state }) ? yield* Clock.currentTimeMillis : undefined
   let last: Stamp.Stamp | undefined
   return (): Stamp.Stamp =>
@@ -258,10 +258,10 @@ const stamper = Effect.fnUntraced(function*({ ledger, peers }: Parts, { epoch, i
       : CatalogState.nextStamp(ledger.state, { epoch, master, now, above: last.sequence })
 })
 
-const freshStamp = (parts: Parts, reign: Reign.Reign): Effect.Effect<Stamp.Stamp> =>
+const freshStamp = (parts: Dependencies, reign: Reign.Reign): Effect.Effect<Stamp.Stamp> =>
   Effect.map(stamper(parts, reign), (next) => next())
 
-const checkRoom = ({ ledger }: Parts, name: string): Effect.Effect<void, Invalid> => {
+const checkCapacity = ({ ledger }: Dependencies, name: string): Effect.Effect<void, Invalid> => {
   const record = ledger.get(name)
   return (record !== undefined && CatalogState.isVisible(record)) || ledger.state.visible < maxFunctions
     ? Effect.void
@@ -270,19 +270,19 @@ const checkRoom = ({ ledger }: Parts, name: string): Effect.Effect<void, Invalid
     )
 }
 
-const manifestOf = Effect.fnUntraced(function*({ digests, ledger }: Parts, draft: Manifest.Draft) {
+const manifestOf = Effect.fnUntraced(function*({ digests, ledger }: Dependencies, draft: Manifest.Draft) {
   const version = yield* digests.digestHex(Digest.sha256, new TextEncoder().encode(Manifest.canonical(draft)))
   const record = ledger.get(draft.name)
   const known = record === undefined ? undefined : CatalogState.manifestOf(record, version)
   return known ?? { ...draft, version, createdAt: yield* Clock.currentTimeMillis }
 })
 
-const deploy = Effect.fnUntraced(function*(parts: Parts, options: Parameters<CatalogWriter["deploy"]>[0]) {
+const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Parameters<CatalogWriter["deploy"]>[0]) {
   const { bundles, ledger } = parts
   const { alias, asOf, draft, holder } = options
   const reign = yield* begin(parts, "ready")
   const before = ledger.get(draft.name) ?? CatalogState.empty(draft.name)
-  yield* checkRoom(parts, draft.name)
+  yield* checkCapacity(parts, draft.name)
   const last = CatalogState.current(before, alias)?.stamp
   if (options.over !== undefined && (last === undefined || !Stamp.isSameWrite(last, options.over))) {
     return yield* new Invalid({ detail: `${draft.name}:${alias} was moved to another version by a concurrent write` })
@@ -308,7 +308,7 @@ const deploy = Effect.fnUntraced(function*(parts: Parts, options: Parameters<Cat
   const isAvailable = yield* Effect.isSuccess(
     Effect.forEach(extended.versions.slice(1), (entry) => bundles.ensure(entry.manifest.bundle))
   )
-  const told = yield* write(parts, {
+  const push = yield* write(parts, {
     reign,
     record: isAvailable ? extended : change,
     holder: refusal === undefined ? self : holder,
@@ -323,10 +323,10 @@ const deploy = Effect.fnUntraced(function*(parts: Parts, options: Parameters<Cat
       sequence: stamp.sequence
     })
   )
-  return { value: manifest, told }
+  return { value: manifest, push }
 })
 
-const remove = Effect.fnUntraced(function*(parts: Parts, name: Manifest.FunctionName) {
+const remove = Effect.fnUntraced(function*(parts: Dependencies, name: Manifest.FunctionName) {
   const { ledger, sync } = parts
   const reign = yield* begin(parts, "complete")
   const before = ledger.get(name)
@@ -335,22 +335,22 @@ const remove = Effect.fnUntraced(function*(parts: Parts, name: Manifest.Function
   }
   const stamp = yield* freshStamp(parts, reign)
   const startedAt = Math.min(reign.startedAt, ...(yield* parts.peers.view).members.map((member) => member.startedAt))
-  const told = yield* write(parts, { reign, record: Changes.remove(before, stamp, startedAt), holder: reign.id })
+  const push = yield* write(parts, { reign, record: Changes.remove(before, stamp, startedAt), holder: reign.id })
   yield* Effect.logInfo("a function was removed").pipe(
     Effect.annotateLogs({ function: name, epoch: stamp.epoch, sequence: stamp.sequence })
   )
-  return { value: undefined, told }
+  return { value: undefined, push }
 })
 
-const commit = Effect.fnUntraced(function*<E>(parts: Parts, name: Manifest.FunctionName, build: Build<E>) {
+const commit = Effect.fnUntraced(function*<E>(parts: Dependencies, name: Manifest.FunctionName, build: Build<E>) {
   const reign = yield* begin(parts, "complete")
-  yield* checkRoom(parts, name)
+  yield* checkCapacity(parts, name)
   const nextStamp = yield* stamper(parts, reign)
   const record = yield* build(parts.ledger.get(name), nextStamp)
-  return { value: undefined, told: yield* write(parts, { reign, record, holder: reign.id }) }
+  return { value: undefined, push: yield* write(parts, { reign, record, holder: reign.id }) }
 })
 
-const put = Effect.fnUntraced(function*(parts: Parts, { kind, name, over, text }: Put) {
+const put = Effect.fnUntraced(function*(parts: Dependencies, { kind, name, over, text }: Put) {
   const { ledger } = parts
   const reign = yield* begin(parts, "complete")
   const before = ledger.get(CatalogState.idOf({ kind, name }))
@@ -360,15 +360,15 @@ const put = Effect.fnUntraced(function*(parts: Parts, { kind, name, over, text }
     : over !== undefined && Stamp.isSameWrite(present, over)
   if (!isSame) return yield* new Changed(before === undefined ? {} : { record: before })
   const stamp = yield* freshStamp(parts, reign)
-  const record = CatalogState.valuation(kind, name, { stamp, text })
-  const told = yield* write(parts, { reign, record, holder: reign.id })
-  return { value: ledger.get(CatalogState.idOf(record)) ?? record, told }
+  const record = CatalogState.valueChange(kind, name, { stamp, text })
+  const push = yield* write(parts, { reign, record, holder: reign.id })
+  return { value: ledger.get(CatalogState.idOf(record)) ?? record, push }
 })
 
 /** Hands over the master role when the local disk rejects a write that a peer stored. The caller then retries with
  * that peer. */
-const givingWay = ({ cluster, ledger, peers, sync }: Parts) => {
-  const one = Semaphore.makeUnsafe(1)
+const makeDiskFailover = ({ cluster, ledger, peers, sync }: Dependencies) => {
+  const lock = Semaphore.makeUnsafe(1)
   const handOver = Effect.fnUntraced(function*({ failure, id, to }: GivesWay) {
     if (Result.isSuccess(yield* Effect.result(cluster.mastership))) {
       yield* Effect.logWarning("cannot write to disk; handing over the master role to another node").pipe(
@@ -376,22 +376,22 @@ const givingWay = ({ cluster, ledger, peers, sync }: Parts) => {
       )
       // Push the abort first, or the next master would commit its prepared copy.
       const record = ledger.get(id)
-      if (record !== undefined) yield* Effect.timeoutOption(sync.spread([record]), spreadPatience)
+      if (record !== undefined) yield* Effect.timeoutOption(sync.spread([record]), pushTimeout)
       yield* Effect.ignore(cluster.handover(to))
     }
     const still = yield* Effect.result(cluster.mastership)
     return yield* Result.isSuccess(still) ? failure : new NotMaster({ reign: (yield* peers.view).reign })
   })
   return <A, E>(write: Effect.Effect<A, E>) =>
-    Effect.catchIf(write, isGivesWay<E>, (error) => one.withPermit(handOver(error)))
+    Effect.catchIf(write, isGivesWay<E>, (error) => lock.withPermit(handOver(error)))
 }
 
 const is = Schema.is(GivesWay)
 const isGivesWay = <E>(error: E): error is Extract<E, GivesWay> => is(error)
 
-export const make = (parts: Parts): CatalogWriter => {
-  const giveWay = givingWay(parts)
-  const one = Semaphore.makeUnsafe(1)
+export const make = (parts: Dependencies): CatalogWriter => {
+  const withDiskFailover = makeDiskFailover(parts)
+  const lock = Semaphore.makeUnsafe(1)
   const { cluster } = parts
   const calm = Latch.makeUnsafe(true)
   let callers = 0
@@ -404,38 +404,38 @@ export const make = (parts: Parts): CatalogWriter => {
   })
   /** Runs a write once the master is accepting writes (H1). Fails if another node was master while the write was
    * queued: the caller has already retried there, and repeating the write could undo newer changes. */
-  const turn = <A, E>(effect: Effect.Effect<A, E>): Effect.Effect<A, E | NotMaster> =>
+  const enqueue = <A, E>(effect: Effect.Effect<A, E>): Effect.Effect<A, E | NotMaster> =>
     Effect.flatMap(cluster.tenure, (asked) => {
       const begun = Effect.gen(function*() {
         if ((yield* cluster.tenure) !== asked) return yield* new NotMaster({ reign: (yield* parts.peers.view).reign })
         return (yield* cluster.isOpen) ? Option.some(yield* effect) : Option.none()
       })
       const waiting: Effect.Effect<A, E | NotMaster> = cluster.writable.pipe(
-        Effect.andThen(one.withPermit(begun)),
+        Effect.andThen(lock.withPermit(begun)),
         Effect.flatMap((done) => Option.isSome(done) ? Effect.succeed(done.value) : Effect.suspend(() => waiting))
       )
       return waiting
     })
   /** Forks the write so that interrupting the caller cannot leave it half done, then waits briefly for the push
    * without holding the lock. */
-  const whole = <A, E>(effect: Effect.Effect<Done<A>, E>): Effect.Effect<A, E | NotMaster> =>
+  const runWrite = <A, E>(effect: Effect.Effect<WriteResult<A>, E>): Effect.Effect<A, E | NotMaster> =>
     Effect.acquireUseRelease(
       enter,
       () =>
-        Effect.forkIn(turn(effect), parts.scope, { startImmediately: true }).pipe(
+        Effect.forkIn(enqueue(effect), parts.scope, { startImmediately: true }).pipe(
           Effect.flatMap(Fiber.join),
-          Effect.flatMap(({ told, value }) => Effect.as(Effect.timeoutOption(Fiber.await(told), spreadPatience), value))
+          Effect.flatMap(({ push, value }) => Effect.as(Effect.timeoutOption(Fiber.await(push), pushTimeout), value))
         ),
       () => leave
     )
   return {
     manifest: (draft) => manifestOf(parts, draft),
-    deploy: (options) => giveWay(whole(deploy(parts, options))),
-    remove: (name) => giveWay(whole(remove(parts, name))),
-    commit: (name, build) => giveWay(whole(commit(parts, name, build))),
-    put: (options) => giveWay(whole(put(parts, options))),
-    promote: (change) => turn(parts.sync.promote(change)),
-    idle: one.withPermit(Effect.void),
+    deploy: (options) => withDiskFailover(runWrite(deploy(parts, options))),
+    remove: (name) => withDiskFailover(runWrite(remove(parts, name))),
+    commit: (name, build) => withDiskFailover(runWrite(commit(parts, name, build))),
+    put: (options) => withDiskFailover(runWrite(put(parts, options))),
+    promote: (change) => enqueue(parts.sync.promote(change)),
+    idle: lock.withPermit(Effect.void),
     calm: calm.await
   }
 }

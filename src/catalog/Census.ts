@@ -13,7 +13,7 @@ import type { RecordStore } from "./RecordStore.ts"
 
 const requestTimeout = "2 seconds"
 /** Nodes asked at once when the first three do not account for everything. */
-const breadth = 16
+const maxConcurrency = 16
 
 export interface Peer {
   readonly id: string
@@ -38,7 +38,7 @@ export interface Parts {
 export const count = (census: Census, digest: string): number =>
   Arr.countBy(census, ({ holds, state }) => state === "staying" && holds(digest))
 
-const ask = Effect.fnUntraced(function*({ peers }: Parts, id: string, { audit, digests, whole }: {
+const queryPeer = Effect.fnUntraced(function*({ peers }: Parts, id: string, { audit, digests, whole }: {
   readonly digests: ReadonlyArray<string>
   readonly whole: string
   readonly audit: boolean
@@ -78,10 +78,14 @@ export const take = Effect.fnUntraced(function*(
   const others = CatalogPeers.others(yield* parts.peers.view)
   const census: Array<Peer> = []
   let digests = wanted
-  for (const ids of [others.slice(0, copies), ...Arr.chunksOf(others.slice(copies), breadth)]) {
-    const responses = yield* Effect.forEach(ids, (id) => Effect.result(ask(parts, id, { digests, whole, audit })), {
-      concurrency: breadth
-    })
+  for (const ids of [others.slice(0, copies), ...Arr.chunksOf(others.slice(copies), maxConcurrency)]) {
+    const responses = yield* Effect.forEach(
+      ids,
+      (id) => Effect.result(queryPeer(parts, id, { digests, whole, audit })),
+      {
+        concurrency: maxConcurrency
+      }
+    )
     census.push(...responses.map((response) => Result.getOrElse(response, unanswered)))
     digests = digests.filter((digest) => count(census, digest) < copies)
     if (digests.length === 0 && census.some(({ state }) => state === "staying")) break

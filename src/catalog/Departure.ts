@@ -18,7 +18,7 @@ import * as LegacyCopy from "./LegacyCopy.ts"
 /** The longest handover, however well it progresses. */
 export const maxHandoverMs = 10 * 60_000
 /** How long a node with the last copy of a bundle keeps trying without progress. */
-const patienceMs = 15_000
+const stallTimeoutMs = 15_000
 const retryDelay = "250 millis"
 /** Time allowed for one bundle with its assets. The recipient keeps the assets it has if this runs out. */
 const transferTimeout = "30 seconds"
@@ -101,9 +101,9 @@ const incomplete = (cause: string): Effect.Effect<void> =>
     Effect.annotateLogs({ cause })
   )
 
-const transferAll = Effect.fnUntraced(function*(parts: Parts, progress: Progress, { digests, patience }: {
+const transferAll = Effect.fnUntraced(function*(parts: Parts, progress: Progress, { digests, maxStallMs }: {
   readonly digests: ReadonlyArray<string>
-  readonly patience: number
+  readonly maxStallMs: number
 }) {
   const { failures } = progress
   let progressAt = yield* monotonicTime
@@ -124,7 +124,7 @@ const transferAll = Effect.fnUntraced(function*(parts: Parts, progress: Progress
     // The nodes that stay can repair anything of which they have one copy.
     if (lastCopies === 0 || remaining.length === 0) return
     const retryable = remaining.filter(({ id }) => !isDiskFailure(failures.get(id)))
-    if (retryable.length === 0 || now - progressAt >= patience) {
+    if (retryable.length === 0 || now - progressAt >= maxStallMs) {
       const causes = remaining.slice(0, copies).map(({ id }) => `${id}: ${failures.get(id)?.detail ?? "no response"}`)
       return yield* Effect.annotateLogs(incomplete(causes.join("; ")), { lastCopies })
     }
@@ -152,7 +152,7 @@ export const make = (parts: Parts): Departure => {
     const log = (message: string) =>
       Effect.suspend(() => Effect.annotateLogs(Effect.logInfo(message), { copies: progress.transfers }))
     // After the node has left, its member list goes stale: silent nodes may be gone, and are not waited for.
-    yield* transferAll(parts, progress, { digests, patience: earlier === undefined ? patienceMs : 0 }).pipe(
+    yield* transferAll(parts, progress, { digests, maxStallMs: earlier === undefined ? stallTimeoutMs : 0 }).pipe(
       Effect.raceFirst(Effect.forever(Effect.delay(log("handing over code to other nodes"), progressEvery))),
       Effect.timeoutOrElse({ duration: maxHandoverMs, orElse: () => incomplete("the handover timed out") })
     )

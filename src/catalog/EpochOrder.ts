@@ -50,5 +50,5 @@ export const clockMarker = (
   const { name, stamp } = highestByEpoch
   return stamp.sequence >= highest.sequence
     ? undefined
-    : CatalogState.abortion(name, Stamp.marker({ ...highest, epoch: stamp.epoch }))
+    : CatalogState.abortMarker(name, Stamp.marker({ ...highest, epoch: stamp.epoch }))
 }

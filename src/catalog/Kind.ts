@@ -31,10 +31,10 @@ export interface Known {
   /** Returns the traffic split for the function with the same name. */
   readonly splitOf: (text: string) => Link.Split | undefined
   /** Identifies and reads the value that splits traffic between nodes during an upgrade. */
-  readonly canaries: Dividing<string> | undefined
+  readonly canaries: CanarySource<string> | undefined
 }
 
-interface Dividing<A> {
+interface CanarySource<A> {
   readonly name: string
   readonly of: (value: A) => Link.Canaries | undefined
 }
@@ -53,7 +53,7 @@ export const make = <A, I>(options: {
   readonly merge?: (a: A, b: A) => A
   readonly isOver?: (value: A) => boolean
   readonly splitOf?: (value: A) => Link.Split | undefined
-  readonly canaries?: Dividing<A>
+  readonly canaries?: CanarySource<A>
 }): Kind<A> => {
   const { canaries, isOver, merge, name, schema, splitOf } = options
   const json = Schema.fromJsonString(schema)

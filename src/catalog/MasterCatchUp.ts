@@ -12,10 +12,10 @@ import * as Reign from "../cluster/state/Reign.ts"
 import type { Run } from "../swim/Member.ts"
 
 /** How long to wait for all peers before settling for enough of them to cover every write. */
-const latePatience = "100 millis"
-const breadth = 16
+const stragglerTimeout = "100 millis"
+const maxConcurrency = 16
 /** Retry interval when too few peers respond. All peers are queried again, since the missing writes may have spread. */
-const againAfter = "1 second"
+const retryInterval = "1 second"
 
 export interface MasterCatchUp {
   /** Records a member's response to this node's reign announcement. */
@@ -60,7 +60,7 @@ const makeRound = (reign: Reign.Reign): Round => ({
   started: false
 })
 
-const answerOf = ({ answers }: Round, id: string): Deferred.Deferred<Heard> => {
+const responseOf = ({ answers }: Round, id: string): Deferred.Deferred<Heard> => {
   const known = answers.get(id)
   if (known !== undefined) return known
   const answer = Deferred.makeUnsafe<Heard>()
@@ -69,12 +69,12 @@ const answerOf = ({ answers }: Round, id: string): Deferred.Deferred<Heard> => {
 }
 
 /** Whether this reign began with a witnessed failover from another process. */
-const succeeds = ({ bootId, kind, predecessor }: Reign.Reign): boolean =>
+const isWitnessedFailover = ({ bootId, kind, predecessor }: Reign.Reign): boolean =>
   kind === "witnessed" && predecessor !== undefined && predecessor.bootId !== bootId
 
 /** Returns how many peers can be skipped without missing a write. The previous master's copy counts only if it
  * handed over or was this node. */
-const spared = ({ bootId, kind, predecessor }: Reign.Reign, copies: number): number =>
+const maxSkippable = ({ bootId, kind, predecessor }: Reign.Reign, copies: number): number =>
   copies - (kind === "granted" || predecessor?.bootId === bootId ? 1 : 2)
 
 const gather = Effect.fnUntraced(function*<E>(options: Options<E>, round: Round) {
@@ -85,23 +85,25 @@ const gather = Effect.fnUntraced(function*<E>(options: Options<E>, round: Round)
   const enough = yield* Deferred.make<void>()
   const ask = Effect.fnUntraced(function*(id: string) {
     const answer = Option.getOrUndefined(
-      yield* Effect.timeoutOption(Deferred.await(answerOf(round, id)), latePatience)
+      yield* Effect.timeoutOption(Deferred.await(responseOf(round, id)), stragglerTimeout)
     )
     // Skip peers that were just unreachable, but pull from those that responded without accepting the reign yet.
     if (answer?._tag === "Unreachable") return
     if (answer?._tag !== "Obeys" || !isSame(answer.mark)) yield* pull(id)
     heard.add(id)
-    if (succeeds(round.reign) && oldest.every((id) => heard.has(id))) yield* Deferred.succeed(round.ready, undefined)
-    if (heard.size >= ids.length - spared(round.reign, copies)) yield* Deferred.succeed(enough, undefined)
+    if (isWitnessedFailover(round.reign) && oldest.every((id) => heard.has(id))) {
+      yield* Deferred.succeed(round.ready, undefined)
+    }
+    if (heard.size >= ids.length - maxSkippable(round.reign, copies)) yield* Deferred.succeed(enough, undefined)
   })
   yield* options.own
   const asking = yield* Effect.forkIn(
-    Effect.forEach(ids, (id) => Effect.ignore(ask(id)), { concurrency: breadth, discard: true }),
+    Effect.forEach(ids, (id) => Effect.ignore(ask(id)), { concurrency: maxConcurrency, discard: true }),
     scope
   )
   const all = Effect.asVoid(Fiber.await(asking))
   yield* Effect.timeoutOrElse(all, {
-    duration: latePatience,
+    duration: stragglerTimeout,
     orElse: () => Effect.raceFirst(all, Deferred.await(enough))
   })
   return { asked: ids.length, heard }
@@ -112,10 +114,10 @@ const catchUp = Effect.fnUntraced(function*<E>(options: Options<E>, reign: Reign
   const { copies, others, pull } = options
   while (Reign.equals(yield* options.reign, reign)) {
     const ids = yield* others
-    if (ids.filter((id) => !heard.has(id)).length <= spared(reign, copies)) return
-    yield* Effect.sleep(againAfter)
+    if (ids.filter((id) => !heard.has(id)).length <= maxSkippable(reign, copies)) return
+    yield* Effect.sleep(retryInterval)
     const ask = (id: string) => Effect.ignore(Effect.tap(pull(id), () => Effect.sync(() => heard.add(id))))
-    yield* Effect.forEach(ids, ask, { concurrency: breadth, discard: true })
+    yield* Effect.forEach(ids, ask, { concurrency: maxConcurrency, discard: true })
   }
 })
 
@@ -139,7 +141,7 @@ export const make = <E>(options: Options<E>): MasterCatchUp => {
       )),
       Effect.flatMap(({ heard }) => catchUp(options, round.reign, heard))
     )
-  const begun = (reign: Reign.Reign): Effect.Effect<Round> =>
+  const startRound = (reign: Reign.Reign): Effect.Effect<Round> =>
     Effect.suspend(() => {
       const round = roundOf(reign)
       if (round.started) return Effect.succeed(round)
@@ -151,10 +153,10 @@ export const make = <E>(options: Options<E>): MasterCatchUp => {
       Effect.suspend(() => {
         const round = roundOf(reign)
         return Reign.equals(round.reign, reign)
-          ? Effect.asVoid(Deferred.succeed(answerOf(round, from.id), heard))
+          ? Effect.asVoid(Deferred.succeed(responseOf(round, from.id), heard))
           : Effect.void
       }),
-    ready: (reign) => Effect.flatMap(begun(reign), (round) => Deferred.await(round.ready)),
-    complete: (reign) => Effect.flatMap(begun(reign), (round) => Deferred.await(round.complete))
+    ready: (reign) => Effect.flatMap(startRound(reign), (round) => Deferred.await(round.ready)),
+    complete: (reign) => Effect.flatMap(startRound(reign), (round) => Deferred.await(round.complete))
   }
 }

@@ -27,12 +27,12 @@ import * as Stamp from "./Stamp.ts"
 const maxPrepared = 1024
 const flushAfter = "200 millis"
 const aside = "aside/"
-const folders = { records: ["records/", "values/"], prepared: ["prepared/", "values-prepared/"] } as const
+const directories = { records: ["records/", "values/"], prepared: ["prepared/", "values-prepared/"] } as const
 
-const fileOf = (id: string): string => `${folders.records[id.includes("/") ? 1 : 0]}${id}`
+const fileOf = (id: string): string => `${directories.records[id.includes("/") ? 1 : 0]}${id}`
 
 const preparedFile = (change: CatalogState.CatalogRecord): string =>
-  `${folders.prepared[change.kind === undefined ? 0 : 1]}${CatalogState.idOf(change).replace("/", "-")}-${
+  `${directories.prepared[change.kind === undefined ? 0 : 1]}${CatalogState.idOf(change).replace("/", "-")}-${
     CatalogState.keyOf(change)
   }`
 
@@ -57,7 +57,7 @@ const fromFile = (bytes: Uint8Array): CatalogState.CatalogRecord | undefined => 
   return Result.isSuccess(json) && isRecord(json.success) ? json.success : undefined
 }
 
-const turnedAway = Effect.as(Metric.update(CatalogMetrics.refused, 1), false)
+const rejectRecord = Effect.as(Metric.update(CatalogMetrics.refused, 1), false)
 
 /** Moves a corrupt file to `aside/`. If that fails, the file stays until a good copy overwrites it. */
 export const setAside = Effect.fnUntraced(function*(store: Store["Service"], path: string, reason: string) {
@@ -127,8 +127,8 @@ export class RecordStore {
       const ledger = new RecordStore(store, kinds)
       const list = (prefixes: ReadonlyArray<string>) =>
         Effect.map(Effect.forEach(prefixes, (prefix) => store.list(prefix)), (paths) => paths.flat())
-      yield* ledger.load(yield* list(folders.records), (record) => CatalogState.apply(ledger.state, record))
-      yield* ledger.load(yield* list(folders.prepared), (change, path) => ledger.keep(path, change))
+      yield* ledger.load(yield* list(directories.records), (record) => CatalogState.apply(ledger.state, record))
+      yield* ledger.load(yield* list(directories.prepared), (change, path) => ledger.keep(path, change))
       yield* ledger.settle()
       yield* Metric.update(CatalogMetrics.functions, ledger.state.visible)
       return ledger
@@ -175,20 +175,20 @@ export class RecordStore {
   /** Merges a record that is already durable, without waiting for the disk. Returns whether anything changed. */
   learn(record: CatalogState.CatalogRecord): Effect.Effect<boolean> {
     return Effect.suspend(() => {
-      if (!CatalogState.isValid(record)) return turnedAway
+      if (!CatalogState.isValid(record)) return rejectRecord
       const before = this.get(CatalogState.idOf(record))
       if (CatalogState.apply(this.state, Conflicts.resolve(this.state, record)) === undefined) {
         return Effect.succeed(false)
       }
       this.unwritten.add(CatalogState.idOf(record))
-      return this.changed(record, before)
+      return this.notifyChange(record, before)
     })
   }
 
   /** Writes a change to disk, then makes it visible. Returns whether anything changed. */
   commit(change: CatalogState.CatalogRecord): Effect.Effect<boolean, StoreError> {
     const id = CatalogState.idOf(change)
-    if (!CatalogState.isValid(change)) return turnedAway
+    if (!CatalogState.isValid(change)) return rejectRecord
     return this.lock(
       id,
       Effect.gen({ self: this }, function*() {
@@ -197,14 +197,14 @@ export class RecordStore {
         const merged = CatalogState.mergeBy(this.state.kinds, before ?? CatalogState.emptyOf(change), resolved)
         if (before !== undefined && CatalogState.canonical(before) === CatalogState.canonical(merged)) return false
         yield* this.store.replace(fileOf(id), toFile(merged))
-        this.written(id, before)
+        this.markFlushed(id, before)
         CatalogState.apply(this.state, Conflicts.resolve(this.state, change))
-        return yield* this.changed(change, before)
+        return yield* this.notifyChange(change, before)
       })
     )
   }
 
-  private changed(
+  private notifyChange(
     change: CatalogState.CatalogRecord,
     before: CatalogState.CatalogRecord | undefined
   ): Effect.Effect<true> {
@@ -217,7 +217,7 @@ export class RecordStore {
   }
 
   /** Marks a record as flushed, unless it changed again during the write. */
-  private written(id: string, record: CatalogState.CatalogRecord | undefined): void {
+  private markFlushed(id: string, record: CatalogState.CatalogRecord | undefined): void {
     if (this.get(id) !== record) {
       this.unwritten.add(id)
       return
@@ -230,11 +230,11 @@ export class RecordStore {
   merge(record: CatalogState.CatalogRecord): Effect.Effect<boolean> {
     return Effect.catch(
       this.commit(record),
-      (error) => Effect.andThen(this.complain(CatalogState.idOf(record), error), this.learn(record))
+      (error) => Effect.andThen(this.reportWriteFailure(CatalogState.idOf(record), error), this.learn(record))
     )
   }
 
-  private complain(id: string, error: StoreError): Effect.Effect<void> {
+  private reportWriteFailure(id: string, error: StoreError): Effect.Effect<void> {
     const isNews = this.refused.size === 0
     this.refused.add(id)
     if (!isNews) return Effect.void
@@ -243,20 +243,20 @@ export class RecordStore {
     )
   }
 
-  private writeAgain(id: string): Effect.Effect<void> {
+  private flushRecord(id: string): Effect.Effect<void> {
     const path = fileOf(id)
     const write = Effect.suspend(() => {
       const record = this.get(id)
       const done = Effect.sync(() => {
         this.refused.delete(id)
-        this.written(id, record)
+        this.markFlushed(id, record)
       })
       return Effect.andThen(
         record === undefined ? this.store.remove(path) : this.store.replace(path, toFile(record)),
         done
       )
     })
-    return Effect.catch(this.lock(id, write), (error) => this.complain(id, error))
+    return Effect.catch(this.lock(id, write), (error) => this.reportWriteFailure(id, error))
   }
 
   /** Writes all changed records to disk. Failed writes are retried on the next flush. */
@@ -265,7 +265,7 @@ export class RecordStore {
     const marker = EpochOrder.clockMarker(this.state)
     if (marker !== undefined && CatalogState.apply(this.state, marker) !== undefined) this.unwritten.add(marker.name)
     for (const id of CatalogState.takeForgotten(this.state)) this.unwritten.add(id)
-    return Effect.forEach([...this.unwritten], (id) => this.writeAgain(id), { concurrency: 4, discard: true }).pipe(
+    return Effect.forEach([...this.unwritten], (id) => this.flushRecord(id), { concurrency: 4, discard: true }).pipe(
       Effect.andThen(Effect.suspend(() => {
         const ids = new Set(this.unsettled)
         this.unsettled.clear()
@@ -275,7 +275,7 @@ export class RecordStore {
   }))
 
   /** Flushes shortly after each change. The delay keeps the disk write off the request path. */
-  readonly flushing: Effect.Effect<never> = Effect.forever(
+  readonly flushLoop: Effect.Effect<never> = Effect.forever(
     this.dirty.await.pipe(Effect.andThen(Effect.sleep(flushAfter)), Effect.andThen(this.flush))
   )
 

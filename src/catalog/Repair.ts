@@ -27,7 +27,7 @@ const maxBackoffMs = 15_000
 /** A failed transfer ends a round that is older than this, since its census may be stale. */
 const staleMs = 5000
 /** How long a starting node waits for nodes that supply nothing. */
-const patienceMs = 30_000
+const stallTimeoutMs = 30_000
 
 interface Parts extends Census.Parts {
   readonly bundles: Bundles
@@ -196,7 +196,7 @@ export class Repair {
       }
       const isOnOffer = failure.disk === true ||
         census.some(({ holds, state }) => state === "legacy" || missing.some(holds))
-      if (!(this.isNew && isOnOffer) && (failure.disk === true || now - progressAt > patienceMs)) break
+      if (!(this.isNew && isOnOffer) && (failure.disk === true || now - progressAt > stallTimeoutMs)) break
       yield* Effect.sleep(this.backoffMs)
     }
     if (this.isNew) yield* ledger.flush

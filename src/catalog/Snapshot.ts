@@ -55,7 +55,7 @@ const unstamped: Aliases.Stamp = { epoch: 0, sequence: 0, master: "" }
 export const without = (snapshot: Snapshot, dropped: ReadonlyArray<string>): Snapshot | undefined => {
   const versions = snapshot.versions.filter(({ version }) => !dropped.includes(version))
   const aliases = snapshot.aliases.flatMap(({ alias, history }) => {
-    const fallback = Aliases.line(history.map((move) => ({ ...move, stamp: unstamped }))).findLast((id) =>
+    const fallback = Aliases.rollbackStack(history.map((move) => ({ ...move, stamp: unstamped }))).findLast((id) =>
       versions.some(({ version }) => version === id)
     )
     const start = history.findIndex(({ version }) => version === fallback)

@@ -13,22 +13,22 @@ export type Numbers = typeof Numbers.Type
 
 export const none: Numbers = { former: { calls: 0, errors: 0 }, next: { calls: 0, errors: 0 } }
 
-const certainty = 4
+const zThreshold = 4
 /** A canary fails only with at least this many errors and more than this increase in error rate. */
-const leastErrors = 3
-const leastExcess = 0.01
+const minErrors = 3
+const minRateIncrease = 0.01
 
 const rateOf = ({ calls, errors }: Counts): number => calls === 0 ? 0 : errors / calls
 
 const isWorse = ({ former, next }: Numbers): boolean => {
   const excess = rateOf(next) - rateOf(former)
-  if (next.errors < leastErrors || excess <= leastExcess) return false
-  const together = (former.errors + next.errors) / (former.calls + next.calls)
-  const error = Math.sqrt(together * (1 - together) * (1 / Math.max(1, former.calls) + 1 / next.calls))
-  return excess > certainty * error
+  if (next.errors < minErrors || excess <= minRateIncrease) return false
+  const pooledRate = (former.errors + next.errors) / (former.calls + next.calls)
+  const error = Math.sqrt(pooledRate * (1 - pooledRate) * (1 / Math.max(1, former.calls) + 1 / next.calls))
+  return excess > zThreshold * error
 }
 
 /** Evaluates the canary. Unless it is clearly worse, the result is `open` until it has handled the minimum number of
  * calls. */
-export const of = (numbers: Numbers, least: number): "worse" | "good" | "open" =>
-  isWorse(numbers) ? "worse" : numbers.next.calls >= least ? "good" : "open"
+export const evaluate = (numbers: Numbers, minCalls: number): "worse" | "good" | "open" =>
+  isWorse(numbers) ? "worse" : numbers.next.calls >= minCalls ? "good" : "open"

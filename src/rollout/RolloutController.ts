@@ -43,19 +43,19 @@ export class RolloutController extends Context.Service<RolloutController, {
   /** Starts a rollout of a deployed version and waits for the gateways to apply it. */
   readonly begin: (
     options: { readonly name: Manifest.FunctionName; readonly to: string; readonly plan: RolloutState.Plan }
-  ) => Effect.Effect<Seen, RolloutRefused | Unwritten>
+  ) => Effect.Effect<Seen, RolloutRefused | WriteError>
   /** Executes an operator's command and waits for the gateways to apply it. */
-  readonly tell: (name: string, command: RolloutState.Command) => Effect.Effect<Seen, RolloutRefused | Unwritten>
+  readonly tell: (name: string, command: RolloutState.Command) => Effect.Effect<Seen, RolloutRefused | WriteError>
   /** Ends the active rollout immediately, regardless of its verdict, and returns it. */
-  readonly end: (name: string) => Effect.Effect<Option.Option<RolloutState.RolloutState>, Unwritten>
+  readonly end: (name: string) => Effect.Effect<Option.Option<RolloutState.RolloutState>, WriteError>
   /** Returns a function's latest rollout. */
   readonly read: (name: string) => Effect.Effect<Option.Option<Seen>>
 }>()("shoal/rollout/RolloutController") {}
 
-type Unwritten = Effect.Error<ReturnType<Catalog["Service"]["point"]>>
+type WriteError = Effect.Error<ReturnType<Catalog["Service"]["point"]>>
 
-const tickEvery = "1 second"
-const breadth = 8
+const reconcileInterval = "1 second"
+const maxConcurrency = 8
 
 const isName = Schema.is(Manifest.FunctionName)
 
@@ -93,7 +93,7 @@ const make = Effect.gen(function*() {
     const { stamp, version: live } = (record && CatalogState.current(record, Manifest.live)) ?? {}
     const state = `${release.serial}.${release.revision} ${live}`
     if (applied.get(name) !== state && (yield* catalog.follow(name)).length === 0) applied.set(name, state)
-    const observed: RolloutState.Observed = {
+    const observed: RolloutState.Observation = {
       live,
       isOverruled: record !== undefined && RolloutRecord.isOverruled(record, release),
       isApplied: applied.get(name) === state,
@@ -120,7 +120,7 @@ const make = Effect.gen(function*() {
   )
 
   /** Advances a rollout until it has to wait. */
-  const drive = (name: Manifest.FunctionName) =>
+  const reconcile = (name: Manifest.FunctionName) =>
     Reconcile.run(Effect.gen(function*() {
       const release = Option.getOrUndefined(yield* catalog.value(RolloutRecord.kind, name))
       if (release === undefined || RolloutState.isOver(release)) return false
@@ -132,14 +132,14 @@ const make = Effect.gen(function*() {
       return true
     }))
 
-  const seen = (release: RolloutState.RolloutState): Effect.Effect<Seen> =>
+  const statusOf = (release: RolloutState.RolloutState): Effect.Effect<Seen> =>
     Effect.map(numbersOf(release), (numbers) => ({ release, numbers }))
 
   /** Reconciles immediately after a write. The master retries any step that fails here. */
-  const settled = Effect.fnUntraced(function*(name: Manifest.FunctionName, written: RolloutState.RolloutState) {
+  const reconcileNow = Effect.fnUntraced(function*(name: Manifest.FunctionName, written: RolloutState.RolloutState) {
     yield* report(name, written)
-    yield* Effect.ignore(drive(name))
-    return yield* seen(Option.getOrElse(yield* catalog.value(RolloutRecord.kind, name), () => written))
+    yield* Effect.ignore(reconcile(name))
+    return yield* statusOf(Option.getOrElse(yield* catalog.value(RolloutRecord.kind, name), () => written))
   })
 
   const check = Effect.fnUntraced(function*(name: string) {
@@ -154,25 +154,25 @@ const make = Effect.gen(function*() {
     }
     yield* catalog.refresh
     const running = yield* catalog.value(RolloutRecord.kind, name)
-    if (Option.isSome(running) && !RolloutState.isOver(running.value)) return yield* isRunning(name)
+    if (Option.isSome(running) && !RolloutState.isOver(running.value)) return yield* alreadyRunningError(name)
     const record = Option.getOrUndefined(yield* catalog.describe(name))
     return record === undefined ? undefined : CatalogState.current(record, Manifest.live)?.version
   })
 
-  const master = Effect.gen(function*() {
+  const reconcileAll = Effect.gen(function*() {
     if ((yield* cluster.view).role !== "master") return
     const running = (yield* catalog.values(RolloutRecord.kind)).filter(([, release]) => !RolloutState.isOver(release))
     yield* Effect.forEach(
       running,
       ([name]) =>
-        Effect.catch(drive(name), (error) =>
+        Effect.catch(reconcile(name), (error) =>
           Effect.logDebug("rollout step failed; retrying").pipe(
             Effect.annotateLogs({ function: name, cause: error.message })
           )),
-      { concurrency: breadth, discard: true }
+      { concurrency: maxConcurrency, discard: true }
     )
   }).pipe(Effect.catchCause((cause) => Effect.logError("failed to reconcile rollouts", cause)))
-  yield* Effect.forkScoped(Effect.forever(Effect.andThen(Effect.sleep(tickEvery), master)))
+  yield* Effect.forkScoped(Effect.forever(Effect.andThen(Effect.sleep(reconcileInterval), reconcileAll)))
 
   return RolloutController.of({
     check,
@@ -184,10 +184,10 @@ const make = Effect.gen(function*() {
         name,
         (before) =>
           before !== undefined && !RolloutState.isOver(before)
-            ? Result.fail(isRunning(name))
+            ? Result.fail(alreadyRunningError(name))
             : Result.succeed(RolloutRecord.begin({ from: from ?? to, to, plan, before, now }))
       )
-      return yield* settled(name, release)
+      return yield* reconcileNow(name, release)
     }),
     tell: Effect.fn("RolloutController.tell")(function*(name, command) {
       yield* catalog.refresh
@@ -200,12 +200,12 @@ const make = Effect.gen(function*() {
         name,
         (before) =>
           before === undefined ? Result.fail(noRollout(name)) : Result.mapError(
-            RolloutState.tell(before, command, now, numbers),
+            RolloutState.applyCommand(before, command, now, numbers),
             (why) => new RolloutRefused({ reason: "decided", detail: `${name}: ${why}` })
           )
       )
       if (command._tag === "abort") yield* recordAbort(catalog, name, release)
-      return yield* settled(name, release)
+      return yield* reconcileNow(name, release)
     }),
     end: Effect.fnUntraced(function*(name) {
       const known = yield* catalog.value(RolloutRecord.kind, name)
@@ -225,12 +225,12 @@ const make = Effect.gen(function*() {
     }),
     read: Effect.fnUntraced(function*(name) {
       const known = yield* catalog.value(RolloutRecord.kind, name)
-      return Option.isNone(known) ? Option.none() : Option.some(yield* seen(known.value))
+      return Option.isNone(known) ? Option.none() : Option.some(yield* statusOf(known.value))
     })
   })
 })
 
-const isRunning = (name: string): RolloutRefused =>
+const alreadyRunningError = (name: string): RolloutRefused =>
   new RolloutRefused({
     reason: "running",
     detail:

@@ -87,7 +87,7 @@ export const RolloutState = Schema.Struct({
 })
 export type RolloutState = typeof RolloutState.Type
 
-export interface Observed {
+export interface Observation {
   /** The version that receives all traffic outside the canary's share. */
   readonly live: string | undefined
   /** Whether the baseline was redeployed after the rollout began. */
@@ -138,68 +138,73 @@ export const shareOf = ({ phase, plan, stage }: RolloutState): number =>
 const wait: Action = { _tag: "Wait" }
 
 /** Applies a change and increments the revision. Clears `paused` unless the change sets it. */
-const changed = (release: RolloutState, change: Partial<RolloutState>): RolloutState => {
+const update = (release: RolloutState, change: Partial<RolloutState>): RolloutState => {
   const { paused: _, ...rest } = release
   return { ...rest, ...change, revision: release.revision + 1 }
 }
 
 const write = (release: RolloutState, change: Partial<RolloutState>): Action => ({
   _tag: "Write",
-  release: changed(release, change)
+  release: update(release, change)
 })
 
-const decided = (
+const decide = (
   phase: "promoting" | "returning" | "over",
   verdict: Verdict
 ): Pick<RolloutState, "phase" | "verdict"> => ({ phase, verdict })
 
 /** Advances to the next stage, or promotes the canary after the last stage. */
-const onward = (release: RolloutState, verdict: Verdict): Partial<RolloutState> =>
+const advance = (release: RolloutState, verdict: Verdict): Partial<RolloutState> =>
   release.stage + 1 < release.plan.shares.length
     ? { phase: "growing", stage: release.stage + 1, since: verdict.at }
-    : decided("promoting", verdict)
+    : decide("promoting", verdict)
 
 /** Rolls back, or pauses if the baseline cannot serve. */
-export const back = (
+export const rollBack = (
   release: RolloutState,
   reason: "errors" | "deadline",
-  { canReturn, numbers }: Observed,
+  { canReturn, numbers }: Observation,
   at: number
 ): Action =>
   canReturn
-    ? write(release, decided("returning", { outcome: "returned", reason, at, numbers }))
+    ? write(release, decide("returning", { outcome: "returned", reason, at, numbers }))
     : write(release, { phase: "paused", paused: "cannot-roll-back" })
 
 /** Makes the chosen version live, then ends the rollout once the gateways confirm or the deadline passes. */
-const carryOut = (release: RolloutState, version: string, { isApplied, live }: Observed, now: number): Action => {
+const applyVerdict = (
+  release: RolloutState,
+  version: string,
+  { isApplied, live }: Observation,
+  now: number
+): Action => {
   if (live !== version) return { _tag: "Serve", version }
   return isApplied || now >= release.until ? write(release, { phase: "over" }) : wait
 }
 
 /** Chooses the next action. */
-export const step = (release: RolloutState, observed: Observed, now: number): Action => {
+export const step = (release: RolloutState, observed: Observation, now: number): Action => {
   const { from, paused, phase, plan, since, to, until } = release
   const { isApplied, live, numbers } = observed
   if (phase === "over") return wait
   if ((live !== from && live !== to) || (observed.isOverruled === true && phase !== "returning")) {
     const { verdict = { outcome: "superseded", reason: "superseded", at: now, numbers } } = release
-    return write(release, decided("over", verdict))
+    return write(release, decide("over", verdict))
   }
-  if (phase === "promoting") return carryOut(release, to, observed, now)
-  if (phase === "returning") return carryOut(release, from, observed, now)
+  if (phase === "promoting") return applyVerdict(release, to, observed, now)
+  if (phase === "returning") return applyVerdict(release, from, observed, now)
   // The canary was made live outside the rollout.
-  if (live === to) return write(release, decided("over", { outcome: "promoted", reason: "by-hand", at: now, numbers }))
+  if (live === to) return write(release, decide("over", { outcome: "promoted", reason: "by-hand", at: now, numbers }))
   if (phase === "paused" && paused !== "by-hand") return wait
-  const judgement = CanaryAnalysis.of(numbers, plan.calls)
-  if (phase === "growing" && judgement === "worse") return back(release, "errors", observed, now)
+  const analysis = CanaryAnalysis.evaluate(numbers, plan.calls)
+  if (phase === "growing" && analysis === "worse") return rollBack(release, "errors", observed, now)
   if (now >= until) {
-    return judgement === "open"
+    return analysis === "open"
       ? write(release, { phase: "paused", paused: "no-traffic" })
-      : back(release, "deadline", observed, now)
+      : rollBack(release, "deadline", observed, now)
   }
   const isDue = phase === "growing" && !plan.byHand && now - since >= plan.holdMs
-  if (!isDue || !isApplied || judgement !== "good") return wait
-  return write(release, onward(release, { outcome: "promoted", reason: "judged", at: now, numbers }))
+  if (!isDue || !isApplied || analysis !== "good") return wait
+  return write(release, advance(release, { outcome: "promoted", reason: "judged", at: now, numbers }))
 }
 
 /** An operator's command. */
@@ -226,7 +231,7 @@ const toShare = (release: RolloutState, share: number, now: number): Result.Resu
     : Result.succeed({ phase: "growing", plan: { ...plan, shares }, stage: stage + 1, since: now })
 }
 
-const commanded = (
+const changeFor = (
   release: RolloutState,
   command: Command,
   now: number,
@@ -237,7 +242,7 @@ const commanded = (
   const more = phase === "paused" && now >= until ? { until: now + plan.deadlineMs } : {}
   switch (command._tag) {
     case "abort":
-      return Result.succeed(decided("returning", { outcome: "returned", reason: "by-hand", at: now, numbers }))
+      return Result.succeed(decide("returning", { outcome: "returned", reason: "by-hand", at: now, numbers }))
     case "pause":
       return Result.succeed({ phase: "paused", paused: "by-hand" })
     case "resume":
@@ -247,15 +252,15 @@ const commanded = (
     case "promote": {
       const verdict: Verdict = { outcome: "promoted", reason: "by-hand", at: now, numbers }
       const { share } = command
-      if (share === undefined) return Result.succeed({ ...onward(release, verdict), ...more })
-      if (share >= whole) return Result.succeed(decided("promoting", verdict))
+      if (share === undefined) return Result.succeed({ ...advance(release, verdict), ...more })
+      if (share >= whole) return Result.succeed(decide("promoting", verdict))
       return Result.map(toShare(release, share, now), (change) => ({ ...change, ...more }))
     }
   }
 }
 
 /** Applies an operator's command, or returns the reason for rejecting it. */
-export const tell = (
+export const applyCommand = (
   release: RolloutState,
   command: Command,
   now: number,
@@ -265,13 +270,13 @@ export const tell = (
   if (phase !== "growing" && phase !== "paused") {
     return Result.fail(`the outcome is already decided: ${verdict?.outcome ?? phase}`)
   }
-  return Result.map(commanded(release, command, now, numbers), (change) => changed(release, change))
+  return Result.map(changeFor(release, command, now, numbers), (change) => update(release, change))
 }
 
 /** Ends a rollout immediately, keeping its verdict if it has one. */
 export const end = (release: RolloutState, now: number, numbers: CanaryAnalysis.Numbers): RolloutState => {
   const { verdict = { outcome: "returned", reason: "by-hand", at: now, numbers } } = release
-  return changed(release, decided("over", verdict))
+  return update(release, decide("over", verdict))
 }
 
 /** Ranks states for merging. Any verdict beats none, and a promotion beats other verdicts. */

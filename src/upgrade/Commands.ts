@@ -20,7 +20,7 @@ export type Command =
   /** Rolls back. Allowed at any point until the upgrade is finalized. */
   | { readonly _tag: "abort" }
 
-export interface Refused {
+export interface Rejection {
   /** `no-release`: nothing to act on. `running`: an upgrade is in progress. `decided`: the upgrade's state no longer
    * allows the command. */
   readonly reason: "no-release" | "running" | "decided"
@@ -41,9 +41,9 @@ export interface Now {
   readonly size: number
 }
 
-type Changed = Result.Result<UpgradeRecord.UpgradeRecord, Refused>
+type CommandResult = Result.Result<UpgradeRecord.UpgradeRecord, Rejection>
 
-const refused = (reason: Refused["reason"], detail: string): Result.Result<never, Refused> =>
+const reject = (reason: Rejection["reason"], detail: string): Result.Result<never, Rejection> =>
   Result.fail({ reason, detail })
 
 export const isRunning = ({ upgrade }: UpgradeRecord.UpgradeRecord): boolean =>
@@ -73,18 +73,27 @@ export const begin = (
     steps: [],
     final: false
   }
-  return { ...rest, upgrade: Upgrade.noted(upgrade, at, `upgrading from ${running} to ${program.version}`) }
+  return { ...rest, upgrade: Upgrade.addStep(upgrade, at, `upgrading from ${running} to ${program.version}`) }
 }
 
 /** Extra time allowed per node, on top of the plan's deadline. */
-const nodeWithinMs = 10_000
+const timePerNodeMs = 10_000
 
 /** Resets the deadline on promotion to allow time for replacing every node. */
-export const timed = (release: RolloutState.RolloutState, at: number, size: number): RolloutState.RolloutState =>
-  release.phase === "promoting" ? { ...release, until: at + release.plan.deadlineMs + size * nodeWithinMs } : release
+export const extendDeadline = (
+  release: RolloutState.RolloutState,
+  at: number,
+  size: number
+): RolloutState.RolloutState =>
+  release.phase === "promoting" ? { ...release, until: at + release.plan.deadlineMs + size * timePerNodeMs } : release
 
 /** Marks a release as failed so that it is not retried automatically. */
-export const given = (platform: UpgradeRecord.UpgradeRecord, program: Release.Release, at: number, reason: string) => ({
+export const markFailed = (
+  platform: UpgradeRecord.UpgradeRecord,
+  program: Release.Release,
+  at: number,
+  reason: string
+) => ({
   ...platform,
   failed: [
     ...platform.failed.filter(({ digest }) => digest !== program.digest),
@@ -93,7 +102,7 @@ export const given = (platform: UpgradeRecord.UpgradeRecord, program: Release.Re
 })
 
 /** Rolls back by starting an upgrade to the previous release, with no canary phase. */
-const reversed = (
+const reverse = (
   platform: UpgradeRecord.UpgradeRecord,
   upgrade: Upgrade.Upgrade,
   { at, master, numbers }: Pick<Now, "at" | "master" | "numbers">,
@@ -108,7 +117,7 @@ const reversed = (
     program: former,
     former: program,
     ...(upgrade.earlier === undefined ? {} : { earlier: upgrade.earlier }),
-    release: timed({ ...begun, phase: "promoting", verdict }, at, upgrade.size),
+    release: extendDeadline({ ...begun, phase: "promoting", verdict }, at, upgrade.size),
     // Keep tracking nodes that are in the middle of restarting.
     launches: upgrade.launches.filter((launch) => launch.name === launch.replaces && launch.state === "asked"),
     // These nodes may have started to leave already.
@@ -121,8 +130,8 @@ const reversed = (
   const text = failure === undefined
     ? `rolling back to ${from} at an operator's request`
     : `rolling back to ${from}: ${failure}`
-  const after = { ...platform, upgrade: Upgrade.noted(next, at, text) }
-  return given(after, program, at, failure ?? "an operator requested a rollback")
+  const after = { ...platform, upgrade: Upgrade.addStep(next, at, text) }
+  return markFailed(after, program, at, failure ?? "an operator requested a rollback")
 }
 
 /** Rolls back a promoted release that kept crashing on a node. Fails with `settled` if there is nothing to roll back, and with `unknown`
@@ -134,33 +143,33 @@ export const fallBack = (
 ): Result.Result<UpgradeRecord.UpgradeRecord, "settled" | "unknown"> => {
   const { upgrade } = platform
   if (upgrade === undefined) return Result.fail("unknown")
-  if (upgrade.final || upgrade.program.version !== version || Upgrade.wantedBy(upgrade) !== version) {
+  if (upgrade.final || upgrade.program.version !== version || Upgrade.targetVersion(upgrade) !== version) {
     return Result.fail("settled")
   }
   const failure = `${version} kept crashing on ${name}`
-  return Result.succeed(reversed(platform, upgrade, { ...now, numbers: CanaryAnalysis.none }, failure))
+  return Result.succeed(reverse(platform, upgrade, { ...now, numbers: CanaryAnalysis.none }, failure))
 }
 
-const apply = (platform: UpgradeRecord.UpgradeRecord, version: string | undefined, now: Now): Changed => {
+const apply = (platform: UpgradeRecord.UpgradeRecord, version: string | undefined, now: Now): CommandResult => {
   const { failed, found, upgrade } = platform
-  if (isRunning(platform)) return refused("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
+  if (isRunning(platform)) return reject("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
   if (found === undefined) {
-    return refused("no-release", `the source has no release ${version ?? `newer than ${now.running}`}`)
+    return reject("no-release", `the source has no release ${version ?? `newer than ${now.running}`}`)
   }
   if (version !== undefined && version !== found.version) {
-    return refused("no-release", `the source offers ${found.version}, not ${version}`)
+    return reject("no-release", `the source offers ${found.version}, not ${version}`)
   }
   const failure = failed.find(({ digest }) => digest === found.digest)
   return failure === undefined
     ? Result.succeed(begin(platform, found, now))
-    : refused(
+    : reject(
       "decided",
       `${found.version} was rolled back: ${failure.reason}; run \`shoal upgrade retry\` to try again`
     )
 }
 
 /** Reopens a finished upgrade with the same verdict and a new deadline, to replace the remaining nodes. */
-export const reopened = (upgrade: Upgrade.Upgrade, at: number): Upgrade.Upgrade => {
+export const reopen = (upgrade: Upgrade.Upgrade, at: number): Upgrade.Upgrade => {
   const { left: _, ...rest } = upgrade
   const { plan, serial, verdict } = upgrade.release
   const phase = verdict?.outcome === "promoted" ? "promoting" : "returning"
@@ -168,74 +177,76 @@ export const reopened = (upgrade: Upgrade.Upgrade, at: number): Upgrade.Upgrade 
   const release = { ...upgrade.release, serial: serial + 1, phase, until: at + plan.deadlineMs } as const
   return {
     ...rest,
-    release: timed(release, at, upgrade.size),
+    release: extendDeadline(release, at, upgrade.size),
     launches: upgrade.launches.filter(({ state }) => state !== "failed")
   }
 }
 
-const retry = (platform: UpgradeRecord.UpgradeRecord, now: Now): Changed => {
+const retry = (platform: UpgradeRecord.UpgradeRecord, now: Now): CommandResult => {
   const { failed, found, upgrade } = platform
   if (upgrade !== undefined && RolloutState.isOver(upgrade.release) && (upgrade.left ?? 0) > 0) {
-    const again = reopened(upgrade, now.at)
+    const again = reopen(upgrade, now.at)
     return Result.succeed({
       ...platform,
-      upgrade: Upgrade.noted(again, now.at, "retrying the remaining nodes")
+      upgrade: Upgrade.addStep(again, now.at, "retrying the remaining nodes")
     })
   }
-  if (isRunning(platform)) return refused("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
+  if (isRunning(platform)) return reject("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
   const last = failed.at(-1)
   const program = [found, upgrade?.program, upgrade?.former].find((one) => one?.digest === last?.digest)
-  if (last === undefined || program === undefined) return refused("no-release", "there is no failed upgrade to retry")
+  if (last === undefined || program === undefined) return reject("no-release", "there is no failed upgrade to retry")
   const open = { ...platform, failed: failed.filter(({ digest }) => digest !== program.digest) }
   return Result.succeed(begin(open, program, now))
 }
 
-const abort = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: Now): Changed => {
+const abort = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: Now): CommandResult => {
   const { final, release } = upgrade
   if (release.phase === "returning" || release.verdict?.outcome === "returned") {
-    return refused("decided", `the upgrade to ${release.to} was already aborted`)
+    return reject("decided", `the upgrade to ${release.to} was already aborted`)
   }
-  if (final) return refused("decided", `${release.to} is finalized and can no longer be rolled back to ${release.from}`)
+  if (final) return reject("decided", `${release.to} is finalized and can no longer be rolled back to ${release.from}`)
   const isDecided = release.verdict !== undefined
   return isDecided || !now.canReturn
-    ? Result.succeed(reversed(platform, upgrade, now))
-    : told(platform, upgrade, { _tag: "abort" }, now)
+    ? Result.succeed(reverse(platform, upgrade, now))
+    : applyRolloutCommand(platform, upgrade, { _tag: "abort" }, now)
 }
 
-const told = (
+const applyRolloutCommand = (
   platform: UpgradeRecord.UpgradeRecord,
   upgrade: Upgrade.Upgrade,
   command: RolloutState.Command,
   { at, numbers }: Now
-): Changed =>
-  Result.mapBoth(RolloutState.tell(upgrade.release, command, at, numbers), {
+): CommandResult =>
+  Result.mapBoth(RolloutState.applyCommand(upgrade.release, command, at, numbers), {
     onFailure: (detail) => ({ reason: "decided", detail }),
     onSuccess: (release) => {
-      const next = Upgrade.noted(
-        { ...upgrade, release: timed(release, at, upgrade.size) },
+      const next = Upgrade.addStep(
+        { ...upgrade, release: extendDeadline(release, at, upgrade.size) },
         at,
         `${command._tag} requested by an operator`
       )
       const after = { ...platform, upgrade: next }
-      return command._tag === "abort" ? given(after, upgrade.program, at, "an operator requested a rollback") : after
+      return command._tag === "abort"
+        ? markFailed(after, upgrade.program, at, "an operator requested a rollback")
+        : after
     }
   })
 
-const finalize = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: Now): Changed => {
-  if (isRunning(platform)) return refused("running", `the upgrade to ${upgrade.program.version} is still in progress`)
+const finalize = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: Now): CommandResult => {
+  if (isRunning(platform)) return reject("running", `the upgrade to ${upgrade.program.version} is still in progress`)
   return Result.succeed({
     ...platform,
-    upgrade: upgrade.final ? upgrade : Upgrade.noted({ ...upgrade, final: true }, now.at, "finalized by an operator")
+    upgrade: upgrade.final ? upgrade : Upgrade.addStep({ ...upgrade, final: true }, now.at, "finalized by an operator")
   })
 }
 
 /** Applies an operator's command, or returns the reason for rejecting it. */
-export const tell = (platform: UpgradeRecord.UpgradeRecord, command: Command, now: Now): Changed => {
+export const tell = (platform: UpgradeRecord.UpgradeRecord, command: Command, now: Now): CommandResult => {
   const { upgrade } = platform
   if (command._tag === "apply") return apply(platform, command.version, now)
   if (command._tag === "retry") return retry(platform, now)
-  if (upgrade === undefined) return refused("no-release", nothing)
+  if (upgrade === undefined) return reject("no-release", nothing)
   if (command._tag === "finalize") return finalize(platform, upgrade, now)
   if (command._tag === "abort") return abort(platform, upgrade, now)
-  return told(platform, upgrade, command, now)
+  return applyRolloutCommand(platform, upgrade, command, now)
 }

@@ -35,7 +35,7 @@ const id = Effect.map(
 )
 
 /** Runs the master's reconcile loop until interrupted. */
-export const orders = Effect.fnUntraced(function*(book: UpgradeStore) {
+export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
   const cluster = yield* ClusterManager
   const infrastructure = yield* Infrastructure
   const own = yield* LocalNode
@@ -56,31 +56,31 @@ export const orders = Effect.fnUntraced(function*(book: UpgradeStore) {
     )
 
   const step = Effect.gen(function*() {
-    const platform = yield* book.read
+    const platform = yield* store.read
     const { upgrade } = platform
     if (upgrade === undefined) return false
     const isGrowing = upgrade.release.verdict === undefined
     const action = Planner.step(platform, {
       at: yield* Clock.currentTimeMillis,
       self: own.name,
-      nodes: yield* book.nodes,
+      nodes: yield* store.nodes,
       successor: infrastructure.successor,
-      numbers: isGrowing ? yield* book.numbersOf(platform) : CanaryAnalysis.none,
-      canReturn: !isGrowing || (yield* book.answers(upgrade.release.from)),
+      numbers: isGrowing ? yield* store.numbersOf(platform) : CanaryAnalysis.none,
+      canReturn: !isGrowing || (yield* store.answers(upgrade.release.from)),
       ids: yield* Effect.replicateEffect(id, maxIds),
       refusedAt
     })
     if (action._tag === "Wait") return false
     if (action._tag === "HandOver") yield* handOver(action.to)
     else {
-      yield* book.update((now) =>
+      yield* store.update((now) =>
         now.revision === platform.revision ? Result.succeed(action.platform) : Result.fail("changed" as const)
       )
     }
     return action._tag === "Write"
   })
 
-  const turn = Effect.gen(function*() {
+  const reconcile = Effect.gen(function*() {
     if ((yield* cluster.view).role === "master") yield* Reconcile.run(step)
   }).pipe(
     Effect.catch((error) =>
@@ -91,14 +91,14 @@ export const orders = Effect.fnUntraced(function*(book: UpgradeStore) {
     Effect.catchCause((cause) => Effect.logError("failed to reconcile the upgrade", cause))
   )
   return yield* Effect.forever(Effect.gen(function*() {
-    yield* turn
-    yield* Effect.sleep(Commands.isRunning(yield* book.read) ? busyEvery : idleEvery)
+    yield* reconcile
+    yield* Effect.sleep(Commands.isRunning(yield* store.read) ? busyEvery : idleEvery)
   }))
 })
 
 /** Polls for a newer release. Acts only on two identical results in a row, because one could come from a stale
  * cache. */
-export const looks = Effect.fnUntraced(function*(book: UpgradeStore, settings: Settings) {
+export const pollSource = Effect.fnUntraced(function*(store: UpgradeStore, settings: Settings) {
   const cluster = yield* ClusterManager
   const source = yield* ReleaseSource
   const own = yield* LocalNode
@@ -106,21 +106,23 @@ export const looks = Effect.fnUntraced(function*(book: UpgradeStore, settings: S
   let failures = 0
   let waitMs: number | undefined
 
-  const note = Effect.fnUntraced(function*(program: Release | undefined) {
+  const recordRelease = Effect.fnUntraced(function*(program: Release | undefined) {
     const now = {
       ...settings,
       at: yield* Clock.currentTimeMillis,
       running: own.version,
       master: own.name,
-      size: (yield* book.nodes).length
+      size: (yield* store.nodes).length
     }
-    if (Planner.found(yield* book.read, program, now) === undefined) return
+    if (Planner.recordRelease(yield* store.read, program, now) === undefined) return
     yield* Effect.ignore(
-      book.update((platform) => Result.fromNullishOr(Planner.found(platform, program, now), () => "known" as const))
+      store.update((platform) =>
+        Result.fromNullishOr(Planner.recordRelease(platform, program, now), () => "known" as const)
+      )
     )
   })
 
-  const look = Effect.gen(function*() {
+  const poll = Effect.gen(function*() {
     const answer = yield* Effect.result(source.newest(own.version))
     if (Result.isFailure(answer)) {
       failures++
@@ -133,19 +135,19 @@ export const looks = Effect.fnUntraced(function*(book: UpgradeStore, settings: S
           cause: message
         })
       }
-      return yield* Effect.ignore(book.update((platform) => Planner.troubled(platform, message)))
+      return yield* Effect.ignore(store.update((platform) => Planner.recordSourceError(platform, message)))
     }
     failures = 0
     waitMs = undefined
     const found = answer.success
     const isSame = before !== undefined && digestOf(before) === digestOf(found)
     before = found
-    if (isSame) yield* note(Option.getOrUndefined(found))
+    if (isSame) yield* recordRelease(Option.getOrUndefined(found))
   })
 
   return yield* Effect.forever(Effect.gen(function*() {
     const { role } = yield* cluster.view
-    if (role === "master") yield* look
+    if (role === "master") yield* poll
     else before = undefined
     const draw = yield* Random.next
     yield* Effect.sleep(role === "master" ? source.pauseMs({ failures, waitMs, draw }) : idleEvery)

@@ -17,7 +17,7 @@ import * as Upkeep from "./Upkeep.ts"
 
 const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
 /** Poll interval for the status of a launch. */
-const followEvery = "1 second"
+const pollInterval = "1 second"
 /** Exponential backoff that also honors the source's `Retry-After`, up to one minute. */
 const fetchBackoff = Schedule.exponential("1 second").pipe(
   Schedule.setInputType<SourceError>(),
@@ -29,7 +29,7 @@ const fetchBackoff = Schedule.exponential("1 second").pipe(
 const isTransient = ({ reason }: SourceError): boolean => reason === "unreachable" || reason === "rate-limited"
 
 /** Returns a function that installs a release locally, retrying transient errors. */
-const fetched = Effect.gen(function*() {
+const makeInstaller = Effect.gen(function*() {
   const source = yield* ReleaseSource
   const own = yield* LocalNode
   return (program: Release.Release) => {
@@ -50,35 +50,40 @@ const fetched = Effect.gen(function*() {
   }
 })
 
-const tell = (book: UpgradeStore, id: string, state: Upgrade.Launch["state"], detail?: string) =>
+const recordState = (store: UpgradeStore, id: string, state: Upgrade.Launch["state"], detail?: string) =>
   Effect.flatMap(
     Clock.currentTimeMillis,
     (at) =>
-      book.update((platform) =>
-        NodeTasks.told(platform, { id, state, at, ...(detail === undefined ? {} : { detail: detail.slice(0, 300) }) })
+      store.update((platform) =>
+        NodeTasks.recordLaunchState(platform, {
+          id,
+          state,
+          at,
+          ...(detail === undefined ? {} : { detail: detail.slice(0, 300) })
+        })
       )
   )
 
 /** Retries until the failure is recorded, because a launch that still looks pending would be started again. */
-const tellFailure = (book: UpgradeStore, id: string, detail: string): Effect.Effect<void> =>
-  tell(book, id, "failed", detail).pipe(
-    Effect.retry({ schedule: Schedule.spaced(followEvery), while: (error) => error !== "known" }),
+const recordFailure = (store: UpgradeStore, id: string, detail: string): Effect.Effect<void> =>
+  recordState(store, id, "failed", detail).pipe(
+    Effect.retry({ schedule: Schedule.spaced(pollInterval), while: (error) => error !== "known" }),
     Effect.ignore
   )
 
 /** Returns a function that launches a node and monitors it until it is serving or has failed. */
-const starts = Effect.fnUntraced(function*(book: UpgradeStore) {
+const makeLauncher = Effect.fnUntraced(function*(store: UpgradeStore) {
   const infrastructure = yield* Infrastructure
   const own = yield* LocalNode
-  const fetch = yield* fetched
+  const fetch = yield* makeInstaller
 
   /** Checks a launch and returns whether monitoring can stop. */
   const follow = Effect.fnUntraced(function*({ id }: Upgrade.Launch) {
-    const launch = (yield* book.read).upgrade?.launches.find((one) => one.id === id)
+    const launch = (yield* store.read).upgrade?.launches.find((one) => one.id === id)
     if (launch === undefined || launch.state === "serving" || launch.state === "failed") return true
     const found = (yield* infrastructure.list).find((one) => one.id === id)
     if (found?.state !== "ended") return false
-    yield* tellFailure(book, id, found.detail ?? "it exited with no output")
+    yield* recordFailure(store, id, found.detail ?? "it exited with no output")
     return true
   })
 
@@ -90,22 +95,22 @@ const starts = Effect.fnUntraced(function*(book: UpgradeStore) {
       yield* infrastructure.launch({ id, name, replaces, installed })
       if (name === own.name) return yield* own.leave
     }
-    while (!(yield* Effect.orElseSucceed(follow(launch), () => false))) yield* Effect.sleep(followEvery)
+    while (!(yield* Effect.orElseSucceed(follow(launch), () => false))) yield* Effect.sleep(pollInterval)
   })
 
   return (launch: Upgrade.Launch, program: Release.Release) =>
     Effect.catch(
       start(launch, program),
-      (error: SourceError | InfrastructureError) => tellFailure(book, launch.id, error.message)
+      (error: SourceError | InfrastructureError) => recordFailure(store, launch.id, error.message)
     )
 })
 
-export const duties = Effect.fnUntraced(function*(book: UpgradeStore) {
+export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
   const cluster = yield* ClusterManager
   const infrastructure = yield* Infrastructure
   const { by, successor } = infrastructure
   const own = yield* LocalNode
-  const start = yield* starts(book)
+  const start = yield* makeLauncher(store)
   const cleanUp = yield* Upkeep.cleanup
   const started = yield* FiberMap.make<string>()
   const isInPlace = successor(own.name) === own.name
@@ -116,10 +121,10 @@ export const duties = Effect.fnUntraced(function*(book: UpgradeStore) {
   const end = (id: string) =>
     infrastructure.end(id).pipe(
       Effect.andThen(Effect.sync(() => ended.add(id))),
-      Effect.catch(() => Effect.sleep(followEvery))
+      Effect.catch(() => Effect.sleep(pollInterval))
     )
 
-  const fulfil = Effect.fnUntraced(function*(duty: NodeTasks.Duty) {
+  const execute = Effect.fnUntraced(function*(duty: NodeTasks.Task) {
     switch (duty._tag) {
       case "Launch":
         return yield* FiberMap.run(started, duty.launch.id, start(duty.launch, duty.program), { onlyIfMissing: true })
@@ -127,38 +132,38 @@ export const duties = Effect.fnUntraced(function*(book: UpgradeStore) {
         if (!ended.has(duty.id)) yield* FiberMap.run(started, `end ${duty.id}`, end(duty.id), { onlyIfMissing: true })
         return
       case "Ready":
-        if (yield* own.isReady) yield* Effect.ignore(tell(book, duty.id, "ready"))
+        if (yield* own.isReady) yield* Effect.ignore(recordState(store, duty.id, "ready"))
         return
       case "Serve":
         yield* own.takeAddress
         memory = { ...memory, hasAddress: true }
-        return yield* Effect.ignore(tell(book, duty.id, "serving"))
+        return yield* Effect.ignore(recordState(store, duty.id, "serving"))
       case "Leave":
         yield* Effect.annotateLogs(Effect.logInfo("leaving the cluster as part of an upgrade"), { why: duty.why })
         return yield* Effect.andThen(own.leave, Effect.never)
     }
   })
 
-  const turn = Effect.gen(function*() {
-    const platform = yield* book.read
+  const reconcile = Effect.gen(function*() {
+    const platform = yield* store.read
     const { bootId, role } = yield* cluster.view
-    const seen: NodeTasks.Seen = { at: yield* Clock.currentTimeMillis, by, nodes: yield* book.nodes }
+    const view: NodeTasks.Observation = { at: yield* Clock.currentTimeMillis, by, nodes: yield* store.nodes }
     const { launch, name, version } = own
-    memory = NodeTasks.remembered(platform, { ...memory, launch, version }, seen)
+    memory = NodeTasks.updateMemory(platform, { ...memory, launch, version }, view)
     const state = { ...memory, name, run: bootId, version, launch, isInPlace, isMaster: role === "master" }
-    const eligible = own.launch === undefined || NodeTasks.isEligible(platform, state, seen.at)
+    const eligible = own.launch === undefined || NodeTasks.isEligible(platform, state, view.at)
     if (own.launch !== undefined && eligible !== isEligible) {
       yield* own.setEligible(eligible)
       isEligible = eligible
     }
-    for (const duty of NodeTasks.of(platform, state, seen)) yield* fulfil(duty)
+    for (const duty of NodeTasks.of(platform, state, view)) yield* execute(duty)
     const isServing = own.launch === undefined || memory.hasAddress
     if (isServing) yield* cleanUp(platform)
     return Commands.isRunning(platform) || !isServing
   }).pipe(
     Effect.catchCause((cause) => Effect.as(Effect.logError("failed to run this node's upgrade tasks", cause), false))
   )
-  yield* Effect.ignore(book.refresh)
-  yield* Upkeep.reportCrashLoop(book)
-  return yield* Effect.forever(Effect.flatMap(turn, (isBusy) => Effect.sleep(isBusy ? busyEvery : idleEvery)))
+  yield* Effect.ignore(store.refresh)
+  yield* Upkeep.reportCrashLoop(store)
+  return yield* Effect.forever(Effect.flatMap(reconcile, (isBusy) => Effect.sleep(isBusy ? busyEvery : idleEvery)))
 })

@@ -18,7 +18,7 @@ export interface Memory {
   readonly aloneSince: number | undefined
 }
 
-export interface Own extends Memory {
+export interface LocalState extends Memory {
   readonly name: string
   readonly run: number
   readonly version: string
@@ -28,14 +28,14 @@ export interface Own extends Memory {
   readonly isMaster: boolean
 }
 
-export interface Seen {
+export interface Observation {
   readonly at: number
   readonly nodes: ReadonlyArray<Node>
   /** Whether each node launches its own replacement or the master launches all of them. */
   readonly by: "node" | "master"
 }
 
-export type Duty =
+export type Task =
   | { readonly _tag: "Launch"; readonly launch: Upgrade.Launch; readonly program: Release }
   /** Record that this node is ready. */
   | { readonly _tag: "Ready"; readonly id: string }
@@ -46,46 +46,53 @@ export type Duty =
   | { readonly _tag: "Leave"; readonly why: string }
 
 /** How long a launched node waits to see its launch in the record. */
-export const namedWithinMs = 10_000
+export const orphanTimeoutMs = 10_000
 const aloneForMs = 5000
 /** How long a canceled node has to leave before the driver stops it. The delay lets a partitioned node learn of the
  * cancellation. */
-const leftWithinMs = 60_000
+const leaveTimeoutMs = 60_000
 
 export const launchOf = (
   { upgrade }: UpgradeRecord.UpgradeRecord,
-  { launch }: Pick<Own, "launch">
+  { launch }: Pick<LocalState, "launch">
 ): Upgrade.Launch | undefined => launch === undefined ? undefined : upgrade?.launches.find(({ id }) => id === launch)
 
 /** Whether this node should leave the master role to `node`. If neither is eligible, the target version takes
  * precedence. */
-const isLeftTo =
-  ({ upgrade }: UpgradeRecord.UpgradeRecord, { version }: Pick<Own, "version">) => (node: Node): boolean =>
+const defersTo =
+  ({ upgrade }: UpgradeRecord.UpgradeRecord, { version }: Pick<LocalState, "version">) => (node: Node): boolean =>
     node.version !== version &&
-    (node.eligible || upgrade === undefined || Upgrade.wantedBy(upgrade) !== version)
+    (node.eligible || upgrade === undefined || Upgrade.targetVersion(upgrade) !== version)
 
 export const start = (at: number): Memory => ({ hasAddress: false, unnamedSince: at, aloneSince: undefined })
 
 /** Updates the in-memory state from the latest record and member list. */
-export const remembered = (
+export const updateMemory = (
   platform: UpgradeRecord.UpgradeRecord,
-  own: Memory & Pick<Own, "launch" | "version">,
-  { at, nodes }: Seen
+  own: Memory & Pick<LocalState, "launch" | "version">,
+  { at, nodes }: Observation
 ): Memory => ({
   hasAddress: own.hasAddress,
   unnamedSince: launchOf(platform, own) === undefined ? own.unnamedSince : at,
-  aloneSince: nodes.some(isLeftTo(platform, own)) ? undefined : own.aloneSince ?? at
+  aloneSince: nodes.some(defersTo(platform, own)) ? undefined : own.aloneSince ?? at
 })
 
 /** Whether nodes on other versions have been absent long enough for this node to take over. */
-const isAlone = ({ upgrade }: UpgradeRecord.UpgradeRecord, { aloneSince, isInPlace }: Own, at: number): boolean =>
-  aloneSince !== undefined && (at - aloneSince >= aloneForMs || (isInPlace && upgrade?.size === 1))
+const isAlone = (
+  { upgrade }: UpgradeRecord.UpgradeRecord,
+  { aloneSince, isInPlace }: LocalState,
+  at: number
+): boolean => aloneSince !== undefined && (at - aloneSince >= aloneForMs || (isInPlace && upgrade?.size === 1))
 
 /** Whether a node that was launched may become master. */
-export const isEligible = (platform: UpgradeRecord.UpgradeRecord, own: Own, at: number): boolean =>
+export const isEligible = (platform: UpgradeRecord.UpgradeRecord, own: LocalState, at: number): boolean =>
   own.hasAddress || isAlone(platform, own, at)
 
-const leaving = (platform: UpgradeRecord.UpgradeRecord, own: Own, { at, nodes }: Seen): string | undefined => {
+const reasonToLeave = (
+  platform: UpgradeRecord.UpgradeRecord,
+  own: LocalState,
+  { at, nodes }: Observation
+): string | undefined => {
   const { upgrade } = platform
   if (upgrade?.leaving.some(({ name, run }) => name === own.name && run === own.run) === true) {
     return "a replacement is serving"
@@ -93,7 +100,7 @@ const leaving = (platform: UpgradeRecord.UpgradeRecord, own: Own, { at, nodes }:
   if (own.launch === undefined || own.isInPlace) return undefined
   const launch = launchOf(platform, own)
   if (launch === undefined) {
-    return !own.hasAddress && at - own.unnamedSince >= namedWithinMs
+    return !own.hasAddress && at - own.unnamedSince >= orphanTimeoutMs
       ? "this node is not part of any upgrade"
       : undefined
   }
@@ -101,16 +108,20 @@ const leaving = (platform: UpgradeRecord.UpgradeRecord, own: Own, { at, nodes }:
   return launch.state === "failed" && !isNeeded ? "this node's launch was canceled" : undefined
 }
 
-const launches = ({ upgrade }: UpgradeRecord.UpgradeRecord, own: Own, { at, by, nodes }: Seen): ReadonlyArray<Duty> => {
+const launchTasks = (
+  { upgrade }: UpgradeRecord.UpgradeRecord,
+  own: LocalState,
+  { at, by, nodes }: Observation
+): ReadonlyArray<Task> => {
   if (upgrade === undefined) return []
   const { dismissed = [], former, launches, program } = upgrade
   const isOwn = ({ replaces }: { readonly replaces: string }) => by === "master" ? own.isMaster : replaces === own.name
   const asked = launches.filter((launch) =>
     isOwn(launch) && launch.state === "asked" && (launch.name !== own.name || launch.version !== own.version) &&
-    launch.version === (Upgrade.wantedBy(upgrade) ?? program.version)
+    launch.version === (Upgrade.targetVersion(upgrade) ?? program.version)
   )
   const stuck = dismissed.filter((one) =>
-    isOwn(one) && one.name !== one.replaces && at - one.at >= leftWithinMs &&
+    isOwn(one) && one.name !== one.replaces && at - one.at >= leaveTimeoutMs &&
     (one.isOther || !nodes.some(({ isAlive, name }) => isAlive && name === one.name))
   )
   return [
@@ -124,22 +135,22 @@ const launches = ({ upgrade }: UpgradeRecord.UpgradeRecord, own: Own, { at, by, 
 }
 
 /** Returns this node's current tasks. */
-export const of = (platform: UpgradeRecord.UpgradeRecord, own: Own, seen: Seen): ReadonlyArray<Duty> => {
-  const why = leaving(platform, own, seen)
+export const of = (platform: UpgradeRecord.UpgradeRecord, own: LocalState, view: Observation): ReadonlyArray<Task> => {
+  const why = reasonToLeave(platform, own, view)
   if (why !== undefined) return [{ _tag: "Leave", why }]
   const { upgrade } = platform
   const launch = launchOf(platform, own)
-  const duties = launches(platform, own, seen)
-  if (upgrade === undefined || launch === undefined || launch.version !== own.version) return duties
-  if (launch.state === "asked") return [...duties, { _tag: "Ready", id: launch.id }]
-  const isWanted = Upgrade.wantedBy(upgrade) === own.version || isAlone(platform, own, seen.at)
-  return launch.state === "ready" && isWanted ? [...duties, { _tag: "Serve", id: launch.id }] : duties
+  const tasks = launchTasks(platform, own, view)
+  if (upgrade === undefined || launch === undefined || launch.version !== own.version) return tasks
+  if (launch.state === "asked") return [...tasks, { _tag: "Ready", id: launch.id }]
+  const isWanted = Upgrade.targetVersion(upgrade) === own.version || isAlone(platform, own, view.at)
+  return launch.state === "ready" && isWanted ? [...tasks, { _tag: "Serve", id: launch.id }] : tasks
 }
 
 const order = ["asked", "ready", "serving", "failed"] as const
 
 /** Records a launch's new state. Fails with `known` if the launch is not listed or has already reached that state. */
-export const told = (
+export const recordLaunchState = (
   platform: UpgradeRecord.UpgradeRecord,
   news: Pick<Upgrade.Launch, "id" | "state" | "at" | "detail">
 ): Result.Result<UpgradeRecord.UpgradeRecord, "known"> => {
@@ -155,5 +166,5 @@ export const told = (
     failed: `failed: ${news.detail}`
   }
   const next = { ...upgrade, launches: upgrade.launches.map((one) => one === launch ? { ...one, ...news } : one) }
-  return Result.succeed({ ...platform, upgrade: Upgrade.noted(next, news.at, `${launch.name} ${texts[news.state]}`) })
+  return Result.succeed({ ...platform, upgrade: Upgrade.addStep(next, news.at, `${launch.name} ${texts[news.state]}`) })
 }

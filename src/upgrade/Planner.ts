@@ -12,7 +12,7 @@ import * as Replacement from "./Replacement.ts"
 import * as Upgrade from "./Upgrade.ts"
 import type * as UpgradeRecord from "./UpgradeRecord.ts"
 
-export interface Observed extends Replacement.Seen {
+export interface Observation extends Replacement.Observation {
   readonly at: number
   /** The name of this node, which is the master. */
   readonly self: string
@@ -36,53 +36,53 @@ export type Action =
 /** How long a rollback remains possible after the last node is replaced. */
 export const soakMs = 3_600_000
 /** Time allowed to download the release, start a node and join the cluster. */
-const startWithinMs = 300_000
+const launchTimeoutMs = 300_000
 /** Grace period for gossip to catch up with the record. */
-const seenWithinMs = 10_000
+const gossipGraceMs = 10_000
 /** Delay before retrying a failed handover. */
-const askAgainMs = 10_000
+const handoverRetryMs = 10_000
 /** Minimum time allowed for a rollback, even if it starts at the deadline. */
-const clearWithinMs = 300_000
+const minRollbackMs = 300_000
 
 const wait: Action = { _tag: "Wait" }
 
-interface At extends Observed {
+interface PlanContext extends Observation {
   readonly platform: UpgradeRecord.UpgradeRecord
 }
 
-const write = ({ at, platform }: At, upgrade: Upgrade.Upgrade, ...texts: ReadonlyArray<string>): Action => ({
+const write = ({ at, platform }: PlanContext, upgrade: Upgrade.Upgrade, ...texts: ReadonlyArray<string>): Action => ({
   _tag: "Write",
-  platform: { ...platform, upgrade: texts.reduce((all, text) => Upgrade.noted(all, at, text), upgrade) }
+  platform: { ...platform, upgrade: texts.reduce((all, text) => Upgrade.addStep(all, at, text), upgrade) }
 })
 
 // Launch tracking
 
 /** Returns the reason a launch failed, or undefined if it has not. */
-const failureOf = (launch: Upgrade.Launch, seen: At): string | undefined => {
-  const { at, nodes } = seen
+const failureOf = (launch: Upgrade.Launch, view: PlanContext): string | undefined => {
+  const { at, nodes } = view
   const { name, replaces, state, version } = launch
   const age = at - launch.at
   const isThere = nodes.some((node) => node.name === name && node.version === version)
-  if (state === "ready" || state === "serving") return isThere || age < seenWithinMs ? undefined : "it exited"
-  if (age >= startWithinMs) return `it was not ready within ${startWithinMs / 1000} s`
+  if (state === "ready" || state === "serving") return isThere || age < gossipGraceMs ? undefined : "it exited"
+  if (age >= launchTimeoutMs) return `it was not ready within ${launchTimeoutMs / 1000} s`
   const isAlone = !isThere && name !== replaces && !nodes.some((node) => node.name === replaces)
-  return isAlone && age >= seenWithinMs ? `${replaces} exited before its replacement joined` : undefined
+  return isAlone && age >= gossipGraceMs ? `${replaces} exited before its replacement joined` : undefined
 }
 
 /** Whether a launched node has fully replaced its predecessor. */
-const isFinished = ({ name, replaces, state }: Upgrade.Launch, { nodes, platform }: At): boolean =>
+const isFinished = ({ name, replaces, state }: Upgrade.Launch, { nodes, platform }: PlanContext): boolean =>
   state === "serving" && platform.upgrade?.release.verdict !== undefined &&
   (name === replaces || !nodes.some((node) => node.name === replaces))
 
 /** Whether a launch is no longer needed and can be dropped from the record. */
-const isGivenUp = (launch: Upgrade.Launch, upgrade: Upgrade.Upgrade, { nodes }: At): boolean => {
+const isObsolete = (launch: Upgrade.Launch, upgrade: Upgrade.Upgrade, { nodes }: PlanContext): boolean => {
   const { name, replaces, version } = launch
   // The node to be replaced has rejoined and already runs the launch's version.
   if (
     name !== replaces && Replacement.isPending(launch) &&
     nodes.some((node) => node.name === replaces && node.version === version)
   ) return true
-  const wanted = Upgrade.wantedBy(upgrade)
+  const wanted = Upgrade.targetVersion(upgrade)
   if (wanted === undefined || wanted === version) return false
   return name === replaces
     ? nodes.some((node) => node.name === name)
@@ -90,33 +90,33 @@ const isGivenUp = (launch: Upgrade.Launch, upgrade: Upgrade.Upgrade, { nodes }: 
 }
 
 /** Whether a node that was marked as leaving is still a member and should still leave. */
-const isToLeave = (
+const shouldLeave = (
   { name, run }: Pick<Replacement.Node, "name" | "run">,
   upgrade: Upgrade.Upgrade,
-  seen: At
+  view: PlanContext
 ): boolean => {
-  const node = seen.nodes.find((one) => one.name === name && one.run === run)
+  const node = view.nodes.find((one) => one.name === name && one.run === run)
   return node !== undefined &&
-    (node.version !== Upgrade.wantedBy(upgrade) || seen.nodes.some((one) => one.name === seen.successor(name)))
+    (node.version !== Upgrade.targetVersion(upgrade) || view.nodes.some((one) => one.name === view.successor(name)))
 }
 
 const maxFailed = 10
 
 /** Records failed launches and prunes finished ones. Returns undefined if nothing changed. */
-const tidied = (upgrade: Upgrade.Upgrade, seen: At): Action | undefined => {
+const pruneLaunches = (upgrade: Upgrade.Upgrade, view: PlanContext): Action | undefined => {
   const texts: Array<string> = []
   const finished = new Set<string>()
   const kept = new Set<string>()
   const launches = upgrade.launches.flatMap((launch): ReadonlyArray<Upgrade.Launch> => {
     if (launch.state === "failed") return [launch]
-    if (isGivenUp(launch, upgrade, seen)) return []
-    const detail = failureOf(launch, seen)
+    if (isObsolete(launch, upgrade, view)) return []
+    const detail = failureOf(launch, view)
     if (detail !== undefined) {
       kept.add(launch.replaces)
       texts.push(`${launch.name} failed: ${detail}`)
-      return [{ ...launch, state: "failed", at: seen.at, detail }]
+      return [{ ...launch, state: "failed", at: view.at, detail }]
     }
-    if (!isFinished(launch, seen)) return [launch]
+    if (!isFinished(launch, view)) return [launch]
     finished.add(launch.replaces)
     const { name, replaces, version } = launch
     texts.push(name === replaces ? `${name} now runs ${version}` : `${name} has replaced ${replaces}`)
@@ -125,28 +125,33 @@ const tidied = (upgrade: Upgrade.Upgrade, seen: At): Action | undefined => {
   const failed = launches.filter(({ state }) => state === "failed")
   const isReplaced = ({ replaces }: Upgrade.Launch) => finished.has(replaces)
   const forgotten = new Set([...failed.slice(0, Math.max(0, failed.length - maxFailed)), ...failed.filter(isReplaced)])
-  const leaving = upgrade.leaving.filter((one) => !kept.has(one.name) && isToLeave(one, upgrade, seen))
+  const leaving = upgrade.leaving.filter((one) => !kept.has(one.name) && shouldLeave(one, upgrade, view))
   const rest = launches.filter((one) => !forgotten.has(one))
   const isSame = texts.length === 0 && rest.length === upgrade.launches.length &&
     leaving.length === upgrade.leaving.length
-  return isSame ? undefined : write(seen, { ...upgrade, launches: rest, leaving }, ...texts)
+  return isSame ? undefined : write(view, { ...upgrade, launches: rest, leaving }, ...texts)
 }
 
 // Canary phase
 
-const launched = (seen: At, upgrade: Upgrade.Upgrade, version: string, nodes: ReadonlyArray<Replacement.Node>) => {
+const addLaunches = (
+  view: PlanContext,
+  upgrade: Upgrade.Upgrade,
+  version: string,
+  nodes: ReadonlyArray<Replacement.Node>
+) => {
   const begun = nodes.flatMap((node, i): ReadonlyArray<Upgrade.Launch> => {
-    const id = seen.ids[i]
-    const name = seen.successor(node.name)
-    return id === undefined ? [] : [{ id, replaces: node.name, name, version, at: seen.at, state: "asked" }]
+    const id = view.ids[i]
+    const name = view.successor(node.name)
+    return id === undefined ? [] : [{ id, replaces: node.name, name, version, at: view.at, state: "asked" }]
   })
   return { ...upgrade, launches: [...upgrade.launches, ...begun] }
 }
 
 const asText = (nodes: ReadonlyArray<Replacement.Node>): string => nodes.map(({ name }) => name).join(", ")
 
-const startText = (seen: At, version: string, nodes: ReadonlyArray<Replacement.Node>): string =>
-  nodes.some(({ name }) => Replacement.isInPlace(seen, name))
+const startText = (view: PlanContext, version: string, nodes: ReadonlyArray<Replacement.Node>): string =>
+  nodes.some(({ name }) => Replacement.isInPlace(view, name))
     ? `restarting ${asText(nodes)} with ${version}`
     : `starting ${version} alongside ${asText(nodes)}`
 
@@ -155,13 +160,18 @@ const percent = (release: RolloutState.RolloutState): string => `${RolloutState.
 const countsText = ({ calls, errors }: CanaryAnalysis.Counts): string => `${errors} of ${calls} calls failed`
 
 /** Writes a rollout state transition along with its history entry. */
-const decided = (seen: At, upgrade: Upgrade.Upgrade, release: RolloutState.RolloutState, why?: string): Action => {
-  const { at, numbers, platform } = seen
+const recordTransition = (
+  view: PlanContext,
+  upgrade: Upgrade.Upgrade,
+  release: RolloutState.RolloutState,
+  why?: string
+): Action => {
+  const { at, numbers, platform } = view
   const { from, paused, phase, to } = release
   if (phase === "promoting") {
     return write(
-      seen,
-      { ...upgrade, release: Commands.timed(release, at, upgrade.size) },
+      view,
+      { ...upgrade, release: Commands.extendDeadline(release, at, upgrade.size) },
       `${to} ${numbers.next.calls === 0 ? "is ready" : `is as healthy as ${from}`}: upgrading every node`
     )
   }
@@ -169,8 +179,8 @@ const decided = (seen: At, upgrade: Upgrade.Upgrade, release: RolloutState.Rollo
     const reason = why ?? (release.verdict?.reason === "deadline"
       ? "it was not promoted by the deadline"
       : `${countsText(numbers.next)}; on ${from}, ${countsText(numbers.former)}`)
-    const given = Commands.given(platform, upgrade.program, at, reason)
-    return write({ ...seen, platform: given }, { ...upgrade, release }, `upgrade to ${to} aborted: ${reason}`)
+    const given = Commands.markFailed(platform, upgrade.program, at, reason)
+    return write({ ...view, platform: given }, { ...upgrade, release }, `upgrade to ${to} aborted: ${reason}`)
   }
   const texts = {
     "no-traffic": "paused: too few calls to evaluate the canary",
@@ -178,52 +188,55 @@ const decided = (seen: At, upgrade: Upgrade.Upgrade, release: RolloutState.Rollo
     "by-hand": "paused"
   }
   const text = paused === undefined ? `${percent(release)} of the calls go to ${to}` : texts[paused]
-  return write(seen, { ...upgrade, release }, text)
+  return write(view, { ...upgrade, release }, text)
 }
 
 /** Picks the nodes to launch canaries for. The master is only picked in a single-node cluster. */
-const canaries = (seen: At, upgrade: Upgrade.Upgrade): ReadonlyArray<Replacement.Node> => {
+const pickCanaries = (view: PlanContext, upgrade: Upgrade.Upgrade): ReadonlyArray<Replacement.Node> => {
   const { launches, last, release } = upgrade
   const failed = launches.filter(({ state }) => state === "failed")
   const missing = Upgrade.canariesFor(upgrade) - (launches.length - failed.length)
   if (release.paused !== undefined || missing <= 0 || failed.length >= Replacement.maxTries) return []
-  if (Replacement.isTooSoon(failed, seen.at)) return []
-  const nodes = Replacement.toLaunch(release.to, upgrade, seen)
+  if (Replacement.isBackingOff(failed, view.at)) return []
+  const nodes = Replacement.toLaunch(release.to, upgrade, view)
   const others = nodes.filter(({ name }) => name !== last)
-  return (upgrade.size > 1 ? others : nodes).slice(0, Math.min(missing, Replacement.roomFor(release.to, upgrade, seen)))
+  return (upgrade.size > 1 ? others : nodes).slice(
+    0,
+    Math.min(missing, Replacement.freeSlots(release.to, upgrade, view))
+  )
 }
 
-const grow = (seen: At, upgrade: Upgrade.Upgrade): Action => {
-  const { at, canReturn, numbers } = seen
+const grow = (view: PlanContext, upgrade: Upgrade.Upgrade): Action => {
+  const { at, canReturn, numbers } = view
   const { launches, release } = upgrade
   const { from, to, until } = release
   const ready = launches.filter(({ state }) => state === "ready" || state === "serving")
   const failed = launches.filter(({ state }) => state === "failed")
-  const observed: RolloutState.Observed = { live: from, isApplied: true, canReturn, numbers }
+  const observed: RolloutState.Observation = { live: from, isApplied: true, canReturn, numbers }
   const back = (reason: "errors" | "deadline", why: string): Action => {
-    const action = RolloutState.back(release, reason, observed, at)
-    return action._tag === "Write" ? decided(seen, upgrade, action.release, why) : wait
+    const action = RolloutState.rollBack(release, reason, observed, at)
+    return action._tag === "Write" ? recordTransition(view, upgrade, action.release, why) : wait
   }
   const last = failed.at(-1)
-  const lastWords = `${last?.name} failed: ${last?.detail}`
+  const lastFailure = `${last?.name} failed: ${last?.detail}`
   if (ready.length === 0) {
-    if (failed.length >= Replacement.maxTries) return back("errors", lastWords)
-    if (at >= until) return back("deadline", last === undefined ? "no node was ready by the deadline" : lastWords)
+    if (failed.length >= Replacement.maxTries) return back("errors", lastFailure)
+    if (at >= until) return back("deadline", last === undefined ? "no node was ready by the deadline" : lastFailure)
   }
-  const more = canaries(seen, upgrade)
-  if (more.length > 0) return write(seen, launched(seen, upgrade, to, more), startText(seen, to, more))
+  const more = pickCanaries(view, upgrade)
+  if (more.length > 0) return write(view, addLaunches(view, upgrade, to, more), startText(view, to, more))
   if (ready.length === 0) return wait
   // The hold time does not start until the first canary is ready.
   const since = Math.max(release.since, Math.min(...ready.map((launch) => launch.at)))
   const action = RolloutState.step({ ...release, since }, observed, at)
-  return action._tag === "Write" ? decided(seen, upgrade, action.release) : wait
+  return action._tag === "Write" ? recordTransition(view, upgrade, action.release) : wait
 }
 
 // Replacement phase
 
-const successorOf = (version: string, upgrade: Upgrade.Upgrade, { nodes, refusedAt, at, self }: At) => {
+const successorOf = (version: string, upgrade: Upgrade.Upgrade, { nodes, refusedAt, at, self }: PlanContext) => {
   if (nodes.find(({ name }) => name === self)?.version === version) return undefined
-  if (refusedAt !== undefined && at - refusedAt < askAgainMs) return undefined
+  if (refusedAt !== undefined && at - refusedAt < handoverRetryMs) return undefined
   const isWaiting = (name: string) => upgrade.launches.some((one) => one.name === name && Replacement.isPending(one))
   return nodes.find((node) =>
     node.version === version && node.eligible && node.isAlive && !isWaiting(node.name) &&
@@ -231,86 +244,86 @@ const successorOf = (version: string, upgrade: Upgrade.Upgrade, { nodes, refused
   )
 }
 
-const settled = (
-  seen: At,
+const finish = (
+  view: PlanContext,
   upgrade: Upgrade.Upgrade,
   version: string,
   others: ReadonlyArray<Replacement.Node>
 ): Action => {
-  const { at, numbers, platform } = seen
+  const { at, numbers, platform } = view
   const release = RolloutState.end(upgrade.release, at, numbers)
   // A rollback cannot itself be rolled back.
   const final = upgrade.final || release.verdict?.outcome !== "promoted" ||
     platform.failed.some(({ digest }) => digest === upgrade.former.digest)
   const launches = upgrade.launches.filter(({ state }) => state === "failed")
   const { settledAt = at } = upgrade
-  const skipped = seen.nodes.filter((node) => node.version !== version).map((node) => `${node.name} (${node.version})`)
+  const skipped = view.nodes.filter((node) => node.version !== version).map((node) => `${node.name} (${node.version})`)
   const text = others.length === 0
     ? `every node runs ${version}${skipped.length === 0 ? "" : `, except ${skipped.join(", ")}`}`
     : `${asText(others)} could not be replaced: run \`shoal upgrade retry\` to try again`
-  return write(seen, { ...upgrade, launches, release, settledAt, final, left: others.length }, text)
+  return write(view, { ...upgrade, launches, release, settledAt, final, left: others.length }, text)
 }
 
 /** Chooses the next action toward running `version` on every node. */
-const replace = (seen: At, upgrade: Upgrade.Upgrade, version: string, until: number): Action => {
-  const others = Replacement.othersThan(version, upgrade, seen)
+const replace = (view: PlanContext, upgrade: Upgrade.Upgrade, version: string, until: number): Action => {
+  const others = Replacement.nodesToReplace(version, upgrade, view)
   const isStarting = upgrade.launches.some((launch) =>
     launch.state !== "failed" && (launch.version === version || launch.name === launch.replaces)
   )
   const isDone = !isStarting && others.every((node) => Replacement.isStuck(node, version, upgrade))
-  if (isDone || seen.at >= until) return settled(seen, upgrade, version, others)
-  const successor = successorOf(version, upgrade, seen)
+  if (isDone || view.at >= until) return finish(view, upgrade, version, others)
+  const successor = successorOf(version, upgrade, view)
   if (successor !== undefined) return { _tag: "HandOver", to: successor.name }
-  const { launch, leave } = Replacement.next(version, upgrade, seen)
+  const { launch, leave } = Replacement.next(version, upgrade, view)
   if (leave.length > 0) {
     const leaving = [...upgrade.leaving, ...leave.map(({ name, run }) => ({ name, run }))]
-    return write(seen, { ...upgrade, leaving }, `${asText(leave)} may leave: a replacement is serving`)
+    return write(view, { ...upgrade, leaving }, `${asText(leave)} may leave: a replacement is serving`)
   }
   return launch.length === 0
     ? wait
-    : write(seen, launched(seen, upgrade, version, launch), startText(seen, version, launch))
+    : write(view, addLaunches(view, upgrade, version, launch), startText(view, version, launch))
 }
 
 /** A canary that joined after its launch was canceled leaves by itself, and is no reason to reopen the upgrade. */
-const isLateCanary = (node: Replacement.Node, { dismissed = [] }: Upgrade.Upgrade, { nodes }: At): boolean =>
+const isLateCanary = (node: Replacement.Node, { dismissed = [] }: Upgrade.Upgrade, { nodes }: PlanContext): boolean =>
   !node.eligible &&
   dismissed.some(({ name, replaces }) =>
     name === node.name && name !== replaces && nodes.some((other) => other.name === replaces)
   )
 
 /** Finalizes a finished upgrade after the rollback window, or reopens it if a node rejoins with the wrong version. */
-const rest = (seen: At, upgrade: Upgrade.Upgrade): Action => {
+const stepFinished = (view: PlanContext, upgrade: Upgrade.Upgrade): Action => {
   const { final, left = 0, release, settledAt = release.since } = upgrade
-  const others = Replacement.othersThan(Upgrade.wantedBy(upgrade) ?? release.from, upgrade, seen)
-    .filter((node) => !isLateCanary(node, upgrade, seen)).length
+  const others = Replacement.nodesToReplace(Upgrade.targetVersion(upgrade) ?? release.from, upgrade, view)
+    .filter((node) => !isLateCanary(node, upgrade, view)).length
   if (others > left) {
-    return write(seen, Commands.reopened(upgrade, seen.at), "resuming because a node joined with a different version")
+    return write(view, Commands.reopen(upgrade, view.at), "resuming because a node joined with a different version")
   }
-  if (others < left) return write(seen, { ...upgrade, left: others })
-  if (final || seen.at - settledAt < soakMs) return wait
+  if (others < left) return write(view, { ...upgrade, left: others })
+  if (final || view.at - settledAt < soakMs) return wait
   return write(
-    seen,
+    view,
     { ...upgrade, final: true },
     `${release.to} is finalized and can no longer be rolled back to ${release.from}`
   )
 }
 
 /** Chooses the next action. */
-export const step = (platform: UpgradeRecord.UpgradeRecord, observed: Observed): Action => {
+export const step = (platform: UpgradeRecord.UpgradeRecord, observed: Observation): Action => {
   const { upgrade } = platform
   if (upgrade === undefined) return wait
-  const seen: At = { ...observed, platform }
+  const view: PlanContext = { ...observed, platform }
   const { from, phase, to, until, verdict } = upgrade.release
-  if (phase === "over") return rest(seen, upgrade)
-  const tidy = tidied(upgrade, seen)
+  if (phase === "over") return stepFinished(view, upgrade)
+  const tidy = pruneLaunches(upgrade, view)
   if (tidy !== undefined) return tidy
-  if (phase === "promoting") return replace(seen, upgrade, to, until)
-  if (phase === "returning") return replace(seen, upgrade, from, Math.max(until, (verdict?.at ?? 0) + clearWithinMs))
-  return grow(seen, upgrade)
+  if (phase === "promoting") return replace(view, upgrade, to, until)
+  if (phase === "returning") return replace(view, upgrade, from, Math.max(until, (verdict?.at ?? 0) + minRollbackMs))
+  return grow(view, upgrade)
 }
 
 /** Records an error from the release source. Fails with `known` if it is already recorded. */
-export const troubled = (
+export const recordSourceError = (
   platform: UpgradeRecord.UpgradeRecord,
   message: string
 ): Result.Result<UpgradeRecord.UpgradeRecord, "known"> => {
@@ -319,7 +332,7 @@ export const troubled = (
 }
 
 /** Records a confirmed poll result and starts an upgrade if allowed. Returns undefined if nothing changed. */
-export const found = (
+export const recordRelease = (
   platform: UpgradeRecord.UpgradeRecord,
   program: Release | undefined,
   now: Omit<Commands.Now, "numbers" | "canReturn"> & { readonly announce: boolean }

@@ -34,7 +34,7 @@ export class ReleaseSource extends Context.Service<ReleaseSource, {
   /** A display name that contains no credentials. */
   readonly name: string
   /** Returns the delay before the next poll, which is longer for remote sources and after failures. */
-  readonly pauseMs: (looked: Poll.Looked) => number
+  readonly pauseMs: (looked: Poll.PollState) => number
   /** Finds the newest release above `running` that the policy allows. */
   readonly newest: (running: string) => Effect.Effect<Option.Option<Release>, SourceError>
   /** Finds a specific version, ignoring the policy. */

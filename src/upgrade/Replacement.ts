@@ -14,7 +14,7 @@ export interface Node {
   readonly isAlive: boolean
 }
 
-export interface Seen {
+export interface Observation {
   readonly at: number
   readonly nodes: ReadonlyArray<Node>
   /** Returns the name of a node's replacement. */
@@ -23,9 +23,9 @@ export interface Seen {
 
 /** Maximum attempts to replace a node before an operator must retry. */
 export const maxTries = 3
-const tryAgainMs = 5000
+const retryDelayMs = 5000
 
-export const isInPlace = ({ successor }: Seen, name: string): boolean => successor(name) === name
+export const isInPlace = ({ successor }: Observation, name: string): boolean => successor(name) === name
 
 const isLeaving = ({ leaving }: Upgrade.Upgrade, { name, run }: Node): boolean =>
   leaving.some((one) => one.name === name && one.run === run)
@@ -33,14 +33,18 @@ const isLeaving = ({ leaving }: Upgrade.Upgrade, { name, run }: Node): boolean =
 export const isPending = ({ state }: Upgrade.Launch): boolean => state === "asked" || state === "ready"
 
 /** Lists the nodes to replace. A version that no upgrade has involved was installed by an operator, and is left alone. */
-export const othersThan = (version: string, upgrade: Upgrade.Upgrade, { nodes }: Seen): ReadonlyArray<Node> => {
+export const nodesToReplace = (
+  version: string,
+  upgrade: Upgrade.Upgrade,
+  { nodes }: Observation
+): ReadonlyArray<Node> => {
   const known = Upgrade.knownVersions(upgrade)
   return nodes.filter((node) => node.version !== version && known.includes(node.version))
 }
 
 /** Whether the node has a replacement that is serving on the target version. */
-const isReplaced = (node: Node, version: string, upgrade: Upgrade.Upgrade, seen: Seen): boolean =>
-  seen.nodes.some((other) => {
+const isReplaced = (node: Node, version: string, upgrade: Upgrade.Upgrade, view: Observation): boolean =>
+  view.nodes.some((other) => {
     if (other.name === node.name || other.version !== version || !other.isAlive || isLeaving(upgrade, other)) {
       return false
     }
@@ -49,7 +53,7 @@ const isReplaced = (node: Node, version: string, upgrade: Upgrade.Upgrade, seen:
     // If the launch was pruned from the record, use eligibility instead: launched nodes become eligible once they are
     // serving.
     if (launch === undefined ? !other.eligible : launch.state !== "serving") return false
-    return seen.successor(node.name) === other.name ||
+    return view.successor(node.name) === other.name ||
       launches.some(({ name, replaces }) =>
         (replaces === node.name && name === other.name) || (replaces === other.name && name === node.name)
       )
@@ -59,8 +63,8 @@ const failedOf = ({ launches }: Upgrade.Upgrade, { name }: Node, version: string
   launches.filter((launch) => launch.replaces === name && launch.version === version && launch.state === "failed")
 
 /** Whether the exponential backoff after failed launches is still in effect. */
-export const isTooSoon = (failed: ReadonlyArray<Upgrade.Launch>, now: number): boolean =>
-  failed.length > 0 && now < Math.max(...failed.map(({ at }) => at)) + tryAgainMs * 2 ** (failed.length - 1)
+export const isBackingOff = (failed: ReadonlyArray<Upgrade.Launch>, now: number): boolean =>
+  failed.length > 0 && now < Math.max(...failed.map(({ at }) => at)) + retryDelayMs * 2 ** (failed.length - 1)
 
 /** Sorts nodes by name, with the original master last. */
 const inOrder = ({ last }: Upgrade.Upgrade, nodes: ReadonlyArray<Node>): ReadonlyArray<Node> =>
@@ -69,22 +73,22 @@ const inOrder = ({ last }: Upgrade.Upgrade, nodes: ReadonlyArray<Node>): Readonl
   )
 
 /** Returns how many nodes may be replaced at once. */
-const breadth = (upgrade: Upgrade.Upgrade, seen: Seen): number =>
-  seen.nodes.some(({ name }) => isInPlace(seen, name))
+const concurrencyFor = (upgrade: Upgrade.Upgrade, view: Observation): number =>
+  view.nodes.some(({ name }) => isInPlace(view, name))
     ? Math.max(1, Math.floor(upgrade.size / 5))
     : Math.min(8, Math.max(2, Math.ceil(upgrade.size / 5)))
 
 /** Lists the nodes whose replacements can be launched now. */
-export const toLaunch = (version: string, upgrade: Upgrade.Upgrade, seen: Seen): ReadonlyArray<Node> =>
-  inOrder(upgrade, othersThan(version, upgrade, seen)).filter((node) => {
-    const name = seen.successor(node.name)
+export const toLaunch = (version: string, upgrade: Upgrade.Upgrade, view: Observation): ReadonlyArray<Node> =>
+  inOrder(upgrade, nodesToReplace(version, upgrade, view)).filter((node) => {
+    const name = view.successor(node.name)
     const failed = failedOf(upgrade, node, version)
-    return !isLeaving(upgrade, node) && !isReplaced(node, version, upgrade, seen) &&
+    return !isLeaving(upgrade, node) && !isReplaced(node, version, upgrade, view) &&
       !upgrade.launches.some((launch) =>
         launch.replaces === node.name && launch.version === version && launch.state !== "failed"
       ) &&
-      !isStuck(node, version, upgrade) && !isTooSoon(failed, seen.at) &&
-      (name === node.name || !seen.nodes.some((other) => other.name === name))
+      !isStuck(node, version, upgrade) && !isBackingOff(failed, view.at) &&
+      (name === node.name || !view.nodes.some((other) => other.name === name))
   })
 
 /** Whether all attempts to replace the node have failed. */
@@ -92,7 +96,7 @@ export const isStuck = (node: Node, version: string, upgrade: Upgrade.Upgrade): 
   failedOf(upgrade, node, version).length >= maxTries
 
 /** Returns how many more launches the concurrency limit allows. */
-export const roomFor = (version: string, upgrade: Upgrade.Upgrade, seen: Seen): number => {
+export const freeSlots = (version: string, upgrade: Upgrade.Upgrade, view: Observation): number => {
   const begun = upgrade.launches.filter((launch) => {
     if (launch.name !== launch.replaces) {
       // A ready canary that is waiting for the verdict does not count toward the limit.
@@ -100,23 +104,23 @@ export const roomFor = (version: string, upgrade: Upgrade.Upgrade, seen: Seen): 
         (launch.state === "asked" || upgrade.release.verdict !== undefined)
     }
     return launch.state === "asked" &&
-      (launch.version === version || seen.nodes.every(({ name }) => name !== launch.name))
+      (launch.version === version || view.nodes.every(({ name }) => name !== launch.name))
   })
-  return Math.max(0, breadth(upgrade, seen) - begun.length)
+  return Math.max(0, concurrencyFor(upgrade, view) - begun.length)
 }
 
 /** Returns the nodes that need a replacement launched and the nodes that may leave. */
-export const next = (version: string, upgrade: Upgrade.Upgrade, seen: Seen): {
+export const next = (version: string, upgrade: Upgrade.Upgrade, view: Observation): {
   readonly launch: ReadonlyArray<Node>
   readonly leave: ReadonlyArray<Node>
 } => {
-  const others = othersThan(version, upgrade, seen)
+  const others = nodesToReplace(version, upgrade, view)
   const isLast = ({ name }: Node): boolean =>
     name !== upgrade.last || others.every((other) => other.name === name || isStuck(other, version, upgrade))
   const leaving = others.filter((node) => isLeaving(upgrade, node))
   const leave = inOrder(upgrade, others)
-    .filter((node) => !isLeaving(upgrade, node) && isLast(node) && isReplaced(node, version, upgrade, seen))
-    .slice(0, Math.max(0, breadth(upgrade, seen) - leaving.length))
-  const launch = toLaunch(version, upgrade, seen).filter(isLast).slice(0, roomFor(version, upgrade, seen))
+    .filter((node) => !isLeaving(upgrade, node) && isLast(node) && isReplaced(node, version, upgrade, view))
+    .slice(0, Math.max(0, concurrencyFor(upgrade, view) - leaving.length))
+  const launch = toLaunch(version, upgrade, view).filter(isLast).slice(0, freeSlots(version, upgrade, view))
   return { launch, leave }
 }

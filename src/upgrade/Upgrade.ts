@@ -70,7 +70,7 @@ export type Upgrade = typeof Upgrade.Type
 export const maxSteps = 50
 
 /** Returns the version that all nodes should run, or undefined before the verdict. */
-export const wantedBy = ({ release }: Upgrade): string | undefined =>
+export const targetVersion = ({ release }: Upgrade): string | undefined =>
   release.verdict === undefined ? undefined : release.verdict.outcome === "promoted" ? release.to : release.from
 
 /** Lists the versions that this cluster has upgraded from or to, oldest first. */
@@ -81,7 +81,7 @@ export const knownVersions = ({ earlier = [], former, program }: Upgrade): Reado
 ]
 
 /** Appends an entry to the upgrade's history. */
-export const noted = (upgrade: Upgrade, at: number, text: string): Upgrade => ({
+export const addStep = (upgrade: Upgrade, at: number, text: string): Upgrade => ({
   ...upgrade,
   steps: [...upgrade.steps, { at, text: text.slice(0, 300) }].slice(-maxSteps)
 })
@@ -90,7 +90,11 @@ const maxDismissed = 30
 const dismissedForMs = 600_000
 
 /** Adds the launches that an update cancels to `dismissed`, so that their nodes are not orphaned. */
-export const accounted = (before: Upgrade | undefined, after: Upgrade | undefined, at: number): Upgrade | undefined => {
+export const trackCanceled = (
+  before: Upgrade | undefined,
+  after: Upgrade | undefined,
+  at: number
+): Upgrade | undefined => {
   if (before === undefined || after === undefined) return after
   const isGivenUp = ({ id, state }: Launch) =>
     (state === "asked" || state === "ready") && !after.launches.some((one) => one.id === id && one.state !== "failed")

@@ -26,15 +26,15 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
   const cluster = yield* ClusterManager
   const source = yield* ReleaseSource
   const own = yield* LocalNode
-  const book = yield* UpgradeStore.make
-  yield* Effect.forkScoped(NodeReconciler.duties(book))
-  yield* Effect.forkScoped(Coordinator.orders(book))
-  yield* Effect.forkScoped(Coordinator.looks(book, settings))
+  const store = yield* UpgradeStore.make
+  yield* Effect.forkScoped(NodeReconciler.run(store))
+  yield* Effect.forkScoped(Coordinator.run(store))
+  yield* Effect.forkScoped(Coordinator.pollSource(store, settings))
 
   const statusOf = Effect.fnUntraced(function*(platform: UpgradeRecord.UpgradeRecord) {
     const { failed, found, problem, upgrade } = platform
     const { policy } = settings
-    const numbers = yield* book.numbersOf(platform)
+    const numbers = yield* store.numbersOf(platform)
     return { running: own.version, source: source.name, policy, found, problem, failed, upgrade, numbers }
   })
 
@@ -51,22 +51,22 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
   })
 
   return Upgrades.of({
-    status: Effect.flatMap(book.read, statusOf),
+    status: Effect.flatMap(store.read, statusOf),
     tell: Effect.fn("Upgrades.tell")(function*(command) {
-      yield* book.refresh
-      const platform = yield* book.read
+      yield* store.refresh
+      const platform = yield* store.read
       const found = yield* wanted(command, platform)
-      const nodes = yield* book.nodes
+      const nodes = yield* store.nodes
       const now: Commands.Now = {
         at: yield* Clock.currentTimeMillis,
-        numbers: yield* book.numbersOf(platform),
-        canReturn: platform.upgrade === undefined || (yield* book.answers(platform.upgrade.release.from)),
+        numbers: yield* store.numbersOf(platform),
+        canReturn: platform.upgrade === undefined || (yield* store.answers(platform.upgrade.release.from)),
         running: own.version,
         plan: settings.plan,
         master: (yield* cluster.view).reign?.id,
         size: nodes.length
       }
-      const after = yield* book.update((platform) =>
+      const after = yield* store.update((platform) =>
         Result.mapError(
           Commands.tell(found === undefined ? platform : { ...platform, found }, command, now),
           (refused) => new UpgradeRefused(refused)

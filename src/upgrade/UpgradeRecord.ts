@@ -35,7 +35,7 @@ export const empty: UpgradeRecord = { revision: 0, failed: [] }
 
 /** Prepares an update for writing by tracking canceled launches and incrementing the revision. */
 export const next = (before: UpgradeRecord, after: UpgradeRecord, at: number): UpgradeRecord => {
-  const upgrade = Upgrade.accounted(before.upgrade, after.upgrade, at)
+  const upgrade = Upgrade.trackCanceled(before.upgrade, after.upgrade, at)
   return { ...after, ...(upgrade === undefined ? {} : { upgrade }), revision: before.revision + 1 }
 }
 

@@ -13,13 +13,13 @@ import type * as UpgradeRecord from "./UpgradeRecord.ts"
 import type { UpgradeStore } from "./UpgradeStore.ts"
 
 /** Rolls the cluster back if this node fell back at startup; otherwise the master would upgrade it again. Retries until recorded. */
-export const reportCrashLoop = Effect.fnUntraced(function*(book: UpgradeStore) {
+export const reportCrashLoop = Effect.fnUntraced(function*(store: UpgradeStore) {
   const cluster = yield* ClusterManager
   const { crashed: version, name } = yield* LocalNode
   if (version === undefined) return
   while (true) {
     const now = { at: yield* Clock.currentTimeMillis, master: (yield* cluster.view).reign?.id }
-    const result = yield* Effect.result(book.update((platform) => Commands.fallBack(platform, { name, version }, now)))
+    const result = yield* Effect.result(store.update((platform) => Commands.fallBack(platform, { name, version }, now)))
     if (Result.isSuccess(result) || result.failure === "settled") return
     yield* Effect.sleep("500 millis")
   }
@@ -31,7 +31,7 @@ export const cleanup = Effect.gen(function*() {
   const source = yield* ReleaseSource
   let cleaned: string | undefined
   return Effect.fnUntraced(function*({ upgrade }: UpgradeRecord.UpgradeRecord) {
-    if (upgrade?.release.phase !== "over" || Upgrade.wantedBy(upgrade) !== own.version) return
+    if (upgrade?.release.phase !== "over" || Upgrade.targetVersion(upgrade) !== own.version) return
     const { final, former, left = 0, program, release } = upgrade
     const state = `${release.serial} ${final} ${left}`
     if (state === cleaned) return

@@ -568,13 +568,13 @@ describe("changes", () => {
     const cluster = started(["a"])
     const { ledger } = cluster.partsOf("a")
     const learn = (n: number) => ledger.learn(recordOf(n))
-    const count = 3 * CatalogFeed.pieceSize
+    const count = 3 * CatalogFeed.batchSize
     cluster.get(Effect.forEach(Array.from({ length: count }, (_, n) => n), learn, { discard: true }))
     const { names, told } = follow(cluster, "a")
     cluster.fork(learn(count))
     cluster.world.runFor(100)
     assert.lengthOf(names().split(","), count + 1)
-    assert.isTrue(told.every(({ functions }) => functions.length <= CatalogFeed.pieceSize))
+    assert.isTrue(told.every(({ functions }) => functions.length <= CatalogFeed.batchSize))
     assert.strictEqual(told.findIndex(({ whole }) => whole), told.length - 1)
   })
 })

@@ -38,7 +38,7 @@ const Writes = Schema.Array(Write).check(Schema.isMaxLength(12))
 const fromWrite = ([kind, epoch, sequence, master]: typeof Write.Type): CatalogState.FunctionRecord => {
   const at = stamp(epoch, sequence * 4 + ["live", "canary", "remove", "abort"].indexOf(kind), master)
   if (kind === "remove") return CatalogState.removal(name, at)
-  if (kind === "abort") return CatalogState.abortion(name, at)
+  if (kind === "abort") return CatalogState.abortMarker(name, at)
   return deploy((epoch + sequence) % 5, at, undefined, kind)
 }
 
@@ -95,7 +95,7 @@ describe("merging records", () => {
   it("remembers a bounded history", () => {
     const record = union(Array.from({ length: 100 }, (_, i) => deploy(i, stamp(1, i + 1))))
     assert.lengthOf(record.aliases["live"] ?? [], Aliases.maxHistory)
-    const aborted = union(Array.from({ length: 100 }, (_, i) => CatalogState.abortion(name, stamp(1, i))))
+    const aborted = union(Array.from({ length: 100 }, (_, i) => CatalogState.abortMarker(name, stamp(1, i))))
     assert.isAtMost(aborted.aborted.length, 64)
   })
 })
@@ -148,7 +148,7 @@ describe("a record", () => {
       deploy(1, stamp(1, 1)),
       CatalogState.removal(name, stamp(1, 2)),
       deploy(1, stamp(1, 3)),
-      CatalogState.abortion(name, stamp(1, 4))
+      CatalogState.abortMarker(name, stamp(1, 4))
     ])
     const verdicts = [1, 2, 3, 4, 5].map((sequence) => CatalogState.verdict(record, stamp(1, sequence)))
     assert.deepStrictEqual(verdicts, ["taken", "taken", "taken", "aborted", "unknown"])
@@ -211,7 +211,7 @@ describe("a catalog's state", () => {
     const state = CatalogState.make()
     assert.deepStrictEqual(CatalogState.nextStamp(state, { epoch: 1, master: "a", above: 0 }), stamp(1, 1))
     CatalogState.apply(state, named("a", 7))
-    CatalogState.apply(state, CatalogState.abortion(name, stamp(1, 9)))
+    CatalogState.apply(state, CatalogState.abortMarker(name, stamp(1, 9)))
     assert.deepStrictEqual(CatalogState.nextStamp(state, { epoch: 2, master: "b", above: 0 }), stamp(2, 10, "b"))
     assert.deepStrictEqual(CatalogState.nextStamp(state, { epoch: 2, master: "b", above: 12 }), stamp(2, 13, "b"))
   })

@@ -174,7 +174,7 @@ describe("a value of another kind", () => {
 describe("the merge of values", () => {
   const stamp = (sequence: number, master = "a") => ({ epoch: 1, sequence, master })
   const values = [[1, 5, "x"], [2, 3, "y"], [3, 4, "z"], [3, 4, "w"]].map(([sequence, count, by], i) =>
-    CatalogState.valuation("counter", name, {
+    CatalogState.valueChange("counter", name, {
       stamp: stamp(Number(sequence), String(i % 2)),
       text: counter.encode({ count: Number(count), by: String(by) })
     })
@@ -200,7 +200,7 @@ describe("the merge of values", () => {
     for (let n = 1; n <= 9; n++) {
       const text = counter.encode({ count: n % 3 === 0 ? 1 : 100, by: "a" })
       const other = Manifest.FunctionName.make(`f${n}`)
-      CatalogState.apply(state, CatalogState.valuation("counter", other, { stamp: stamp(n), text }))
+      CatalogState.apply(state, CatalogState.valueChange("counter", other, { stamp: stamp(n), text }))
     }
     assert.sameMembers([...state.values.keys()], ["f3", "f6", "f9", "f7", "f8"].map((id) => `counter/${id}`))
   })
@@ -213,8 +213,8 @@ describe("the disk", () => {
       const ledger = yield* RecordStore.open(Store.makeMemory(files), new Map([["counter", counter]]))
       const stamp = ledger.nextStamp(1, "a")
       const text = counter.encode({ count: 1, by: "a" })
-      yield* ledger.prepare(CatalogState.valuation("counter", name, { stamp: ledger.nextStamp(1, "b"), text }))
-      yield* ledger.commit(CatalogState.valuation("counter", name, { stamp, text }))
+      yield* ledger.prepare(CatalogState.valueChange("counter", name, { stamp: ledger.nextStamp(1, "b"), text }))
+      yield* ledger.commit(CatalogState.valueChange("counter", name, { stamp, text }))
       assert.deepStrictEqual([...files.keys()].filter((path) => /^(records|prepared)\//.test(path)), [])
       const again = yield* RecordStore.open(Store.makeMemory(files))
       assert.strictEqual(again.get("counter/hello")?.value?.text, text)

@@ -10,7 +10,7 @@ export type Step = typeof RolloutState.step
 interface Decision {
   readonly action: RolloutState.Action
   readonly before: RolloutState.RolloutState
-  readonly observed: RolloutState.Observed
+  readonly observed: RolloutState.Observation
   readonly at: number
   /** the move by which the live version was live */
   readonly move: number
@@ -105,7 +105,7 @@ class Trial {
   }
 
   private decide(driver: number): void {
-    const observed: RolloutState.Observed = {
+    const observed: RolloutState.Observation = {
       live: this.live,
       isApplied: !this.faults || this.chance(0.8),
       canReturn: !this.faults || this.chance(0.9),
@@ -146,7 +146,7 @@ class Trial {
       { _tag: "resume" },
       { _tag: "abort" }
     ])
-    const told = RolloutState.tell(this.written, command, this.now, this.counts)
+    const told = RolloutState.applyCommand(this.written, command, this.now, this.counts)
     if (Result.isSuccess(told)) this.write(told.success)
   }
 

@@ -81,7 +81,7 @@ const mutants: Readonly<Record<string, readonly [by: RegExp, step: ReleaseTrial.
   "takes one share back": [
     /^D5/,
     (release, observed, now) =>
-      release.phase === "growing" && release.stage > 0 && CanaryAnalysis.of(observed.numbers, 1) === "worse"
+      release.phase === "growing" && release.stage > 0 && CanaryAnalysis.evaluate(observed.numbers, 1) === "worse"
         ? write(release, { stage: release.stage - 1 })
         : RolloutState.step(release, observed, now)
   ]
@@ -103,7 +103,7 @@ const begun = (change: Partial<RolloutState.Plan> = {}) =>
 const observed = (
   next: CanaryAnalysis.Counts,
   former: CanaryAnalysis.Counts = { calls: 1000, errors: 0 }
-): RolloutState.Observed => ({
+): RolloutState.Observation => ({
   live: "a",
   isApplied: true,
   canReturn: true,
@@ -143,7 +143,7 @@ describe("a release", () => {
     assert.strictEqual(RolloutState.shareOf(paused), 1000)
     const late = { ...observed({ calls: 500, errors: 0 }), isApplied: false }
     assert.strictEqual(written(RolloutState.step(begun(), late, 60_000)).verdict?.reason, "deadline")
-    const again = Result.getOrThrow(RolloutState.tell(paused, { _tag: "resume" }, 70_000, late.numbers))
+    const again = Result.getOrThrow(RolloutState.applyCommand(paused, { _tag: "resume" }, 70_000, late.numbers))
     assert.deepStrictEqual([again.phase, again.until], ["growing", 130_000])
   })
 
@@ -156,7 +156,7 @@ describe("a release", () => {
   it("merges to the same in every order, a promotion before everything else", () => {
     const first = begun()
     const tell = (release: RolloutState.RolloutState, command: RolloutState.Command, at: number) =>
-      Result.getOrThrow(RolloutState.tell(release, command, at, observed({ calls: 1, errors: 0 }).numbers))
+      Result.getOrThrow(RolloutState.applyCommand(release, command, at, observed({ calls: 1, errors: 0 }).numbers))
     const promoted = tell(first, { _tag: "promote", share: 10_000 }, 5)
     const aborted = tell(tell(tell(first, { _tag: "pause" }, 6), { _tag: "resume" }, 7), { _tag: "abort" }, 8)
     const later = RolloutState.begin({ from: "a", to: "c", plan, before: first, now: 9 })
@@ -180,7 +180,7 @@ describe("a release", () => {
 describe("a judgement", () => {
   it("needs a difference that chance hardly makes, and enough calls", () => {
     const of = (next: readonly [number, number], former: readonly [number, number]) =>
-      CanaryAnalysis.of({
+      CanaryAnalysis.evaluate({
         next: { calls: next[0], errors: next[1] },
         former: { calls: former[0], errors: former[1] }
       }, 100)

@@ -71,7 +71,7 @@ const withUpgrade = (
   return { _tag: "Write", platform: { ...action.platform, upgrade: restore(action.platform.upgrade, upgrade) } }
 }
 
-const without = (isLeftOut: (duty: NodeTasks.Duty) => boolean): Rules["duties"] => (platform, own, seen) =>
+const without = (isLeftOut: (duty: NodeTasks.Task) => boolean): Rules["duties"] => (platform, own, seen) =>
   NodeTasks.of(platform, own, seen).filter((duty) => !isLeftOut(duty))
 
 /** Each rule left out, the invariant that it keeps, and a seed that shows it. */
@@ -120,7 +120,7 @@ const mutants: Readonly<Record<string, readonly [by: RegExp, seed: number, rules
   "does not end what hangs": [/^P5: .* hangs/, 51, { duties: without(({ _tag }) => _tag === "End") }],
   "lets a canary be master": [/^P6/, 49, { isEligible: () => true }],
   "tries again what has failed": [/^P7/, 60, {
-    found: (platform, program, now) => Planner.found({ ...platform, failed: [] }, program, now)
+    found: (platform, program, now) => Planner.recordRelease({ ...platform, failed: [] }, program, now)
   }],
   "leaves nodes behind that come back": [/^P8/, 12, {
     step: (platform, observed) =>

@@ -155,7 +155,7 @@ describe("a cluster with a source of releases", () => {
     const nodes = ["0.2.0", "0.4.0", "0.9.0"].map((version) => (
       { name: `on-${version}`, version, run: 1, eligible: true, isAlive: true }
     ))
-    const outdated = Replacement.othersThan("0.4.0", upgrade, { at: 0, nodes, successor: (name) => name })
+    const outdated = Replacement.nodesToReplace("0.4.0", upgrade, { at: 0, nodes, successor: (name) => name })
     assert.deepStrictEqual(outdated.map(({ version }) => version), ["0.2.0"])
   })
 

@@ -20,14 +20,14 @@ export interface Rules {
   readonly step: typeof Planner.step
   readonly duties: typeof NodeTasks.of
   readonly isEligible: typeof NodeTasks.isEligible
-  readonly found: typeof Planner.found
+  readonly found: typeof Planner.recordRelease
 }
 
 export const rules: Rules = {
   step: Planner.step,
   duties: NodeTasks.of,
   isEligible: NodeTasks.isEligible,
-  found: Planner.found
+  found: Planner.recordRelease
 }
 
 /** Who is killed, or what a person asks for. */
@@ -380,7 +380,8 @@ export class UpgradeTrial implements World {
   private tell(process: Process, id: string, state: Upgrade.Launch["state"], detail?: string): void {
     this.write(
       process.side,
-      (platform) => NodeTasks.told(platform, { id, state, at: this.now, ...(detail === undefined ? {} : { detail }) })
+      (platform) =>
+        NodeTasks.recordLaunchState(platform, { id, state, at: this.now, ...(detail === undefined ? {} : { detail }) })
     )
   }
 
@@ -428,14 +429,14 @@ export class UpgradeTrial implements World {
   private work(process: Process): void {
     const { launch, memory, name, run, side, version } = process
     if (!this.chance(0.4)) process.known = this.records[side] ?? UpgradeRecord.empty
-    const seen: NodeTasks.Seen = {
+    const seen: NodeTasks.Observation = {
       at: this.now,
       nodes: this.nodesAt(side),
       by: this.mode === "by master" ? "master" : "node"
     }
-    process.memory = NodeTasks.remembered(process.known, { ...memory, launch, version }, seen)
+    process.memory = NodeTasks.updateMemory(process.known, { ...memory, launch, version }, seen)
     const isMaster = this.masters[side] === run
-    const own: NodeTasks.Own = {
+    const own: NodeTasks.LocalState = {
       ...process.memory,
       name,
       run,

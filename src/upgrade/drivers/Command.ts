@@ -20,7 +20,7 @@ export interface Own extends LaunchEnv.Own {
 type Verb = "launch" | "list" | "end"
 
 /** `end` has a long timeout because the node drains its calls first. */
-const within = { launch: "2 minutes", list: "30 seconds", end: "20 minutes" } as const
+const timeouts = { launch: "2 minutes", list: "30 seconds", end: "20 minutes" } as const
 const maxOutput = 1024 * 1024
 
 const lastLine = (text: string): string =>
@@ -85,7 +85,7 @@ const run = async (
 }
 
 /** Parses the output of `list`, which has one line per node: `ID running` or `ID ended REASON`. */
-const read = (text: string, command: string): ReadonlyArray<Launched> =>
+const parseList = (text: string, command: string): ReadonlyArray<Launched> =>
   text.split("\n").map((line) => line.trim()).filter((line) => line !== "").map((line): Launched => {
     const [, id, state, detail] = /^([0-9a-f]{16}) (running|ended)(?: (.*))?$/.exec(line) ?? []
     if (id === undefined || (state !== "running" && state !== "ended")) {
@@ -102,17 +102,17 @@ const read = (text: string, command: string): ReadonlyArray<Launched> =>
 const make = (own: Own): Infrastructure["Service"] => {
   const { command, config } = own
   const folder = Path.resolve(config.dataDir, ".launches")
-  const ask = (verb: Verb, variables: Readonly<Record<string, string>> = {}) =>
+  const invoke = (verb: Verb, variables: Readonly<Record<string, string>> = {}) =>
     Effect.timeoutOrElse(attempt((signal) => run({ command, verb, variables, folder }, signal), folder), {
-      duration: within[verb],
-      orElse: () => Effect.fail(refuse(`\`${command} ${verb}\` timed out after ${within[verb]} and was killed`))
+      duration: timeouts[verb],
+      orElse: () => Effect.fail(refuse(`\`${command} ${verb}\` timed out after ${timeouts[verb]} and was killed`))
     })
-  const list = Effect.flatMap(ask("list"), (text) => attempt(async () => read(text, command)))
+  const list = Effect.flatMap(invoke("list"), (text) => attempt(async () => parseList(text, command)))
   const launch = (launch: Launch) =>
     Effect.gen(function*() {
       if ((yield* list).some(({ id }) => id === launch.id)) return
       const { entry, program } = launch.installed
-      yield* ask("launch", {
+      yield* invoke("launch", {
         ...LaunchEnv.variables(own, launch),
         ...(own.ring === undefined ? {} : { SHOAL_KEY: ClusterKey.format(own.ring.primary().secret) }),
         SHOAL_LAUNCH_ID: launch.id,
@@ -126,7 +126,7 @@ const make = (own: Own): Infrastructure["Service"] => {
     by: "master",
     launch,
     list,
-    end: (id) => Effect.asVoid(ask("end", { SHOAL_LAUNCH_ID: id }))
+    end: (id) => Effect.asVoid(invoke("end", { SHOAL_LAUNCH_ID: id }))
   })
 }
 

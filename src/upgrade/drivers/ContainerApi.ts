@@ -16,7 +16,7 @@ import { InfrastructureError } from "../Infrastructure.ts"
 
 const maxBytes = 16 * 1024 * 1024
 /** Retries wait 0.25, 0.5, 1 and 2 seconds. */
-const moreTries = 4
+const maxRetries = 4
 
 export interface Server {
   /** The name to show in errors. */
@@ -40,12 +40,12 @@ export interface Request {
   readonly within?: Duration.Input
 }
 
-export interface Answer {
+export interface Response {
   readonly status: number
   readonly bytes: Uint8Array
 }
 
-const exchange = async (
+const send = async (
   { headers, isSecure, options }: Server,
   { body, headers: more, method, path, type = "application/json" }: Request,
   signal: AbortSignal
@@ -66,14 +66,14 @@ const exchange = async (
 const Message = Schema.fromJsonString(Schema.Struct({ message: Schema.String }))
 
 /** Formats the message and status of an error response. */
-const wordsOf = ({ bytes, status }: Answer): string => {
+const describeError = ({ bytes, status }: Response): string => {
   const found = Schema.decodeExit(Message)(Buffer.from(bytes).toString())
   return `${found._tag === "Success" ? found.value.message.trim().slice(0, 200) : "no error message"} (${status})`
 }
 
-export type Ask = (request: Request) => Effect.Effect<Answer, InfrastructureError>
+export type Client = (request: Request) => Effect.Effect<Response, InfrastructureError>
 
-export const make = (server: Server): Ask => {
+export const make = (server: Server): Client => {
   const { name, remedy } = server
   const unreachable = (why: string) =>
     new InfrastructureError({ reason: "unreachable", message: `${name} ${why}: ${remedy}` })
@@ -83,13 +83,13 @@ export const make = (server: Server): Ask => {
   const once = (request: Request) => {
     const within = request.within ?? "30 seconds"
     return Effect.gen(function*() {
-      const response = yield* Effect.tryPromise({ try: (signal) => exchange(server, request, signal), catch: failed })
+      const response = yield* Effect.tryPromise({ try: (signal) => send(server, request, signal), catch: failed })
       const body = NodeStream.fromReadable({ evaluate: () => response, onError: failed })
       return { status: response.statusCode ?? 0, bytes: yield* HttpBody.read(body, { maxBytes, tooLarge }) }
     }).pipe(
       Effect.filterOrFail(
         ({ status }) => status !== 429 && status < 500,
-        (answer) => unreachable(`returned an error: ${wordsOf(answer)}`)
+        (response) => unreachable(`returned an error: ${describeError(response)}`)
       ),
       Effect.timeoutOrElse({
         duration: within,
@@ -99,25 +99,25 @@ export const make = (server: Server): Ask => {
     )
   }
   return (request) =>
-    Effect.retry(once(request), Schedule.exponential("250 millis").pipe(Schedule.upTo({ times: moreTries })))
+    Effect.retry(once(request), Schedule.exponential("250 millis").pipe(Schedule.upTo({ times: maxRetries })))
 }
 
 /** Decodes a successful response, and fails on any other status. */
 export const read = <A>(
   { name }: Server,
   schema: Schema.Codec<A, unknown>,
-  answer: Answer
+  response: Response
 ): Effect.Effect<A, InfrastructureError> => {
-  if (answer.status < 200 || answer.status > 299) return Effect.fail(refusal({ name }, answer))
-  const found = Schema.decodeExit(Schema.fromJsonString(schema))(Buffer.from(answer.bytes).toString())
-  return found._tag === "Success" ? Effect.succeed(found.value) : Effect.fail(misunderstood({ name }))
+  if (response.status < 200 || response.status > 299) return Effect.fail(rejectedError({ name }, response))
+  const found = Schema.decodeExit(Schema.fromJsonString(schema))(Buffer.from(response.bytes).toString())
+  return found._tag === "Success" ? Effect.succeed(found.value) : Effect.fail(malformedError({ name }))
 }
 
-export const misunderstood = ({ name }: Pick<Server, "name">): InfrastructureError =>
+export const malformedError = ({ name }: Pick<Server, "name">): InfrastructureError =>
   new InfrastructureError({
     reason: "malformed",
     message: `${name} sent an unexpected response: check that the configured address is correct`
   })
 
-export const refusal = ({ name }: Pick<Server, "name">, answer: Answer): InfrastructureError =>
-  new InfrastructureError({ reason: "refused", message: `${name} rejected the request: ${wordsOf(answer)}` })
+export const rejectedError = ({ name }: Pick<Server, "name">, response: Response): InfrastructureError =>
+  new InfrastructureError({ reason: "refused", message: `${name} rejected the request: ${describeError(response)}` })

@@ -29,7 +29,7 @@ export interface Own extends LaunchEnv.Own {
 
 const label = "shoal.launch"
 /** Number of exited containers to keep for their logs. */
-const remembered = 8
+const maxExited = 8
 
 const nameOf = (id: string): string => `shoal-launch-${id}`
 
@@ -53,7 +53,7 @@ const State = Schema.Struct({
 })
 
 /** Returns the last line of a Docker log stream, in which each frame has an 8-byte header. */
-export const lastWords = (log: Uint8Array): string => {
+export const lastLogLine = (log: Uint8Array): string => {
   const parts: Array<Uint8Array> = []
   const view = new DataView(log.buffer, log.byteOffset, log.byteLength)
   for (let at = 0; at < log.length;) {
@@ -71,20 +71,20 @@ export const lastWords = (log: Uint8Array): string => {
 
 const make = (own: Own): Infrastructure["Service"] => {
   const engine = server(own)
-  const ask = ContainerApi.make(engine)
+  const request = ContainerApi.make(engine)
   const get = <A>(path: string, schema: Schema.Codec<A, unknown>) =>
-    Effect.flatMap(ask({ method: "GET", path }), (answer) => ContainerApi.read(engine, schema, answer))
+    Effect.flatMap(request({ method: "GET", path }), (response) => ContainerApi.read(engine, schema, response))
   const stop = (name: string) =>
-    ask({
+    request({
       method: "POST",
       path: `/containers/${name}/stop?t=${Math.ceil(own.patienceMs / 1000)}`,
       within: Duration.millis(own.patienceMs + 30_000)
     })
   /** Fails unless the status is 2xx or one of `others`. */
-  const must = (answer: ContainerApi.Answer, ...others: ReadonlyArray<number>) =>
-    (answer.status >= 200 && answer.status < 300) || others.includes(answer.status)
+  const expectStatus = (response: ContainerApi.Response, ...others: ReadonlyArray<number>) =>
+    (response.status >= 200 && response.status < 300) || others.includes(response.status)
       ? Effect.void
-      : Effect.fail(ContainerApi.refusal(engine, answer))
+      : Effect.fail(ContainerApi.rejectedError(engine, response))
 
   const filters = encodeURIComponent(JSON.stringify({ label: [label] }))
   const found = Effect.map(
@@ -97,36 +97,39 @@ const make = (own: Own): Infrastructure["Service"] => {
       }).toSorted((a, b) => b.at - a.at)
   )
 
-  const look = ({ container, id }: { readonly container: string; readonly id: string }) =>
+  const inspect = ({ container, id }: { readonly container: string; readonly id: string }) =>
     Effect.gen(function*() {
       const { RestartCount = 0, State: state } = yield* get(`/containers/${container}/json`, State)
       if (state.Status === "running" && RestartCount === 0) return { id, state: "running" } satisfies Launched
-      const log = yield* ask({ method: "GET", path: `/containers/${container}/logs?stdout=true&stderr=true&tail=5` })
-      const words = log.status === 200 ? lastWords(log.bytes) : ""
+      const log = yield* request({
+        method: "GET",
+        path: `/containers/${container}/logs?stdout=true&stderr=true&tail=5`
+      })
+      const words = log.status === 200 ? lastLogLine(log.bytes) : ""
       const detail = [`exit ${state.ExitCode}`, state.Error ?? "", words].filter((text) => text !== "").join(": ")
       return { id, state: "ended", detail } satisfies Launched
     })
 
   const list = Effect.gen(function*() {
     const all = yield* found
-    const ended = all.filter(({ state }) => state !== "running" && state !== "restarting").slice(remembered)
-    for (const { container } of ended) yield* ask({ method: "DELETE", path: `/containers/${container}` })
-    return yield* Effect.forEach(all.filter((one) => !ended.includes(one)), look)
+    const ended = all.filter(({ state }) => state !== "running" && state !== "restarting").slice(maxExited)
+    for (const { container } of ended) yield* request({ method: "DELETE", path: `/containers/${container}` })
+    return yield* Effect.forEach(all.filter((one) => !ended.includes(one)), inspect)
   })
 
   const pull = (image: string) =>
     Effect.gen(function*() {
-      const known = yield* ask({ method: "GET", path: `/images/${image}/json` })
+      const known = yield* request({ method: "GET", path: `/images/${image}/json` })
       if (known.status === 200) return
-      const answer = yield* ask({
+      const response = yield* request({
         method: "POST",
         path: `/images/create?fromImage=${encodeURIComponent(image)}`,
         headers: yield* RegistryLogin.engineHeaders(image, process.env),
         within: "10 minutes"
       })
-      yield* must(answer)
+      yield* expectStatus(response)
       // Errors during a pull are reported in the body of a 200 response.
-      const error = /"error":\s*"((?:[^"\\]|\\.)*)"/.exec(Buffer.from(answer.bytes).toString())?.[1]
+      const error = /"error":\s*"((?:[^"\\]|\\.)*)"/.exec(Buffer.from(response.bytes).toString())?.[1]
       if (error !== undefined) {
         return yield* new InfrastructureError({
           reason: "refused",
@@ -155,12 +158,12 @@ const make = (own: Own): Infrastructure["Service"] => {
       yield* attempt(() => LocalToken.copy(slots), slots.to)
       const env = { ...LaunchEnv.variables({ ...own, installed }, launch), SHOAL_DATA_DIR: slots.to }
       const body = ContainerCopy.copy(container, before, { image, env, labels: { [label]: launch.id } })
-      const created = yield* ask({ method: "POST", path: `/containers/create?name=${name}`, body })
-      yield* must(created, 409)
-      const started = yield* ask({ method: "POST", path: `/containers/${name}/start` })
+      const created = yield* request({ method: "POST", path: `/containers/create?name=${name}`, body })
+      yield* expectStatus(created, 409)
+      const started = yield* request({ method: "POST", path: `/containers/${name}/start` })
       if (started.status !== 304 && started.status >= 300) {
-        yield* ask({ method: "DELETE", path: `/containers/${name}?force=true` })
-        return yield* ContainerApi.refusal(engine, started)
+        yield* request({ method: "DELETE", path: `/containers/${name}?force=true` })
+        return yield* ContainerApi.rejectedError(engine, started)
       }
     })
 
@@ -169,7 +172,7 @@ const make = (own: Own): Infrastructure["Service"] => {
     by: "node",
     launch,
     list,
-    end: (id) => Effect.flatMap(stop(nameOf(id)), (answer) => must(answer, 304, 404))
+    end: (id) => Effect.flatMap(stop(nameOf(id)), (response) => expectStatus(response, 304, 404))
   })
 }
 

@@ -23,7 +23,7 @@ const dockerSocket = (): string =>
   /^unix:\/\/(\/.+)$/.exec(process.env["DOCKER_HOST"] ?? "")?.[1] ?? "/var/run/docker.sock"
 
 /** Defers a setup error until the driver is used, so that the node can still serve. */
-const unable = (error: InfrastructureError): Layer.Layer<Infrastructure> => {
+const failingLayer = (error: InfrastructureError): Layer.Layer<Infrastructure> => {
   const failed = Effect.fail(error)
   const { successor } = Processes
   return Layer.succeed(
@@ -42,8 +42,8 @@ export const of = (
     return { layer: Layer.unwrap(Effect.map(docker, Docker.layer)), end: Effect.flatMap(docker, Docker.end) }
   }
   if (kind === "kubernetes") {
-    const here = Kubernetes.here(process.env)
-    const layer = Effect.match(here, { onFailure: unable, onSuccess: (place) => Kubernetes.layer(own, place) })
+    const here = Kubernetes.loadInCluster(process.env)
+    const layer = Effect.match(here, { onFailure: failingLayer, onSuccess: (place) => Kubernetes.layer(own, place) })
     return { layer: Layer.unwrap(layer), end: Effect.flatMap(here, Kubernetes.end) }
   }
   const command = kind?.startsWith("command:") === true ? kind.slice("command:".length) : undefined
@@ -58,8 +58,8 @@ export const launched = (
 ): Effect.Effect<LaunchInfo.LaunchInfo | undefined, InfrastructureError> =>
   Effect.gen(function*() {
     const isPod = env[LaunchInfo.variable] === Objects.variable.value
-    const told = LaunchInfo.take(env)
-    if (!isPod) return told
+    const info = LaunchInfo.take(env)
+    if (!isPod) return info
     const served = yield* Effect.promise(() => ActiveRelease.read(dataDir))
-    return served === undefined ? yield* Effect.flatMap(Kubernetes.here(env), Kubernetes.claim) : undefined
+    return served === undefined ? yield* Effect.flatMap(Kubernetes.loadInCluster(env), Kubernetes.claim) : undefined
   })

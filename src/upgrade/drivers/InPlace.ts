@@ -41,7 +41,7 @@ export interface Own {
 }
 
 /** Number of past launches to keep. */
-const remembered = 16
+const maxHistory = 16
 
 const begin = async (own: Own, entry: string, file: string, give: (() => Promise<boolean>) | undefined) => {
   const { config, home, manager } = own
@@ -68,11 +68,11 @@ const begin = async (own: Own, entry: string, file: string, give: (() => Promise
 const listIn = (root: string, { launch, successor }: Own): ReadonlyArray<Found> => {
   const folders = Fs.existsSync(root) ? Fs.readdirSync(root) : []
   const all = folders.map((id) => ({ id, at: Fs.statSync(Path.join(root, id)).mtimeMs })).sort((a, b) => b.at - a.at)
-  for (const { id } of all.slice(remembered)) Fs.rmSync(Path.join(root, id), { recursive: true, force: true })
-  return all.slice(0, remembered).map(({ id }) =>
+  for (const { id } of all.slice(maxHistory)) Fs.rmSync(Path.join(root, id), { recursive: true, force: true })
+  return all.slice(0, maxHistory).map(({ id }) =>
     id === launch || id === successor.next?.id
       ? { id, state: "running" }
-      : { id, state: "ended", detail: LaunchInfo.wordsOf(Path.join(root, id)) ?? "its process exited" }
+      : { id, state: "ended", detail: LaunchInfo.readExitReason(Path.join(root, id)) ?? "its process exited" }
   )
 }
 
@@ -89,12 +89,12 @@ export const layer = (own: Own): Layer.Layer<Infrastructure> =>
           const folder = Path.join(root, id)
           if (successor.next !== undefined || Fs.existsSync(folder)) return
           if (process.execve === undefined) throw refuse("this platform does not support restarting in place")
-          const complaint = await Preflight.of(entry)
-          if (complaint !== undefined) throw refuse(complaint)
+          const problem = await Preflight.check(entry)
+          if (problem !== undefined) throw refuse(problem)
           await DataDirectory.make(folder)
           const file = Path.join(folder, "launch")
-          const told: LaunchInfo.LaunchInfo = { id, replaces, home, isInPlace: true }
-          await DataDirectory.put(file, JSON.stringify(told))
+          const info: LaunchInfo.LaunchInfo = { id, replaces, home, isInPlace: true }
+          await DataDirectory.put(file, JSON.stringify(info))
           const socket = http()
           const give = socket === undefined ? undefined : Reexec.hold(socket)
           successor.next = { id, begin: () => begin(own, entry, file, give) }

@@ -27,14 +27,14 @@ export interface Place {
 }
 
 /** Backoff for update conflicts. */
-const again = Schedule.exponential("50 millis").pipe(Schedule.jittered, Schedule.upTo({ times: 8 }))
+const conflictBackoff = Schedule.exponential("50 millis").pipe(Schedule.jittered, Schedule.upTo({ times: 8 }))
 /** How long a leaving pod waits before scaling down again, in case Kubernetes terminated a different pod. */
-const endsWithin = "60 seconds"
+const terminationTimeout = "60 seconds"
 
 const folder = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 /** Reads the in-cluster API configuration from the pod's environment and service account. */
-export const here = (env: typeof process.env): Effect.Effect<Place, InfrastructureError> =>
+export const loadInCluster = (env: typeof process.env): Effect.Effect<Place, InfrastructureError> =>
   Effect.tryPromise({
     try: async () => {
       const text = (name: string) => Fs.readFile(Path.join(folder, name), "utf8")
@@ -61,39 +61,39 @@ export const here = (env: typeof process.env): Effect.Effect<Place, Infrastructu
 
 /** Validates responses without decoding them, so that unknown fields are preserved. */
 const client = ({ namespace, server }: Place) => {
-  const ask = ContainerApi.make(server)
+  const request = ContainerApi.make(server)
   const pods = `/api/v1/namespaces/${namespace}/pods`
   const deployments = `/apis/apps/v1/namespaces/${namespace}/deployments`
-  const read = <A>(schema: Schema.Schema<A>, answer: ContainerApi.Answer) =>
+  const read = <A>(schema: Schema.Schema<A>, response: ContainerApi.Response) =>
     Effect.filterOrFail(
-      ContainerApi.read(server, Schema.Unknown, answer),
+      ContainerApi.read(server, Schema.Unknown, response),
       Schema.is(schema),
-      () => ContainerApi.misunderstood(server)
+      () => ContainerApi.malformedError(server)
     )
   const patch = (path: string, body: unknown) =>
-    ask({ method: "PATCH", path, body, type: "application/merge-patch+json" })
+    request({ method: "PATCH", path, body, type: "application/merge-patch+json" })
   return {
     pod: (name: string) =>
-      Effect.flatMap(ask({ method: "GET", path: `${pods}/${name}` }), (answer) => read(Objects.Pod, answer)),
+      Effect.flatMap(request({ method: "GET", path: `${pods}/${name}` }), (response) => read(Objects.Pod, response)),
     podsOf: ({ spec }: Objects.Deployment) => {
       const labels = Object.entries(spec.selector.matchLabels ?? {}).map((pair) => pair.join("=")).join(",")
       const path = `${pods}?labelSelector=${encodeURIComponent(labels)}`
       return Effect.map(
-        Effect.flatMap(ask({ method: "GET", path }), (answer) => read(Objects.Pods, answer)),
+        Effect.flatMap(request({ method: "GET", path }), (response) => read(Objects.Pods, response)),
         ({ items }) => items.toSorted((a, b) => a.metadata.name < b.metadata.name ? -1 : 1)
       )
     },
-    markPod: (name: string) => patch(`${pods}/${name}`, Objects.expendable),
+    markPod: (name: string) => patch(`${pods}/${name}`, Objects.deleteFirstPatch),
     /** Returns undefined if the Deployment does not exist. */
     deployment: (name: string) =>
       Effect.flatMap(
-        ask({ method: "GET", path: `${deployments}/${name}` }),
-        (answer) => answer.status === 404 ? Effect.undefined : read(Objects.Deployment, answer)
+        request({ method: "GET", path: `${deployments}/${name}` }),
+        (response) => response.status === 404 ? Effect.undefined : read(Objects.Deployment, response)
       ),
-    create: (body: unknown) => ask({ method: "POST", path: deployments, body }),
+    create: (body: unknown) => request({ method: "POST", path: deployments, body }),
     change: (name: string, body: unknown) => patch(`${deployments}/${name}`, body),
     remove: ({ metadata: { name, resourceVersion } }: Objects.Deployment) =>
-      ask({
+      request({
         method: "DELETE",
         path: `${deployments}/${name}`,
         body: { preconditions: { resourceVersion }, propagationPolicy: "Background" }
@@ -104,17 +104,19 @@ const client = ({ namespace, server }: Place) => {
 class Changed extends Schema.TaggedError<Changed>()("Changed", {}) {}
 
 /** Checks the response to a write, mapping a 409 conflict to `Changed`. */
-const written =
-  ({ server }: Place) => (answer: ContainerApi.Answer): Effect.Effect<void, Changed | InfrastructureError> =>
-    answer.status === 409 ?
+const checkWrite =
+  ({ server }: Place) => (response: ContainerApi.Response): Effect.Effect<void, Changed | InfrastructureError> =>
+    response.status === 409 ?
       Effect.fail(new Changed())
-      : answer.status >= 300 ?
-      Effect.fail(ContainerApi.refusal(server, answer))
+      : response.status >= 300 ?
+      Effect.fail(ContainerApi.rejectedError(server, response))
       : Effect.void
 
-const repeated = <A>(change: Effect.Effect<A, Changed | InfrastructureError>): Effect.Effect<A, InfrastructureError> =>
+const retryOnConflict = <A>(
+  change: Effect.Effect<A, Changed | InfrastructureError>
+): Effect.Effect<A, InfrastructureError> =>
   change.pipe(
-    Effect.retry({ schedule: again, while: (error) => error._tag === "Changed" }),
+    Effect.retry({ schedule: conflictBackoff, while: (error) => error._tag === "Changed" }),
     Effect.catchTag(
       "Changed",
       () => Effect.fail(refuse("cannot update Shoal's Deployments because another client keeps modifying them"))
@@ -128,11 +130,11 @@ const unknownContainer = ({ metadata }: Objects.Deployment): InfrastructureError
 
 const make = (own: LaunchEnv.Own, place: Place): Infrastructure["Service"] => {
   const api = client(place)
-  const done = written(place)
+  const done = checkWrite(place)
   const { self, shrink } = parts(place)
 
   const launch = ({ id, installed, name, replaces }: Launch) =>
-    repeated(Effect.gen(function*() {
+    retryOnConflict(Effect.gen(function*() {
       const { deployment, pod } = yield* self
       const ownImage = Objects.imageOf(pod, deployment) ?? (yield* unknownContainer(deployment))
       const image = yield* LaunchEnv.imageOf({ installed }, ownImage, "--infrastructure kubernetes")
@@ -187,7 +189,7 @@ const make = (own: LaunchEnv.Own, place: Place): Infrastructure["Service"] => {
   })
 
   const end = (id: string) =>
-    repeated(Effect.gen(function*() {
+    retryOnConflict(Effect.gen(function*() {
       for (const deployment of yield* deployments) {
         const entry = Objects.entriesOf(deployment).find((one) => one.id === id)
         if (entry !== undefined) yield* shrink(deployment, entry.pod, id)
@@ -195,14 +197,14 @@ const make = (own: LaunchEnv.Own, place: Place): Infrastructure["Service"] => {
     }))
 
   // Serializes `launch` and `end`, which modify the same Deployments.
-  const turns = Semaphore.makeUnsafe(1)
+  const lock = Semaphore.makeUnsafe(1)
   return LaunchEnv.infrastructure({
     name: "kubernetes",
     by: "master",
     launch,
     list: Effect.map(Effect.flatMap(deployments, Effect.forEach(listIn)), (all) => all.flat()),
-    end: (id) => turns.withPermits(1)(end(id))
-  }, turns)
+    end: (id) => lock.withPermits(1)(end(id))
+  }, lock)
 }
 
 const parts = (place: Place) => {
@@ -227,7 +229,7 @@ const parts = (place: Place) => {
       )
       const isLast = (deployment.spec.replicas ?? 1) <= 1 && Objects.isNext(name)
       const change = isLast ? api.remove(deployment) : api.change(name, Objects.scale(deployment, -1, entries))
-      yield* Effect.flatMap(change, written(place))
+      yield* Effect.flatMap(change, checkWrite(place))
     })
   return { self, shrink }
 }
@@ -238,12 +240,12 @@ export const layer = (own: LaunchEnv.Own, place: Place): Layer.Layer<Infrastruct
 /** Terminates this node's pod by scaling down, because Kubernetes would restart a node that simply exited. */
 export const end = (place: Place): Effect.Effect<never, InfrastructureError> => {
   const { self, shrink } = parts(place)
-  const once = repeated(Effect.gen(function*() {
+  const once = retryOnConflict(Effect.gen(function*() {
     const { deployment, pod } = yield* self
     const isSettled = (deployment.status?.replicas ?? 0) <= (deployment.spec.replicas ?? 1)
     if (pod.metadata.deletionTimestamp === undefined && isSettled) yield* shrink(deployment, place.pod)
   }))
-  return Effect.forever(Effect.andThen(once, Effect.sleep(endsWithin)))
+  return Effect.forever(Effect.andThen(once, Effect.sleep(terminationTimeout)))
 }
 
 /** Claims the first unclaimed launch for this pod. Returns undefined if there is none, as when the pod replaces a
@@ -251,7 +253,7 @@ export const end = (place: Place): Effect.Effect<never, InfrastructureError> => 
 export const claim = (place: Place): Effect.Effect<LaunchInfo.LaunchInfo | undefined, InfrastructureError> => {
   const api = client(place)
   const { self } = parts(place)
-  return repeated(Effect.gen(function*() {
+  return retryOnConflict(Effect.gen(function*() {
     const { deployment } = yield* self
     const entries = Objects.entriesOf(deployment)
     const entry = entries.find(({ pod }) => pod === place.pod) ?? entries.find(({ pod }) => pod === undefined)
@@ -259,7 +261,7 @@ export const claim = (place: Place): Effect.Effect<LaunchInfo.LaunchInfo | undef
     const { pod, ...launched } = entry
     if (pod === undefined) {
       const all = entries.map((one) => one === entry ? { ...one, pod: place.pod } : one)
-      yield* Effect.flatMap(api.change(deployment.metadata.name, Objects.scale(deployment, 0, all)), written(place))
+      yield* Effect.flatMap(api.change(deployment.metadata.name, Objects.scale(deployment, 0, all)), checkWrite(place))
     }
     return launched
   }))

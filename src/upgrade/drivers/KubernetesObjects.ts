@@ -202,7 +202,7 @@ export const scale = ({ metadata, spec }: Deployment, by: number, entries: Reado
 })
 
 /** A patch that marks a pod to be terminated first on scale-down. */
-export const expendable = { metadata: { annotations: { "controller.kubernetes.io/pod-deletion-cost": "-1000" } } }
+export const deleteFirstPatch = { metadata: { annotations: { "controller.kubernetes.io/pod-deletion-cost": "-1000" } } }
 
 /** Container waiting reasons that are unlikely to resolve on their own. */
 const stuck = /^(?:ErrImage|ImagePull|InvalidImage|CreateContainer|RunContainer|CrashLoop)/

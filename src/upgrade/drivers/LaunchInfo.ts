@@ -65,22 +65,22 @@ export const read = (given: string): LaunchInfo | undefined => {
   }
 }
 
-const lastWords = "words"
+const exitReasonFile = "words"
 
 /** Saves this node's exit reason for the node that launched it. */
 export const tellEnd = (file: string | undefined, words: string): void => {
   if (file === undefined || isText(file)) return
   try {
-    Fs.writeFileSync(Path.join(Path.dirname(file), lastWords), words.slice(0, 2000))
+    Fs.writeFileSync(Path.join(Path.dirname(file), exitReasonFile), words.slice(0, 2000))
   } catch {
     // The reason is also in the log.
   }
 }
 
 /** Reads the exit reason saved in a launch directory. */
-export const wordsOf = (folder: string): string | undefined => {
+export const readExitReason = (folder: string): string | undefined => {
   try {
-    return Fs.readFileSync(Path.join(folder, lastWords), "utf8").trim() || undefined
+    return Fs.readFileSync(Path.join(folder, exitReasonFile), "utf8").trim() || undefined
   } catch {
     return undefined
   }

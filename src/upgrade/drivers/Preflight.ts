@@ -2,12 +2,12 @@
 import { execFile } from "node:child_process"
 import process from "node:process"
 
-const patienceMs = 30_000
+const timeoutMs = 30_000
 
 /** Returns the error message, or undefined if the check passes. */
-export const of = (entry: string): Promise<string | undefined> =>
+export const check = (entry: string): Promise<string | undefined> =>
   new Promise((resolve) => {
-    execFile(process.execPath, [entry, "--version"], { timeout: patienceMs }, (error, _, stderr) => {
+    execFile(process.execPath, [entry, "--version"], { timeout: timeoutMs }, (error, _, stderr) => {
       if (error === null) return resolve(undefined)
       const lines = stderr.split("\n").map((line) => line.trim()).filter((line) => line !== "")
       resolve(lines.find((line) => /^(shoal|\w*Error)\b.*:/.test(line)) ?? lines[0] ?? error.message)

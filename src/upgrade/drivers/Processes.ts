@@ -36,7 +36,7 @@ export interface Own {
 
 const suffix = ".b"
 /** The name length limit for master-eligible nodes, in bytes. */
-const longestName = 63
+const maxNameBytes = 63
 
 /** Alternates between `NAME` and `NAME.b`. */
 export const successor = (name: string): string =>
@@ -54,7 +54,7 @@ const script = `set -C
 { printf '%s\\n%s\\n%s\\n' "$$" "$boot" "$stat" >"$0"; } 2>/dev/null || exit ${alreadyStarted}
 exec "$@"`
 /** Number of finished launches to keep. */
-const remembered = 16
+const maxHistory = 16
 
 const pollMs = 50
 
@@ -69,7 +69,7 @@ const make = (own: Own): Infrastructure["Service"] => {
     successor,
     launch: Effect.fnUntraced(function*(launch) {
       const folder = Path.join(root, launch.id)
-      if ((yield* attempt(() => markIn(folder))) !== undefined) return
+      if ((yield* attempt(() => readPidFile(folder))) !== undefined) return
       // Once the slot is free, so are the ports of the node that used it.
       yield* DataSlots.prepare({ from: own.config.dataDir, to: nextSlot(own) })
       yield* attempt(() => start(own, folder, launch, (ended) => children.set(launch.id, ended)))
@@ -88,9 +88,9 @@ const start = async (
   launch: Launch,
   onStarted: (ended: Promise<unknown>) => void
 ): Promise<void> => {
-  if (await markIn(folder) !== undefined) return
+  if (await readPidFile(folder) !== undefined) return
   const { entry } = launch.installed
-  if (Buffer.byteLength(launch.name) > longestName) {
+  if (Buffer.byteLength(launch.name) > maxNameBytes) {
     throw refuse(`the name ${launch.name} is too long: the limit is 63 bytes, including the suffix that upgrades add`)
   }
   await Fs.access(entry).catch(() => {
@@ -101,12 +101,12 @@ const start = async (
   const file = Path.join(folder, "launch")
   const http = own.http()
   const socket = http === undefined ? {} : { socket: 3 }
-  const told: LaunchInfo.LaunchInfo = { id: launch.id, replaces: launch.replaces, home: own.home, ...socket }
-  await DataDirectory.put(file, JSON.stringify(told))
+  const info: LaunchInfo.LaunchInfo = { id: launch.id, replaces: launch.replaces, home: own.home, ...socket }
+  await DataDirectory.put(file, JSON.stringify(info))
   const args = [...Arguments.replace(own.home.args, settings), `--join=${formatAddress(own.gossip)}`]
-  const ended = spawned(own, { folder, entry, args, file, http })
+  const ended = spawnNode(own, { folder, entry, args, file, http })
   onStarted(ended)
-  while (await markIn(folder) === undefined) if (await Promise.race([ended, sleep(pollMs, false)])) return
+  while (await readPidFile(folder) === undefined) if (await Promise.race([ended, sleep(pollMs, false)])) return
 }
 
 /** Returns the flags that differ from the original command line. */
@@ -138,7 +138,7 @@ const environment = ({ config }: Own, file: string) => {
 }
 
 /** Spawns the replacement. Resolves once its exit has been recorded. */
-const spawned = (
+const spawnNode = (
   own: Own,
   { args, entry, file, folder, http }: {
     readonly folder: string
@@ -158,7 +158,7 @@ const spawned = (
     child.once("error", (error) => void writeEnd(folder, error.message).then(() => resolve(true)))
     child.once("exit", (code, signal) => {
       const how = signal === null ? `exit ${code ?? 0}` : `killed by ${signal}`
-      const written = code === alreadyStarted ? Promise.resolve() : explain(folder, entry, how)
+      const written = code === alreadyStarted ? Promise.resolve() : recordExit(folder, entry, how)
       void written.then(() => resolve(true))
     })
   })
@@ -168,13 +168,15 @@ const writeEnd = (folder: string, text: string): Promise<void> =>
   Fs.writeFile(Path.join(folder, "end"), text).catch(() => {})
 
 /** Records an exit. If the node failed without saving a reason, runs the preflight check to find one. */
-const explain = async (folder: string, entry: string, how: string): Promise<void> => {
-  const words = how === "exit 0" || LaunchInfo.wordsOf(folder) !== undefined ? undefined : await Preflight.of(entry)
+const recordExit = async (folder: string, entry: string, how: string): Promise<void> => {
+  const words = how === "exit 0" || LaunchInfo.readExitReason(folder) !== undefined
+    ? undefined
+    : await Preflight.check(entry)
   await writeEnd(folder, words === undefined ? how : `${how}: ${words}`)
 }
 
 /** Reads a launch's PID file, if it has been fully written. */
-const markIn = async (folder: string): Promise<ProcessIdentity.ProcessIdentity | undefined> => {
+const readPidFile = async (folder: string): Promise<ProcessIdentity.ProcessIdentity | undefined> => {
   const text = await Fs.readFile(Path.join(folder, "process"), "utf8").catch(() => "")
   const [pid = "", boot = "", stat = "", end] = text.split("\n")
   return /^[1-9]\d*$/.test(pid) && end !== undefined
@@ -186,17 +188,17 @@ const listIn = async (root: string, children: Children): Promise<ReadonlyArray<F
   const ids = await Fs.readdir(root).catch(() => [])
   const all = await Promise.all(ids.map(async (id) => {
     const folder = Path.join(root, id)
-    const [mark, { mtimeMs }] = [await markIn(folder), await Fs.stat(folder)]
-    return { found: await look(folder, { id, mark, ended: children.get(id) }), folder, mtimeMs }
+    const [mark, { mtimeMs }] = [await readPidFile(folder), await Fs.stat(folder)]
+    return { found: await inspect(folder, { id, mark, ended: children.get(id) }), folder, mtimeMs }
   }))
   const ended = all.filter(({ found }) => found?.state === "ended").sort((a, b) => b.mtimeMs - a.mtimeMs)
-  const forgotten = new Set(ended.slice(remembered))
+  const forgotten = new Set(ended.slice(maxHistory))
   for (const { folder } of forgotten) await Fs.rm(folder, { recursive: true, force: true })
   return all.flatMap((one) => one.found === undefined || forgotten.has(one) ? [] : [one.found])
 }
 
 /** Returns a launch's status, or undefined if its process never started. */
-const look = async (
+const inspect = async (
   folder: string,
   { ended, id, mark }: {
     readonly id: string
@@ -208,12 +210,12 @@ const look = async (
   if (mark !== undefined) await ended
   const how = await Fs.readFile(Path.join(folder, "end"), "utf8").catch(() => undefined)
   if (how === undefined && mark === undefined) return undefined
-  const words = LaunchInfo.wordsOf(folder)
+  const words = LaunchInfo.readExitReason(folder)
   return { id, state: "ended", detail: [how ?? "its process is gone", words].filter((text) => text).join(": ") }
 }
 
 const end = async (folder: string, patienceMs: number): Promise<void> => {
-  const mark = await markIn(folder)
+  const mark = await readPidFile(folder)
   if (mark === undefined || !await ProcessIdentity.isRunning(mark)) return
   const until = performance.now() + patienceMs
   signal(mark.pid, "SIGTERM")

@@ -7,7 +7,7 @@ import * as NpmSource from "./NpmSource.ts"
 import * as OciSource from "./OciSource.ts"
 import * as Package from "./Package.ts"
 
-const differs = ({ digest, version }: Release, place: string, found: string) =>
+const digestMismatch = ({ digest, version }: Release, place: string, found: string) =>
   new SourceError({
     reason: "digest",
     message:
@@ -33,10 +33,10 @@ const inspect = (
       const found = yield* Package.digestOf(bytes)
       return found === digest
         ? yield* Package.unpack(bytes, `${place.origin}${place.pathname}`)
-        : yield* differs(program, `${place.origin}${place.pathname}`, found)
+        : yield* digestMismatch(program, `${place.origin}${place.pathname}`, found)
     }
     const local = yield* LocalSource.read(location)
-    return local.digest === digest ? local.package : yield* differs(program, location, local.digest)
+    return local.digest === digest ? local.package : yield* digestMismatch(program, location, local.digest)
   })
 
 /** Returns the release's files or image reference after verifying its digest. */

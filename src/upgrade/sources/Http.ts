@@ -18,7 +18,7 @@ import { SourceError } from "../ReleaseSource.ts"
 import * as ContentEncoding from "./ContentEncoding.ts"
 import type { Network } from "./Network.ts"
 
-const redirects = 5
+const maxRedirects = 5
 
 export interface Request {
   readonly url: string
@@ -35,7 +35,7 @@ export interface Request {
   readonly within: Duration.Input
 }
 
-export interface Answer {
+export interface Response {
   readonly status: number
   readonly headers: Readonly<Record<string, string | undefined>>
   readonly bytes: Uint8Array<ArrayBuffer>
@@ -44,13 +44,13 @@ export interface Answer {
 }
 
 /** Formats a URL for display, omitting the credentials and query because they may be secret. */
-export const placeOf = (url: string): string => {
+export const redactUrl = (url: string): string => {
   const parsed = URL.parse(url)
   return parsed === null ? "an invalid URL" : `${parsed.origin}${parsed.pathname}`
 }
 
 const unreachable = (url: string, why: string): SourceError =>
-  new SourceError({ reason: "unreachable", message: `${placeOf(url)} ${why}` })
+  new SourceError({ reason: "unreachable", message: `${redactUrl(url)} ${why}` })
 
 /** The code of the innermost error that has one: the client wraps system errors. */
 const codeOf = (cause: unknown, depth = 0): string | undefined =>
@@ -79,7 +79,7 @@ const proxyHint = ({ network, url }: Request): string => {
   if (proxy === undefined) return `if it needs a proxy, set ${variable}`
   if (!isUsableProxy(proxy)) return `the proxy in ${variable} or .npmrc was ignored because it is not an HTTP(S) URL`
   return supportsProxies()
-    ? `requests use the proxy ${placeOf(proxy)} unless NO_PROXY lists the host`
+    ? `requests use the proxy ${redactUrl(proxy)} unless NO_PROXY lists the host`
     : "using a proxy requires Node 22.21, or 24.5 and later"
 }
 
@@ -105,7 +105,7 @@ const bodyOf = Effect.fnUntraced(function*(
   response: HttpClientResponse.HttpClientResponse,
   { isArchive = false, maxBytes, url }: Request
 ): Effect.fn.Return<Uint8Array<ArrayBuffer>, HttpClientError.HttpClientError | SourceError> {
-  const malformed = (why: string) => new SourceError({ reason: "malformed", message: `${placeOf(url)} ${why}` })
+  const malformed = (why: string) => new SourceError({ reason: "malformed", message: `${redactUrl(url)} ${why}` })
   const tooLarge = () => malformed(`sent more than ${Math.ceil(maxBytes / 1024 / 1024)} MB: check the URL`)
   if (Number(response.headers["content-length"]) > maxBytes) return yield* tooLarge()
   const body = yield* HttpBody.read(response.stream, { maxBytes, tooLarge })
@@ -127,7 +127,7 @@ const send = Effect.fnUntraced(
     }
     // A form carries a secret, so it must not follow redirects.
     return yield* form === undefined
-      ? HttpClient.followRedirects(client, redirects).execute(HttpClientRequest.make(method)(url, options))
+      ? HttpClient.followRedirects(client, maxRedirects).execute(HttpClientRequest.make(method)(url, options))
       : client.execute(HttpClientRequest.bodyUrlParams(HttpClientRequest.post(url, options), form))
   },
   // `node:http` throws on an unsupported scheme or a control character in a header.
@@ -142,7 +142,7 @@ const send = Effect.fnUntraced(
 )
 
 /** Sends a request and reads the response. Use `accept` to reject error statuses. */
-export const ask = (request: Request): Effect.Effect<Answer, SourceError> => {
+export const execute = (request: Request): Effect.Effect<Response, SourceError> => {
   const { method, url, within } = request
   return Effect.gen(function*() {
     const response = yield* send(request)
@@ -150,13 +150,13 @@ export const ask = (request: Request): Effect.Effect<Answer, SourceError> => {
     if (response.status >= 300 && response.status < 400 && response.status !== 304) {
       return yield* unreachable(
         url,
-        `redirects more than ${redirects} times, or to an invalid location: use the final URL instead`
+        `redirects more than ${maxRedirects} times, or to an invalid location: use the final URL instead`
       )
     }
     if (url.startsWith("https:") && !last.startsWith("https:")) {
       return yield* unreachable(
         url,
-        `redirects to ${placeOf(last)} without encryption: use a server that stays on HTTPS`
+        `redirects to ${redactUrl(last)} without encryption: use a server that stays on HTTPS`
       )
     }
     const bytes = method === "HEAD" ? new Uint8Array() : yield* bodyOf(response, request)
@@ -179,18 +179,18 @@ export const ask = (request: Request): Effect.Effect<Answer, SourceError> => {
 }
 
 /** Reads the delay from the `Retry-After` header. */
-const waitOf = (answer: Answer, now: number): { readonly waitMs?: number } => {
-  const asked = Headers.parseRetryAfter(answer.headers["retry-after"] ?? "")
+const waitOf = (response: Response, now: number): { readonly waitMs?: number } => {
+  const asked = Headers.parseRetryAfter(response.headers["retry-after"] ?? "")
   return asked._tag === "Success" ? { waitMs: Duration.toMillis(Headers.retryAfterDelay(asked.success, now)) } : {}
 }
 
 /** Fails unless the status is 2xx. `remedy` is the advice to show if access is denied. */
-export const accept = (answer: Answer, remedy: string): Effect.Effect<Answer, SourceError> =>
+export const accept = (response: Response, remedy: string): Effect.Effect<Response, SourceError> =>
   Effect.gen(function*() {
-    const { status, url } = answer
-    if (status >= 200 && status < 300) return answer
-    const place = placeOf(url)
-    const wait = waitOf(answer, yield* Clock.currentTimeMillis)
+    const { status, url } = response
+    if (status >= 200 && status < 300) return response
+    const place = redactUrl(url)
+    const wait = waitOf(response, yield* Clock.currentTimeMillis)
     // GitHub, among others, reports its rate limit as 403 with Retry-After.
     const isRateLimited = status === 429 || status === 403 && wait.waitMs !== undefined
     if (status === 401 || status === 403 && !isRateLimited) {
@@ -222,15 +222,15 @@ export const accept = (answer: Answer, remedy: string): Effect.Effect<Answer, So
   })
 
 /** Returns a client for polling one URL, which caches the last response and revalidates it by ETag. */
-export const remembering = (): (request: Request) => Effect.Effect<Answer, SourceError> => {
-  let last: Answer | undefined
+export const makeCachingClient = (): (request: Request) => Effect.Effect<Response, SourceError> => {
+  let last: Response | undefined
   return (request) => {
     const tag = last?.headers["etag"]
     const headers = tag === undefined ? request.headers : { ...request.headers, "if-none-match": tag }
-    return Effect.map(ask(headers === undefined ? request : { ...request, headers }), (answer) => {
-      if (answer.status === 304 && last !== undefined) return last
-      last = answer.status === 200 ? answer : undefined
-      return answer
+    return Effect.map(execute(headers === undefined ? request : { ...request, headers }), (response) => {
+      if (response.status === 304 && last !== undefined) return last
+      last = response.status === 200 ? response : undefined
+      return response
     })
   }
 }

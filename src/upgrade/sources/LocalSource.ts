@@ -13,8 +13,8 @@ import type { Candidate, List } from "./Candidate.ts"
 import * as Package from "./Package.ts"
 import * as Signature from "./Signature.ts"
 
-const most = 1000
-const longestSignature = 1000
+const maxEntries = 1000
+const maxSignatureBytes = 1000
 
 const isArchive = (name: string): boolean => /\.(?:tgz|tar\.gz)$/i.test(name)
 
@@ -62,7 +62,7 @@ export const read = (
 ): Effect.Effect<{ readonly package: Package.Package; readonly digest: string }, SourceError> =>
   Effect.gen(function*() {
     if ((yield* attempt(path, () => Fs.stat(path))).isDirectory()) {
-      const found = yield* Package.readFolder(path)
+      const found = yield* Package.readDirectory(path)
       return { package: found, digest: yield* Package.digestOfFiles(found.files) }
     }
     yield* checkSize(path)
@@ -76,9 +76,9 @@ interface Archive {
 }
 
 /** Attaches the signature from `PATH.sig`, if that file exists. */
-const signed = (program: Release): Effect.Effect<Release> =>
+const attachSignature = (program: Release): Effect.Effect<Release> =>
   Effect.promise(async () => {
-    const bytes = await readSmall(`${program.location}.sig`, longestSignature)
+    const bytes = await readSmall(`${program.location}.sig`, maxSignatureBytes)
     return bytes === undefined
       ? program
       : { ...program, signature: Signature.textOf(bytes) }
@@ -92,7 +92,7 @@ export const make = (source: string): List => {
     if (former?.state === state) return Effect.succeed(former)
     return Effect.map(Effect.result(identify(path)), (result) => ({
       state,
-      release: Result.map(result, (program) => ({ version: program.version, program: signed(program) }))
+      release: Result.map(result, (program) => ({ version: program.version, program: attachSignature(program) }))
     }))
   }
 
@@ -103,7 +103,7 @@ export const make = (source: string): List => {
         const manifest = await readSmall(Path.join(own, "package.json"), Package.maxManifest)
         const version = manifest === undefined ? undefined : Package.describe(manifest)?.version
         if (version === undefined) continue
-        const program = Effect.flatMap(read(own), ({ digest }) => signed({ version, digest, location: own }))
+        const program = Effect.flatMap(read(own), ({ digest }) => attachSignature({ version, digest, location: own }))
         return { version, program }
       }
       return undefined
@@ -122,8 +122,10 @@ export const make = (source: string): List => {
     const own = yield* folder(source)
     if (own !== undefined) return { offers: [own], problems }
     const paths = yield* places
-    if (paths.length > most) {
-      return yield* Package.malformed(`${source} has more than ${most} entries: keep releases in a dedicated directory`)
+    if (paths.length > maxEntries) {
+      return yield* Package.malformed(
+        `${source} has more than ${maxEntries} entries: keep releases in a dedicated directory`
+      )
     }
     for (const path of paths) {
       const stat = yield* Effect.promise(() => Fs.stat(path).catch(() => undefined))
@@ -131,10 +133,10 @@ export const make = (source: string): List => {
         const release = yield* folder(path)
         if (release !== undefined) offers.push(release)
       } else if (stat?.isFile() === true && (isArchive(path) || path === source)) {
-        const looked = yield* archive(path, `${stat.ino} ${stat.size} ${stat.mtimeMs}`)
-        seen.set(path, looked)
-        if (looked.release._tag === "Success") offers.push(looked.release.success)
-        else problems.push(looked.release.failure)
+        const inspected = yield* archive(path, `${stat.ino} ${stat.size} ${stat.mtimeMs}`)
+        seen.set(path, inspected)
+        if (inspected.release._tag === "Success") offers.push(inspected.release.success)
+        else problems.push(inspected.release.failure)
       }
     }
     archives = seen

@@ -27,7 +27,7 @@ const locate = Effect.fnUntraced(function*(
   network: Network
 ): Effect.fn.Return<string> {
   const exists = (url: string) =>
-    Effect.match(Http.ask({ url, network, method: "HEAD", maxBytes: 0, within: "30 seconds" }), {
+    Effect.match(Http.execute({ url, network, method: "HEAD", maxBytes: 0, within: "30 seconds" }), {
       onFailure: () => false,
       onSuccess: ({ status }) => status === 200
     })
@@ -37,17 +37,17 @@ const locate = Effect.fnUntraced(function*(
 })
 
 export const make = (url: string, network: Network): List => {
-  const ask = Http.remembering()
+  const ask = Http.makeCachingClient()
   return Effect.gen(function*() {
-    const answer = yield* Effect.flatMap(
+    const response = yield* Effect.flatMap(
       ask({ url, network, maxBytes, within: "30 seconds" }),
-      (answer) =>
-        Http.accept(answer, "allow anonymous access from this machine, and use signatures to protect releases")
+      (response) =>
+        Http.accept(response, "allow anonymous access from this machine, and use signatures to protect releases")
     )
     const releases = yield* Effect.fromResult(
-      Result.mapError(read(answer.bytes, url), (why) => malformed(`${Http.placeOf(url)} ${why}`))
+      Result.mapError(read(response.bytes, url), (why) => malformed(`${Http.redactUrl(url)} ${why}`))
     )
-    const moved = answer.url === url ? releases : Result.getOrElse(read(answer.bytes, answer.url), () => releases)
+    const moved = response.url === url ? releases : Result.getOrElse(read(response.bytes, response.url), () => releases)
     const offers = releases.map(({ digest, signature, url, version }, index) => ({
       version,
       program: Effect.map(

@@ -21,7 +21,7 @@ import * as Package from "./Package.ts"
 
 /** Large enough for the metadata of a package with many versions. */
 const maxBytes = 32 * 1024 * 1024
-const remembered = 20
+const maxCached = 20
 
 const login = "log in with `npm login`, or add a token to .npmrc"
 
@@ -36,7 +36,7 @@ const readText = (file: string): Promise<string> =>
   Fs.readFile(file).then((bytes) => TextFile.decode(bytes) ?? bytes.toString(), () => "")
 
 /** Loads the project, user and global .npmrc files. */
-const configuration = (environment: NpmConfig.Environment): Effect.Effect<NpmConfig.Config> =>
+const loadConfig = (environment: NpmConfig.Environment): Effect.Effect<NpmConfig.Config> =>
   Effect.promise(async () => {
     const variable = (name: string) =>
       environment[`npm_config_${name}`] ?? environment[`NPM_CONFIG_${name.toUpperCase()}`]
@@ -74,12 +74,17 @@ export const fetchArchive = (
   access: Access
 ): Effect.Effect<Uint8Array<ArrayBuffer>, SourceError> =>
   Effect.gen(function*() {
-    const request = requestFor(yield* configuration(access.environment), url, access)
-    const answer = yield* Http.ask({ ...request, isArchive: true, maxBytes: Package.maxArchive, within: "10 minutes" })
-    return (yield* Http.accept(answer, login)).bytes
+    const request = requestFor(yield* loadConfig(access.environment), url, access)
+    const response = yield* Http.execute({
+      ...request,
+      isArchive: true,
+      maxBytes: Package.maxArchive,
+      within: "10 minutes"
+    })
+    return (yield* Http.accept(response, login)).bytes
   })
 
-const programOf = (
+const resolveRelease = (
   { integrity, tarball, version }: NpmPackage.Published,
   access: Access
 ): Effect.Effect<Release, SourceError> =>
@@ -98,7 +103,7 @@ const programOf = (
       return yield* new SourceError({
         reason: "digest",
         message: `${name} does not match the registry's integrity hash: check ${
-          Http.placeOf(tarball)
+          Http.redactUrl(tarball)
         } and any proxy in front of it`
       })
     }
@@ -107,10 +112,10 @@ const programOf = (
 
 export const make = (name: string, environment: NpmConfig.Environment): List => {
   const access = { environment, npmPackage: name }
-  const ask = Http.remembering()
+  const ask = Http.makeCachingClient()
   const programs = new Map<string, Release>()
   return Effect.gen(function*() {
-    const config = yield* configuration(environment)
+    const config = yield* loadConfig(environment)
     const registry = NpmConfig.registryOf(config, name)
     if (registry === undefined) {
       return yield* new SourceError({
@@ -124,28 +129,28 @@ export const make = (name: string, environment: NpmConfig.Environment): List => 
       accept: "application/vnd.npm.install-v1+json, application/json;q=0.8",
       ...request.headers
     }
-    const answer = yield* Effect.flatMap(
+    const response = yield* Effect.flatMap(
       ask({ ...request, headers, maxBytes, within: "30 seconds" }),
-      (answer) => Http.accept(answer, login)
+      (response) => Http.accept(response, login)
     )
     const published = yield* Effect.fromResult(Result.mapError(
       Result.flatMap(
         Result.try({
-          try: (): unknown => JSON.parse(Buffer.from(answer.bytes).toString()),
+          try: (): unknown => JSON.parse(Buffer.from(response.bytes).toString()),
           catch: () => "is not valid JSON"
         }),
         NpmPackage.read
       ),
-      (why) => Package.malformed(`${Http.placeOf(url)} ${why}: check the registry in .npmrc`)
+      (why) => Package.malformed(`${Http.redactUrl(url)} ${why}: check the registry in .npmrc`)
     ))
     const offers = published.map((one) => {
       const key = `${one.version} ${one.integrity} ${one.tarball}`
       const program = Effect.suspend(() => {
         const known = programs.get(key)
         return known === undefined
-          ? Effect.tap(programOf(one, access), (found) =>
+          ? Effect.tap(resolveRelease(one, access), (found) =>
             Effect.sync(() => {
-              if (programs.size >= remembered) programs.clear()
+              if (programs.size >= maxCached) programs.clear()
               programs.set(key, found)
             }))
           : Effect.succeed(known)

@@ -63,7 +63,7 @@ export interface Registry {
       readonly maxBytes: number
       readonly within?: Duration.Input
     }
-  ) => Effect.Effect<Http.Answer, SourceError>
+  ) => Effect.Effect<Http.Response, SourceError>
 }
 
 export type Place = RegistryLogin.Repository
@@ -90,15 +90,15 @@ export const make = ({ environment, host, repository }: Place): Registry => {
         )
       }
       const request = tokenRequest(url, service === undefined ? { scope } : { service, scope }, credentials)
-      const answer = yield* Effect.flatMap(
-        Http.ask({ ...request, network, maxBytes: maxToken, within }),
-        (answer) => Http.accept(answer, remedy)
+      const response = yield* Effect.flatMap(
+        Http.execute({ ...request, network, maxBytes: maxToken, within }),
+        (response) => Http.accept(response, remedy)
       )
-      const found = Schema.decodeExit(Token)(Buffer.from(answer.bytes).toString())
+      const found = Schema.decodeExit(Token)(Buffer.from(response.bytes).toString())
       const text = found._tag === "Success" ? found.value.token ?? found.value.access_token : undefined
       if (found._tag === "Failure" || text === undefined) {
         return yield* malformed(
-          `${Http.placeOf(url.href)} did not return a token: contact the registry's administrator`
+          `${Http.redactUrl(url.href)} did not return a token: contact the registry's administrator`
         )
       }
       const forMs = Math.max(
@@ -108,9 +108,9 @@ export const make = ({ environment, host, repository }: Place): Registry => {
       return { header: `Bearer ${text}`, until: now + forMs - marginMs }
     })
 
-  const grant = (answer: Http.Answer) =>
+  const grant = (response: Http.Response) =>
     Effect.gen(function*() {
-      const asked = RegistryHeaders.challenge(answer.headers["www-authenticate"] ?? "")
+      const asked = RegistryHeaders.parseChallenge(response.headers["www-authenticate"] ?? "")
       const found = yield* RegistryLogin.find({ environment, host, repository })
       remedy = found.problem ?? login
       if (asked?.scheme === "bearer") return yield* token(asked, found.login)
@@ -123,7 +123,7 @@ export const make = ({ environment, host, repository }: Place): Registry => {
       const now = yield* Clock.currentTimeMillis
       if (granted !== undefined && granted.until < now) granted = undefined
       const once = Effect.suspend(() =>
-        Http.ask({
+        Http.execute({
           url: `${origin}${path}`,
           network,
           within,

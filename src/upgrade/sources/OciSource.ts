@@ -59,8 +59,8 @@ export const make = (place: OciRegistry.Place): List => {
     const firstPage = `/v2/${repository}/tags/list?n=${pageSize}`
     let path = firstPage
     for (let page = 0; page < maxPages; page++) {
-      const answer = yield* registry.ask({ path, maxBytes: maxDocument })
-      const read = Schema.decodeExit(Tags)(Buffer.from(answer.bytes).toString())
+      const response = yield* registry.ask({ path, maxBytes: maxDocument })
+      const read = Schema.decodeExit(Tags)(Buffer.from(response.bytes).toString())
       if (read._tag === "Failure") {
         return yield* Package.malformed(`${host} did not return a list of tags: check that it is an OCI registry`)
       }
@@ -70,7 +70,7 @@ export const make = (place: OciRegistry.Place): List => {
       const mayHaveMore = tags.length === pageSize && !found.includes(last)
       found = found.concat(tags)
       if (found.length > maxTags) break
-      const next = URL.parse(RegistryHeaders.nextPage(answer.headers["link"] ?? "", answer.url) ?? "")
+      const next = URL.parse(RegistryHeaders.nextPage(response.headers["link"] ?? "", response.url) ?? "")
       if (next === null && !mayHaveMore) return [...new Set(found)]
       path = next === null ? `${firstPage}&last=${encodeURIComponent(last)}` : `${next.pathname}${next.search}`
     }
@@ -94,7 +94,7 @@ export const make = (place: OciRegistry.Place): List => {
   }))
 }
 
-const checked = (bytes: Uint8Array<ArrayBuffer>, digest: string, host: string) =>
+const verifyDigest = (bytes: Uint8Array<ArrayBuffer>, digest: string, host: string) =>
   Effect.flatMap(Package.digestOf(bytes), (found) =>
     found === digest ? Effect.succeed(bytes) : Effect.fail(
       new SourceError({
@@ -111,8 +111,8 @@ export const fetchArchive = (
   Effect.gen(function*() {
     const { host, repository } = place
     const registry = OciRegistry.make(place)
-    const answer = yield* registry.ask({ path: `/v2/${repository}/manifests/${digest}`, maxBytes: maxDocument })
-    const bytes = yield* checked(answer.bytes, digest, host)
+    const response = yield* registry.ask({ path: `/v2/${repository}/manifests/${digest}`, maxBytes: maxDocument })
+    const bytes = yield* verifyDigest(response.bytes, digest, host)
     const manifest = Schema.decodeExit(Manifest)(Buffer.from(bytes).toString())
     if (manifest._tag === "Failure") {
       return yield* Package.malformed(
@@ -134,5 +134,5 @@ export const fetchArchive = (
       maxBytes: Package.maxArchive,
       within: "10 minutes"
     })
-    return yield* checked(blob.bytes, layer.digest, host)
+    return yield* verifyDigest(blob.bytes, layer.digest, host)
   })

@@ -50,7 +50,7 @@ const Manifest = Schema.fromJsonString(Schema.Struct({
   engines: Schema.optionalKey(Schema.Struct({ node: Schema.optionalKey(Schema.String) }))
 }))
 
-interface Described {
+interface PackageInfo {
   readonly version: string
   readonly entry: string
   /** The range of supported Node versions. */
@@ -58,7 +58,7 @@ interface Described {
 }
 
 /** Parses a package.json. Returns undefined if it does not describe a Shoal release. */
-export const describe = (manifest: Uint8Array): Described | undefined => {
+export const describe = (manifest: Uint8Array): PackageInfo | undefined => {
   const found = Schema.decodeExit(Manifest)(Buffer.from(manifest).toString("utf8"))
   if (found._tag === "Failure") return undefined
   const { bin, engines, version } = found.value
@@ -66,7 +66,7 @@ export const describe = (manifest: Uint8Array): Described | undefined => {
 }
 
 /** Whether the running Node version satisfies `range`. An invalid range is ignored. */
-const fits = (range: string): boolean => {
+const supportsThisNode = (range: string): boolean => {
   const asked = SemVerRange.parse(range)
   return asked._tag === "Failure" || SemVerRange.matches(asked.success, SemVer.parseUnsafe(process.versions.node), {
     includePrerelease: true
@@ -116,7 +116,7 @@ const packageOf = (files: ReadonlyArray<File>, name: string): Effect.Effect<Pack
       malformed(`${name} is missing its entry point, ${described.entry}: build the package before packing it`)
     )
   }
-  return fits(described.node) ? Effect.succeed({ ...described, files: own }) : Effect.fail(
+  return supportsThisNode(described.node) ? Effect.succeed({ ...described, files: own }) : Effect.fail(
     new SourceError({
       reason: "unsupported",
       message:
@@ -208,7 +208,7 @@ const filesIn = async (folder: string): Promise<ReadonlyArray<File>> => {
 }
 
 /** Reads an extracted or installed package. */
-export const readFolder = (folder: string): Effect.Effect<Package, SourceError> =>
+export const readDirectory = (folder: string): Effect.Effect<Package, SourceError> =>
   Effect.tryPromise({
     try: () => filesIn(folder),
     catch: (cause) =>

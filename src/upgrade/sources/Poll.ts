@@ -8,12 +8,12 @@ const localMs = 3 * second
 /** Stays above one minute even when jitter subtracts 10%. */
 const remoteMs = 67 * second
 /** Maximum backoff after failures. */
-const longestLocalMs = minute
-const longestRemoteMs = hour
+const maxLocalMs = minute
+const maxRemoteMs = hour
 /** Caps the delay that a server can request with `Retry-After`. */
-const longestAskedMs = 24 * hour
+const maxRetryAfterMs = 24 * hour
 
-export interface Looked {
+export interface PollState {
   /** The number of consecutive failed polls. */
   readonly failures: number
   /** The delay that the server requested in its last response. */
@@ -24,9 +24,9 @@ export interface Looked {
 
 /** Returns the delay before the next poll, with exponential backoff and 10% jitter. Honors `Retry-After` for up to a
  * day. */
-export const pauseMs = (isRemote: boolean, { draw, failures, waitMs }: Looked): number => {
-  const [first, longest] = isRemote ? [remoteMs, longestRemoteMs] : [localMs, longestLocalMs]
+export const pauseMs = (isRemote: boolean, { draw, failures, waitMs }: PollState): number => {
+  const [first, longest] = isRemote ? [remoteMs, maxRemoteMs] : [localMs, maxLocalMs]
   const pause = Math.min(first * 2 ** Math.min(failures, 30), longest) * (0.9 + 0.2 * draw)
   if (waitMs === undefined || !(waitMs > 0)) return pause
-  return Math.max(pause, Math.min(waitMs, longestAskedMs) * (1 + 0.1 * draw))
+  return Math.max(pause, Math.min(waitMs, maxRetryAfterMs) * (1 + 0.1 * draw))
 }

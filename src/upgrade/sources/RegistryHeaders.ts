@@ -10,7 +10,7 @@ const scheme = /(?:^|,)\s*(basic|bearer)(?:\s+|$)/gi
 const parameter = /([\w-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]+))/g
 
 /** Parses `WWW-Authenticate`, preferring Bearer over Basic. */
-export const challenge = (header: string): Challenge | undefined => {
+export const parseChallenge = (header: string): Challenge | undefined => {
   const found = [...header.matchAll(scheme)].map((match, index, all): Challenge => ({
     scheme: match[1]?.toLowerCase() === "bearer" ? "bearer" : "basic",
     parameters: Object.fromEntries(
@@ -22,11 +22,11 @@ export const challenge = (header: string): Challenge | undefined => {
 }
 
 /** Maximum number of characters to parse in a `Link` header. */
-const longest = 4096
+const maxLinkLength = 4096
 
 /** Returns the URL of the next page from a `Link` header. */
 export const nextPage = (header: string, url: string): string | undefined => {
-  for (const [, target = "", rest = ""] of header.slice(0, longest).matchAll(/<([^>]*)>([^<]*)/g)) {
+  for (const [, target = "", rest = ""] of header.slice(0, maxLinkLength).matchAll(/<([^>]*)>([^<]*)/g)) {
     if (/;\s*rel\s*=\s*"?(?:[^"]*\s)?next(?=["\s;,]|$)/i.test(rest)) return URL.parse(target, url)?.href
   }
   return undefined

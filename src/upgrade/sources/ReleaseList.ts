@@ -15,30 +15,30 @@ export interface Entry {
   readonly signature?: string | undefined
 }
 
-const most = 10_000
+const maxReleases = 10_000
 const names = ["version", "url", "sha256", "signature"]
 
 const isRecord = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === "object" && value !== null && !Array.isArray(value)
 
-const shown = (value: unknown): string => JSON.stringify(value)?.slice(0, 80) ?? "nothing"
+const quote = (value: unknown): string => JSON.stringify(value)?.slice(0, 80) ?? "nothing"
 
 /** Parses one entry, resolving its URL against `at`. */
-const entry = (value: unknown, place: string, at: string): Result.Result<Entry, string> => {
+const parseEntry = (value: unknown, place: string, at: string): Result.Result<Entry, string> => {
   const fail = (why: string) => Result.fail(`${place} ${why}`)
-  if (!isRecord(value)) return fail(`is ${shown(value)} instead of { "version", "url", "sha256" }`)
+  if (!isRecord(value)) return fail(`is ${quote(value)} instead of { "version", "url", "sha256" }`)
   const unknown = Object.keys(value).find((name) => !names.includes(name))
   if (unknown !== undefined) {
-    return fail(`has the unknown field ${shown(unknown)}: valid fields are ${names.join(", ")}`)
+    return fail(`has the unknown field ${quote(unknown)}: valid fields are ${names.join(", ")}`)
   }
   const { sha256, signature, url, version } = value
   const full = typeof version === "string" ? Policy.textOf(version) : Option.none()
   if (Option.isNone(full)) {
-    return fail(`has the invalid version ${shown(version)}: use a full version such as "1.2.3"`)
+    return fail(`has the invalid version ${quote(version)}: use a full version such as "1.2.3"`)
   }
   const absolute = typeof url === "string" ? URL.parse(url.trim(), at) : null
   if (absolute === null || !["http:", "https:", "oci:"].includes(absolute.protocol) || absolute.href.length > 900) {
-    return fail(`has the invalid url ${shown(url)}: use a relative or https:// URL of the .tgz file`)
+    return fail(`has the invalid url ${quote(url)}: use a relative or https:// URL of the .tgz file`)
   }
   if (absolute.username !== "" || absolute.password !== "") {
     return fail(
@@ -47,7 +47,7 @@ const entry = (value: unknown, place: string, at: string): Result.Result<Entry, 
   }
   const hex = typeof sha256 === "string" ? /^(?:sha256:)?([0-9a-f]{64})$/i.exec(sha256.trim())?.[1] : undefined
   if (hex === undefined) {
-    return fail(`has the invalid sha256 ${shown(sha256)}: use the 64 hex digits that \`sha256sum FILE\` prints`)
+    return fail(`has the invalid sha256 ${quote(sha256)}: use the 64 hex digits that \`sha256sum FILE\` prints`)
   }
   if (signature !== undefined && typeof signature !== "string") return fail("has a signature that is not a string")
   const digest = `sha256:${hex.toLowerCase()}`
@@ -64,7 +64,7 @@ export const read = (json: unknown, at: string): Result.Result<ReadonlyArray<Ent
   const releases = isRecord(json) ? json["releases"] : undefined
   if (!isRecord(json) || !Array.isArray(releases)) return Result.fail("has no \"releases\": [...]")
   const unknown = Object.keys(json).find((name) => name !== "releases" && name !== "$schema")
-  if (unknown !== undefined) return Result.fail(`has the unknown field ${shown(unknown)} next to "releases"`)
-  if (releases.length > most) return Result.fail(`has more than ${most} releases: remove old ones`)
-  return Result.all(releases.map((value, index) => entry(value, `release ${index + 1}`, at)))
+  if (unknown !== undefined) return Result.fail(`has the unknown field ${quote(unknown)} next to "releases"`)
+  if (releases.length > maxReleases) return Result.fail(`has more than ${maxReleases} releases: remove old ones`)
+  return Result.all(releases.map((value, index) => parseEntry(value, `release ${index + 1}`, at)))
 }

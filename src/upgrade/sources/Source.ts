@@ -36,7 +36,7 @@ export interface Settings {
 }
 
 /** How many releases are tried before the first problem is reported. */
-const tries = 5
+const maxCandidates = 5
 
 const keyOf = (text: string): Effect.Effect<KeyObject, SourceError> => {
   const key = Signature.keyOf(text)
@@ -46,7 +46,7 @@ const keyOf = (text: string): Effect.Effect<KeyObject, SourceError> => {
 }
 
 /** Errors that affect the whole source, so trying another release would not help. */
-const general = new Set<SourceError["reason"]>(["unreachable", "unauthorized", "rate-limited"])
+const sourceWideErrors = new Set<SourceError["reason"]>(["unreachable", "unauthorized", "rate-limited"])
 
 /** Returns the first usable release. */
 const firstOf = (
@@ -55,10 +55,10 @@ const firstOf = (
 ): Effect.Effect<Option.Option<Release>, SourceError> =>
   Effect.gen(function*() {
     const all: Array<SourceError> = []
-    for (const release of releases.slice(0, tries)) {
+    for (const release of releases.slice(0, maxCandidates)) {
       const tried = yield* Effect.result(release)
       if (tried._tag === "Success") return Option.some(tried.success)
-      if (general.has(tried.failure.reason)) return yield* tried.failure
+      if (sourceWideErrors.has(tried.failure.reason)) return yield* tried.failure
       all.push(tried.failure)
     }
     const problem = all[0] ?? problems[0]
@@ -85,7 +85,11 @@ const formOf = ({ environment = process.env, source }: Settings): Form => {
     }
   }
   if (/^https?:/i.test(source)) {
-    return { name: Http.placeOf(source), isRemote: true, list: ManifestSource.make(source, Network.read(environment)) }
+    return {
+      name: Http.redactUrl(source),
+      isRemote: true,
+      list: ManifestSource.make(source, Network.read(environment))
+    }
   }
   const path = Path.resolve(source)
   return { name: path, isRemote: false, list: LocalSource.make(path) }
@@ -96,16 +100,16 @@ const make = (settings: Settings): Effect.Effect<ReleaseSource["Service"], Sourc
     const { environment = process.env, folder, key, policy } = settings
     const { isRemote, list, name } = formOf(settings)
     const publicKey = key === undefined ? undefined : yield* keyOf(key)
-    const checked = (program: Release) => Effect.fromResult(Signature.check(program, publicKey))
+    const verify = (program: Release) => Effect.fromResult(Signature.check(program, publicKey))
 
     const choose = (pick: (offers: ReadonlyArray<Candidate>) => ReadonlyArray<Candidate>) =>
       Effect.flatMap(
         list,
-        ({ offers, problems }) => firstOf(pick(offers).map(({ program }) => Effect.flatMap(program, checked)), problems)
+        ({ offers, problems }) => firstOf(pick(offers).map(({ program }) => Effect.flatMap(program, verify)), problems)
       )
 
     const install = Effect.fnUntraced(function*(program: Release): Effect.fn.Return<Installed, SourceError> {
-      yield* checked(program)
+      yield* verify(program)
       const installed = yield* ReleaseCache.find(folder, program)
       if (installed !== undefined) return installed
       const found = yield* Download.fetch(program, { environment, npmPackage: npmPackageOf(settings.source) })

@@ -54,7 +54,7 @@ export const of = Effect.fnUntraced(function*(source: ReleaseSource["Service"]) 
     pauses.push(source.pauseMs(looked))
     return 1
   }
-  yield* Effect.forkScoped(Effect.provide(Coordinator.looks(book, { announce: false, plan }), [
+  yield* Effect.forkScoped(Effect.provide(Coordinator.pollSource(book, { announce: false, plan }), [
     Layer.mock(ClusterManager, { view: Effect.succeed(view) }),
     Layer.mock(LocalNode, { name: "a", version: "1.0.0", installed: { program, entry: "" }, launch: undefined }),
     Layer.succeed(ReleaseSource, { ...source, pauseMs }),

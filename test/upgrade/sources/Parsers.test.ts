@@ -76,7 +76,7 @@ const parsers: Readonly<Record<string, readonly [corpus: ReadonlyArray<unknown>,
       "Bearer realm=\"https://127.0.0.1/t\",service=\"a \\\"b\\\"\",scope=\"repository:a:pull,push\"",
       "Basic realm=x, Bearer"
     ],
-    (text) => RegistryHeaders.challenge(text) === undefined ? "refused" : "taken"
+    (text) => RegistryHeaders.parseChallenge(text) === undefined ? "refused" : "taken"
   ],
   "the next page": [
     ["</v2/a/tags/list?n=2&last=b>; rel=\"next\"", "<a>; rel=prev, <b>; title=\"x\"; rel=\"last next\""],
