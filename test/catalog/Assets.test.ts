@@ -6,7 +6,7 @@ import { CatalogCluster } from "./CatalogCluster.ts"
 
 const digestOf = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex")
 
-/** A function whose code and page lie in two parts. */
+/** Builds a function whose code and page are in separate parts. */
 const parcelOf = (text: string, more: Partial<AssetIndex.Index> = {}) => {
   const parts = [Buffer.from(`export default () => "${text}"`), Buffer.from(`<p>${text}</p>`)]
   const index: AssetIndex.Index = {
@@ -41,7 +41,7 @@ const holdersOf = (cluster: CatalogCluster, digest: string): ReadonlyArray<strin
   [...cluster.disks].filter(([, files]) => files.has(`files/${digest}`)).map(([id]) => id)
 
 describe("Assets", () => {
-  it("has every part on three disks before a deploy is acknowledged, and asks only for parts that no node has", () => {
+  it("stores each part on three disks before acknowledging a deploy, and requests only missing parts", () => {
     const cluster = start(1, ["a", "b", "c", "d", "e"])
     const one = parcelOf("one")
     assert.strictEqual(cluster.get(upload(cluster, "e", one)), 2)
@@ -54,7 +54,7 @@ describe("Assets", () => {
     assert.strictEqual(cluster.get(upload(cluster, "d", shared)), 2)
   })
 
-  it("lays the files out on a node that never had them, and again when they were changed", () => {
+  it("extracts assets on a new node, and again after they are modified", () => {
     const cluster = start(2, ["a", "b", "c", "d"])
     const parcel = parcelOf("hello")
     cluster.get(upload(cluster, "a", parcel))
@@ -72,20 +72,20 @@ describe("Assets", () => {
     )
   })
 
-  it("gets a damaged part from another node", () => {
+  it("refetches a corrupt part from a peer", () => {
     const cluster = start(3, ["a", "b", "c"])
     const parcel = parcelOf("hello")
     cluster.get(upload(cluster, "a", parcel))
     const { bundle } = cluster.get(cluster.catalog("a").deploy({ name: "hello", bundle: parcel.bundle }))
     const [digest = ""] = parcel.parts.keys()
     cluster.disks.get("b")?.set(`files/${digest}`, Buffer.from("torn"))
-    cluster.world.runFor(120_000) // it was found whole a moment ago
+    cluster.world.runFor(120_000) // Wait for the last verification to expire.
     cluster.get(cluster.catalog("b").bundlePath(bundle))
     assert.deepStrictEqual(cluster.folders.get("b")?.get(bundle)?.get("code.mjs"), parcel.parts.get(digest))
     assert.strictEqual(digestOf(cluster.disks.get("b")?.get(`files/${digest}`) ?? Buffer.alloc(0)), digest)
   })
 
-  it("removes folders that no instance uses, and the parts of a function that was removed", () => {
+  it("deletes unused directories and the parts of removed functions", () => {
     const cluster = start(4, ["a"])
     const parcel = parcelOf("hello")
     cluster.get(upload(cluster, "a", parcel))
@@ -104,7 +104,7 @@ describe("Assets", () => {
     assert.deepStrictEqual(holdersOf(cluster, digest), [])
   })
 
-  it("refuses, and names the reason: an old node, parts that were not sent, another machine, a broken index", () => {
+  it("rejects old nodes, missing parts, a platform mismatch and an invalid index", () => {
     const cluster = start(5, ["a", "b", "c"], ["b"])
     const parcel = parcelOf("hello")
     assert.match(cluster.error(upload(cluster, "a", parcel)).message, /^b cannot run functions that have assets/)
@@ -125,7 +125,7 @@ describe("Assets", () => {
     assert.isUndefined(cluster.live("a", "hello"))
   })
 
-  it("takes no more parts than can wait for their deploy", () => {
+  it("limits the number of parts waiting for a deploy", () => {
     const cluster = start(6, ["a"])
     const part = (i: number) => Buffer.from(`part ${i}`)
     for (let i = 0; i < 512; i++) cluster.get(cluster.catalog("a").receivePart(digestOf(part(i)), part(i)))

@@ -5,7 +5,7 @@ import * as Batching from "../../src/catalog/Batching.ts"
 const named = (n: number) => ({ name: `f${n}` })
 const many = Array.from({ length: 3000 }, (_, n) => named((n * 7919) % 3000))
 
-/** How often others had their turn meanwhile. */
+/** Counts how often another fiber ran during the effect. */
 const turnsDuring = <A, E>(effect: Effect.Effect<A, E>) =>
   Effect.gen(function*() {
     let turns = 0
@@ -15,7 +15,7 @@ const turnsDuring = <A, E>(effect: Effect.Effect<A, E>) =>
   })
 
 describe("Batching", () => {
-  it.effect("sorts groups of any sizes by name, while others go on", () =>
+  it.effect("sorts groups by name without blocking other fibers", () =>
     Effect.gen(function*() {
       const groups = [many.slice(0, 1), [], many.slice(1, 2000), many.slice(2000, 2001), many.slice(2001)]
       const { turns, value } = yield* turnsDuring(Batching.sorted(groups))
@@ -24,7 +24,7 @@ describe("Batching", () => {
       assert.deepStrictEqual(yield* Batching.sorted([]), [])
     }))
 
-  it.effect("makes one JSON array of many items, while others go on", () =>
+  it.effect("encodes a large JSON array without blocking other fibers", () =>
     Effect.gen(function*() {
       const encode = (some: ReadonlyArray<unknown>) => Effect.succeed(JSON.stringify(some))
       for (const items of [[], many.slice(0, 1), many]) {

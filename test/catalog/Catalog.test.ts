@@ -31,7 +31,7 @@ const full = (files: Map<string, Uint8Array>): Store.Store["Service"] => ({
   replace: (path) => new Store.StoreError({ operation: "replace", path, reason: "Full", detail: "no space left" })
 })
 
-/** A function as another node has it. */
+/** Builds a record as if it came from a peer. */
 const recordOf = (n: number): CatalogState.FunctionRecord => {
   const digest = n.toString(16).padStart(64, "0")
   const name = Manifest.FunctionName.make(`fn-${n}`)
@@ -45,7 +45,7 @@ const recordOf = (n: number): CatalogState.FunctionRecord => {
 }
 
 describe("a deploy", () => {
-  it("is on three disks when it is acknowledged and known everywhere at once, whichever node was asked", () => {
+  it("through any node is on three disks and visible everywhere when acknowledged", () => {
     const cluster = started(five)
     for (const [i, at] of five.entries()) {
       const version = cluster.get(cluster.deploy(at, `fn-${i}`, `export default () => ${i}`))
@@ -55,7 +55,7 @@ describe("a deploy", () => {
     }
   })
 
-  it("works alone and with one other", () => {
+  it("works with one or two nodes", () => {
     for (const ids of [["a"], ["a", "b"]]) {
       const cluster = started(ids)
       const version = cluster.get(cluster.deploy("a", "hello", "1"))
@@ -64,7 +64,7 @@ describe("a deploy", () => {
     }
   })
 
-  it("of the same source gives the same version again, of another limit another", () => {
+  it("produces the same version for the same input, and a new one when a limit changes", () => {
     const cluster = started(three)
     const first = cluster.get(cluster.deploy("b", "hello", "1"))
     const second = cluster.get(cluster.deploy("c", "hello", "2"))
@@ -77,7 +77,7 @@ describe("a deploy", () => {
     assert.strictEqual(limited.limits.instances, 1)
   })
 
-  it("is refused with the field and the bound when the input is bad, and changes nothing", () => {
+  it("rejects invalid input, naming the field and its limit", () => {
     const cluster = started(three)
     const bundle = new TextEncoder().encode("1")
     const refused = (deployment: Parameters<ReturnType<typeof cluster.catalog>["deploy"]>[0]) => {
@@ -130,7 +130,7 @@ describe("a deploy", () => {
     assert.strictEqual(manifest.version, before)
   })
 
-  it("does not wait for nodes that hang while others answer", () => {
+  it("does not wait for hung nodes when others respond", () => {
     const cluster = started(["a", "b", "c", "d", "e", "f"])
     for (const id of ["b", "c", "d"]) cluster.net.vanish(`10.0.0.${id.charCodeAt(0)}`)
     const from = cluster.world.now
@@ -138,7 +138,7 @@ describe("a deploy", () => {
     assert.isAtMost(cluster.world.now - from, 1000)
   })
 
-  it("is refused by nodes that obey a higher reign and then done by its master", () => {
+  it("is retried on the new master when peers follow a higher reign", () => {
     const cluster = started(five)
     cluster.reign(2, "b", { to: ["b", "c", "d", "e"], replicas: ["c"] })
     const version = cluster.get(cluster.deploy("a", "hello", "1"))
@@ -149,7 +149,7 @@ describe("a deploy", () => {
     assert.strictEqual(CatalogState.current(record, "live")?.stamp.epoch, 2)
   })
 
-  it("is done again by the next master when its own is deposed before it is shown", () => {
+  it("is retried when its master is deposed before committing", () => {
     const cluster = started(["a", "b"])
     const fiber = cluster.fork(cluster.deploy("a", "hello", "1"))
     cluster.stepUntilPrepared(["b"])
@@ -163,14 +163,14 @@ describe("a deploy", () => {
     }
   })
 
-  it("fails without a master, with the reign that is known", () => {
+  it("fails with the last known reign when there is no master", () => {
     const cluster = started(three)
     cluster.kill("a")
     const error = cluster.error(cluster.deploy("b", "hello", "1"))
     assert.strictEqual(error._tag, "NoMaster")
   })
 
-  it("that a master left prepared is taken to its end by the next", () => {
+  it("that was left prepared is committed by the next master", () => {
     const cluster = started(three)
     cluster.fork(Effect.ignore(cluster.deploy("a", "hello", "1")))
     const holder = cluster.stepUntilPrepared(["b", "c"])
@@ -190,7 +190,7 @@ describe("a deploy", () => {
 })
 
 describe("a new master", () => {
-  it("has what the others have before its first write", () => {
+  it("catches up before its first write", () => {
     const cluster = started(three)
     cluster.net.partition(ips(["a", "b"]), ips(["c"]))
     cluster.tellGone(["a", "b"], ["c"])
@@ -205,7 +205,7 @@ describe("a new master", () => {
     assert.isUndefined(cluster.live("b", "hello"))
   })
 
-  it("asks those too that answer without obeying it yet, so that no function is missing for its first write", () => {
+  it("also syncs with peers that have not accepted its reign yet", () => {
     const cluster = started(three)
     cluster.net.partition(ips(["a", "b"]), ips(["c"]))
     cluster.tellGone(["a", "b"], ["c"])
@@ -220,7 +220,7 @@ describe("a new master", () => {
 })
 
 describe("a restart", () => {
-  it("of all nodes after kill -9 brings everything back from their disks", () => {
+  it("of all nodes after kill -9 restores everything from disk", () => {
     const cluster = started(five)
     const versions = new Map(
       ["one", "two"].map((name) => [name, cluster.get(cluster.deploy("d", name, `export default "${name}"`))])
@@ -242,7 +242,7 @@ describe("a restart", () => {
     cluster.get(cluster.deploy("a", "three", "3"))
   })
 
-  it("sets torn and altered files aside, says so, and gets them from the others", () => {
+  it("logs corrupt files, sets them aside and refetches them", () => {
     const cluster = started(three)
     const version = cluster.get(cluster.deploy("a", "hello", "export default 1"))
     cluster.world.runFor(100)
@@ -268,7 +268,7 @@ describe("a restart", () => {
 })
 
 describe("a full disk", () => {
-  it("with torn files does not keep a node from starting: they are set aside all the same", () => {
+  it("does not prevent a node from starting and setting corrupt files aside", () => {
     const cluster = started(three)
     const { bundle, version } = cluster.get(cluster.manifest("a", "hello", "1"))
     cluster.world.runFor(1000)
@@ -286,7 +286,7 @@ describe("a full disk", () => {
 })
 
 describe("a disk that cannot read a bundle", () => {
-  it("does not keep a node from starting; it says so once and gets the bundle from another", () => {
+  it("is logged once, and the node starts and refetches the bundle", () => {
     const cluster = started(three)
     const { bundle } = cluster.get(cluster.manifest("a", "hello", "1"))
     cluster.world.runFor(1000)
@@ -314,7 +314,7 @@ describe("a disk that cannot read a bundle", () => {
 })
 
 describe("records and bundles", () => {
-  it("reach a node within 5 s that was cut off during the deploy, and one that joins later", () => {
+  it("reach partitioned and newly joined nodes within 5 s", () => {
     const cluster = started(five)
     cluster.net.partition(ips(["a", "b", "c", "d"]), ips(["e"]))
     const version = cluster.get(cluster.deploy("a", "hello", "1"))
@@ -333,7 +333,7 @@ describe("records and bundles", () => {
     assert.deepStrictEqual(cluster.disks.get("f")?.get(`bundles/${bundle}`), new TextEncoder().encode("1"))
   })
 
-  it("reach a node again that was silent for long on connections that stayed open", () => {
+  it("reach a node after a long stall on open connections", () => {
     const cluster = started(three)
     cluster.get(cluster.deploy("a", "one", "1"))
     cluster.net.partition(ips(["a", "b"]), ips(["c"]))
@@ -345,7 +345,7 @@ describe("records and bundles", () => {
     assert.strictEqual(cluster.get(cluster.catalog("c").resolve("two", undefined)).version, version)
   })
 
-  it("that are damaged or gone while the node runs are named, set aside and fetched anew when a start fails", () => {
+  it("are repaired after a failed start if they were corrupted or deleted", () => {
     const cluster = started(three)
     const { bundle } = cluster.get(cluster.manifest("a", "hello", "1"))
     const path = `bundles/${bundle}`
@@ -362,7 +362,7 @@ describe("records and bundles", () => {
     assert.deepStrictEqual(aside.map(([, bytes]) => new TextDecoder().decode(bytes)), ["2"])
   })
 
-  it("that a peer asks for and that are damaged are set aside, come from another node, and come back", () => {
+  it("are repaired when a peer's request reveals corruption", () => {
     const cluster = started(five)
     const { bundle } = cluster.get(cluster.manifest("a", "hello", "1"))
     cluster.world.runFor(61_000)
@@ -375,7 +375,7 @@ describe("records and bundles", () => {
     }
   })
 
-  it("are really on the disks that a deploy of the same code counts", () => {
+  it("are verified before a redeploy counts them as copies", () => {
     const cluster = started(three)
     const { bundle } = cluster.get(cluster.manifest("a", "hello", "1"))
     cluster.world.runFor(61_000)
@@ -384,7 +384,7 @@ describe("records and bundles", () => {
     assert.deepStrictEqual(cluster.holders("hello", bundle), three)
   })
 
-  it("stay when they are deployed again at the moment of their removal", () => {
+  it("survive a redeploy that races with garbage collection", () => {
     const cluster = started(["a"])
     const removing: Array<string> = []
     cluster.kill("a")
@@ -409,7 +409,7 @@ describe("records and bundles", () => {
     assert.isTrue(cluster.disks.get("a")?.has(`bundles/${bundle}`))
   })
 
-  it("of several megabytes arrive whole", () => {
+  it("of several megabytes arrive intact", () => {
     const cluster = started(three)
     const code = "x".repeat(3_000_000)
     cluster.get(cluster.deploy("c", "large", code))
@@ -417,7 +417,7 @@ describe("records and bundles", () => {
     for (const id of three) assert.strictEqual(cluster.disks.get(id)?.get(`bundles/${bundle}`)?.length, code.length)
   })
 
-  it("come from another node when the first has altered bytes", () => {
+  it("are fetched from another peer when the first copy is corrupt", () => {
     const cluster = started(five)
     cluster.get(cluster.deploy("a", "hello", "1"))
     cluster.world.runFor(100)
@@ -428,14 +428,14 @@ describe("records and bundles", () => {
     assert.isTrue(cluster.logs.some((line) => line.includes("bundle from a peer failed its checksum")))
   })
 
-  it("that nobody has are an error that names who was asked", () => {
+  it("that no node has produce an error listing the peers tried", () => {
     const cluster = started(three)
     const error = cluster.error(cluster.catalog("b").bundlePath("0".repeat(64)))
     assert.match(error.detail, /none of a, c has the bundle/)
     assert.strictEqual(cluster.error(cluster.catalog("b").bundlePath("../../x")).detail, "invalid SHA-256 digest")
   })
 
-  it("are swept from the disk when no version has needed them for a while", () => {
+  it("are garbage collected after the grace period", () => {
     const cluster = started(["a"])
     cluster.get(cluster.deploy("a", "hello", "1"))
     const { bundle } = cluster.get(cluster.catalog("a").resolve("hello", undefined))
@@ -447,8 +447,8 @@ describe("records and bundles", () => {
   })
 })
 
-describe("a look-up", () => {
-  it("asks others before it says that there is no such function", () => {
+describe("a lookup", () => {
+  it("queries peers before reporting that a function does not exist", () => {
     const cluster = started(five)
     const version = cluster.get(cluster.deploy("a", "hello", "1"))
     cluster.disks.set("f", new Map())
@@ -468,7 +468,7 @@ describe("a look-up", () => {
     }
   })
 
-  it("says that it cannot know when nobody answers", () => {
+  it("reports unavailable when no peer responds", () => {
     const cluster = started(three)
     cluster.net.partition(ips(["a", "b"]), ips(["c"]))
     assert.isTrue(cluster.error(cluster.catalog("c").resolve("nothing", undefined)).unavailable)
@@ -476,7 +476,7 @@ describe("a look-up", () => {
 })
 
 describe("a removal", () => {
-  it("holds everywhere, across a restart and against a node that missed it", () => {
+  it("survives a restart and the return of a node that missed it", () => {
     const cluster = started(five)
     cluster.get(cluster.deploy("a", "hello", "1"))
     cluster.world.runFor(100)
@@ -501,7 +501,7 @@ describe("a removal", () => {
 })
 
 describe("two masters in a partition", () => {
-  it("both accept deploys, and after it one wins everywhere while the other stays in the history", () => {
+  it("both accept deploys, then converge on one and keep the other in the history", () => {
     const cluster = started(["a", "b", "c", "d"])
     cluster.get(cluster.deploy("a", "hello", "0"))
     cluster.get(cluster.deploy("a", "left", "0"))
@@ -529,7 +529,7 @@ describe("two masters in a partition", () => {
 })
 
 describe("changes", () => {
-  /** What a reader at a node was told, and what it makes of it. */
+  /** Subscribes to a node's feed and tracks the resulting state. */
   const follow = (cluster: CatalogCluster, id: string) => {
     const told: Array<Link.Functions> = []
     const known = FunctionIndex.make()
@@ -546,7 +546,7 @@ describe("changes", () => {
     return { told, fiber, names: () => [...known.entries.keys()].sort().join() }
   }
 
-  it("tell the functions at the start and then only what has changed", () => {
+  it("start with a snapshot, followed by updates only", () => {
     const cluster = started(three)
     cluster.get(cluster.deploy("a", "zero", "0"))
     const { fiber, names, told } = follow(cluster, "c")
@@ -564,7 +564,7 @@ describe("changes", () => {
     assert.isTrue(Exit.isSuccess(cluster.run(Fiber.interrupt(fiber))))
   })
 
-  it("come in pieces at the start, also what is changed meanwhile", () => {
+  it("deliver the snapshot in batches, including concurrent updates", () => {
     const cluster = started(["a"])
     const { ledger } = cluster.partsOf("a")
     const learn = (n: number) => ledger.learn(recordOf(n))
@@ -579,8 +579,8 @@ describe("changes", () => {
   })
 })
 
-describe("a run", () => {
-  it("is the same for the same seed", () => {
+describe("a simulation", () => {
+  it("is deterministic for a given seed", () => {
     const trace = (seed: number) => {
       const cluster = started(five, seed)
       cluster.get(cluster.deploy("d", "hello", "1"))

@@ -1,4 +1,4 @@
-/** Nodes with real catalogs, connections and RPC on a simulated network, under a control plane that the test commands. */
+/** Runs real catalogs and RPC over a simulated network, with a control plane driven by the test. */
 import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -38,9 +38,9 @@ export interface Node {
   readonly bootId: number
   readonly view: SubscriptionRef.SubscriptionRef<ClusterView>
   readonly observed: Array<number>
-  /** the epoch by which it became master last */
+  /** The epoch in which this node last became master. */
   office: number
-  /** what its routing table says */
+  /** The contents of this node's routing table. */
   warm: ReadonlyArray<{ readonly version: string; readonly nodes: ReadonlyArray<NodeRef> }>
   fiber: Fiber.Fiber<unknown, unknown> | undefined
   catalog: Catalog.Catalog["Service"] | undefined
@@ -60,7 +60,7 @@ export const reignOf = (epoch: number, node: { readonly id: string; readonly boo
   witnesses: 2
 })
 
-/** What the test commands, seen by one node. */
+/** Builds a node's fake `ClusterManager`. */
 const managerOf = (
   node: Node,
   handover: ClusterManager["Service"]["handover"] = () => Effect.die("not scripted")
@@ -139,13 +139,13 @@ export class CatalogCluster {
   readonly nodes = new Map<string, Node>()
   readonly disks = new Map<string, Map<string, Uint8Array>>()
   readonly logs: Array<string> = []
-  /** nodes of a release that knows no files beside the code */
+  /** Nodes that run a release without asset support. */
   readonly old = new Set<string>()
-  /** what nodes announce, where it differs from the others */
+  /** Metadata overrides by node. */
   readonly metas = new Map<string, { readonly release: string; readonly eligible: boolean }>()
-  /** what is laid out, by node, folder and path */
+  /** Extracted assets by node, directory and path. */
   readonly folders = new Map<string, Map<string, Map<string, Uint8Array>>>()
-  /** kinds of values that the nodes started from now on read */
+  /** The value kinds given to newly started nodes. */
   kinds: ReadonlyArray<Kind.Known>
   private boots = 0
   private readonly logger = Logger.make(({ fiber, logLevel, message }) => {
@@ -184,7 +184,7 @@ export class CatalogCluster {
     return managerOf(this.node(id), (to) => this.handOver(to))
   }
 
-  /** Puts into the routing table of a node where a version is warm. */
+  /** Adds a warm version to a node's routing table. */
   warm(id: string, version: string, nodes: ReadonlyArray<string>): void {
     this.node(id).warm = [
       { version, nodes: nodes.map((one) => ({ id: memberId(one), bootId: this.node(one).bootId })) }
@@ -201,8 +201,7 @@ export class CatalogCluster {
     return parts
   }
 
-  /** Starts a node on its disk, as a new run of its process; the store may be replaced by a bad one. `joining`: it was
-   * told of others. */
+  /** Starts a node on its existing disk with a new boot ID, optionally with a faulty store. */
   start(
     id: string,
     store: (files: Map<string, Uint8Array>) => Store.Store["Service"] = Store.makeMemory,
@@ -292,7 +291,7 @@ export class CatalogCluster {
     })
   }
 
-  /** The process is gone, its disk stays. */
+  /** Kills the process but keeps its disk. */
   kill(id: string): void {
     const node = this.node(id)
     this.nodes.delete(id)
@@ -301,7 +300,7 @@ export class CatalogCluster {
     this.world.runFor(0)
   }
 
-  /** Some hold others dead. */
+  /** Makes the nodes in `to` consider those in `gone` dead. */
   tellGone(to: ReadonlyArray<string>, gone: ReadonlyArray<string>): void {
     this.update(to, (view) => ({
       ...view,
@@ -309,7 +308,7 @@ export class CatalogCluster {
     }))
   }
 
-  /** All that run are alive and know each other. */
+  /** Reports every running node as alive to the nodes in `to`. */
   tellMembers(to: ReadonlyArray<string> = [...this.nodes.keys()]): void {
     const members = [...this.nodes.values()].map((node): MemberView => ({
       id: memberId(node.id),
@@ -338,7 +337,6 @@ export class CatalogCluster {
     this.world.runFor(0)
   }
 
-  /** What a master does that hands over. */
   private handOver(to: MemberId): Effect.Effect<{ readonly reign: Reign.Reign; readonly closedMs: number }> {
     const successor = this.node(to)
     const epochs = [...this.nodes.values()].map(({ view }) => SubscriptionRef.getUnsafe(view).reign?.epoch ?? 0)
@@ -352,7 +350,7 @@ export class CatalogCluster {
       }))).pipe(Effect.as({ reign, closedMs: 0 }))
   }
 
-  /** Makes a node master in the eyes of some, by default all. */
+  /** Announces a master to some nodes, or to all by default. */
   reign(epoch: number, master: string, options: {
     readonly to?: ReadonlyArray<string>
     readonly replicas?: ReadonlyArray<string>
@@ -374,7 +372,7 @@ export class CatalogCluster {
     return this.world.fork(Effect.provide(effect, Logger.layer([this.logger])))
   }
 
-  /** Runs an effect in the world to its end. */
+  /** Runs an effect to completion in simulated time. */
   run<A, E>(effect: Effect.Effect<A, E>, millis = 20_000): Exit.Exit<A, E> {
     const exit = this.world.join(this.fork(effect), millis)
     if (exit === undefined) throw new Error("not done in time")
@@ -388,22 +386,22 @@ export class CatalogCluster {
     throw new Error(`failed: ${String(exit.cause)}`)
   }
 
-  /** Runs an effect that must fail; its error. */
+  /** Runs an effect that must fail, and returns its error. */
   error<A, E>(effect: Effect.Effect<A, E>): E {
     return this.get(Effect.flip(effect))
   }
 
-  /** Deploys; the manifest. */
+  /** Deploys a function and returns its manifest. */
   manifest(at: string, name: string, code: string) {
     return this.catalog(at).deploy({ name, bundle: new TextEncoder().encode(code) })
   }
 
-  /** Deploys; the version. */
+  /** Deploys a function and returns its version. */
   deploy(at: string, name: string, code: string) {
     return Effect.map(this.manifest(at, name, code), ({ version }) => version)
   }
 
-  /** The live version of a function in the records of a node, without asking others. */
+  /** Reads a function's live version from a node's local records. */
   live(at: string, name: string): string | undefined {
     const record = Option.getOrUndefined(this.get(this.catalog(at).describe(name)))
     return record === undefined ? undefined : CatalogState.current(record, "live")?.version

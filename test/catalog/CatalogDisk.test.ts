@@ -1,4 +1,4 @@
-/** Disks that are full while others have room. */
+/** Catalog behavior when some disks are full. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Exit from "effect/Exit"
 import * as Store from "../../src/cluster/Store.ts"
@@ -6,7 +6,7 @@ import { CatalogCluster } from "./CatalogCluster.ts"
 
 const four = ["a", "b", "c", "d"]
 
-/** A cluster with master `a` on which some disks take nothing more until `free`. */
+/** Starts a cluster with master `a`, in which some disks reject writes until `free` is called. */
 const started = (full: ReadonlyArray<string>, refused: (path: string) => boolean = () => true) => {
   const cluster = new CatalogCluster({ seed: 1, ids: four })
   cluster.world.runFor(100)
@@ -36,7 +36,7 @@ const started = (full: ReadonlyArray<string>, refused: (path: string) => boolean
 }
 
 describe("a master whose disk is full", () => {
-  it("lets another one reign that has room, whichever node was asked; the log names cause and remedy", () => {
+  it("hands over to a node with free space and logs why", () => {
     for (const at of four) {
       const { cluster } = started(["a"])
       const version = cluster.get(cluster.deploy(at, "hello", "1"))
@@ -50,7 +50,7 @@ describe("a master whose disk is full", () => {
     }
   })
 
-  it("does so as well for a removal, and when only the record finds no room", () => {
+  it("also hands over for a removal, or when only the record write fails", () => {
     const { cluster } = started(["a"], (path) => !path.startsWith("bundles/"))
     cluster.reign(2, "b")
     cluster.get(cluster.deploy("b", "hello", "1"))
@@ -62,7 +62,7 @@ describe("a master whose disk is full", () => {
     for (const id of four) assert.isUndefined(cluster.live(id, "hello"))
   })
 
-  it("goes on reigning when no other has room, and its answer names every node and its cause", () => {
+  it("stays master when all disks are full, and reports each node's error", () => {
     const { cluster, free } = started(four)
     const error = cluster.error(cluster.deploy("c", "hello", "1"))
     if (error._tag !== "NotDurable") throw new Error(error._tag)
@@ -77,7 +77,7 @@ describe("a master whose disk is full", () => {
 })
 
 describe("a node whose disk is full", () => {
-  it("writes what it could not when there is room, also if its clock was set back meanwhile", () => {
+  it("retries failed writes once there is space, even if its clock moved backward", () => {
     const { cluster, free } = started(["d"])
     const { bundle } = cluster.get(cluster.manifest("a", "hello", "1"))
     cluster.get(cluster.catalog("d").bundlePath(bundle))
@@ -88,7 +88,7 @@ describe("a node whose disk is full", () => {
     assert.isTrue(cluster.disks.get("d")?.has(`bundles/${bundle}`))
   })
 
-  it("still has the code of what it runs, and counts as a copy only when that is on the disk", () => {
+  it("can still run code, but counts as a copy only once the code is on disk", () => {
     const { cluster, free } = started(["d"])
     const { bundle } = cluster.get(cluster.manifest("a", "hello", "1"))
     cluster.get(cluster.catalog("d").bundlePath(bundle))

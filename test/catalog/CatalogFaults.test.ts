@@ -1,4 +1,4 @@
-/** Catalogs under kills, restarts, partitions and changes of master, at random by seed; what was acknowledged must stay. */
+/** Checks that acknowledged deploys survive seeded crashes, restarts, partitions and failovers. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -10,15 +10,15 @@ import { CatalogCluster } from "./CatalogCluster.ts"
 const ids = ["a", "b", "c", "d", "e"]
 const steps = 40
 
-/** A cluster whose members always see who is really reachable, and in which every side of a partition has a master. */
+/** A cluster with perfect failure detection and a master on each side of a partition. */
 class Scenario {
   readonly cluster: CatalogCluster
   readonly deploys: Array<{ readonly name: string; readonly fiber: Fiber.Fiber<Manifest.Manifest, unknown> }> = []
   private groups: ReadonlyArray<ReadonlyArray<string>> = [ids]
   private readonly epochs = new Map<string, number>()
-  /** which disk of a node is in use: 0 until it is lost */
+  /** Each node's disk generation, which increases when the disk is lost. */
   private readonly disk = new Map<string, number>(ids.map((id) => [id, 0]))
-  /** the disks that had a deploy when it was acknowledged */
+  /** The disks that held each deploy when it was acknowledged. */
   private readonly copies = new Map<string, ReadonlyArray<readonly [id: string, disk: number]>>()
 
   constructor(seed: number) {
@@ -35,7 +35,7 @@ class Scenario {
     return [...this.cluster.nodes.keys()]
   }
 
-  /** Tells everybody who is there, and gives every side that lost its master another. */
+  /** Updates every member list and elects a master on each side that lacks one. */
   settle(fresh = false): void {
     const { cluster } = this
     cluster.tellMembers()
@@ -78,7 +78,7 @@ class Scenario {
     this.disk.set(id, (this.disk.get(id) ?? 0) + 1)
   }
 
-  /** A disk still has it that had it when it was acknowledged. */
+  /** Whether any disk that acknowledged the deploy still exists. */
   private survives(name: string): boolean {
     return (this.copies.get(name) ?? []).some(([id, disk]) => this.disk.get(id) === disk)
   }
@@ -113,7 +113,7 @@ class Scenario {
     world.runFor(world.random() * (world.random() < 0.2 ? 3000 : 60))
   }
 
-  /** Everybody is back, long enough for all to be said. */
+  /** Restores all nodes and waits for them to converge. */
   end(): void {
     this.heal()
     for (const id of ids) if (!this.cluster.nodes.has(id)) this.cluster.start(id)
@@ -122,7 +122,7 @@ class Scenario {
     this.cluster.world.runFor(30_000)
   }
 
-  /** What was acknowledged and of which a copy was never lost. */
+  /** The acknowledged deploys that have a surviving copy. */
   get acknowledged(): ReadonlyArray<Manifest.Manifest> {
     return this.deploys.flatMap(({ fiber, name }) => {
       const exit = fiber.pollUnsafe()

@@ -1,4 +1,4 @@
-/** What a node knows of the functions before and after it met the cluster that it joins. */
+/** Catalog behavior before and after a joining node's initial sync. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -25,19 +25,19 @@ const joined = () => {
 }
 
 describe("a node that joins", () => {
-  it("cannot say that a function does not exist before it met anybody, however long that takes", () => {
+  it("never reports a function as nonexistent before reaching a peer", () => {
     const { cluster, isWhole, resolve } = joined()
     cluster.world.runFor(5000)
     assert.isFalse(isWhole())
     assert.deepInclude(cluster.error(resolve("new")), { _tag: "NotFound", unavailable: true })
-    cluster.reign(2, "c", { to: ["c"] }) // nobody else is there for it
+    cluster.reign(2, "c", { to: ["c"] }) // The node sees no peers.
     cluster.world.runFor(60_000)
     assert.isTrue(isWhole(), "it serves what it has")
     assert.deepInclude(cluster.error(resolve("new")), { unavailable: true })
     assert.deepInclude(cluster.error(cluster.catalog("c").remove("new")), { _tag: "NotFound", unavailable: true })
   })
 
-  it("has all at the moment when it says so, whatever was changed while it was away", () => {
+  it("has every missed change by the time it reports ready", () => {
     for (const master of ["a", "c"]) {
       const { cluster, current, isWhole, resolve } = joined()
       cluster.tellMembers()
@@ -51,7 +51,7 @@ describe("a node that joins", () => {
     }
   })
 
-  it("tries again until the master answers", () => {
+  it("retries until the master responds", () => {
     const { cluster, current, isWhole } = joined()
     cluster.tellMembers()
     cluster.net.partition(["10.0.0.97", "10.0.0.98"], ["10.0.0.99"])

@@ -1,4 +1,4 @@
-/** What very many functions cost: how often their files are read, and how many messages a node needs that joins. */
+/** Counts the disk reads and sync messages that a large catalog needs. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as CatalogState from "../../src/catalog/CatalogState.ts"
@@ -45,15 +45,15 @@ const started = () => {
 
 const knownTo = (cluster: CatalogCluster, id: string): number => cluster.partsOf(id).ledger.state.visible
 
-describe("very many functions", () => {
-  it("are known after a restart that read each file once", () => {
+describe("a large catalog", () => {
+  it("loads with one read per file", () => {
     const { cluster, reads } = started()
     assert.strictEqual(knownTo(cluster, "a"), size)
     assert.strictEqual(reads.size, size)
     assert.deepStrictEqual(new Set(reads.values()), new Set([1]))
   })
 
-  it("reach a node in far fewer messages, also if it asks for them several times at once", () => {
+  it("syncs in batches, even with concurrent pulls", () => {
     const { cluster } = started()
     cluster.start("b")
     cluster.world.runFor(100)

@@ -34,12 +34,12 @@ const view = (members: ReadonlyArray<MemberView>): ClusterView => ({
 })
 
 describe("CatalogPeers.others", () => {
-  it("names the master, then replicas, then the rest, and who is suspect last", () => {
+  it("lists the master, replicas, workers and suspects in that order", () => {
     const all = [member("a"), member("r"), member("w"), member("m"), member("s", { status: "suspect" })]
     assert.deepStrictEqual(CatalogPeers.others(view(all)).map(String), ["m", "r", "w", "s"])
   })
 
-  it("names nobody who has no disk for a copy: the gone, and members of the membership alone", () => {
+  it("excludes departed members and membership-only agents", () => {
     const all = [
       member("a"),
       member("m"),
@@ -50,7 +50,7 @@ describe("CatalogPeers.others", () => {
     assert.deepStrictEqual(CatalogPeers.others(view(all)).map(String), ["m"])
   })
 
-  it("does not name the master that its witnesses lost, which gossip still has", () => {
+  it("excludes a lost master that gossip still lists", () => {
     const seen = { ...view([member("a"), member("m"), member("x"), member("w")]), lost: Member.id("x") }
     assert.deepStrictEqual(CatalogPeers.others(seen).map(String), ["m", "w"])
   })

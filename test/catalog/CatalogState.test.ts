@@ -25,7 +25,7 @@ const stamp = (epoch: number, sequence: number, master = "a"): Aliases.Stamp => 
 const deploy = (n: number, at: Aliases.Stamp, over?: Aliases.Stamp, alias = Manifest.live) =>
   CatalogState.deployment({ manifest: manifest(n), alias, stamp: at, at: at.sequence, over })
 
-/** A write of some master, as a few small numbers, so that stamps and versions often meet. */
+/** Describes a write with small numbers so that stamps and versions often collide. */
 const Write = Schema.Tuple([
   Schema.Literals(["live", "canary", "remove", "abort"]),
   Schema.Literals([1, 2, 3]),
@@ -34,7 +34,7 @@ const Write = Schema.Tuple([
 ])
 const Writes = Schema.Array(Write).check(Schema.isMaxLength(12))
 
-/** A stamp has one write, so what it writes follows from it. */
+/** Derives the content from the stamp, since a stamp identifies exactly one write. */
 const fromWrite = ([kind, epoch, sequence, master]: typeof Write.Type): CatalogState.FunctionRecord => {
   const at = stamp(epoch, sequence * 4 + ["live", "canary", "remove", "abort"].indexOf(kind), master)
   if (kind === "remove") return CatalogState.removal(name, at)
@@ -71,7 +71,7 @@ describe("merging records", () => {
       assert.strictEqual(text(union([...records, ...records.toReversed()])), text(a))
     }))
 
-  it.effect.prop("never names a version that is not there", [Writes], ([xs]) =>
+  it.effect.prop("never references a missing version", [Writes], ([xs]) =>
     Effect.sync(() => {
       const record = union(xs.map(fromWrite))
       for (const alias of Object.keys(record.aliases)) {
@@ -113,7 +113,7 @@ describe("a record", () => {
     )
   })
 
-  it("is gone after its removal, for what came before it only", () => {
+  it("loses only the writes that precede a removal", () => {
     const before = union([deploy(1, stamp(1, 1)), deploy(2, stamp(1, 2)), CatalogState.removal(name, stamp(1, 3))])
     assert.isFalse(CatalogState.isVisible(before))
     assert.deepStrictEqual(before.versions, [])
@@ -143,7 +143,7 @@ describe("a record", () => {
     }
   })
 
-  it("knows whether it has a write", () => {
+  it("reports whether it contains a write", () => {
     const record = union([
       deploy(1, stamp(1, 1)),
       CatalogState.removal(name, stamp(1, 2)),
@@ -186,7 +186,7 @@ describe("a catalog's state", () => {
     assert.strictEqual(CatalogState.digestOf(one, "fn-a"), CatalogState.digestOf(two, "fn-a"))
   })
 
-  it("remembers the functions removed last, the same ones in whatever order it hears of them", () => {
+  it("retains the same recent removals in any merge order", () => {
     const removals = Array.from(
       { length: 9 },
       (_, i) => CatalogState.removal(Manifest.FunctionName.make(`f${i}`), stamp(1, 10 + (i * 4) % 9))
@@ -216,7 +216,7 @@ describe("a catalog's state", () => {
     assert.deepStrictEqual(CatalogState.nextStamp(state, { epoch: 2, master: "b", above: 12 }), stamp(2, 13, "b"))
   })
 
-  it("counts what can be called and knows which bundles it needs", () => {
+  it("counts callable functions and referenced bundles", () => {
     const state = CatalogState.make()
     CatalogState.apply(state, deploy(1, stamp(1, 1)))
     CatalogState.apply(state, named("b", 2))

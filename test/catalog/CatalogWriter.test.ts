@@ -12,7 +12,7 @@ const started = (ids = ["a", "b", "c"]) => {
 }
 
 describe("a write", () => {
-  it("waits until its master reigns above everything that is written, and is live then", () => {
+  it("waits until the master's epoch has caught up with the catalog", () => {
     const cluster = started()
     const before = cluster.get(cluster.deploy("a", "hello", "1"))
     const record = cluster.partsOf("a").ledger.get("hello")
@@ -34,7 +34,7 @@ describe("a write", () => {
     assert.notStrictEqual(cluster.live("a", "hello"), before)
   })
 
-  it("is under way until its caller has the answer: there is no calm before, and there is after", () => {
+  it("keeps the writer busy until the caller has its response", () => {
     const cluster = started()
     const { ledger, writer } = cluster.partsOf("a")
     cluster.get(cluster.deploy("a", "hello", "1"))
@@ -54,7 +54,7 @@ describe("a write", () => {
     assert.isDefined(calm.pollUnsafe())
   })
 
-  it("cannot be hidden for ever: a stamp that nothing can be above is refused", () => {
+  it("cannot be masked by an out-of-range stamp", () => {
     const cluster = started()
     const before = cluster.get(cluster.deploy("a", "hello", "1"))
     const name = cluster.partsOf("a").ledger.get("hello")?.name
@@ -69,7 +69,7 @@ describe("a write", () => {
     assert.strictEqual(cluster.live("a", "hello"), version)
   })
 
-  it("that waited while another node reigned is not made when its master reigns again: its caller has asked there", () => {
+  it("is dropped if another node was master while it was queued", () => {
     const others = ["b", "c", "d"]
     const cluster = started(["a", ...others])
     const { ledger, writer } = cluster.partsOf("a")
@@ -77,7 +77,7 @@ describe("a write", () => {
     const draft = ledger.get("hello")?.versions[0]?.manifest
     if (draft === undefined) throw new Error("it was deployed")
     cluster.net.partition([cluster.node("a").ip], others.map((id) => cluster.node(id).ip))
-    cluster.fork(cluster.deploy("a", "other", "1")) // nobody makes a copy: the next write waits
+    cluster.fork(cluster.deploy("a", "other", "1")) // Replication stalls, so the next write is queued.
     cluster.world.runFor(50)
     const late = cluster.fork(writer.deploy({ draft, alias: "live", holder: "a" }))
     cluster.world.runFor(50)
@@ -90,7 +90,7 @@ describe("a write", () => {
     assert.strictEqual(cluster.live("a", "hello"), second)
   })
 
-  it("goes to the next master at once when all others obey it already", () => {
+  it("is redirected immediately when all peers follow a new master", () => {
     const others = ["b", "c", "d", "e", "f", "g", "h"]
     const cluster = started(["a", ...others])
     cluster.get(cluster.deploy("a", "hello", "1"))
@@ -101,7 +101,7 @@ describe("a write", () => {
     assert.strictEqual(cluster.live("b", "hello"), version)
   })
 
-  it("that arrives when its master reigns anew is refused: its caller has asked another one meanwhile", () => {
+  it("is rejected if it was sent to an earlier reign of the same master", () => {
     const cluster = started()
     const name = "hello"
     cluster.get(cluster.deploy("b", name, "1"))
@@ -122,7 +122,7 @@ describe("a write", () => {
     assert.isDefined(cluster.live("a", name))
   })
 
-  it("that somebody holds prepared is ended by the master that began it, or by the next, also in the same epoch", () => {
+  it("that was prepared is resolved by its master or a successor, even in the same epoch", () => {
     const cluster = started()
     cluster.get(cluster.deploy("a", "hello", "1"))
     const { ledger } = cluster.partsOf("c")

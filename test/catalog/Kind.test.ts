@@ -13,7 +13,7 @@ import { CatalogCluster } from "./CatalogCluster.ts"
 
 const Counted = Schema.Struct({ count: Schema.Finite, by: Schema.String })
 type Counted = typeof Counted.Type
-/** The higher count wins, whoever wrote later. */
+/** The higher count wins, regardless of write order. */
 const counter = Kind.make({
   name: "counter",
   schema: Counted,
@@ -42,8 +42,8 @@ const started = () => {
 const disksWith = (cluster: CatalogCluster, path: RegExp): number =>
   [...cluster.disks.values()].filter((files) => [...files.keys()].some((file) => path.test(file))).length
 
-describe("a value of another kind", () => {
-  it("is on three disks when it is acknowledged and known everywhere, beside the function of its name", () => {
+describe("a catalog value", () => {
+  it("is replicated independently of the function with the same name", () => {
     const { add, cluster, read } = started()
     const version = cluster.get(cluster.deploy("a", "hello", "1"))
     assert.deepStrictEqual(cluster.get(add("d", 3)), { count: 3, by: "d" })
@@ -56,7 +56,7 @@ describe("a value of another kind", () => {
     }
   })
 
-  it("that divides all calls reaches every gateway, and it is known which of them do not follow it yet", () => {
+  it("that splits traffic reaches every gateway, and unconfirmed gateways are reported", () => {
     const shares = Kind.make({
       name: "shares",
       schema: Schema.Struct({ share: Schema.Finite }),
@@ -108,7 +108,7 @@ describe("a value of another kind", () => {
     assert.strictEqual(disksWith(cluster, /^values-prepared\//), 0)
   })
 
-  it("merges as its kind says after both sides of a partition have written it", () => {
+  it("uses its kind's merge function after a partition", () => {
     const { add, cluster, read } = started()
     cluster.get(add("a", 1))
     cluster.world.runFor(300)
@@ -128,7 +128,7 @@ describe("a value of another kind", () => {
     for (const id of five) assert.strictEqual(read(id), 8)
   })
 
-  it("is there for a master that takes over, and after all nodes were killed", () => {
+  it("survives a failover and a full cluster crash", () => {
     const { add, cluster, read } = started()
     cluster.get(add("a", 1))
     cluster.kill("a")
@@ -144,7 +144,7 @@ describe("a value of another kind", () => {
     for (const id of five) assert.strictEqual(read(id), 2)
   })
 
-  it("is kept by a program that does not know its kind, and by which the later write counts", () => {
+  it("of an unknown kind is kept and merged by last write wins", () => {
     const { add, cluster } = started()
     cluster.kill("e")
     cluster.kinds = []
@@ -157,7 +157,7 @@ describe("a value of another kind", () => {
     assert.strictEqual(kept, JSON.stringify({ count: 4, by: "a" }))
   })
 
-  it("reaches no node of release 0.1.0, whose functions go on as they are", () => {
+  it("is not sent to 0.1.0 nodes and does not affect their functions", () => {
     const { add, cluster } = started()
     cluster.old.add("e")
     cluster.tellMembers()
@@ -171,7 +171,7 @@ describe("a value of another kind", () => {
   })
 })
 
-describe("the merge of values", () => {
+describe("merging values", () => {
   const stamp = (sequence: number, master = "a") => ({ epoch: 1, sequence, master })
   const values = [[1, 5, "x"], [2, 3, "y"], [3, 4, "z"], [3, 4, "w"]].map(([sequence, count, by], i) =>
     CatalogState.valueChange("counter", name, {
@@ -185,7 +185,7 @@ describe("the merge of values", () => {
     return CatalogState.digest(state)
   }
 
-  it("gives the same in every order, any number of times, also for an unknown kind", () => {
+  it("is order-independent and idempotent, even for an unknown kind", () => {
     for (const kinds of [new Map<string, Kind.Known>([["counter", counter]]), new Map<string, Kind.Known>()]) {
       const digests = new Set<string>()
       for (const a of values) {
@@ -195,7 +195,7 @@ describe("the merge of values", () => {
     }
   })
 
-  it("forgets what is over when there is very much of it, never what goes on", () => {
+  it("evicts only finished values", () => {
     const state = CatalogState.make({ keptRemoved: 2, kinds: new Map([["counter", counter]]) })
     for (let n = 1; n <= 9; n++) {
       const text = counter.encode({ count: n % 3 === 0 ? 1 : 100, by: "a" })
@@ -207,7 +207,7 @@ describe("the merge of values", () => {
 })
 
 describe("the disk", () => {
-  it.effect("keeps values where release 0.1.0 does not look, so that it opens the folder", () =>
+  it.effect("stores values in directories that 0.1.0 ignores", () =>
     Effect.gen(function*() {
       const files = new Map<string, Uint8Array>()
       const ledger = yield* RecordStore.open(Store.makeMemory(files), new Map([["counter", counter]]))

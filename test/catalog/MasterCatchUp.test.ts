@@ -20,7 +20,7 @@ const reignOf = (given: Partial<Reign> = {}): Reign => ({
   ...given
 })
 
-/** A new master among six, that says what it has completed and whom it has asked in full. */
+/** Starts a new master in a six-node cluster and records its progress and pulls. */
 const started = Effect.fnUntraced(function*(reign: Reign, silent: ReadonlyArray<string> = []) {
   const done: Array<string> = []
   const pulled: Array<string> = []
@@ -46,7 +46,7 @@ const started = Effect.fnUntraced(function*(reign: Reign, silent: ReadonlyArray<
 })
 
 describe("MasterCatchUp", () => {
-  it.effect("is ready when the oldest others were heard, and complete when all were", () =>
+  it.effect("is ready after the oldest peers respond, and complete after all do", () =>
     Effect.gen(function*() {
       const { done, hear, pulled } = yield* started(reignOf())
       yield* hear("b", same)
@@ -59,7 +59,7 @@ describe("MasterCatchUp", () => {
       assert.deepStrictEqual(pulled, ["c"])
     }))
 
-  it.effect("needs everybody when it was no witness of the master before it, or was that itself", () =>
+  it.effect("waits for all peers unless it witnessed another master fail", () =>
     Effect.gen(function*() {
       for (const given of [{ kind: "plain" }, { predecessor: { epoch: 4, bootId: self.bootId } }] as const) {
         const { done, hear } = yield* started(reignOf(given))
@@ -70,7 +70,7 @@ describe("MasterCatchUp", () => {
       }
     }))
 
-  it.effect("does not wait for who cannot be reached, and a moment only for who does not answer", () =>
+  it.effect("skips unreachable peers and waits only briefly for silent ones", () =>
     Effect.gen(function*() {
       const { done, hear, pulled } = yield* started(reignOf())
       yield* hear("b", { _tag: "Unreachable" })
@@ -81,7 +81,7 @@ describe("MasterCatchUp", () => {
       assert.deepStrictEqual(pulled, ["f"])
     }))
 
-  it.effect("needs all but one when the former master is not asked, all but two when it is", () =>
+  it.effect("may skip one peer, or two if the previous master is queried", () =>
     Effect.gen(function*() {
       for (const [given, isComplete] of [[{}, false], [{ kind: "granted" }, true]] as const) {
         const { done, hear } = yield* started(reignOf(given), ["e", "f"])
@@ -89,11 +89,11 @@ describe("MasterCatchUp", () => {
         yield* TestClock.adjust("100 millis")
         assert.strictEqual(done.includes("complete"), isComplete)
         yield* TestClock.adjust("1 second")
-        assert.include(done, "complete") // it has waited for long enough
+        assert.include(done, "complete") // The timeout has passed.
       }
     }))
 
-  it.effect("asks all again when too few have answered, until it has heard enough or another reign begins", () =>
+  it.effect("retries all peers until enough respond or the reign ends", () =>
     Effect.gen(function*() {
       const silent = ["e", "f"]
       const { hear, pulled } = yield* started(reignOf(), silent)
@@ -117,7 +117,7 @@ describe("MasterCatchUp", () => {
       assert.deepStrictEqual(other.pulled, [])
     }))
 
-  it.effect("gathers anew for a higher reign, and not again for the same", () =>
+  it.effect("runs once per reign", () =>
     Effect.gen(function*() {
       const { done, gathering, hear } = yield* started(reignOf())
       for (const id of others) yield* hear(id, same)

@@ -1,5 +1,5 @@
-/** One release under faults, in virtual time: several drivers that decide by what they see and act later or never, writes that fail,
- * people who change their mind, parts that do not answer. After each event the invariants D1 to D5 of `Release` are checked. */
+/** Simulates a rollout with competing controllers, failed writes and random operator commands. Checks D1 to D5 after
+ * each event. */
 import * as Result from "effect/Result"
 import type * as CanaryAnalysis from "../../src/rollout/CanaryAnalysis.ts"
 import * as RolloutState from "../../src/rollout/RolloutState.ts"
@@ -12,7 +12,7 @@ interface Decision {
   readonly before: RolloutState.RolloutState
   readonly observed: RolloutState.Observation
   readonly at: number
-  /** the move by which the live version was live */
+  /** The move of the live alias that the controller observed. */
   readonly move: number
 }
 
@@ -35,11 +35,11 @@ class Trial {
   private moves = 0
   private written: RolloutState.RolloutState
   private counts: CanaryAnalysis.Numbers = none
-  /** what each driver has decided and not done yet */
+  /** Each controller's pending action. */
   private readonly decided: Array<Decision | undefined> = [undefined, undefined, undefined]
   private faults = true
   private isRolledBack = false
-  /** of the new version, and calls in a second */
+  /** The canary's error rate. */
   private errorRate: number
   private rate: number
 
@@ -82,7 +82,7 @@ class Trial {
     }
   }
 
-  /** Everything that the program asks before it lets the new version go on. */
+  /** Checks the preconditions for advancing the canary. */
   private checkGrowth({ at, before, observed }: Decision): void {
     if (observed.numbers.next.calls < before.plan.calls) this.violated("D3", "went on without enough calls")
     if (at - before.since < before.plan.holdMs) this.violated("D3", "went on before its time")
@@ -150,7 +150,7 @@ class Trial {
     if (Result.isSuccess(told)) this.write(told.success)
   }
 
-  /** As `Rollback` does it: the release ends, and what somebody is about to make live is refused. */
+  /** Mirrors `Rollback`: ends the rollout and invalidates any pending promotion. */
   private rollback(): void {
     if (RolloutState.isOver(this.written)) return
     this.write(RolloutState.end(this.written, this.now, this.counts))

@@ -26,7 +26,7 @@ const started = (ids: ReadonlyArray<string> = three) => {
   return { cluster, deploy, back }
 }
 
-/** A gateway that serves by a piece of the catalog so long after it was sent. */
+/** Starts a fake gateway that applies each batch after `afterMs`. */
 const gateway = (cluster: CatalogCluster, at: string, afterMs: number) => {
   const state = { live: "" }
   const catalog = cluster.catalog(at)
@@ -42,7 +42,7 @@ const gateway = (cluster: CatalogCluster, at: string, afterMs: number) => {
 }
 
 describe("a rollback", () => {
-  it("brings code, environment and limits of the version before back to every node, whichever is asked", () => {
+  it("restores the previous code, environment and limits on every node", () => {
     const { back, cluster, deploy } = started()
     const first = deploy("1", { COLOUR: "blue" })
     const second = deploy("2", { COLOUR: "green" })
@@ -52,7 +52,7 @@ describe("a rollback", () => {
     for (const id of three) assert.strictEqual(cluster.live(id, "hello"), first)
   })
 
-  it("ends when every gateway serves the version, not before", () => {
+  it("waits until every gateway serves the version", () => {
     const { back, cluster, deploy } = started()
     const first = deploy("1")
     deploy("2")
@@ -61,7 +61,7 @@ describe("a rollback", () => {
     assert.deepStrictEqual(gateways.map(({ live }) => live), [first, first, first])
   })
 
-  it("names the nodes that do not answer, and does not wait for them any longer than 2 s", () => {
+  it("reports unresponsive nodes after 2 s", () => {
     const { back, cluster, deploy } = started(["a", "b", "c", "d"])
     const first = deploy("1")
     deploy("2")
@@ -73,7 +73,7 @@ describe("a rollback", () => {
     assert.strictEqual(cluster.live("c", "hello"), first)
   })
 
-  it("asks a node of release 0.1.0 what it has, since it has no other answer", () => {
+  it("polls 0.1.0 nodes for confirmation", () => {
     const { back, cluster, deploy } = started()
     deploy("1")
     deploy("2")
@@ -82,7 +82,7 @@ describe("a rollback", () => {
     assert.deepStrictEqual(cluster.get(back("a")).unconfirmed, [])
   })
 
-  it("goes further back each time, never forward, and says what to do at the first version", () => {
+  it("goes back one version each time, and explains when none is left", () => {
     const { back, cluster, deploy } = started()
     const [first, second] = [deploy("1"), deploy("2")]
     deploy("3")
@@ -96,7 +96,7 @@ describe("a rollback", () => {
     assert.strictEqual(cluster.live("a", "hello"), first)
   })
 
-  it("goes to a version named by its first digits, as people type them", () => {
+  it("accepts a version prefix in common spellings", () => {
     const { back, cluster, deploy } = started()
     const [first, second] = [deploy("1"), deploy("2")]
     deploy("3")
@@ -109,7 +109,7 @@ describe("a rollback", () => {
     }
   })
 
-  it("knows of a deploy that another node has just acknowledged", () => {
+  it("sees a deploy that another node just acknowledged", () => {
     const { back, cluster, deploy } = started(["a", "b", "c", "d", "e"])
     deploy("1")
     const second = deploy("2")
@@ -120,7 +120,7 @@ describe("a rollback", () => {
     assert.deepStrictEqual([former, manifest.version], [third, second])
   })
 
-  it("is not made when the version does not start, unless there is only no room to try it", () => {
+  it("fails if the version cannot start, except for lack of capacity", () => {
     const { back, cluster, deploy } = started()
     const first = deploy("1")
     const second = deploy("2")
@@ -132,7 +132,7 @@ describe("a rollback", () => {
     assert.strictEqual(cluster.live("a", "hello"), first)
   })
 
-  it("of an unknown function says so", () => {
+  it("fails for an unknown function", () => {
     const { back, cluster } = started()
     assert.deepInclude(cluster.error(back("a")), { _tag: "NotFound", unavailable: false })
     assert.isTrue(Option.isNone(cluster.get(cluster.catalog("a").describe("hello"))))

@@ -1,4 +1,4 @@
-/** Rollouts in a simulated cluster: real catalogs, every node with a driver, masters that are killed. */
+/** Rollouts in a simulated cluster with real catalogs and master crashes. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -19,7 +19,7 @@ const ids = ["a", "b", "c", "d"]
 const name = Manifest.FunctionName.make("hello")
 const plan: RolloutState.Plan = { shares: [1000, 5000], holdMs: 2000, calls: 10, byHand: false, deadlineMs: 60_000 }
 
-/** `errors`: the share of the new version's calls that fail; a call of each version comes every 50 ms. */
+/** `errors` is the canary's error rate. Each version receives a call every 50 ms. */
 const started = (errors = 0) => {
   const cluster = new CatalogCluster({ seed: 1, ids, kinds: [RolloutRecord.kind] })
   const since = new Map<string, number>()
@@ -43,7 +43,7 @@ const started = (errors = 0) => {
     ]))
     cluster.fork(Effect.scoped(Effect.gen(function*() {
       services.set(id, Context.get(yield* Layer.build(layer), RolloutController.RolloutController))
-      // the process of a node that was killed does nothing any more
+      // Stop the controller when its node is killed.
       while (cluster.nodes.has(id)) yield* Effect.sleep(1)
     })))
   }
@@ -74,7 +74,7 @@ const started = (errors = 0) => {
 
 describe("a rollout", () => {
   for (const [errors, outcome] of [[0, "promoted"], [0.3, "returned"]] as const) {
-    it(`is ${outcome} as judged, also when the master is killed at any step of it`, () => {
+    it(`is ${outcome} even if the master is killed at any step`, () => {
       for (const after of [0, 1, 5, 20, 500, 2000, 2990, 3010, 4000, 5000, 5020, 6000]) {
         const { cluster, crash, first, next, of, stateAt } = started(errors)
         const beginning = cluster.fork(of("b").begin({ name, to: next, plan }))
@@ -91,7 +91,7 @@ describe("a rollout", () => {
     })
   }
 
-  it("does not go on while a node may divide the calls as before", () => {
+  it("does not advance until every node has applied the split", () => {
     const { cluster, next, of, stateAt } = started()
     cluster.get(of("b").begin({ name, to: next, plan }))
     cluster.net.partition(["10.0.0.97", "10.0.0.98", "10.0.0.99"], ["10.0.0.100"])
@@ -103,7 +103,7 @@ describe("a rollout", () => {
     assert.strictEqual(stateAt("d").verdict?.outcome, "promoted")
   })
 
-  it("that is being promoted is ended by a rollback for good", () => {
+  it("is permanently ended by a rollback during promotion", () => {
     for (const after of [0, 2, 4, 6, 8, 10, 15, 20, 30, 50]) {
       const { cluster, first, next, of } = started()
       cluster.get(of("b").begin({ name, to: next, plan }))
@@ -128,7 +128,7 @@ describe("a rollout", () => {
     for (const version of [first, next]) assert.isDefined(CatalogState.manifestOf(record, version))
   })
 
-  it("is refused while there are nodes of release 0.1.0", () => {
+  it("is rejected while any node runs 0.1.0", () => {
     const { cluster, next, of } = started()
     cluster.old.add("d")
     cluster.tellMembers()

@@ -6,15 +6,15 @@ import * as ReleaseTrial from "./ReleaseTrial.ts"
 
 const seeds = Array.from({ length: 2000 }, (_, i) => i + 1)
 
-describe("a release under faults", () => {
-  it("holds D1 to D5 whatever is lost, late or changed by people", () => {
+describe("a rollout under faults", () => {
+  it("maintains D1 to D5 despite lost writes, delays and operator commands", () => {
     const ends = new Map<string, number>()
     for (const seed of seeds) {
       const { ends: found, violations } = ReleaseTrial.run(seed)
       assert.deepStrictEqual(violations, [], `seed ${seed}`)
       for (const end of found) ends.set(end, (ends.get(end) ?? 0) + 1)
     }
-    // every way out is taken
+    // Every outcome must be covered.
     for (
       const end of ["promoted judged", "promoted by-hand", "returned errors", "returned deadline", "returned by-hand"]
     ) {
@@ -32,7 +32,7 @@ const write = (
 })
 const many: CanaryAnalysis.Numbers = { former: { calls: 1e6, errors: 0 }, next: { calls: 1e6, errors: 0 } }
 
-/** Each rule left out, and the invariant that it keeps. */
+/** Each mutant omits one rule and names the invariant that should catch it. */
 const mutants: Readonly<Record<string, readonly [by: RegExp, step: ReleaseTrial.Step]>> = {
   "has no deadline": [/^D1/, (release, observed, now) => {
     const action = RolloutState.step({ ...release, until: Infinity }, observed, now)
@@ -87,9 +87,9 @@ const mutants: Readonly<Record<string, readonly [by: RegExp, step: ReleaseTrial.
   ]
 }
 
-describe("the checkers of a release", () => {
+describe("the rollout invariant checks", () => {
   for (const [name, [by, step]] of Object.entries(mutants)) {
-    it(`catch one that ${name}`, () => {
+    it(`catch a mutant that ${name}`, () => {
       assert.isTrue(
         seeds.some((seed) => ReleaseTrial.run(seed, step).violations.some((violation) => by.test(violation)))
       )
@@ -114,8 +114,8 @@ const written = (action: RolloutState.Action): RolloutState.RolloutState => {
   return (action as Extract<RolloutState.Action, { readonly _tag: "Write" }>).release
 }
 
-describe("a release", () => {
-  it("grows share by share, then is promoted with the numbers that were decisive", () => {
+describe("a rollout", () => {
+  it("advances through each stage and records the counts that led to promotion", () => {
     const good = observed({ calls: 100, errors: 0 })
     assert.deepStrictEqual(RolloutState.step(begun(), good, 999), { _tag: "Wait" })
     const half = written(RolloutState.step(begun(), good, 1000))
@@ -131,13 +131,13 @@ describe("a release", () => {
     assert.strictEqual(written(RolloutState.step(promoting, { ...good, live: "b" }, 2002)).phase, "over")
   })
 
-  it("goes back at once when a fifth of its calls fails, however few those are", () => {
+  it("rolls back immediately at a 20% error rate, even on few calls", () => {
     const returning = written(RolloutState.step(begun(), observed({ calls: 30, errors: 6 }), 10))
     assert.deepInclude(returning.verdict ?? {}, { outcome: "returned", reason: "errors" })
     assert.strictEqual(RolloutState.shareOf(returning), 0)
   })
 
-  it("is paused at the deadline without calls, and goes back with them", () => {
+  it("pauses at the deadline without traffic, and otherwise rolls back", () => {
     const paused = written(RolloutState.step(begun(), observed({ calls: 0, errors: 0 }), 60_000))
     assert.deepInclude(paused, { phase: "paused", paused: "no-traffic" })
     assert.strictEqual(RolloutState.shareOf(paused), 1000)
@@ -147,13 +147,13 @@ describe("a release", () => {
     assert.deepStrictEqual([again.phase, again.until], ["growing", 130_000])
   })
 
-  it("ends when somebody makes a third version live", () => {
+  it("ends when a third version becomes live", () => {
     const over = written(RolloutState.step(begun(), { ...observed({ calls: 9, errors: 0 }), live: "c" }, 10))
     assert.deepInclude(over.verdict ?? {}, { outcome: "superseded" })
     assert.strictEqual(over.phase, "over")
   })
 
-  it("merges to the same in every order, a promotion before everything else", () => {
+  it("merges in any order, with promotion taking precedence", () => {
     const first = begun()
     const tell = (release: RolloutState.RolloutState, command: RolloutState.Command, at: number) =>
       Result.getOrThrow(RolloutState.applyCommand(release, command, at, observed({ calls: 1, errors: 0 }).numbers))
@@ -177,8 +177,8 @@ describe("a release", () => {
   })
 })
 
-describe("a judgement", () => {
-  it("needs a difference that chance hardly makes, and enough calls", () => {
+describe("canary analysis", () => {
+  it("requires a significant difference and enough calls", () => {
     const of = (next: readonly [number, number], former: readonly [number, number]) =>
       CanaryAnalysis.evaluate({
         next: { calls: next[0], errors: next[1] },
@@ -189,7 +189,7 @@ describe("a judgement", () => {
     assert.strictEqual(of([100, 0], [1000, 0]), "good")
     assert.strictEqual(of([100, 20], [900, 0]), "worse")
     assert.strictEqual(of([20, 20], [0, 0]), "worse")
-    // both fail: the new one may be the cure of something else
+    // Both versions fail equally, so the canary is not to blame.
     assert.strictEqual(of([100, 100], [900, 900]), "good")
     assert.strictEqual(of([100, 8], [900, 45]), "good")
     assert.strictEqual(of([100, 2], [900, 0]), "good")

@@ -7,7 +7,6 @@ import { complaint, suite } from "./InfrastructureSuite.ts"
 
 const program: Release = { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "memory" }
 
-/** Nodes that are nothing but entries. */
 const all = new Map<string, Launched>()
 const starts: Array<string> = []
 
@@ -40,7 +39,7 @@ const launching = (entry: string) => (id: string, replaces: string) => ({
   installed: { program, entry }
 })
 
-describe("an infrastructure in memory", () => {
+describe("an in-memory driver", () => {
   suite({
     layer: memory,
     launch: launching("runs"),

@@ -1,4 +1,4 @@
-/** What every infrastructure does, whatever its nodes are made of. */
+/** The conformance suite for upgrade drivers. */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
@@ -7,15 +7,15 @@ import { Infrastructure, type InfrastructureError, type Launch } from "../../src
 import { waitUntil } from "../tools/Waiting.ts"
 
 export interface Subject {
-  /** Built again it is the infrastructure as a process finds it that starts after another one. */
+  /** Building the layer again simulates a process restart. */
   readonly layer: Layer.Layer<Infrastructure>
-  /** A program that runs until it is asked to end, to take the place of the node `replaces`. */
+  /** Builds a launch that runs until it is stopped. */
   readonly launch: (id: string, replaces: string) => Launch
-  /** One that ends before it is ready, with `complaint` as its last words. */
+  /** Builds a launch that prints `complaint` and exits before it is ready. */
   readonly broken: (id: string, replaces: string) => Launch
-  /** One that cannot be started at all. */
+  /** Builds a launch that cannot start. */
   readonly impossible: (id: string, replaces: string) => Launch
-  /** How often a node was really started for an id. */
+  /** Counts the actual starts for a launch ID. */
   readonly starts: (id: string) => number
 }
 
@@ -42,7 +42,7 @@ export const suite = ({ broken, impossible, launch, layer, starts }: Subject): v
 
   afterAll(() => Effect.runPromise(Effect.provide(endAll, layer)))
 
-  /** Before that a signal ends it without a trace. */
+  /** A signal sent before this point would kill the node before it records its start. */
   const begun = (id: string) => Effect.promise(() => waitUntil(`the start of ${id}`, () => starts(id) > 0))
 
   const ended = (id: string) =>
@@ -58,7 +58,7 @@ export const suite = ({ broken, impossible, launch, layer, starts }: Subject): v
     )
 
   test(
-    "starts a node once for an id, however often it is asked, and ends only that",
+    "starts one node per launch ID and stops only that node",
     Effect.gen(function*() {
       const infrastructure = yield* Infrastructure
       const [first, second] = ["00000000000000a1", "00000000000000a2"]
@@ -77,7 +77,7 @@ export const suite = ({ broken, impossible, launch, layer, starts }: Subject): v
   )
 
   test(
-    "starts one node when it is asked several times at once",
+    "deduplicates concurrent launches",
     Effect.gen(function*() {
       const infrastructure = yield* Infrastructure
       const id = "00000000000000b1"
@@ -93,7 +93,7 @@ export const suite = ({ broken, impossible, launch, layer, starts }: Subject): v
 
   const kept = "00000000000000c1"
   test(
-    "still knows what it has launched when the process that did it is gone",
+    "lists earlier launches after a restart",
     Effect.gen(function*() {
       yield* (yield* Infrastructure).launch(launch(kept, "a"))
       yield* begun(kept)
@@ -109,7 +109,7 @@ export const suite = ({ broken, impossible, launch, layer, starts }: Subject): v
   )
 
   test(
-    "tells why a node has ended before it was ready, and does not start it again by itself",
+    "reports why a node exited early and does not restart it",
     Effect.gen(function*() {
       const infrastructure = yield* Infrastructure
       const id = "00000000000000d1"
@@ -123,7 +123,7 @@ export const suite = ({ broken, impossible, launch, layer, starts }: Subject): v
   )
 
   test(
-    "refuses what cannot be started, with the reason, and starts nothing",
+    "rejects an impossible launch with the reason",
     Effect.gen(function*() {
       const infrastructure = yield* Infrastructure
       const id = "00000000000000e1"
@@ -138,7 +138,7 @@ export const suite = ({ broken, impossible, launch, layer, starts }: Subject): v
   )
 
   test(
-    "ends a node that it does not know without an error, and gives two names in turn",
+    "ignores a stop for an unknown node, and alternates between two names",
     Effect.gen(function*() {
       const { end, successor } = yield* Infrastructure
       yield* end("00000000000000f1")

@@ -5,12 +5,12 @@ import type * as Upgrade from "../../src/upgrade/Upgrade.ts"
 import type { Mode } from "./UpgradeChecks.ts"
 import { type Incident, type Rules, rules, UpgradeTrial } from "./UpgradeTrial.ts"
 
-/** `SHOAL_SEEDS` has more. */
+/** Set `SHOAL_SEEDS` to run more seeds. */
 const seeds = Array.from({ length: Number(process.env["SHOAL_SEEDS"] ?? 40) }, (_, i) => i + 1)
 const modes: ReadonlyArray<Mode> = ["by node", "by master", "in place"]
 
-describe("a release of the platform under faults", () => {
-  it("holds P1 to P9 whatever is killed, cut off, refused, late or changed by people", () => {
+describe("an upgrade under faults", () => {
+  it("maintains P1 to P9 despite crashes, partitions, delays and operator commands", () => {
     const ends = new Map<string, number>()
     for (const seed of seeds) {
       const { end, violations } = new UpgradeTrial({ seed }).run().checks
@@ -23,15 +23,15 @@ describe("a release of the platform under faults", () => {
   })
 })
 
-/** The last write of a release without faults. */
+/** Counts the writes in a fault-free upgrade. */
 const stepsOf = (mode: Mode): number =>
   new UpgradeTrial({ seed: 1, size: 3, mode, incident: { what: "abort", after: 0 } }).run().writes
 
-describe("a release of three nodes", () => {
+describe("a three-node upgrade", () => {
   for (const mode of modes) {
     const steps = stepsOf(mode)
     for (const what of ["master", "next master", "canary"] satisfies ReadonlyArray<Incident>) {
-      it(`ends in one release when the ${what} is killed at any step (${mode})`, () => {
+      it(`converges on one version when the ${what} is killed at any step (${mode})`, () => {
         for (let after = 1; after <= steps; after++) {
           const { checks, processes } = new UpgradeTrial({ seed: 1, size: 3, mode, incident: { what, after } }).run()
           assert.deepStrictEqual(checks.violations, [], `${after}`)
@@ -41,7 +41,7 @@ describe("a release of three nodes", () => {
       })
     }
 
-    it(`goes back at any step until it is final (${mode})`, () => {
+    it(`can be rolled back at any step until finalized (${mode})`, () => {
       for (let after = 1; after <= steps; after++) {
         const { checks, processes } = new UpgradeTrial({ seed: 1, size: 3, mode, incident: { what: "abort", after } })
           .run()
@@ -58,7 +58,7 @@ describe("a release of three nodes", () => {
 
 type Step = Rules["step"]
 
-/** The step as it is for another record, written back as it was. */
+/** Runs the planner on an altered record and undoes the alteration in the result. */
 const withUpgrade = (
   change: (upgrade: Upgrade.Upgrade) => Upgrade.Upgrade,
   restore: (after: Upgrade.Upgrade, before: Upgrade.Upgrade) => Upgrade.Upgrade
@@ -74,7 +74,7 @@ const withUpgrade = (
 const without = (isLeftOut: (duty: NodeTasks.Task) => boolean): Rules["duties"] => (platform, own, seen) =>
   NodeTasks.of(platform, own, seen).filter((duty) => !isLeftOut(duty))
 
-/** Each rule left out, the invariant that it keeps, and a seed that shows it. */
+/** Each mutant omits one rule and names the invariant and seed that catch it. */
 const mutants: Readonly<Record<string, readonly [by: RegExp, seed: number, rules: Partial<Rules>]>> = {
   "returns to nodes that do not answer": [
     /^D4/,
@@ -129,9 +129,9 @@ const mutants: Readonly<Record<string, readonly [by: RegExp, seed: number, rules
   "waits for a master where none can be": [/^P9/, 17, { isEligible: (_, own) => own.hasAddress }]
 }
 
-describe("the checks of a release of the platform", () => {
+describe("the upgrade invariant checks", () => {
   for (const [name, [by, first, broken]] of Object.entries(mutants)) {
-    it(`find one that ${name}`, () => {
+    it(`catch a mutant that ${name}`, () => {
       const isFound = (seed: number) =>
         new UpgradeTrial({ seed, rules: { ...rules, ...broken } }).run().checks.violations.some((one) => by.test(one))
       assert.isTrue(Array.from({ length: 400 }, (_, i) => first + i).some(isFound))

@@ -1,5 +1,5 @@
-/** A cluster that releases itself, in virtual time: real catalogs and the real shell on every node, with an infrastructure, a source and
- * calls in memory. The node `a` takes turns with `A`. */
+/** A simulated cluster with real catalogs and upgrade loops, and a fake driver, source and traffic. Node `a` is
+ * replaced by `A`. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -35,32 +35,30 @@ interface Begun {
 
 export class ReleaseCluster {
   readonly cluster: CatalogCluster
-  /** in the order in which nodes of the first release were there */
   readonly services = new Map<string, Upgrades["Service"]>()
   readonly versions = new Map<string, string>()
-  /** which nodes take calls at the address of their place */
+  /** The nodes that are serving on their client address. */
   readonly serving = new Set<string>()
   readonly launches = new Map<string, Begun>()
-  /** the events of releases */
   readonly announced: Array<Announced> = []
-  /** the steps in the log */
+  /** The upgrade steps that were logged. */
   readonly logged: Array<unknown> = []
   readonly metrics: Metric.MetricRegistry = new Map()
-  /** nodes whose process has ended, in this order */
+  /** The nodes that have exited, in order. */
   readonly gone: Array<string> = []
-  /** the least number of nodes that served at a time */
+  /** The minimum number of nodes serving at any time. */
   leastServing = Infinity
-  /** what the source has */
+  /** The release that the source lists. */
   offered: Release.Release | undefined
-  /** The source has it every other time, as a cache with an old copy would. */
+  /** Lists the release on every other poll, like a stale cache. */
   isFlickering = false
   private asked = 0
-  /** Functions do not start on nodes that were launched. */
+  /** Prevents functions from starting on launched nodes. */
   isUnable = false
-  /** why a program does not start */
+  /** Makes launches fail with this reason. */
   broken: string | undefined
   sourceError: SourceError | undefined
-  /** of the calls of the new release */
+  /** The new release's error rate. */
   errors = 0
   callsEveryMs = 50
   epoch = 1
@@ -99,7 +97,7 @@ export class ReleaseCluster {
     return id === id.toLowerCase() ? id.toUpperCase() : id.toLowerCase()
   }
 
-  /** The process of a node is gone; the others know. */
+  /** Kills a node and notifies the others. */
   end(id: string): void {
     if (!this.cluster.nodes.has(id)) return
     for (const begun of this.launches.values()) {
@@ -113,7 +111,7 @@ export class ReleaseCluster {
     this.settle()
   }
 
-  /** All know who is there, and the oldest that may be is master. */
+  /** Updates every member list and makes the oldest eligible node master. */
   private settle(): void {
     if (this.cluster.nodes.size === 0) return
     this.cluster.tellMembers()
@@ -267,7 +265,7 @@ export class ReleaseCluster {
     this.cluster.world.runFor(ms)
   }
 
-  /** What a person says at a node. */
+  /** Sends an operator command to a node. */
   tell(id: string, command: Commands.Command): Status {
     return this.cluster.get(this.service(id).tell(command))
   }
@@ -286,7 +284,7 @@ export class ReleaseCluster {
     return service
   }
 
-  /** What the record says at the first node. */
+  /** The upgrade record on the first node. */
   get platform(): UpgradeRecord.UpgradeRecord {
     const [id = ""] = this.cluster.nodes.keys()
     return Option.getOrElse(

@@ -1,4 +1,4 @@
-/** Whole releases of the platform in a simulated cluster, with real catalogs and the real shell on every node. */
+/** End-to-end upgrades in a simulated cluster. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -11,26 +11,26 @@ import { programOf, ReleaseCluster } from "./ReleaseCluster.ts"
 const ids = ["a", "b", "c"]
 const next = programOf("0.3.0")
 
-/** Lets the source offer a higher release, and time pass. */
+/** Publishes a newer release and advances the clock. */
 const released = (cluster: ReleaseCluster, ms = 60_000): ReleaseCluster => {
   cluster.offered = next
   cluster.runFor(ms)
   return cluster
 }
 
-describe("a cluster with a source of releases", () => {
-  it("replaces node after node by those of a higher release, the master last", () => {
+describe("a cluster with a release source", () => {
+  it("upgrades every node, with the master last", () => {
     const cluster = released(new ReleaseCluster(ids))
     assert.deepStrictEqual(cluster.alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
     assert.strictEqual(cluster.serving.size, 3)
     assert.isAtLeast(cluster.leastServing, 3)
     assert.deepStrictEqual(cluster.gone.at(-1), "a")
     assert.strictEqual(cluster.platform.upgrade?.release.verdict?.reason, "judged")
-    // there is a way back for a while
+    // The rollback window is still open.
     assert.isFalse(cluster.platform.upgrade?.final)
   })
 
-  it("tells each step in the log, by a metric and as an event", () => {
+  it("reports each step as a log line, a metric and an event", () => {
     const cluster = released(new ReleaseCluster(ids))
     const steps = (cluster.platform.upgrade?.steps ?? []).map(({ text }) => text)
     const { count } = Effect.runSync(
@@ -42,7 +42,7 @@ describe("a cluster with a source of releases", () => {
     assert.strictEqual(count, steps.length)
   })
 
-  it("begins only when the source has said the same twice", () => {
+  it("upgrades only after two identical polls", () => {
     const cluster = new ReleaseCluster(ids)
     cluster.isFlickering = true
     assert.isUndefined(released(cluster, 10_000).platform.upgrade)
@@ -50,7 +50,7 @@ describe("a cluster with a source of releases", () => {
     assert.isDefined(released(cluster, 3000).platform.upgrade)
   })
 
-  it("only tells of it when it is to be announced", () => {
+  it("only reports a release under the announce policy", () => {
     const cluster = released(new ReleaseCluster(ids, {}, { announce: true }))
     assert.deepStrictEqual([cluster.platform.found, cluster.platform.upgrade], [next, undefined])
     cluster.tell("b", { _tag: "apply" })
@@ -58,7 +58,7 @@ describe("a cluster with a source of releases", () => {
     assert.deepStrictEqual(cluster.alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
   })
 
-  it("gives up one that fails more often, and does not try it again until somebody says so", () => {
+  it("aborts on a higher error rate and waits for a manual retry", () => {
     const cluster = new ReleaseCluster(ids)
     cluster.errors = 0.3
     released(cluster)
@@ -74,7 +74,7 @@ describe("a cluster with a source of releases", () => {
   })
 
   for (const broken of ["SyntaxError: unexpected token", "refused"]) {
-    it(`gives up one that does not start (${broken}), with the reason`, () => {
+    it(`aborts with the reason when a release cannot start (${broken})`, () => {
       const cluster = new ReleaseCluster(ids)
       cluster.broken = broken
       released(cluster)
@@ -93,7 +93,7 @@ describe("a cluster with a source of releases", () => {
       ["because its nodes are never started", "slow", "no node was ready by the deadline"]
     ] as const
   ) {
-    it(`goes back at the deadline when a release stands still ${why}`, () => {
+    it(`rolls back at the deadline when an upgrade stalls ${why}`, () => {
       const cluster = new ReleaseCluster(ids, { holdMs: 60_000, deadlineMs: 20_000 })
       cluster.broken = broken
       released(cluster, 40_000)
@@ -102,7 +102,7 @@ describe("a cluster with a source of releases", () => {
     })
   }
 
-  it("pauses at the deadline when there were no calls to judge it by", () => {
+  it("pauses at the deadline if there was no traffic", () => {
     const cluster = new ReleaseCluster(ids, { deadlineMs: 30_000 })
     cluster.callsEveryMs = Infinity
     released(cluster)
@@ -113,7 +113,7 @@ describe("a cluster with a source of releases", () => {
     assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
   })
 
-  it("needs no calls where that was set, but a node that can run functions", () => {
+  it("requires a working canary even when no calls are required", () => {
     const plan = { calls: 0, deadlineMs: 400_000 }
     const cluster = new ReleaseCluster(ids, plan)
     cluster.callsEveryMs = Infinity
@@ -126,7 +126,7 @@ describe("a cluster with a source of releases", () => {
     assert.match(unable.platform.failed[0]?.reason ?? "", /was not ready within 300 s/)
   })
 
-  it("of one node is released too, and one whose nodes restart in place", () => {
+  it("upgrades a single node, and nodes that restart in place", () => {
     assert.deepStrictEqual(released(new ReleaseCluster(["a"])).alive, ["A 0.3.0"])
     const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }))
     assert.deepStrictEqual(cluster.alive, ["a 0.3.0", "b 0.3.0", "c 0.3.0"])
@@ -171,7 +171,7 @@ describe("a cluster with a source of releases", () => {
     assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
   })
 
-  it("goes back in place", () => {
+  it("rolls back in place", () => {
     const cluster = new ReleaseCluster(ids, {}, { isInPlace: true })
     cluster.errors = 0.3
     assert.deepStrictEqual(released(cluster).alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])

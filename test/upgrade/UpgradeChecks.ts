@@ -1,13 +1,12 @@
-/** What must hold at every moment of a release of the platform. */
+/** Invariant checks for simulated upgrades. */
 import type * as NodeTasks from "../../src/upgrade/NodeTasks.ts"
 import type * as Planner from "../../src/upgrade/Planner.ts"
 import * as Upgrade from "../../src/upgrade/Upgrade.ts"
 import type * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
 
-/** How a node takes the place of another: beside it, started by that one or by the master; or by restarting with another program. */
+/** Whether a replacement is launched by the old node, launched by the master, or restarted in place. */
 export type Mode = "by node" | "by master" | "in place"
 
-/** One process. */
 export interface Process {
   readonly name: string
   readonly run: number
@@ -17,24 +16,23 @@ export interface Process {
   eligible: boolean
   isServing: boolean
   side: number
-  /** what it has of the record */
+  /** This process's copy of the record. */
   known: UpgradeRecord.UpgradeRecord
   pausedUntil: number
-  /** it leaves: others know at once, its process ends later */
+  /** The node has announced its departure but has not exited yet. */
   isLeaving: boolean
-  /** nodes that it has started and follows */
+  /** The launches that this process is monitoring. */
   readonly follows: Set<string>
   decided: { readonly action: Planner.Action; readonly revision: number } | undefined
   refusedAt: number | undefined
 }
 
-/** What is checked. */
 export interface World {
   readonly now: number
   readonly size: number
   readonly mode: Mode
   readonly processes: ReadonlyArray<Process>
-  /** one record for each side of a partition */
+  /** One record per side of a partition. */
   readonly records: ReadonlyArray<UpgradeRecord.UpgradeRecord>
   readonly begun: ReadonlyMap<string, { readonly launch: Upgrade.Launch; readonly state: string }>
   readonly wasParted: boolean
@@ -44,24 +42,24 @@ export interface World {
   readonly answers: (side: number, version: string) => boolean
 }
 
-/** Two names take turns at one place. */
+/** Maps a node and its replacement to the same slot name. */
 export const placeOf = (name: string): string => name.replace(/\.b$/, "")
 
 const second = 1000
-/** For a master to do what is due, and for others to know it. */
+/** Time allowed for the master to act and for the result to spread. */
 const slackMs = 15 * second
 
-/** The others still see a node that was killed. */
+/** How long a crash can go undetected. */
 const unnoticedMs = 5 * second
 
 export class UpgradeChecks {
   readonly violations: Array<string> = []
-  /** how the last release ended */
+  /** The outcome of the last upgrade. */
   end = "nothing"
-  /** a person changes the record at this moment */
+  /** Whether the current write comes from an operator. */
   isAsked = false
   private readonly trial: World
-  /** places whose nodes were killed */
+  /** Slots whose nodes were killed. */
   private readonly lost = new Set<string>()
   private readonly killedAt = new Map<string, number>()
   private readonly strayingSince = new Map<number, number>()
@@ -88,7 +86,7 @@ export class UpgradeChecks {
     this.strayingSince.clear()
   }
 
-  /** A write of the record. */
+  /** Checks a write to the record. */
   written(
     side: number,
     { failed, upgrade: before }: UpgradeRecord.UpgradeRecord,
@@ -132,14 +130,14 @@ export class UpgradeChecks {
     }
   }
 
-  /** A node becomes master. */
+  /** Checks a node that becomes master. */
   reigns({ launch, memory, side, version }: Process): void {
     const isCanary = launch !== undefined && !memory.hasAddress && memory.aloneSince === undefined
     const isOther = (one: Process) => one.side === side && one.version !== version && this.trial.isRunning(one)
     if (isCanary && this.trial.processes.some(isOther)) this.violated("P6", "a canary is master")
   }
 
-  /** The node that was master is to leave while others still wait for their successors. */
+  /** Checks that the original master does not leave before the other nodes are replaced. */
   private checkLast(side: number, { last, launches, leaving }: Upgrade.Upgrade): void {
     const { processes } = this.trial
     const former = processes.find(({ name, run }) => name === last && leaving.some((one) => one.run === run))
@@ -161,7 +159,7 @@ export class UpgradeChecks {
       else if (!this.lost.has(place)) missing.push(place)
     }
     const breadth = mode === "in place" ? Math.max(1, Math.floor(size / 5)) : 0
-    // each side of a partition counts its own, and a master ends what it cannot see
+    // Each side of a partition counts only its own nodes, and a master stops those it cannot see.
     const isParted = this.trial.wasParted
     if (missing.length <= (isParted ? 2 * breadth + Number(mode === "by master") : breadth)) return
     this.violated("P1", `nobody serves in the place of ${missing.join()}`)
@@ -208,7 +206,7 @@ export class UpgradeChecks {
   atEnd(): void {
     const { begun, mode, processes, records } = this.trial
     for (const { launch: { name, replaces }, state } of begun.values()) {
-      // what one side of a partition has begun is forgotten when the record of the other prevails
+      // Launches on one side of a partition are lost when the other side's record wins.
       const isKnown = mode === "by master" || processes.some((one) => one.name === replaces)
       if (state === "starting" && isKnown && !this.trial.wasEverParted && mode !== "in place") {
         this.violated("P5", `${name} hangs at its start, and nobody ends it`)

@@ -1,6 +1,5 @@
-/** Releases of the platform under faults, in virtual time: many nodes that decide by what they know, act later or never, and are killed,
- * paused and cut off; an infrastructure that refuses or is slow; programs that do not start or fail; people who change their mind. After
- * each event the invariants D2, D4 and P1 to P7 are checked. */
+/** Simulates upgrades with crashes, pauses, partitions, driver failures, bad releases and operator commands. Checks
+ * the invariants after each event. */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type * as CanaryAnalysis from "../../src/rollout/CanaryAnalysis.ts"
@@ -15,7 +14,7 @@ import * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
 import { programOf } from "./ReleaseCluster.ts"
 import { type Mode, placeOf, type Process, UpgradeChecks, type World } from "./UpgradeChecks.ts"
 
-/** What a broken machine replaces. */
+/** The rules that a mutant can override. */
 export interface Rules {
   readonly step: typeof Planner.step
   readonly duties: typeof NodeTasks.of
@@ -30,13 +29,13 @@ export const rules: Rules = {
   found: Planner.recordRelease
 }
 
-/** Who is killed, or what a person asks for. */
+/** The node to kill, or an operator's abort. */
 export type Incident = "master" | "next master" | "canary" | "abort"
 
 export interface Options {
   readonly seed: number
   readonly rules?: Rules
-  /** Without other faults: what happens right after which write of the record. */
+  /** Injects a single incident after the given write, with no other faults. */
   readonly incident?: { readonly what: Incident; readonly after: number }
   readonly size?: number
   readonly mode?: Mode
@@ -51,7 +50,7 @@ interface Begun {
   detail: string
 }
 
-/** A member that is gone is seen for some time. */
+/** A dead member whose failure has not been detected yet. */
 interface Ghost {
   readonly process: Process
   readonly until: number
@@ -63,7 +62,7 @@ const commands = ["apply", "retry", "promote", "pause", "resume", "abort", "fina
 
 const none: CanaryAnalysis.Numbers = { former: { calls: 0, errors: 0 }, next: { calls: 0, errors: 0 } }
 
-/** As the catalog does it with each write, too. */
+/** Merges records as the catalog does on every write. */
 const merged = (a: UpgradeRecord.UpgradeRecord, b: UpgradeRecord.UpgradeRecord): UpgradeRecord.UpgradeRecord => {
   if (a.upgrade?.release === b.upgrade?.release) return b
   const { decode, encode, merge } = UpgradeRecord.kind
@@ -84,14 +83,14 @@ export class UpgradeTrial implements World {
   faults: boolean
   processes: Array<Process> = []
   ghosts: Array<Ghost> = []
-  /** one record for each side of a partition */
+  /** One record per side of a partition. */
   records: Array<UpgradeRecord.UpgradeRecord> = [UpgradeRecord.empty]
   readonly masters: Array<number | undefined> = [undefined]
   readonly masterlessSince: Array<number> = [0]
   healsAt: number | undefined
   private partedUntil = 0
   readonly begun = new Map<string, Begun>()
-  /** what is in the data folder of a node that is gone */
+  /** The record on each stopped node's disk. */
   readonly disks = new Map<string, UpgradeRecord.UpgradeRecord>()
   writes = 0
   private writtenAt = 0
@@ -166,7 +165,7 @@ export class UpgradeTrial implements World {
     return process !== undefined && this.isRunning(process) ? process : undefined
   }
 
-  // ---- what a node sees
+  // Node views
 
   private nodesAt(side: number): ReadonlyArray<Replacement.Node> {
     const here = this.processes.filter((one) => one.side === side && !one.isLeaving)
@@ -182,7 +181,7 @@ export class UpgradeTrial implements World {
     }))
   }
 
-  /** A write goes to the master, and may be done although nobody hears of it. */
+  /** Sends a write to the master. It may succeed even if the response is lost. */
   private write(
     side: number,
     change: (now: UpgradeRecord.UpgradeRecord) => Result.Result<UpgradeRecord.UpgradeRecord, unknown>
@@ -199,7 +198,7 @@ export class UpgradeTrial implements World {
     return !this.chance(0.05)
   }
 
-  // ---- faults
+  // Faults
 
   private happen(what: Incident, side: number): void {
     if (what === "abort") return this.person({ _tag: "abort" }, side)
@@ -215,7 +214,7 @@ export class UpgradeTrial implements World {
     if (found !== undefined) this.end(found, true)
   }
 
-  /** A machine starts its node again, with the program that served last. */
+  /** Scheduled restarts, each with the node's last active release. */
   private readonly restarts: Array<{ readonly at: number; readonly process: Process }> = []
 
   private restart(): void {
@@ -260,7 +259,7 @@ export class UpgradeTrial implements World {
     this.partedUntil = this.healsAt + 60 * second
     const sides = new Map<string, number>()
     for (const process of this.processes) {
-      // two nodes that take turns are on one machine, unless the infrastructure chooses it
+      // A replacement runs on the same machine unless the driver places it.
       const machine = this.mode === "by master" ? process.name : placeOf(process.name)
       if (!sides.has(machine)) sides.set(machine, Prng.below(this.random, 2))
       process.side = sides.get(machine) ?? 0
@@ -309,12 +308,12 @@ export class UpgradeTrial implements World {
     this.checks.isAsked = false
   }
 
-  /** Whether a node of this version answers. */
+  /** Whether any node on this version is responding. */
   answers(side: number, version: string): boolean {
     return this.processes.some((one) => one.side === side && one.version === version && this.isRunning(one))
   }
 
-  // ---- the master
+  // Master loop
 
   private elect(side: number): void {
     if (this.master(side) !== undefined) {
@@ -375,7 +374,7 @@ export class UpgradeTrial implements World {
     this.checks.reigns(target)
   }
 
-  // ---- every node
+  // Node loop
 
   private tell(process: Process, id: string, state: Upgrade.Launch["state"], detail?: string): void {
     this.write(
@@ -513,7 +512,7 @@ export class UpgradeTrial implements World {
     this.checks.always()
   }
 
-  /** Nothing more will happen. */
+  /** Whether the simulation has settled. */
   private isQuiet(): boolean {
     const { release } = this.records[0]?.upgrade ?? {}
     const isOpen = release !== undefined && release.phase !== "over" &&

@@ -1,4 +1,4 @@
-/** What people may ask of a release of the platform, at any node of a simulated cluster. */
+/** Operator commands for upgrades in a simulated cluster. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Release from "../../src/upgrade/Release.ts"
 import * as Upgrade from "../../src/upgrade/Upgrade.ts"
@@ -6,15 +6,15 @@ import { programOf, ReleaseCluster } from "./ReleaseCluster.ts"
 
 const program = programOf("0.3.0")
 
-/** A source that has a release, of which the cluster only tells. */
+/** Starts a cluster that has announced a release without applying it. */
 const offered = () => {
   const cluster = new ReleaseCluster(["a", "b", "c"], {}, { announce: true })
   cluster.offered = program
   return cluster
 }
 
-describe("a release of the platform", () => {
-  it("begins when a person asks any node for what the source has, and is seen at every node", () => {
+describe("an upgrade", () => {
+  it("can be started from any node and is visible on all of them", () => {
     const cluster = new ReleaseCluster(["a", "b", "c"], {}, { announce: true })
     assert.strictEqual(cluster.refused("b", { _tag: "apply" }).reason, "no-release")
     cluster.offered = program
@@ -29,7 +29,7 @@ describe("a release of the platform", () => {
     assert.strictEqual(cluster.refused("a", { _tag: "apply" }).reason, "running")
   })
 
-  it("that was given up is not released again until a person says retry", () => {
+  it("that was aborted requires a manual retry", () => {
     const cluster = offered()
     cluster.tell("c", { _tag: "apply" })
     const { failed, upgrade } = cluster.tell("b", { _tag: "abort" })
@@ -41,7 +41,7 @@ describe("a release of the platform", () => {
     assert.strictEqual(cluster.tell("b", { _tag: "retry" }).upgrade?.release.phase, "growing")
   })
 
-  it("gives a share of the calls to the new nodes that are ready, and none when it goes back", () => {
+  it("sends traffic to ready canaries, and none during a rollback", () => {
     const launch = { id: "0".repeat(16), replaces: "b", name: "b.b", version: "0.3.0", at: 0, state: "ready" } as const
     const { upgrade } = offered().tell("c", { _tag: "apply" })
     assert.isDefined(upgrade)
@@ -49,7 +49,7 @@ describe("a release of the platform", () => {
     assert.isUndefined(Upgrade.canariesOf({ ...upgrade, launches: [{ ...launch, state: "asked" }] }))
     const ready = { ...upgrade, launches: [launch, { ...launch, name: "c.b", state: "failed" as const }] }
     assert.deepStrictEqual(Upgrade.canariesOf(ready), { nodes: ["b.b"], share: 1000, stage: "0.3.0/1/0" })
-    // half of all calls are too many for one node of three
+    // One canary in a three-node cluster cannot take half the traffic.
     const half = { ...ready, release: { ...upgrade.release, stage: 1 } }
     assert.strictEqual(Upgrade.canariesOf(half)?.share, 2500)
     assert.isUndefined(Upgrade.canariesOf({ ...ready, release: { ...upgrade.release, phase: "returning" } }))

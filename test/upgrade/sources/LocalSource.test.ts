@@ -8,8 +8,8 @@ import * as Path from "node:path"
 import * as Packed from "./Packed.ts"
 import * as Sources from "./Sources.ts"
 
-describe("releases on this machine", () => {
-  it.live("are archives, unpacked packages and installed ones, and the highest is installed", () =>
+describe("a local source", () => {
+  it.live("installs the newest archive, extracted package or installed package", () =>
     Effect.gen(function*() {
       const root = yield* Packed.folder
       const releases = Path.join(root, "releases")
@@ -28,7 +28,7 @@ describe("releases on this machine", () => {
       }
     }))
 
-  it.live("have the hash of their file as digest, and one that changed since is refused", () =>
+  it.live("rejects a file whose digest has changed", () =>
     Effect.gen(function*() {
       const root = yield* Packed.folder
       const file = Path.join(root, "new.tgz")
@@ -45,7 +45,7 @@ describe("releases on this machine", () => {
       assert.deepStrictEqual(Fs.readdirSync(root), ["new.tgz"])
     }))
 
-  it.live("that are not whole are named, unless another one can be had", () =>
+  it.live("reports an incomplete archive only if no other release is usable", () =>
     Effect.gen(function*() {
       const root = yield* Packed.folder
       const whole = yield* Packed.pack(Packed.filesOf("1.1.0"))
@@ -59,7 +59,7 @@ describe("releases on this machine", () => {
       assert.strictEqual(Sources.versionIn(yield* source.newest("1.0.0")), "1.1.0")
     }))
 
-  it.live("may not write outside of their folder, contain links or ask for another Node", () =>
+  it.live("rejects path traversal, links and unsupported Node versions", () =>
     Effect.gen(function*() {
       const root = yield* Packed.folder
       const files = Object.entries(Packed.filesOf("1.1.0")).map(([path, text]) => Tar.file(`package/${path}`, text))
@@ -80,7 +80,7 @@ describe("releases on this machine", () => {
       assert.deepStrictEqual(Fs.readdirSync(root), ["bad.tgz"])
     }))
 
-  it.live("that are no longer needed are removed", () =>
+  it.live("removes unused releases", () =>
     Effect.gen(function*() {
       const root = yield* Packed.folder
       const releases = Path.join(root, "releases")
@@ -93,7 +93,7 @@ describe("releases on this machine", () => {
       assert.deepStrictEqual([first, second].map(({ entry }) => Fs.existsSync(entry)), [false, true])
     }))
 
-  it.live("that are not there are a problem with a remedy", () =>
+  it.live("explains how to fix a missing path", () =>
     Effect.gen(function*() {
       const root = yield* Packed.folder
       const source = yield* Sources.of(Path.join(root, "none"), root)

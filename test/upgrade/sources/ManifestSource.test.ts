@@ -24,8 +24,8 @@ const started = Effect.gen(function*() {
   return { root, server, archive, entry, list, pages, source }
 })
 
-describe("a list of releases on a web server", () => {
-  it.live("is followed to the archive, which is installed", () =>
+describe("a release.json source", () => {
+  it.live("installs the listed archive", () =>
     Effect.gen(function*() {
       const { entry, list, pages, server, source } = yield* started
       pages["/a/release.json"] = {
@@ -40,7 +40,7 @@ describe("a list of releases on a web server", () => {
       assert.strictEqual(server.asked.length, before)
     }))
 
-  it.live("is sent only when it has changed, by a server that knows entity tags", () =>
+  it.live("revalidates the list by ETag", () =>
     Effect.gen(function*() {
       const { entry, list, server, source } = yield* started
       server.answer = ({ headers }) =>
@@ -49,7 +49,7 @@ describe("a list of releases on a web server", () => {
       assert.deepStrictEqual(server.asked.map(({ headers }) => headers["if-none-match"]), [undefined, "\"1\"", "\"1\""])
     }))
 
-  it.live("is refused with the reason when it is wrong", () =>
+  it.live("explains why a list is invalid", () =>
     Effect.gen(function*() {
       const { entry, list, pages, source } = yield* started
       const { sha256: _, ...without } = entry
@@ -75,7 +75,7 @@ describe("a list of releases on a web server", () => {
       }
     }))
 
-  it.live("with an archive that is another one, or of another version, installs nothing", () =>
+  it.live("rejects an archive with the wrong digest or version", () =>
     Effect.gen(function*() {
       const { archive, entry, list, pages, root, source } = yield* started
       const program = Option.getOrThrow(yield* source.newest("1.0.0"))
@@ -91,7 +91,7 @@ describe("a list of releases on a web server", () => {
       assert.deepStrictEqual(Fs.readdirSync(root), [])
     }))
 
-  it.live("says why a server does not give it, and how long it wants to be left alone", () =>
+  it.live("reports HTTP errors and Retry-After", () =>
     Effect.gen(function*() {
       const { server, source } = yield* started
       const cases: ReadonlyArray<readonly [Server.Answer, RegExp, number | undefined]> = [
@@ -110,7 +110,7 @@ describe("a list of releases on a web server", () => {
       }
     }))
 
-  it.live("follows a few redirects, and not without end", () =>
+  it.live("follows a limited number of redirects", () =>
     Effect.gen(function*() {
       const { entry, list, server, source } = yield* started
       server.answer = ({ url }) =>
@@ -123,14 +123,14 @@ describe("a list of releases on a web server", () => {
       assert.strictEqual(server.asked.length, 6)
     }))
 
-  it.live("that is too large is not read to its end", () =>
+  it.live("stops reading an oversized list", () =>
     Effect.gen(function*() {
       const { server, source } = yield* started
       server.answer = () => ({ body: " ".repeat(5 * 1024 * 1024) })
       assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /^malformed: .* sent more than 4 MB/)
     }))
 
-  it.live("without a server is a problem with a remedy, and without the secrets of its address", () =>
+  it.live("reports an unreachable server without leaking secrets from the URL", () =>
     Effect.gen(function*() {
       const root = yield* Packed.folder
       const { origin } = yield* Effect.scoped(Server.make)
@@ -143,7 +143,7 @@ describe("a list of releases on a web server", () => {
       assert.notInclude(trouble + source.name, "secret")
     }))
 
-  it.effect("is given up when the server does not answer", () =>
+  it.effect("times out when the server does not respond", () =>
     Effect.gen(function*() {
       const { server, source } = yield* started
       const isAsked = new Promise<void>((resolve) => {

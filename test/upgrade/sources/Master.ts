@@ -1,4 +1,4 @@
-/** The part of a master that asks a source for releases, with a record in memory, and without the pauses that it would make. */
+/** Runs the master's source polling against an in-memory record, skipping the delays. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
@@ -29,11 +29,11 @@ const plan = { shares: [1000], holdMs: 1000, calls: 10, byHand: false, deadlineM
 
 export interface Master {
   readonly platform: () => UpgradeRecord.UpgradeRecord
-  /** those that it would have made, in ms */
+  /** The skipped delays, in milliseconds. */
   readonly pauses: ReadonlyArray<number>
 }
 
-/** A master of release 1.0.0, until the scope ends. */
+/** Runs a master on version 1.0.0 until the scope closes. */
 export const of = Effect.fnUntraced(function*(source: ReleaseSource["Service"]) {
   let platform = UpgradeRecord.empty
   const pauses: Array<number> = []

@@ -10,7 +10,7 @@ import * as Sources from "./Sources.ts"
 
 const integrityOf = (bytes: Uint8Array) => `sha512-${createHash("sha512").update(bytes).digest("base64")}`
 
-/** A registry that wants a token, as `.npmrc` names it. */
+/** Starts a registry that requires the token in `.npmrc`. */
 const started = Effect.gen(function*() {
   const root = yield* Packed.folder
   const server = yield* Server.make
@@ -38,8 +38,8 @@ const started = Effect.gen(function*() {
   }
 })
 
-describe("releases in the registry of npm's configuration", () => {
-  it.live("are found in any order, and fetched once to know their digest", () =>
+describe("releases in an npm registry", () => {
+  it.live("are found in any order and downloaded once to compute their digest", () =>
     Effect.gen(function*() {
       const { archive, published, server, source, versions } = yield* started
       versions["1.11.0"] = { ...published, deprecated: "does not start" }
@@ -50,7 +50,7 @@ describe("releases in the registry of npm's configuration", () => {
       assert.isTrue(Fs.existsSync((yield* source.install(program)).entry))
     }))
 
-  it.live("are refused when the tarball is not the one that was published", () =>
+  it.live("are rejected on an integrity mismatch", () =>
     Effect.gen(function*() {
       const { pages, source, versions } = yield* started
       pages["/npm/shoal/-/shoal.tgz"] = () => ({ body: "another one" })
@@ -65,7 +65,7 @@ describe("releases in the registry of npm's configuration", () => {
       assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /no sha256 or stronger hash/)
     }))
 
-  it.live("without access are a problem that names npm's own remedy, and not the token", () =>
+  it.live("suggest npm login when access is denied, without leaking the token", () =>
     Effect.gen(function*() {
       const { environment, source } = yield* started
       environment.RELEASE_TOKEN = "wrong"
@@ -74,7 +74,7 @@ describe("releases in the registry of npm's configuration", () => {
       assert.notInclude(trouble, "wrong")
     }))
 
-  it.live("that are no package are a problem", () =>
+  it.live("report invalid package metadata", () =>
     Effect.gen(function*() {
       const { pages, source } = yield* started
       for (const body of ["<html>", "[]", "{}"]) {

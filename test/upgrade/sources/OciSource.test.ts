@@ -18,7 +18,7 @@ const types = [
 
 const bytesOf = (value: unknown) => new TextEncoder().encode(JSON.stringify(value))
 
-/** A registry with pages of two tags, which hides manifests from clients that do not name their type. */
+/** Starts a registry with two tags per page that requires the manifest type in `Accept`. */
 const started = Effect.gen(function*() {
   const root = yield* Packed.folder
   const server = yield* Server.make
@@ -67,7 +67,7 @@ describe("releases in an OCI registry", () => {
       assert.strictEqual(spawnSync(process.execPath, [entry], { encoding: "utf8" }).stdout, "1.10.0\n")
     }))
 
-  it.live("of a registry that tells no digest are hashed, and an image is left to what runs it", () =>
+  it.live("are hashed if the digest header is missing, and images are not downloaded", () =>
     Effect.gen(function*() {
       const { server, source, state } = yield* started
       state.heads = false
@@ -78,7 +78,7 @@ describe("releases in an OCI registry", () => {
       assert.strictEqual((yield* source.install(program)).entry, `${server.host}/team/shoal@${digest}`)
     }))
 
-  it.live("are not installed when something else comes for a digest", () =>
+  it.live("are rejected on a digest mismatch", () =>
     Effect.gen(function*() {
       const { root, source, state } = yield* started
       const program = Option.getOrThrow(yield* source.newest("1.0.0"))
@@ -89,7 +89,7 @@ describe("releases in an OCI registry", () => {
       assert.deepStrictEqual(Fs.readdirSync(root), [])
     }))
 
-  it.live("are not asked for in another way when a request is refused", () =>
+  it.live("are not requested another way after a rejection", () =>
     Effect.gen(function*() {
       const { paths, registry, server, source } = yield* started
       server.answer = (asked) =>
@@ -99,7 +99,7 @@ describe("releases in an OCI registry", () => {
       assert.strictEqual(paths().filter((path) => path.includes("manifests")).length, 1)
     }))
 
-  it.effect("take one token until it expires", () =>
+  it.effect("reuse a token until it expires", () =>
     Effect.gen(function*() {
       const { paths, registry, root, server, source } = yield* started
       const auth = Buffer.from("ci:secret").toString("base64")
@@ -129,7 +129,7 @@ describe("releases in an OCI registry", () => {
       assert.strictEqual(paths().filter((path) => path === "GET /token").length, 2)
     }))
 
-  it.live("do not send a login to a server for tokens without encryption", () =>
+  it.live("never send credentials to an unencrypted token server", () =>
     Effect.gen(function*() {
       const { root, server, source } = yield* started
       const auths = { [server.host]: { auth: "c2VjcmV0" } }
@@ -139,7 +139,7 @@ describe("releases in an OCI registry", () => {
       assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /insecure token server/)
     }))
 
-  it.live("are not looked for without end", () =>
+  it.live("are listed with a page limit", () =>
     Effect.gen(function*() {
       const { server, source } = yield* started
       const tags = Array.from({ length: 60_000 }, (_, i) => `1.0.${i}`)

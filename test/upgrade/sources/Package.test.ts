@@ -8,8 +8,8 @@ import * as Package from "../../../src/upgrade/sources/Package.ts"
 import * as Mutation from "../../fuzz/Mutation.ts"
 import * as Packed from "./Packed.ts"
 
-describe("the archive of a release", () => {
-  it.live("is unpacked or refused with its name, whatever became of its bytes", () =>
+describe("a release archive", () => {
+  it.live("is either extracted or rejected by name, however it is corrupted", () =>
     Effect.gen(function*() {
       const random = Prng.make(24)
       const whole = yield* Packed.pack(Packed.filesOf("1.1.0"))

@@ -1,4 +1,4 @@
-/** Small releases of Shoal, as archives and as folders. */
+/** Builds small Shoal releases as archives and directories. */
 import * as Effect from "effect/Effect"
 import * as Tar from "effect/encoding/Tar"
 import * as Stream from "effect/Stream"
@@ -28,7 +28,7 @@ export const archive = (entries: ReadonlyArray<Tar.Entry>): Effect.Effect<Uint8A
     Effect.orDie
   )
 
-/** As `npm pack` makes it. */
+/** Builds an archive in the `npm pack` format. */
 export const pack = (files: Files): Effect.Effect<Uint8Array<ArrayBuffer>> =>
   archive(Object.entries(files).map(([path, text]) => Tar.file(`package/${path}`, text)))
 

@@ -1,4 +1,4 @@
-/** Whatever servers and files say: every parser takes it or refuses it with a reason, and what it takes keeps its promises. */
+/** Fuzzes the release source parsers. Each must return either a valid result or an error. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Option from "effect/Option"
 import type * as Result from "effect/Result"
@@ -109,9 +109,9 @@ const parsers: Readonly<Record<string, readonly [corpus: ReadonlyArray<unknown>,
   ]
 }
 
-describe("sources of releases", () => {
+describe("release sources", () => {
   for (const [name, [corpus, take]] of Object.entries(parsers)) {
-    it(`read ${name} from thousands of mutated texts without harm`, () => {
+    it(`safely parse thousands of mutations of ${name}`, () => {
       const texts = corpus.map((one) => utf8.encode(typeof one === "string" ? one : JSON.stringify(one)))
       const target = {
         name,
@@ -125,7 +125,7 @@ describe("sources of releases", () => {
 })
 
 describe("the registry of a package", () => {
-  it("is that of its scope, else the one for all; nothing is asked where none is named", () => {
+  it("is the scoped registry, then the default one, and otherwise undefined", () => {
     const config = NpmConfig.read(["registry=http://127.0.0.1/all\n@me:registry=http://127.0.0.1/me/"], {})
     const found = ["shoal", "@me/shoal"].map((name) => NpmConfig.registryOf(config, name))
     assert.deepStrictEqual(found, ["http://127.0.0.1/all/", "http://127.0.0.1/me/"])

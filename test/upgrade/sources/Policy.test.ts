@@ -8,8 +8,8 @@ const listed = ["1.9.0", "stable", "v1.10.0", "2.0.0-rc.1", "1.2.4", "1.2.3", "2
 const allowed = (upTo: Policy.Policy["upTo"], { prerelease = false, running = "1.2.3" } = {}) =>
   Policy.allowed(listed, { policy: { upTo, prerelease }, running }).map(({ version }) => version)
 
-describe("the policy for releases", () => {
-  it("allows higher versions only, the highest first, however a source lists them", () => {
+describe("the release policy", () => {
+  it("allows only newer versions and sorts them newest first", () => {
     assert.deepStrictEqual(allowed("patch"), ["1.2.4"])
     assert.deepStrictEqual(allowed("minor"), ["v1.10.0", "1.9.0", "1.2.4"])
     assert.deepStrictEqual(allowed("any"), ["2.0.0", "v1.10.0", "1.9.0", "1.2.4"])
@@ -19,7 +19,7 @@ describe("the policy for releases", () => {
     assert.deepStrictEqual(allowed("any", { running: "unknown" }), [])
   })
 
-  it.prop("is total on any text, and never allows a version that is not higher", [
+  it.prop("handles arbitrary text and only ever allows newer versions", [
     Schema.Array(Schema.String),
     Schema.String
   ], ([versions, running]) => {

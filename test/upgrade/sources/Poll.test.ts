@@ -4,8 +4,8 @@ import * as Poll from "../../../src/upgrade/sources/Poll.ts"
 const draws = [0, 0.3, 0.999]
 const minute = 60_000
 
-describe("the pause between two looks at a source", () => {
-  it("is more than a minute for a server and seconds for a folder, a tenth more or less", () => {
+describe("the poll interval", () => {
+  it("is over a minute for a server and seconds for a directory, with 10% jitter", () => {
     const remote = draws.map((draw) => Poll.pauseMs(true, { failures: 0, draw }))
     const local = draws.map((draw) => Poll.pauseMs(false, { failures: 0, draw }))
     assert.isTrue(remote.every((pause) => pause >= minute && pause < 1.25 * minute), String(remote))
@@ -13,7 +13,7 @@ describe("the pause between two looks at a source", () => {
     assert.strictEqual(new Set(remote).size, draws.length)
   })
 
-  it("doubles with each failure, up to an hour and for a folder a minute", () => {
+  it("doubles after each failure, up to an hour for a server and a minute for a directory", () => {
     const pauses = (isRemote: boolean) =>
       Array.from({ length: 2000 }, (_, failures) => Poll.pauseMs(isRemote, { failures, draw: 0.5 }))
     assert.deepStrictEqual(pauses(true).slice(0, 8).map((ms) => ms / 1000), [67, 134, 268, 536, 1072, 2144, 3600, 3600])
@@ -21,7 +21,7 @@ describe("the pause between two looks at a source", () => {
     assert.strictEqual(Math.max(...pauses(false)), minute)
   })
 
-  it("is never shorter than what the source asks for, up to a day", () => {
+  it("honors Retry-After for up to a day", () => {
     const asked = (waitMs: number) =>
       Math.min(...draws.map((draw) => Poll.pauseMs(true, { failures: 1, draw, waitMs })))
     assert.strictEqual(asked(30 * minute), 30 * minute)

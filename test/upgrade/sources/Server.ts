@@ -1,4 +1,4 @@
-/** A web server of a test: it counts what it is asked, and answers what the test wants. */
+/** A test HTTP server that records requests and sends scripted responses. */
 import * as Effect from "effect/Effect"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
@@ -17,7 +17,7 @@ export interface Answer {
   readonly body?: string | Uint8Array | Readable
 }
 
-/** Bodies without an end: one that says no more after its beginning, and one that never pauses. */
+/** Returns a body that stalls after its first chunk. */
 export const silent = (): Readable => {
   const body = new Readable({ read: () => {} })
   body.push("{")
@@ -36,7 +36,7 @@ export interface Server {
   readonly origin: string
   readonly host: string
   readonly asked: Array<Asked>
-  /** Undefined: no answer at all. */
+  /** Return undefined to leave the request hanging. */
   answer: (asked: Asked) => Answer | undefined
 }
 

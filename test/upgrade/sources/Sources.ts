@@ -1,4 +1,4 @@
-/** A source of releases as a node has it, and what it says when it fails. */
+/** Helpers for building release sources and inspecting their errors. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Path from "node:path"
@@ -20,6 +20,6 @@ export const versionIn = Option.match({
   onSome: ({ version }: { readonly version: string }) => version
 })
 
-/** Why it fails: `reason: message`. */
+/** Returns an effect's failure as `reason: message`. */
 export const troubleOf = <A, R>(effect: Effect.Effect<A, SourceError, R>): Effect.Effect<string, A, R> =>
   Effect.map(Effect.flip(effect), ({ message, reason }) => `${reason}: ${message}`)

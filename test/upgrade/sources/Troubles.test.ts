@@ -1,5 +1,4 @@
-/** Servers that refuse, are gone or answer wrongly, whatever kind of source they are: the master names the reason, asks ever more seldom and
- * begins nothing, until the server has recovered. */
+/** Checks that the master reports errors from every kind of source, backs off, and upgrades only after recovery. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -11,7 +10,7 @@ import * as Packed from "./Packed.ts"
 import * as Server from "./Server.ts"
 import * as Sources from "./Sources.ts"
 
-/** All three kinds on one server, with a release 1.1.0. */
+/** One server provides release 1.1.0 through all three kinds of source. */
 const kinds = {
   "a list": (host: string) => `http://${host}/release.json`,
   "an npm registry": () => "npm:shoal",
@@ -69,7 +68,7 @@ const troubles: ReadonlyArray<readonly [string, () => Server.Answer, RegExp, lea
 for (const kind of Object.keys(kinds) as ReadonlyArray<keyof typeof kinds>) {
   describe(`${kind} of releases`, () => {
     for (const [what, answer, reason, least = 0] of troubles) {
-      it.live(`that ${what} is asked ever more seldom, with the reason, until it has recovered`, () =>
+      it.live(`that ${what} is reported and polled with backoff until it recovers`, () =>
         Effect.gen(function*() {
           const { healthy, root, server, source } = yield* started(kind)
           server.answer = answer
@@ -88,7 +87,7 @@ for (const kind of Object.keys(kinds) as ReadonlyArray<keyof typeof kinds>) {
         }))
     }
 
-    it.effect("that stops in the middle of an answer is given up", () =>
+    it.effect("that stalls mid-response times out", () =>
       Effect.gen(function*() {
         const { server, source } = yield* started(kind)
         const isAsked = new Promise<void>((resolve) => {
