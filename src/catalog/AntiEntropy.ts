@@ -29,7 +29,6 @@ const callTimeout = "1 second"
 /** Applies per bucket, so a large catalog can take longer to sync in total. */
 const bucketTimeout = "5 seconds"
 const arrivalPoll = "1 millis"
-/** Retry interval for the initial sync. */
 const initialSyncRetry = "50 millis"
 /** How long a joining node waits for a peer before it reports ready anyway. */
 const initialSyncTimeout = "10 seconds"

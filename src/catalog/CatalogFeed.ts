@@ -11,7 +11,6 @@ import * as Stream from "effect/Stream"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as CatalogState from "./CatalogState.ts"
 
-/** Maximum functions per batch. */
 export const batchSize = 256
 
 /** A caller waiting for a reader to acknowledge a function's latest change. */
@@ -93,7 +92,6 @@ export class CatalogFeed {
     }
   }
 
-  /** Acknowledges a batch. */
   acknowledge(piece: number): void {
     for (const reader of this.readers) {
       if (reader.sent === piece) reader.isTaken = true

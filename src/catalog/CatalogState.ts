@@ -179,14 +179,12 @@ export const removal = (name: Manifest.FunctionName, stamp: Stamp.Stamp): Functi
   removed: stamp
 })
 
-/** Builds a change that marks a write as aborted. */
 export const abortMarker = (name: Manifest.FunctionName, stamp: Stamp.Stamp, kind?: string): CatalogRecord => ({
   ...empty(name),
   ...(kind === undefined ? {} : { kind }),
   aborted: [stamp]
 })
 
-/** Builds a change that writes a value. */
 export const valueChange = (kind: string, name: Manifest.FunctionName, value: Kind.Value): CatalogRecord => ({
   ...empty(name),
   kind,
@@ -373,7 +371,6 @@ export const make = (
   forgotten: []
 })
 
-/** Returns and clears the list of evicted IDs. */
 export const takeForgotten = (self: CatalogState): ReadonlyArray<string> => self.forgotten.splice(0)
 
 /** XORs a record's digest into its bucket, which either adds or removes it. */

@@ -315,7 +315,6 @@ export class RecordStore {
     return stamp === undefined || CatalogState.verdict(this.get(CatalogState.idOf(change)), stamp) !== "unknown"
   }
 
-  /** Deletes a prepared change. */
   discard(change: CatalogState.CatalogRecord): Effect.Effect<void> {
     const path = preparedFile(change)
     this.prepared.delete(path)

@@ -181,7 +181,6 @@ const applyVerdict = (
   return isApplied || now >= release.until ? write(release, { phase: "over" }) : wait
 }
 
-/** Chooses the next action. */
 export const step = (release: RolloutState, observed: Observation, now: number): Action => {
   const { from, paused, phase, plan, since, to, until } = release
   const { isApplied, live, numbers } = observed

@@ -8,7 +8,6 @@ import type { Installed } from "./ReleaseSource.ts"
 export interface Launch {
   /** An idempotency key of 16 lowercase hex digits, which the new node reports back. */
   readonly id: string
-  /** The name of the node to replace. */
   readonly replaces: string
   /** The new node's name. Equals `replaces` for an in-place restart. */
   readonly name: string

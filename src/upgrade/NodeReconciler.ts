@@ -16,7 +16,6 @@ import type { UpgradeStore } from "./UpgradeStore.ts"
 import * as Upkeep from "./Upkeep.ts"
 
 const [busyEvery, idleEvery] = ["200 millis", "1 second"] as const
-/** Poll interval for the status of a launch. */
 const pollInterval = "1 second"
 /** Exponential backoff that also honors the source's `Retry-After`, up to one minute. */
 const fetchBackoff = Schedule.exponential("1 second").pipe(

@@ -39,7 +39,6 @@ export const soakMs = 3_600_000
 const launchTimeoutMs = 300_000
 /** Grace period for gossip to catch up with the record. */
 const gossipGraceMs = 10_000
-/** Delay before retrying a failed handover. */
 const handoverRetryMs = 10_000
 /** Minimum time allowed for a rollback, even if it starts at the deadline. */
 const minRollbackMs = 300_000
@@ -55,9 +54,7 @@ const write = ({ at, platform }: PlanContext, upgrade: Upgrade.Upgrade, ...texts
   platform: { ...platform, upgrade: texts.reduce((all, text) => Upgrade.addStep(all, at, text), upgrade) }
 })
 
-// Launch tracking
 
-/** Returns the reason a launch failed, or undefined if it has not. */
 const failureOf = (launch: Upgrade.Launch, view: PlanContext): string | undefined => {
   const { at, nodes } = view
   const { name, replaces, state, version } = launch
@@ -308,7 +305,6 @@ const stepFinished = (view: PlanContext, upgrade: Upgrade.Upgrade): Action => {
   )
 }
 
-/** Chooses the next action. */
 export const step = (platform: UpgradeRecord.UpgradeRecord, observed: Observation): Action => {
   const { upgrade } = platform
   if (upgrade === undefined) return wait

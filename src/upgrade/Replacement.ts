@@ -72,7 +72,6 @@ const inOrder = ({ last }: Upgrade.Upgrade, nodes: ReadonlyArray<Node>): Readonl
     Number(a.name === last) - Number(b.name === last) || (a.name < b.name ? -1 : a.name > b.name ? 1 : 0)
   )
 
-/** Returns how many nodes may be replaced at once. */
 const concurrencyFor = (upgrade: Upgrade.Upgrade, view: Observation): number =>
   view.nodes.some(({ name }) => isInPlace(view, name))
     ? Math.max(1, Math.floor(upgrade.size / 5))

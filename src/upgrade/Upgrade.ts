@@ -12,7 +12,6 @@ const Text = Schema.String.check(Schema.isMaxLength(300))
 /** Tracks one replacement node. */
 export const Launch = Schema.Struct({
   id: Schema.String.check(Schema.isPattern(/^[0-9a-f]{16}$/)),
-  /** The name of the node to replace. */
   replaces: Text,
   /** The new node's name. Equals `replaces` for an in-place restart. */
   name: Text,
@@ -80,7 +79,6 @@ export const knownVersions = ({ earlier = [], former, program }: Upgrade): Reado
   program.version
 ]
 
-/** Appends an entry to the upgrade's history. */
 export const addStep = (upgrade: Upgrade, at: number, text: string): Upgrade => ({
   ...upgrade,
   steps: [...upgrade.steps, { at, text: text.slice(0, 300) }].slice(-maxSteps)

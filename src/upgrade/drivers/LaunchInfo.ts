@@ -26,7 +26,6 @@ export type Home = typeof Home.Type
 
 export const LaunchInfo = Schema.Struct({
   id: Schema.String,
-  /** The name of the node to replace. */
   replaces: Schema.String,
   /** Absent if the new node has its own machine or container, and therefore its own settings. */
   home: Schema.optionalKey(Home),
@@ -77,7 +76,6 @@ export const tellEnd = (file: string | undefined, words: string): void => {
   }
 }
 
-/** Reads the exit reason saved in a launch directory. */
 export const readExitReason = (folder: string): string | undefined => {
   try {
     return Fs.readFileSync(Path.join(folder, exitReasonFile), "utf8").trim() || undefined

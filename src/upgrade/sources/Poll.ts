@@ -10,7 +10,6 @@ const remoteMs = 67 * second
 /** Maximum backoff after failures. */
 const maxLocalMs = minute
 const maxRemoteMs = hour
-/** Caps the delay that a server can request with `Retry-After`. */
 const maxRetryAfterMs = 24 * hour
 
 export interface PollState {

@@ -21,7 +21,6 @@ export const parseChallenge = (header: string): Challenge | undefined => {
   return found.find((one) => one.scheme === "bearer") ?? found[0]
 }
 
-/** Maximum number of characters to parse in a `Link` header. */
 const maxLinkLength = 4096
 
 /** Returns the URL of the next page from a `Link` header. */
