@@ -2,11 +2,11 @@
  *
  * Connection errors, timeouts, 429 and 5xx responses are retried with backoff, so every request must be safe to
  * repeat. */
-import * as NodeStream from "@effect/platform-node/NodeStream"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
 import type * as Http from "node:http"
 import * as Https from "node:https"
 import * as HttpBody from "../../os/HttpBody.ts"
@@ -84,7 +84,10 @@ export const make = (server: Server): Client => {
     const within = request.within ?? "30 seconds"
     return Effect.gen(function*() {
       const response = yield* Effect.tryPromise({ try: (signal) => send(server, request, signal), catch: failed })
-      const body = NodeStream.fromReadable({ evaluate: () => response, onError: failed })
+      // Closing the iterator would wait for a stalled read, so destroy the response instead.
+      const chunks: AsyncIterator<Uint8Array> = response[Symbol.asyncIterator]()
+      const body = Stream.fromAsyncIterable({ [Symbol.asyncIterator]: () => ({ next: () => chunks.next() }) }, failed)
+        .pipe(Stream.ensuring(Effect.sync(() => response.destroy())))
       return { status: response.statusCode ?? 0, bytes: yield* HttpBody.read(body, { maxBytes, tooLarge }) }
     }).pipe(
       Effect.filterOrFail(
