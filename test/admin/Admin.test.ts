@@ -205,7 +205,7 @@ describe("Admin", () => {
     assert.include(refused({ service: "hello", bundle, limits: { timeout: 1 } }), "timeout")
     assert.include(refused({ service: "hello", bundle, env: { A: 1 } }), "env")
     refused({ service: "hello", bundle: `%${"x".repeat(5000)}` })
-    assert.include(refused({ service: "hello", bundle: "" }), "0 bytes")
+    assert.include(refused({ service: "hello", bundle: "" }), "the bundle must be 1 to")
     assert.include(refused({ name: "hello" }, "DELETE"), "functionName")
     const warned = ask("a", "POST", "/system/functions", { service: "hello", bundle, env: { TZ: "Asia/Tokio" } })
     assert.strictEqual(warned.status, 200)
