@@ -81,8 +81,8 @@ export const missing = ({ name, unavailable: isOpen }: NotFound): AdminError =>
 export const ofHandover = ({ detail, reason }: HandoverRefused): AdminError => {
   const retryable = reason === "busy" || reason === "aborted"
   const status = reason === "not-a-member" ? 404 : reason === "aborted" ? 503 : 409
-  const said = reason === "aborted" ? `the handover was aborted because ${detail}; the master is unchanged` : detail
-  return new AdminError({ status, component: "cluster", reason, retryable, detail: said.slice(0, maxDetail) })
+  const message = reason === "aborted" ? `the handover was aborted because ${detail}; the master is unchanged` : detail
+  return new AdminError({ status, component: "cluster", reason, retryable, detail: message.slice(0, maxDetail) })
 }
 
 export const ofNoVersion = ({ message }: NoVersion): AdminError =>
@@ -129,7 +129,7 @@ export const ofRollout = ({ detail, reason }: RolloutRefused): AdminError =>
       detail: detail.slice(0, maxDetail)
     })
 
-export const noReleases: AdminError = new AdminError({
+export const upgradesDisabled: AdminError = new AdminError({
   status: 404,
   component: "admin",
   reason: "no-releases",
@@ -138,11 +138,17 @@ export const noReleases: AdminError = new AdminError({
 })
 
 export const ofUpgrade = ({ detail, reason }: UpgradeRefused): AdminError => {
-  const told = detail.slice(0, maxDetail)
-  if (reason === "not-written") return unavailable("not-durable", told)
+  const message = detail.slice(0, maxDetail)
+  if (reason === "not-written") return unavailable("not-durable", message)
   return reason === "no-release"
-    ? new AdminError({ status: 404, component: "admin", reason: "no-release", retryable: false, detail: told })
-    : new AdminError({ status: 409, component: "admin", reason: `release-${reason}`, retryable: false, detail: told })
+    ? new AdminError({ status: 404, component: "admin", reason: "no-release", retryable: false, detail: message })
+    : new AdminError({
+      status: 409,
+      component: "admin",
+      reason: `release-${reason}`,
+      retryable: false,
+      detail: message
+    })
 }
 
 export const ofNotFailed = ({ message, status }: NotFailed): AdminError => {
@@ -163,7 +169,7 @@ export const ofKeyring = (error: KeyringError): AdminError =>
     detail: error.message
   })
 
-export const unready = (error: KeysUnready | OldNodes | FeatureUnavailable): AdminError =>
+export const notReady = (error: KeysUnready | OldNodes | FeatureUnavailable): AdminError =>
   new AdminError({
     status: 409,
     component: "admin",

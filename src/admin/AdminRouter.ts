@@ -94,9 +94,9 @@ export const make = Effect.fnUntraced(
           RolloutRefused: AdminError.ofRollout,
           UpgradeRefused: AdminError.ofUpgrade,
           KeyringError: AdminError.ofKeyring,
-          KeysUnready: AdminError.unready,
-          OldNodes: AdminError.unready,
-          FeatureUnavailable: AdminError.unready,
+          KeysUnready: AdminError.notReady,
+          OldNodes: AdminError.notReady,
+          FeatureUnavailable: AdminError.notReady,
           HandoverRefused: AdminError.ofHandover,
           NoMaster: ({ reign }) =>
             AdminError.unavailable(

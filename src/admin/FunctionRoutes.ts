@@ -38,7 +38,7 @@ const prepareRollout = Effect.fnUntraced(function*(
   if (rollouts === undefined || alias !== undefined) {
     return yield* badRequest("rollout: cannot be combined with an alias")
   }
-  const plan = yield* RolloutRoutes.planOf(rollout)
+  const plan = yield* RolloutRoutes.makePlan(rollout)
   const from = yield* rollouts.check(service)
   return from === undefined ? undefined : {
     from,
@@ -159,7 +159,8 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
     "functions.sendFile": ({ body, params }) => receivePart(params.digest, body),
     "functions.erase": ({ params: { name, version } }) => RolloutRoutes.erase({ name, version }),
     "functions.rollout": rollouts && (({ params }) => RolloutRoutes.read(rollouts, params.name)),
-    "functions.changeRollout": rollouts && (({ body, params }) => RolloutRoutes.tell(rollouts, params.name, body)),
+    "functions.changeRollout": rollouts &&
+      (({ body, params }) => RolloutRoutes.runCommand(rollouts, params.name, body)),
     "functions.rollback": ({ body, params: { name }, starter }) =>
       RolloutRoutes.rollback({ name, body, starter, rollouts }).pipe(
         Effect.catchTag("NotStarted", (error) => rejectFailedStart(error, Manifest.live))

@@ -24,9 +24,9 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.
   const { members, reign, replicas, role, self } = view
   const count = (wanted: ClusterView.MemberView["status"]) =>
     members.filter((member) => member.status === wanted).length
-  const releases = [...(yield* running)].slice(0, maxReleases)
+  const releases = [...(yield* activeRollouts)].slice(0, maxRollouts)
   const replication = yield* catalog.redundancy
-  const seen: Schemas.Status = {
+  const body: Schemas.Status = {
     self,
     // A reign outlasts a failed master until the next election, and there is no master in between.
     reign: reign === undefined ? null : { epoch: reign.epoch, master: ClusterView.master(view)?.id ?? null },
@@ -42,12 +42,12 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.
     ...(hasReleases ? { releases: true } : {}),
     reigns
   }
-  return yield* json(200, seen)
+  return yield* json(200, body)
 })
 
-const maxReleases = 100
+const maxRollouts = 100
 
-interface Beside {
+interface RuntimeState {
   /** Keyed by version. */
   readonly warm: ReadonlyMap<string, Warm>
   /** Rollouts in progress, keyed by function name. */
@@ -61,7 +61,7 @@ const toShare = (release: RolloutState.RolloutState): NonNullable<Schemas.Listed
 })
 
 /** Extends the OpenFaaS listing format with Shoal's own fields. */
-const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: Beside): Schemas.Listed => {
+const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: RuntimeState): Schemas.Listed => {
   const release = releases.get(record.name)
   const move = CatalogState.current(record, Manifest.live) ?? Object.values(record.aliases)[0]?.[0]
   const manifest = move === undefined ? undefined : CatalogState.manifestOf(record, move.version)
@@ -82,32 +82,32 @@ const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: Besid
   }
 }
 
-const uncalled: Schemas.Calls = { total: 0, errors: 0, p50Ms: null, p99Ms: null }
+const noCalls: Schemas.Calls = { total: 0, errors: 0, p50Ms: null, p99Ms: null }
 
-const running = Effect.gen(function*() {
+const activeRollouts = Effect.gen(function*() {
   const all = yield* (yield* Catalog).values(RolloutRecord.kind)
   return new Map(all.filter(([, release]) => !RolloutState.isOver(release)))
 })
 
-const beside: Effect.Effect<Beside, never, Catalog> = Effect.gen(function*() {
+const readRuntimeState: Effect.Effect<RuntimeState, never, Catalog> = Effect.gen(function*() {
   const catalog = yield* Catalog
   return {
     warm: new Map((yield* catalog.warm).map((one) => [one.version, one])),
-    releases: yield* running
+    releases: yield* activeRollouts
   }
 })
 
-type FiguresService = Figures["Service"]
+type StatsService = Figures["Service"]
 
-export const functions = Effect.fnUntraced(function*(query: string, figures: FiguresService | undefined) {
+export const functions = Effect.fnUntraced(function*(query: string, figures: StatsService | undefined) {
   const records = yield* (yield* Catalog).list
-  const known = yield* beside
+  const known = yield* readRuntimeState
   const reply = Effect.fnUntraced(function*(page: typeof records) {
     const names = page.map(({ name }) => name)
     const calls = figures === undefined ? undefined : yield* figures.of(names)
     const listed = (record: CatalogState.FunctionRecord): Schemas.Listed => {
       const one = toListed(record, known)
-      return calls === undefined ? one : { ...one, calls: { ...calls.get(record.name) ?? uncalled } }
+      return calls === undefined ? one : { ...one, calls: { ...calls.get(record.name) ?? noCalls } }
     }
     const body = yield* Batching.jsonArray(page, (some) => encodeJson(some.map(listed)))
     return { status: 200, contentType: "application/json", body }
@@ -123,7 +123,7 @@ export const describe = Effect.fnUntraced(function*(name: string) {
     return yield* Result.isFailure(resolved) ? resolved.failure : notFound(`no function ${name.slice(0, 100)}`)
   }
   const record = found.value
-  const known = yield* beside
+  const known = yield* readRuntimeState
   const described: Schemas.Described = {
     ...toListed(record, known),
     versions: record.versions.map(({ manifest }) => ({

@@ -28,8 +28,8 @@ const isName = Schema.is(Manifest.FunctionName)
 const isLevel = Schema.is(Line.Level)
 
 export const parse = (query: string, now: number): Result.Result<Query, string> => {
-  const asked = new URLSearchParams(query)
-  const get = (name: string) => asked.get(name) ?? undefined
+  const params = new URLSearchParams(query)
+  const get = (name: string) => params.get(name) ?? undefined
   const [name, level, callId, since, tail] = ["function", "level", "call", "since", "tail"].map(get)
   if (name !== undefined && !isName(name)) return Result.fail("function: not a valid function name")
   if (level !== undefined && !isLevel(level)) return Result.fail(`level: expected one of ${Line.levels.join(", ")}`)
@@ -51,14 +51,14 @@ export const parse = (query: string, now: number): Result.Result<Query, string> 
 }
 
 /** The number of events to encode before yielding to the event loop. */
-const turn = 256
+const batchSize = 256
 /** A disconnected client is only detected on a write, so followed streams send blank lines. */
-const alive = "15 seconds"
+const keepAliveInterval = "15 seconds"
 
 /** Clients that follow the same log share event batches, so each batch is encoded once. */
 const encoded = new WeakMap<ReadonlyArray<Event.Event>, Uint8Array>()
 
-const bytesOf = Effect.fnUntraced(function*(events: ReadonlyArray<Event.Event>) {
+const encodeEvents = Effect.fnUntraced(function*(events: ReadonlyArray<Event.Event>) {
   const known = encoded.get(events)
   if (known !== undefined) return known
   const lines = yield* Effect.forEach(events, encodeJson)
@@ -89,11 +89,11 @@ const reply = Effect.fnUntraced(function*(logs: Logs["Service"], query: string) 
   const shown = last <= 0 ? events : events.filter(({ event }) => event !== "line" || ++lines > last)
   // Release the history as it is sent, because a client may stay connected for days.
   const history = Stream.fromPull(Effect.succeed(Effect.suspend(() => {
-    const piece = shown.splice(0, turn)
+    const piece = shown.splice(0, batchSize)
     return piece.length === 0 ? Cause.done() : Effect.succeed([piece] as const)
   }))).pipe(Stream.ensuring(taken))
-  const body = Stream.mapEffect(follow ? Stream.concat(history, rest) : history, bytesOf)
-  const empty = Stream.as(Stream.drop(Stream.tick(alive), 1), new Uint8Array([0x0a]))
+  const body = Stream.mapEffect(follow ? Stream.concat(history, rest) : history, encodeEvents)
+  const empty = Stream.as(Stream.drop(Stream.tick(keepAliveInterval), 1), new Uint8Array([0x0a]))
   return {
     status: 200,
     contentType: "application/x-ndjson",

@@ -22,9 +22,9 @@ export const of = <A>(
   items: ReadonlyArray<A>,
   nameOf: (item: A) => string
 ): Result.Result<Page<A>, string> => {
-  const asked = new URLSearchParams(query)
-  const limit = asked.get("limit")
-  const after = asked.get("after")
+  const params = new URLSearchParams(query)
+  const limit = params.get("limit")
+  const after = params.get("after")
   if (limit === null) {
     return after === null ? Result.succeed({ items, next: undefined }) : Result.fail("after: requires a limit")
   }
@@ -32,7 +32,7 @@ export const of = <A>(
     return Result.fail(`limit: expected a whole number from 1 to ${Schemas.maxPage}`)
   }
   if (after !== null && after.length > maxCursor) return Result.fail("after: not a valid cursor")
-  const from = after === null ? 0 : behind(items, (item) => nameOf(item) > after)
+  const from = after === null ? 0 : findFirstIndex(items, (item) => nameOf(item) > after)
   const page = items.slice(from, from + Number(limit))
   const last = page.at(-1)
   const isLast = from + page.length >= items.length || last === undefined
@@ -40,7 +40,7 @@ export const of = <A>(
 }
 
 /** Finds the index of the first matching item by binary search. */
-const behind = <A>(items: ReadonlyArray<A>, holds: (item: A) => boolean): number => {
+const findFirstIndex = <A>(items: ReadonlyArray<A>, holds: (item: A) => boolean): number => {
   let from = 0
   let to = items.length
   while (from < to) {

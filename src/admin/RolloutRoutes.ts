@@ -19,19 +19,21 @@ const CommandBody = Schema.fromJsonString(Schemas.RolloutCommand)
 
 const defaults = { holdMs: 60_000, calls: 100 }
 const deadlineMs = 3_600_000
-const byHandDeadlineMs = 86_400_000
+const manualDeadlineMs = 86_400_000
 
 /** Rounds away floating-point error: 0.07 * 100 is 7.000000000000001. */
-const parts = (percent: number): number => Math.round(percent * perPercent * 1e6) / 1e6
+const fromPercent = (percent: number): number => Math.round(percent * perPercent * 1e6) / 1e6
 
 /** Applies defaults to the requested steps and validates the resulting plan. */
-export const planOf = (steps: Schemas.Steps): Effect.Effect<RolloutState.Plan, AdminError.AdminError> => {
+export const makePlan = (steps: Schemas.Steps): Effect.Effect<RolloutState.Plan, AdminError.AdminError> => {
   const { byHand = false, shares, ...given } = steps
   if (given.calls === 0) {
     return Effect.fail(AdminError.badRequest("rollout: calls: at least 1 call is needed to evaluate the canary"))
   }
-  const least = byHand ? byHandDeadlineMs : Math.max(deadlineMs, 2 * shares.length * (given.holdMs ?? defaults.holdMs))
-  const plan = { ...defaults, deadlineMs: least, byHand, ...given, shares: shares.map(parts) }
+  const defaultDeadlineMs = byHand
+    ? manualDeadlineMs
+    : Math.max(deadlineMs, 2 * shares.length * (given.holdMs ?? defaults.holdMs))
+  const plan = { ...defaults, deadlineMs: defaultDeadlineMs, byHand, ...given, shares: shares.map(fromPercent) }
   return Effect.mapError(
     Schema.decodeEffect(RolloutState.Plan)(plan),
     (error) => AdminError.badRequest(`rollout: ${error.message.slice(0, AdminError.maxDetail)}`)
@@ -45,16 +47,16 @@ export const toRollout = (name: string, { numbers, release }: Seen): Schemas.Rol
 })
 
 /** An unknown function should be reported as not found, rather than as having no rollout. */
-const exists = (name: string) => Effect.flatMap(Catalog, (catalog) => catalog.resolve(name, undefined))
+const ensureExists = (name: string) => Effect.flatMap(Catalog, (catalog) => catalog.resolve(name, undefined))
 
 export const read = Effect.fnUntraced(function*(rollouts: Service, name: string) {
-  const seen = yield* rollouts.read(name)
-  if (Option.isSome(seen)) return yield* AdminError.json(200, toRollout(name, seen.value))
-  yield* exists(name)
+  const current = yield* rollouts.read(name)
+  if (Option.isSome(current)) return yield* AdminError.json(200, toRollout(name, current.value))
+  yield* ensureExists(name)
   return yield* AdminError.noRollout(name)
 })
 
-export const tell = Effect.fnUntraced(function*(rollouts: Service, name: string, body: Uint8Array | undefined) {
+export const runCommand = Effect.fnUntraced(function*(rollouts: Service, name: string, body: Uint8Array | undefined) {
   const { action, share } = yield* AdminError.decodeBody(CommandBody, body, `{ "action": "promote" }`)
   if (share !== undefined && action !== "promote") {
     return yield* AdminError.badRequest("share: only valid with `promote`")
@@ -63,20 +65,20 @@ export const tell = Effect.fnUntraced(function*(rollouts: Service, name: string,
     return yield* AdminError.badRequest("share: expected more than 0 and at most 100")
   }
   const command: RolloutState.Command = action === "promote"
-    ? { _tag: action, share: share === undefined ? undefined : parts(share) }
+    ? { _tag: action, share: share === undefined ? undefined : fromPercent(share) }
     : { _tag: action }
-  const told = Effect.tapError(
+  const result = Effect.tapError(
     rollouts.tell(name, command),
-    (error) => error._tag === "RolloutRefused" && error.reason === "no-rollout" ? exists(name) : Effect.void
+    (error) => error._tag === "RolloutRefused" && error.reason === "no-rollout" ? ensureExists(name) : Effect.void
   )
-  return yield* AdminError.json(200, toRollout(name, yield* told))
+  return yield* AdminError.json(200, toRollout(name, yield* result))
 })
 
 export const erase = Effect.fnUntraced(function*(target: { readonly name: string; readonly version: string }) {
   const catalog = yield* Catalog
   const version = yield* Effect.catchTags(catalog.erase(target), {
     NotErased: AdminError.ofNotErased,
-    FeatureUnavailable: AdminError.unready
+    FeatureUnavailable: AdminError.notReady
   })
   const { members } = yield* (yield* ClusterManager).view
   const failed = members.filter(({ meta, status }) => status === "dead" && meta !== undefined).map(({ id }) => id)

@@ -1,21 +1,21 @@
 /** Extracts a message, a source location and a suggested fix from a function's startup failure. PURE. */
 import type * as Manifest from "../functions/Manifest.ts"
 
-export interface Place {
+export interface SourceLocation {
   readonly file: string
   readonly line: number
   readonly column: number
 }
 
-export interface Verdict {
+export interface Diagnosis {
   readonly error: string
-  readonly source: Place | undefined
+  readonly source: SourceLocation | undefined
   readonly remedy: string | undefined
 }
 
 /** Stack frames. Node prints the opening brace of the error's properties after the last one. */
-const named = /^ +at .*? \((.+):(\d+):(\d+)\)(?: \{)?$/
-const bare = /^ +at (?:async )?(.+):(\d+):(\d+)(?: \{)?$/
+const namedFrame = /^ +at .*? \((.+):(\d+):(\d+)\)(?: \{)?$/
+const anonymousFrame = /^ +at (?:async )?(.+):(\d+):(\d+)(?: \{)?$/
 /** Frames below Node's module loader do not belong to the function. */
 const loader = /node:internal\/modules/
 /** Causes are included because a message such as `fetch failed` is useless by itself. */
@@ -24,11 +24,11 @@ const cause = /^ +\[cause\]: (?:Error: )?(.*?):?(?: \{)?$/
 const bundle = /(?:^|\/)[0-9a-f]{64}$/
 
 /** Finds the error's location, preferring the function's own code to its dependencies. */
-export const placeOf = (stack: string): Place | undefined => {
+export const findLocation = (stack: string): SourceLocation | undefined => {
   const lines = stack.split("\n")
   const end = lines.findIndex((line) => loader.test(line))
   const places = lines.slice(0, end === -1 ? undefined : end).flatMap((text) => {
-    const [, address = "", line, column] = named.exec(text) ?? bare.exec(text) ?? []
+    const [, address = "", line, column] = namedFrame.exec(text) ?? anonymousFrame.exec(text) ?? []
     const file = pathOf(address)
     if (file === "" || file.startsWith("node:") || bundle.test(file)) return []
     return [{ file, line: Number(line), column: Number(column) }]
@@ -46,7 +46,7 @@ const pathOf = (address: string): string => {
 }
 
 /** Returns the error message and its causes, without stack frames. */
-export const errorOf = (stack: string): string => {
+export const extractMessage = (stack: string): string => {
   const lines = stack.split("\n")
   const first = lines.findIndex((line) => /^ +at /.test(line))
   const error = (first === -1 ? lines : lines.slice(0, first)).join("\n").replace(/^(?:Uncaught )?Error: (?=.)/, "")
@@ -60,11 +60,11 @@ export const of = (failure: {
   readonly reason: string
   readonly detail: string
   readonly tookMs: number
-}): Verdict => {
+}): Diagnosis => {
   const { detail, manifest: { limits }, reason, tookMs } = failure
-  const error = errorOf(detail)
-  const source = placeOf(detail)
-  const plain = (error: string, remedy?: string): Verdict => ({ error, source, remedy })
+  const error = extractMessage(detail)
+  const source = findLocation(detail)
+  const plain = (error: string, remedy?: string): Diagnosis => ({ error, source, remedy })
   switch (reason) {
     case "no-handler": {
       const [found = error, remedy = "Export a handler as the default export."] = error.split(/(?<=\.) (?=Export )/)

@@ -13,7 +13,7 @@ type Service = Upgrades["Service"]
 
 const CommandBody = Schema.fromJsonString(Schemas.ReleaseCommand)
 
-const toRelease = (
+const toUpgrade = (
   { final, launches, leaving, release, settledAt, steps }: Upgrade.Upgrade,
   numbers: CanaryAnalysis.Numbers
 ): Schemas.Upgrade => ({
@@ -41,17 +41,17 @@ export const toStatus = (status: Status): Schemas.ReleaseStatus => {
     found: found?.version ?? null,
     problem: problem ?? null,
     failed: failed.map(({ at, digest, reason, version }) => ({ version, digest, reason, at: iso(at) })),
-    release: upgrade === undefined ? null : toRelease(upgrade, numbers)
+    release: upgrade === undefined ? null : toUpgrade(upgrade, numbers)
   }
 }
 
 export const read = Effect.fnUntraced(function*(upgrades: Service | undefined) {
-  if (upgrades === undefined) return yield* AdminError.noReleases
+  if (upgrades === undefined) return yield* AdminError.upgradesDisabled
   return yield* AdminError.json(200, toStatus(yield* upgrades.status))
 })
 
 export const tell = Effect.fnUntraced(function*(upgrades: Service | undefined, body: Uint8Array | undefined) {
-  if (upgrades === undefined) return yield* AdminError.noReleases
+  if (upgrades === undefined) return yield* AdminError.upgradesDisabled
   const { action, version } = yield* AdminError.decodeBody(CommandBody, body, `{ "action": "apply" }`)
   if (version !== undefined && action !== "apply") {
     return yield* AdminError.badRequest("version: only valid with `apply`")

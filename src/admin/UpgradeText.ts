@@ -34,16 +34,16 @@ const reasons: Readonly<Record<string, string>> = {
   superseded: "another upgrade superseded it"
 }
 
-const counted = (count: number, name: string): string => `${count} ${name}${count === 1 ? "" : "s"}`
+const pluralize = (count: number, name: string): string => `${count} ${name}${count === 1 ? "" : "s"}`
 
-const failedOf = ({ nodes }: Upgrade) => nodes.filter(({ state }) => state === "failed")
+const failedNodes = ({ nodes }: Upgrade) => nodes.filter(({ state }) => state === "failed")
 const isReady = ({ state }: Upgrade["nodes"][number]): boolean => state === "ready" || state === "serving"
 
 /** The verdict `errors` covers failed calls, nodes that did not start, and the rollback of a release that kept crashing. */
 const reasonOf = (upgrade: Upgrade, { numbers, outcome, reason }: NonNullable<Upgrade["verdict"]>): string => {
   if (reason === "errors") {
     if (outcome === "promoted") return `${upgrade.from} kept crashing`
-    const last = failedOf(upgrade).findLast(({ version }) => version === upgrade.to)
+    const last = failedNodes(upgrade).findLast(({ version }) => version === upgrade.to)
     if (numbers.next.errors === 0) {
       return last === undefined
         ? "its nodes did not start"
@@ -80,8 +80,8 @@ export const standing = (upgrade: Upgrade): string => {
 /** Describes what will happen next if no operator intervenes. `time` formats a timestamp. */
 export const next = (upgrade: Upgrade, time: (iso: string) => string): string => {
   const { calls, deadline, from, leaving, paused, phase, share, shares, to, verdict } = upgrade
-  const further = shares.find((one) => one > share)
-  const more = further === undefined ? "all nodes" : `${further}% of the calls`
+  const nextShare = shares.find((one) => one > share)
+  const more = nextShare === undefined ? "all nodes" : `${nextShare}% of the calls`
   switch (phase) {
     case "growing":
       return `advance to ${more} after ${calls} healthy calls; roll back to ${from} at ${time(deadline)} otherwise`
@@ -90,9 +90,9 @@ export const next = (upgrade: Upgrade, time: (iso: string) => string): string =>
         ? `roll back to ${from} at ${time(deadline)}`
         : "waiting for an operator to promote or abort"
     case "promoting": {
-      const failed = new Set(failedOf(upgrade).map(({ replaces }) => replaces)).size
+      const failed = new Set(failedNodes(upgrade).map(({ replaces }) => replaces)).size
       if (failed > 0) {
-        return `${counted(failed, "node")} could not be replaced and ${failed === 1 ? "is" : "are"} still serving`
+        return `${pluralize(failed, "node")} could not be replaced and ${failed === 1 ? "is" : "are"} still serving`
       }
       return leaving.length > 0
         ? `${leaving.join(", ")} ${leaving.length === 1 ? "leaves once its" : "leave once their"} calls are done`
@@ -111,10 +111,10 @@ export const next = (upgrade: Upgrade, time: (iso: string) => string): string =>
 /** Lists the available operator actions, most likely first. */
 export const choices = (upgrade: Upgrade): ReadonlyArray<Choice> => {
   const { final, from, paused, phase, share, shares, to, verdict } = upgrade
-  const further = shares.find((one) => one > share)
+  const nextShare = shares.find((one) => one > share)
   const promote: Choice = {
     action: "promote",
-    does: further === undefined ? `upgrades all nodes to ${to}` : `sends ${further}% of the calls to ${to}`
+    does: nextShare === undefined ? `upgrades all nodes to ${to}` : `sends ${nextShare}% of the calls to ${to}`
   }
   const abort: Choice = { action: "abort", does: `rolls back to ${from}` }
   switch (phase) {
@@ -125,7 +125,7 @@ export const choices = (upgrade: Upgrade): ReadonlyArray<Choice> => {
         ? [{ action: "resume", does: "resumes the upgrade" }, promote, abort]
         : [promote, abort]
     case "promoting":
-      return failedOf(upgrade).length > 0 ? [{ action: "retry", does: "retries the failed nodes" }, abort] : [abort]
+      return failedNodes(upgrade).length > 0 ? [{ action: "retry", does: "retries the failed nodes" }, abort] : [abort]
     case "returning":
       return []
     case "over":

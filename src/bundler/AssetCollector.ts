@@ -6,7 +6,7 @@ import * as Path from "node:path"
 import type { Plugin } from "rolldown"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as NativeTarget from "../os/NativeTarget.ts"
-import { failed, shortest } from "./Diagnostic.ts"
+import { displayPath, fileError } from "./Diagnostic.ts"
 import { sources } from "./Entry.ts"
 import * as ExternalPackages from "./ExternalPackages.ts"
 import * as ModulePaths from "./ModulePaths.ts"
@@ -31,7 +31,7 @@ const projectOf = (folder: string): string => {
 }
 
 /** The placeholder module that explicitly included files are attributed to. */
-const named = ""
+const explicitReader = ""
 
 export class AssetCollector {
   /** Whether the function requires its assets. False if they are only optional or guessed. */
@@ -42,18 +42,18 @@ export class AssetCollector {
   private readonly packages = new Map<string, string>()
   /** Maps each path to the modules that read it. */
   private readonly read = new Map<string, Set<string>>()
-  private readonly asked = new Set<string>()
+  private readonly wholeDirectories = new Set<string>()
   private readonly guessed = new Set<string>()
   /** Maps packages that are loaded by name at runtime to the directory to resolve them from. */
-  private readonly called = new Map<string, string>()
+  private readonly runtimePackages = new Map<string, string>()
   /** Packages that are imported outside a `try` block. */
   private readonly needed = new Set<string>()
   /** The supported platforms of each required native package. */
   private readonly platformSets: Array<ReadonlyArray<string>> = []
   /** The platforms of standalone add-ons. The function may pick any one of them at runtime. */
-  private readonly loose = new Set<string>()
+  private readonly addonPlatforms = new Set<string>()
   /** Package modules that call `require` with a computed name. */
-  private readonly choosing = new Set<string>()
+  private readonly dynamicRequirers = new Set<string>()
   private readonly entryFolder: string
   readonly project: string
   private readonly external: ReadonlyArray<string>
@@ -61,24 +61,24 @@ export class AssetCollector {
 
   constructor(options: { readonly entryFolder: string; readonly external: ReadonlyArray<string> }) {
     this.entryFolder = options.entryFolder
-    this.modules = new Set([named, options.entryFolder])
+    this.modules = new Set([explicitReader, options.entryFolder])
     this.project = projectOf(options.entryFolder)
     this.external = options.external
   }
 
   /** Records the modules that survived tree shaking. */
-  contains(modules: ReadonlyArray<string>): void {
+  addModules(modules: ReadonlyArray<string>): void {
     for (const module of modules) this.modules.add(module.replace(/\?.*$/s, ""))
   }
 
-  /** Records that a module reads `path`. A module's own directory is only included if `isAsked` is set. */
-  readonly reads = (path: string, by: string, isAsked = false): void => {
-    if (isAsked) this.asked.add(path)
+  /** Records that a module reads `path`. A module's own directory is only included if `isWholeDirectory` is set. */
+  readonly reads = (path: string, by: string, isWholeDirectory = false): void => {
+    if (isWholeDirectory) this.wholeDirectories.add(path)
     this.guessed.delete(path)
-    this.note(path, by)
+    this.recordRead(path, by)
   }
 
-  private note(path: string, by: string): void {
+  private recordRead(path: string, by: string): void {
     const known = this.read.get(path)
     if (known === undefined) this.read.set(path, new Set([by]))
     else known.add(by)
@@ -87,19 +87,19 @@ export class AssetCollector {
   /** Includes a file, directory or glob that the user listed. */
   include(pattern: string): void {
     const found = Fs.existsSync(pattern) ? [pattern] : Fs.globSync(pattern).map((path) => Path.resolve(path)).sort()
-    if (found.length === 0) throw failed(pattern, "is listed in the function's files, but there is no such file")
-    for (const path of found) this.read.set(path, new Set([named]))
+    if (found.length === 0) throw fileError(pattern, "is listed in the function's files, but there is no such file")
+    for (const path of found) this.read.set(path, new Set([explicitReader]))
   }
 
   /** Records a string that looks like a path. It is included only if it is inside the project and within the limits. */
   readonly mayRead = (path: string, by: string): void => {
     if (!isInside(this.project, path)) return
     if (!this.read.has(path)) this.guessed.add(path)
-    this.note(path, by)
+    this.recordRead(path, by)
   }
 
   /** Includes a package that is loaded by name at runtime, if it is installed. */
-  readonly needs = (name: string, by: string): void => void this.called.set(name, Path.dirname(by))
+  readonly needs = (name: string, by: string): void => void this.runtimePackages.set(name, Path.dirname(by))
 
   /** Keeps external and native packages out of the bundle, and ships them as assets instead. */
   readonly plugin = (at: string): Plugin => ({
@@ -116,20 +116,20 @@ export class AssetCollector {
         const isNamed = this.external.some((one) => one === name || one === specifier)
         if (folder === undefined) return isNamed ? { id: specifier, external: true } : null
         if (!isNamed && !this.isNative(folder)) return null
-        this.carry({ name, folder, importer, specifier })
+        this.addPackage({ name, folder, importer, specifier })
         return { id: specifier, external: true }
       }
     },
     transform: {
       filter: { id: /^[^\0].*[\\/]node_modules[\\/]/s, code: /\brequire\(\s*[\w$.]+\s*\)/ },
-      handler: (_, id) => void this.choosing.add(id)
+      handler: (_, id) => void this.dynamicRequirers.add(id)
     },
     load: {
       filter: { id: /\.node$/ },
       handler: (file) => {
         this.reads(file, this.entryFolder)
-        for (const platform of NativeTarget.of(Fs.readFileSync(file))) this.loose.add(platform)
-        const place = JSON.stringify(Path.posix.relative(at, ModulePaths.placeOf(this.entryFolder, file)))
+        for (const platform of NativeTarget.of(Fs.readFileSync(file))) this.addonPlatforms.add(platform)
+        const place = JSON.stringify(Path.posix.relative(at, ModulePaths.toDeployedPath(this.entryFolder, file)))
         return { code: `module.exports = require(require("shoal:place").file(${place}))`, moduleType: "js" }
       }
     }
@@ -151,7 +151,7 @@ export class AssetCollector {
     return known.length > 0
   }
 
-  private carry({ folder, importer, name, specifier }: {
+  private addPackage({ folder, importer, name, specifier }: {
     readonly name: string
     readonly folder: string
     readonly importer: string
@@ -159,9 +159,9 @@ export class AssetCollector {
   }): void {
     const known = this.packages.get(name)
     if (known !== undefined && known !== folder) {
-      throw failed(
+      throw fileError(
         importer,
-        `needs ${name} from ${shortest(folder)}, but other modules use ${shortest(known)}: install one version`
+        `needs ${name} from ${displayPath(folder)}, but other modules use ${displayPath(known)}: install one version`
       )
     }
     this.packages.set(name, folder)
@@ -176,7 +176,10 @@ export class AssetCollector {
 
   /** The platforms that all native code supports, or undefined if there is no native code. */
   get platforms(): ReadonlyArray<string> | undefined {
-    const [first, ...rest] = [...this.platformSets, ...(this.loose.size === 0 ? [] : [[...this.loose]])]
+    const [first, ...rest] = [
+      ...this.platformSets,
+      ...(this.addonPlatforms.size === 0 ? [] : [[...this.addonPlatforms]])
+    ]
     return first?.filter((platform) => rest.every((set) => set.includes(platform))).sort()
   }
 
@@ -186,7 +189,7 @@ export class AssetCollector {
     const stat = typeof source === "string" ? Fs.statSync(source) : undefined
     this.bytes += stat?.size ?? source.length
     if (this.bytes > AssetIndex.maxBytes || this.files.size >= AssetIndex.maxFiles) {
-      throw failed(
+      throw fileError(
         typeof source === "string" ? source : this.entryFolder,
         `does not fit: a function is limited to ${
           AssetIndex.maxBytes / 1024 / 1024
@@ -202,27 +205,27 @@ export class AssetCollector {
   }
 
   /** Lists files recursively. Throws if a symlink is broken, is circular or points outside the project. */
-  private listed(path: string, around: ReadonlyArray<string> = []): ReadonlyArray<string> {
-    const real = resolved(path)
+  private listFiles(path: string, around: ReadonlyArray<string> = []): ReadonlyArray<string> {
+    const real = resolveSymlinks(path)
     if (real === undefined) return []
     if (!isInPackage(path) && real !== path && !isInside(this.project, real)) {
-      throw failed(
+      throw fileError(
         path,
-        `is a symlink that points outside ${shortest(this.project)}, to ${real}: copy the target instead`
+        `is a symlink that points outside ${displayPath(this.project)}, to ${real}: copy the target instead`
       )
     }
     const stat = Fs.statSync(real)
     if (stat.isFile()) return [path]
     if (!stat.isDirectory()) return [] // a socket, pipe or device
-    if (around.includes(real)) throw failed(path, `is a symlink to a parent directory, ${real}: remove it`)
+    if (around.includes(real)) throw fileError(path, `is a symlink to a parent directory, ${real}: remove it`)
     return Fs.readdirSync(path).filter((name) => name !== "node_modules" && name !== ".git").sort()
-      .flatMap((name) => this.listed(Path.join(path, name), [...around, real]))
+      .flatMap((name) => this.listFiles(Path.join(path, name), [...around, real]))
   }
 
   /** Lists files, but returns none if they exceed the limits or include an invalid symlink. */
-  private fitting(path: string): ReadonlyArray<string> {
+  private listIfWithinLimits(path: string): ReadonlyArray<string> {
     try {
-      const files = this.listed(path)
+      const files = this.listFiles(path)
       const bytes = files.reduce((sum, file) => sum + Fs.statSync(file).size, this.bytes)
       return bytes > AssetIndex.maxBytes || files.length + this.files.size > AssetIndex.maxFiles ? [] : files
     } catch {
@@ -231,16 +234,16 @@ export class AssetCollector {
   }
 
   /** Adds packages that are loaded at runtime, such as a database driver installed as an optional peer dependency. */
-  private choose(): void {
-    for (const [name, from] of this.called) {
+  private addRuntimePackages(): void {
+    for (const [name, from] of this.runtimePackages) {
       const folder = this.find(name, from)
       if (folder !== undefined && !name.startsWith(".") && !this.packages.has(name)) this.packages.set(name, folder)
     }
     const modules = [...this.modules]
-    for (const module of this.choosing) {
-      const from = ExternalPackages.around(module)
+    for (const module of this.dynamicRequirers) {
+      const from = ExternalPackages.findPackageRoot(module)
       if (from === undefined || !this.modules.has(module)) continue
-      for (const name of ExternalPackages.chosenOf(from)) {
+      for (const name of ExternalPackages.optionalPeers(from)) {
         const folder = this.find(name, from)
         const isThere = folder === undefined || this.packages.has(name) || modules.some((one) => isInside(folder, one))
         if (!isThere) this.packages.set(name, folder)
@@ -260,20 +263,20 @@ export class AssetCollector {
       const present = [...readers].filter((module) => this.modules.has(module))
       const by = present.find((module) => !isInPackage(module)) ?? present[0]
       if (by === undefined) continue
-      if (isInside(path, by) && path !== by && !this.asked.has(path)) continue // the module's own directory
+      if (isInside(path, by) && path !== by && !this.wholeDirectories.has(path)) continue // the module's own directory
       const isGuess = this.guessed.has(path)
-      for (const file of isGuess ? this.fitting(path) : this.listed(path)) {
+      for (const file of isGuess ? this.listIfWithinLimits(path) : this.listFiles(path)) {
         if (done.has(file) || file === by) continue
         done.add(file)
         used(file)
-        const place = ModulePaths.placeOf(this.entryFolder, file)
+        const place = ModulePaths.toDeployedPath(this.entryFolder, file)
         // Directories that packages read are treated as data, as is any file that fails to bundle.
-        const alone = (file !== path && isInPackage(by)) || isAlone(file, file === path)
+        const alone = (file !== path && isInPackage(by)) || isSelfContained(file, file === path)
         this.add(place, alone ? file : await bundle(file, place).catch(() => file))
         if (!isInPackage(by) && !isGuess) this.isNeeded = true
       }
     }
-    this.choose()
+    this.addRuntimePackages()
     for (const [place, folder] of ExternalPackages.layOut(this.packages)) {
       for (const file of ExternalPackages.filesIn(folder)) {
         this.add(`${place}/${file.replaceAll("\\", "/")}`, Path.join(folder, file))
@@ -284,7 +287,7 @@ export class AssetCollector {
 }
 
 /** Checks whether a file works unbundled. Relative imports do if its whole directory is included. */
-const isAlone = (file: string, isOne: boolean): boolean =>
+const isSelfContained = (file: string, isOne: boolean): boolean =>
   !sources.includes(Path.extname(file)) ||
   Syntax.dependencies(readFile(file).toString(), file).every((name) =>
     isBuiltin(name) ||
@@ -293,14 +296,14 @@ const isAlone = (file: string, isOne: boolean): boolean =>
       : ExternalPackages.find(ExternalPackages.nameOf(name), Path.dirname(file)) === undefined)
   )
 
-const resolved = (path: string): string | undefined => {
+const resolveSymlinks = (path: string): string | undefined => {
   try {
     return Fs.realpathSync(path)
   } catch (cause) {
     const code = cause instanceof Error && "code" in cause ? cause.code : undefined
-    if (code === "ELOOP") throw failed(path, "is a circular symlink: remove it")
+    if (code === "ELOOP") throw fileError(path, "is a circular symlink: remove it")
     if (code === "ENOENT" && Fs.lstatSync(path, { throwIfNoEntry: false }) !== undefined) {
-      throw failed(path, "is a broken symlink: remove it")
+      throw fileError(path, "is a broken symlink: remove it")
     }
     return undefined
   }
@@ -310,6 +313,6 @@ const readFile = (file: string): Buffer => {
   try {
     return Fs.readFileSync(file)
   } catch (cause) {
-    throw failed(file, `cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`)
+    throw fileError(file, `cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`)
   }
 }

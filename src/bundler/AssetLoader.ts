@@ -6,7 +6,7 @@ import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import type { Plugin } from "rolldown"
 import * as TextFile from "../os/TextFile.ts"
-import { failed } from "./Diagnostic.ts"
+import { fileError } from "./Diagnostic.ts"
 import * as Syntax from "./Syntax.ts"
 
 /** Node.js has this global, but its type definitions omit it. */
@@ -27,39 +27,39 @@ const kindOf = (file: string): Kind => {
 const decode = (file: string, bytes: Uint8Array): string => {
   const text = TextFile.decode(bytes)
   if (text === undefined) {
-    throw failed(file, `is not UTF-8 text: save it as UTF-8, or import it with { type: "bytes" }`)
+    throw fileError(file, `is not UTF-8 text: save it as UTF-8, or import it with { type: "bytes" }`)
   }
   return text
 }
 
 const inline = (bytes: Uint8Array): string => JSON.stringify(Buffer.from(bytes).toString("base64"))
 
-const parsed = (file: string, text: string): unknown => {
+const parseJson = (file: string, text: string): unknown => {
   try {
     return JSON.parse(text)
   } catch (cause) {
-    throw failed(file, `is not JSON${cause instanceof Error ? `: ${cause.message}` : ""}`)
+    throw fileError(file, `is not JSON${cause instanceof Error ? `: ${cause.message}` : ""}`)
   }
 }
 
 const moduleOf = async (file: string, kind: Kind): Promise<string> => {
   const bytes = await Fs.readFile(file).catch((cause: unknown) => {
-    throw failed(file, `cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`)
+    throw fileError(file, `cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`)
   })
   if (kind === "text") return `export default ${JSON.stringify(decode(file, bytes))}`
-  if (kind === "json") return `export default ${JSON.stringify(parsed(file, decode(file, bytes)))}`
+  if (kind === "json") return `export default ${JSON.stringify(parseJson(file, decode(file, bytes)))}`
   if (kind === "bytes") {
     return `import { Buffer } from "node:buffer"\nexport default new Uint8Array(Buffer.from(${
       inline(bytes)
     }, "base64"))`
   }
-  if (!WebAssembly.validate(bytes)) throw failed(file, "is not a WebAssembly module")
+  if (!WebAssembly.validate(bytes)) throw fileError(file, "is not a WebAssembly module")
   return `import { Buffer } from "node:buffer"
 export default new WebAssembly.Module(Buffer.from(${inline(bytes)}, "base64"))`
 }
 
 /** Decodes JSON that starts with a byte order mark. Other JSON is left to rolldown. */
-const unmarked = async (file: string) => {
+const loadJsonWithBom = async (file: string) => {
   const bytes = await Fs.readFile(file)
   return [0xef, 0xfe, 0xff].includes(bytes[0] ?? 0) ? { code: decode(file, bytes), moduleType: "json" } : null
 }
@@ -72,7 +72,7 @@ const mark = (source: string, id: string): string | undefined => {
     if (type === undefined || (type === "json" && path.value.endsWith(".json"))) continue
     const kind = Object.hasOwn(kinds, type) ? kinds[type] : undefined
     if (kind === undefined) {
-      throw failed(id, `imports ${path.value} as "${type}", but only text, bytes and json are supported`)
+      throw fileError(id, `imports ${path.value} as "${type}", but only text, bytes and json are supported`)
     }
     edits.push({ start: path.start, end: path.end, text: JSON.stringify(`${path.value}?shoal-type=${kind}`) })
   }
@@ -101,7 +101,7 @@ export const plugin: Plugin = {
       const kind = marked.exec(id)?.[1]
       const file = id.replace(marked, "")
       if (!Path.isAbsolute(file)) return null
-      if (kind === undefined && /\.json$/i.test(file)) return unmarked(file)
+      if (kind === undefined && /\.json$/i.test(file)) return loadJsonWithBom(file)
       return {
         code: await moduleOf(file, kind === undefined ? kindOf(file) : kinds[kind] ?? "bytes"),
         moduleType: "js"

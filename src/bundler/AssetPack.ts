@@ -5,7 +5,7 @@ import { createHash } from "node:crypto"
 import * as Path from "node:path"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import type { File } from "./AssetCollector.ts"
-import { failed } from "./Diagnostic.ts"
+import { fileError } from "./Diagnostic.ts"
 
 export interface AssetPack {
   /** Deployed in place of the bundle. */
@@ -48,7 +48,7 @@ class Parts {
 }
 
 /** Returns enough of the entry's parent directories to keep paths such as `../shared/page.html` inside the pack. */
-const above = (entryFolder: string, files: ReadonlyArray<File>): string => {
+const entryPrefix = (entryFolder: string, files: ReadonlyArray<File>): string => {
   const depth = Math.max(...files.map(({ path }) => path.split("/").filter((name) => name === "..").length))
   return depth === 0 ? "" : entryFolder.split(Path.sep).filter((name) => name !== "").slice(-depth).join("/")
 }
@@ -61,7 +61,7 @@ export const pack = (options: {
 }): AssetPack => {
   const { entry, entryFolder, platforms } = options
   const files = [entry, ...options.files]
-  const folder = above(entryFolder, files)
+  const folder = entryPrefix(entryFolder, files)
   const place = ({ path }: File): string => Path.posix.join(folder, path)
   const parts = new Parts()
   const listed: Array<AssetIndex.File> = []
@@ -80,7 +80,7 @@ export const pack = (options: {
     ...(platforms === undefined ? {} : { platforms })
   })
   if (index.length > AssetIndex.maxIndexBytes) {
-    throw failed(entryFolder, `has too many files with long paths: the index would take ${index.length} bytes`)
+    throw fileError(entryFolder, `has too many files with long paths: the index would take ${index.length} bytes`)
   }
   return {
     index,

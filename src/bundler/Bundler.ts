@@ -13,7 +13,7 @@ import * as AssetPack from "./AssetPack.ts"
 import {
   BundleError,
   type Diagnostic,
-  failed,
+  fileError,
   fromDiagnostic,
   maxProblems,
   type Problem,
@@ -53,41 +53,41 @@ const codeName = "shoal-function.mjs"
 
 const isBare = (specifier: string): boolean => !/^(?:\.{0,2}\/|\.\.?$|[A-Za-z]:)/.test(specifier)
 
-const wantedBy = ({ message }: Diagnostic): string => /resolve '([^']+)'/.exec(message)?.[1] ?? ""
+const unresolvedSpecifier = ({ message }: Diagnostic): string => /resolve '([^']+)'/.exec(message)?.[1] ?? ""
 
 /** An unresolved import may be optional if it is deferred, guarded, or a `require` inside a package. The startup
  * check decides. */
 const isOptional = async (log: Diagnostic): Promise<boolean> => {
   const { id, loc } = log
   const isInPackage = id?.includes("/node_modules/") === true
-  if (loc === undefined || id === undefined || !(isBare(wantedBy(log)) || isInPackage)) return false
+  if (loc === undefined || id === undefined || !(isBare(unresolvedSpecifier(log)) || isInPackage)) return false
   const source = await Fs.readFile(id, "utf8").catch(() => undefined)
   if (source === undefined) return false
   const line = source.split("\n")[loc.line - 1] ?? ""
   return (isInPackage && /\brequire\s*\(\s*$/.test(line.slice(0, loc.column))) || Syntax.isDeferred(source, id, loc)
 }
 
-interface Wanted {
+interface BuildTarget {
   readonly entry: string
   readonly entryFolder: string
   /** The output path, relative to the main bundle. */
   readonly place: string
-  readonly carrying: AssetCollector
+  readonly assets: AssetCollector
   readonly inputs: Set<string>
 }
 
-const generate = async ({ carrying, entry, entryFolder, inputs, place }: Wanted) => {
+const generate = async ({ assets, entry, entryFolder, inputs, place }: BuildTarget) => {
   const { rolldown } = await import("rolldown")
   const unresolved: Array<Diagnostic> = []
   const at = place.includes("/") ? Path.posix.dirname(place) : ""
-  const { mayRead, needs, project, reads } = carrying
+  const { mayRead, needs, project, reads } = assets
   const build = await rolldown({
     input: entry,
     cwd: Path.dirname(entry),
     platform: "node",
     external: isBuiltin,
     plugins: [
-      carrying.plugin(at),
+      assets.plugin(at),
       AssetLoader.plugin,
       ...(at === "" ? [RuntimeReferences.plugin({ entryFolder, project, reads: mayRead, needs })] : []),
       ModulePaths.plugin({ at, entryFolder, reads })
@@ -106,10 +106,10 @@ const generate = async ({ carrying, entry, entryFolder, inputs, place }: Wanted)
     })
     for (const file of await build.watchFiles) if (!file.startsWith("\0")) inputs.add(file.replace(/\?.*$/s, ""))
     const [chunk, ...others] = output
-    const beside = others.map(({ fileName }) => fileName).filter((name) => name !== chunk.sourcemapFileName)
-    carrying.contains(chunk.moduleIds)
-    if (beside.length > 0) {
-      throw failed(entry, `produces extra output files, which are not supported: ${beside.join(", ")}`)
+    const extraFiles = others.map(({ fileName }) => fileName).filter((name) => name !== chunk.sourcemapFileName)
+    assets.addModules(chunk.moduleIds)
+    if (extraFiles.length > 0) {
+      throw fileError(entry, `produces extra output files, which are not supported: ${extraFiles.join(", ")}`)
     }
     return { chunk, unresolved }
   } finally {
@@ -120,39 +120,39 @@ const generate = async ({ carrying, entry, entryFolder, inputs, place }: Wanted)
 const toBytes = (chunk: Rolldown.OutputChunk): Uint8Array => new TextEncoder().encode(SourceMap.attach(chunk))
 
 /** Bundles the entry module. Throws if a required import or the handler is missing. */
-const codeOf = async (wanted: Wanted, warnings: Array<Problem>): Promise<Uint8Array> => {
-  const { chunk, unresolved } = await generate(wanted)
+const bundleEntry = async (target: BuildTarget, warnings: Array<Problem>): Promise<Uint8Array> => {
+  const { chunk, unresolved } = await generate(target)
   const problems: Array<Problem> = []
   for (const log of unresolved) {
     const found = await isOptional(log) ? warnings : problems
-    found.push(fromDiagnostic(wanted.entry, log))
+    found.push(fromDiagnostic(target.entry, log))
   }
   if (problems.length > 0) throw new BundleError({ problems: problems.slice(0, maxProblems) })
   // An app may call `listen` and export nothing. The startup check validates the handler itself.
-  const mayAnswer = chunk.exports.some((name) => name === "default" || name === "handler") ||
+  const mayHaveHandler = chunk.exports.some((name) => name === "default" || name === "handler") ||
     /\blisten\b/.test(chunk.code)
-  if (!mayAnswer) throw failed(wanted.entry, "has no default export: export a function, { fetch } or an app")
+  if (!mayHaveHandler) throw fileError(target.entry, "has no default export: export a function, { fetch } or an app")
   return toBytes(chunk)
 }
 
 const make = async (path: string, { external = [], files: named = [] }: Options): Promise<Bundled> => {
   const entry = await Fs.realpath(await Entry.entryOf(path))
   const entryFolder = Path.dirname(entry)
-  const carrying = new AssetCollector({ entryFolder, external })
+  const assets = new AssetCollector({ entryFolder, external })
   const warnings: Array<Problem> = []
-  for (const pattern of named) carrying.include(pattern)
-  for (const name of external) carrying.needs(ExternalPackages.nameOf(name), entry)
+  for (const pattern of named) assets.include(pattern)
+  for (const name of external) assets.needs(ExternalPackages.nameOf(name), entry)
   const inputs = new Set<string>()
-  const wanted = { entry, entryFolder, carrying, inputs, place: codeName }
-  const code = await codeOf(wanted, warnings)
-  const files = await carrying.finish(
-    async (file, place) => toBytes((await generate({ ...wanted, entry: file, place })).chunk),
+  const target = { entry, entryFolder, assets, inputs, place: codeName }
+  const code = await bundleEntry(target, warnings)
+  const files = await assets.finish(
+    async (file, place) => toBytes((await generate({ ...target, entry: file, place })).chunk),
     (file) => inputs.add(file)
   )
   const made = { entry, code, warnings, inputs: [...inputs] }
   if (files.length === 0 && code.length <= maxBundleBytes) return made
-  const { isNeeded, platforms } = carrying
-  if (platforms?.length === 0) throw failed(path, "uses native packages that have no platform in common")
+  const { isNeeded, platforms } = assets
+  if (platforms?.length === 0) throw fileError(path, "uses native packages that have no platform in common")
   const parcel = AssetPack.pack({
     entryFolder,
     entry: { path: codeName, bytes: code, executable: false },

@@ -35,15 +35,15 @@ export interface Diagnostic {
 }
 
 /** Creates an error about a whole file. */
-export const failed = (file: string, message: string): BundleError =>
-  new BundleError({ problems: [{ file: shortest(file), line: 0, column: 0, message }] })
+export const fileError = (file: string, message: string): BundleError =>
+  new BundleError({ problems: [{ file: displayPath(file), line: 0, column: 0, message }] })
 
 /** Returns the first line of a diagnostic, without colors or the error code. */
 export const plain = (message: string): string =>
   (stripVTControlCharacters(message).split("\n")[0] ?? "").replace(/^\[[A-Z_]+\]\s*/, "").replace(/ in \S+$/, "")
 
 /** Makes a path relative if it is inside the working directory. */
-export const shortest = (file: string): string => {
+export const displayPath = (file: string): string => {
   const relative = Path.relative(process.cwd(), file)
   return relative.startsWith("..") || relative === "" ? file : relative
 }
@@ -52,16 +52,16 @@ const encoding = /^Could not load (\S+) - .*valid UTF-8/
 
 export const fromDiagnostic = (entry: string, diagnostic: Diagnostic): Problem => {
   const unread = encoding.exec(plain(diagnostic.message))?.[1]
-  return unread === undefined ? located(entry, diagnostic) : {
-    file: shortest(Path.resolve(Path.dirname(entry), unread)),
+  return unread === undefined ? toProblem(entry, diagnostic) : {
+    file: displayPath(Path.resolve(Path.dirname(entry), unread)),
     line: 0,
     column: 0,
     message: "is not UTF-8 text: save it as UTF-8"
   }
 }
 
-const located = (entry: string, diagnostic: Diagnostic): Problem => ({
-  file: shortest(diagnostic.loc?.file ?? diagnostic.id ?? entry),
+const toProblem = (entry: string, diagnostic: Diagnostic): Problem => ({
+  file: displayPath(diagnostic.loc?.file ?? diagnostic.id ?? entry),
   line: diagnostic.loc?.line ?? 0,
   column: diagnostic.loc === undefined ? 0 : diagnostic.loc.column + 1,
   message: plain(diagnostic.message)
@@ -80,5 +80,5 @@ export const toBundleError = (entry: string, cause: unknown): BundleError => {
     const problems = cause.errors.flatMap((diagnostic) => ownProblems(diagnostic) ?? fromDiagnostic(entry, diagnostic))
     return new BundleError({ problems: problems.slice(0, maxProblems) })
   }
-  return failed(entry, cause instanceof Error ? plain(cause.message) : String(cause))
+  return fileError(entry, cause instanceof Error ? plain(cause.message) : String(cause))
 }

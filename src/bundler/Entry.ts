@@ -3,7 +3,7 @@
  * For a directory, it tries `exports`, `main` and the start script in package.json, then conventional file names. */
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
-import { failed } from "./Diagnostic.ts"
+import { fileError } from "./Diagnostic.ts"
 
 export const sources = [".ts", ".mts", ".js", ".mjs", ".tsx", ".jsx", ".cts", ".cjs"]
 
@@ -26,7 +26,7 @@ export const nameOf = (path: string): string => {
 const isFile = (path: string): Promise<boolean> => Fs.stat(path).then((found) => found.isFile(), () => false)
 
 /** `server` may mean `server.ts` or `server/index.js`, and `server.js` may mean `server.ts` in an unbuilt project. */
-const spellings = (path: string): ReadonlyArray<string> => [
+const candidatePaths = (path: string): ReadonlyArray<string> => [
   path,
   ...sources.map((extension) => path + extension),
   ...(/\.[mc]?jsx?$/.test(path) ? [path.replace(/js(x?)$/, "ts$1")] : []),
@@ -49,20 +49,20 @@ const targets = (value: unknown, wanted: ReadonlySet<string>): ReadonlyArray<str
   return keys.flatMap(([key, inner]) => wanted.has(key) ? targets(inner, wanted) : [])
 }
 
-interface Named {
+interface EntryHints {
   readonly main: ReadonlyArray<string>
   /** The words of the start script, one of which may be the entry file. */
   readonly start: ReadonlyArray<string>
 }
 
-const namedIn = async (folder: string): Promise<Named> => {
+const readEntryHints = async (folder: string): Promise<EntryHints> => {
   const file = Path.join(folder, "package.json")
   const text = await Fs.readFile(file, "utf8").catch(() => "{}")
   let manifest: unknown
   try {
     manifest = JSON.parse(text.replace(/^\ufeff/, ""))
   } catch (cause) {
-    throw failed(file, `is not JSON${cause instanceof Error ? `: ${cause.message}` : ""}`)
+    throw fileError(file, `is not JSON${cause instanceof Error ? `: ${cause.message}` : ""}`)
   }
   if (typeof manifest !== "object" || manifest === null) return { main: [], start: [] }
   const exported = "exports" in manifest ? manifest.exports : undefined
@@ -78,21 +78,21 @@ const namedIn = async (folder: string): Promise<Named> => {
 export const entryOf = async (path: string): Promise<string> => {
   const stat = await Fs.stat(path).catch(() => undefined)
   if (stat === undefined) {
-    const found = await find(spellings(path))
-    if (found === undefined) throw failed(path, "does not exist or cannot be read")
+    const found = await find(candidatePaths(path))
+    if (found === undefined) throw fileError(path, "does not exist or cannot be read")
     return found
   }
   if (!stat.isDirectory()) {
-    if (!sources.includes(Path.extname(path))) throw failed(path, `is not one of ${sources.join(", ")}`)
+    if (!sources.includes(Path.extname(path))) throw fileError(path, `is not one of ${sources.join(", ")}`)
     return path
   }
-  const { main: named, start } = await namedIn(path)
+  const { main: named, start } = await readEntryHints(path)
   const found = await find([
-    ...[...named, ...start].flatMap((name) => spellings(Path.join(path, name))),
+    ...[...named, ...start].flatMap((name) => candidatePaths(Path.join(path, name))),
     ...entries.map((name) => Path.join(path, name))
   ])
   if (found !== undefined) return found
-  throw failed(
+  throw fileError(
     path,
     named.length === 0
       ? `has none of ${listed} and no package.json that names its main file`

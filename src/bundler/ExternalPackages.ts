@@ -24,7 +24,7 @@ const manifestOf = (folder: string): Manifest => {
 export const nameOf = (specifier: string): string => specifier.split("/", specifier.startsWith("@") ? 2 : 1).join("/")
 
 /** Returns the root directory of the package that contains `module`. */
-export const around = (module: string): string | undefined =>
+export const findPackageRoot = (module: string): string | undefined =>
   /^.*[\\/]node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/s.exec(module)?.[0]
 
 /** Resolves a package's directory the way Node.js would from `from`. */
@@ -54,20 +54,20 @@ export const filesIn = (folder: string): ReadonlyArray<string> => {
 }
 
 /** Finds platform-specific optional dependencies, which count as part of the package. */
-const machineParts = (folder: string): ReadonlyArray<string> =>
+const platformPackages = (folder: string): ReadonlyArray<string> =>
   Object.keys(manifestOf(folder).optionalDependencies ?? {}).flatMap((name) => {
     const part = find(name, folder)
     const { cpu, os } = part === undefined ? {} : manifestOf(part)
     return part === undefined || (cpu === undefined && os === undefined) ? [] : [part]
   })
 
-const marks = ["binding.gyp", "prebuilds", "build/Release", "build/Debug"]
+const nativeMarkers = ["binding.gyp", "prebuilds", "build/Release", "build/Debug"]
 const native = /(?:^|[\\/])[^.\\/]+$|\.(?:node|exe)$/
 
 /** Returns the platforms that a package's native code supports, or none for a pure JavaScript package. */
 export const platformsOf = (folder: string): ReadonlyArray<string> => {
-  const parts = machineParts(folder)
-  const own = marks.some((mark) => Fs.existsSync(Path.join(folder, mark))) ? [folder] : []
+  const parts = platformPackages(folder)
+  const own = nativeMarkers.some((mark) => Fs.existsSync(Path.join(folder, mark))) ? [folder] : []
   const found = [...own, ...parts].flatMap((part) =>
     filesIn(part).filter((file) => native.test(file)).flatMap((file) =>
       NativeTarget.of(Fs.readFileSync(Path.join(part, file)))
@@ -76,12 +76,12 @@ export const platformsOf = (folder: string): ReadonlyArray<string> => {
   return [...new Set(found)].sort()
 }
 
-export const chosenOf = (folder: string): ReadonlyArray<string> => {
+export const optionalPeers = (folder: string): ReadonlyArray<string> => {
   const peers = manifestOf(folder).peerDependenciesMeta ?? {}
   return Object.keys(peers).filter((name) => peers[name]?.optional === true).sort()
 }
 
-const needsOf = (folder: string): ReadonlyArray<string> => {
+const dependenciesOf = (folder: string): ReadonlyArray<string> => {
   const { dependencies = {}, optionalDependencies = {}, peerDependencies = {}, peerDependenciesMeta = {} } = manifestOf(
     folder
   )
@@ -90,7 +90,7 @@ const needsOf = (folder: string): ReadonlyArray<string> => {
 }
 
 /** Resolves `name` in the new layout, trying `node_modules/a/node_modules/b` before `node_modules/b`. */
-const visible = (placed: ReadonlyMap<string, string>, at: string, name: string): string | undefined => {
+const resolveInLayout = (placed: ReadonlyMap<string, string>, at: string, name: string): string | undefined => {
   for (let folder = at;; folder = folder.slice(0, Math.max(folder.lastIndexOf("/node_modules/"), 0))) {
     const found = placed.get(folder === "" ? `node_modules/${name}` : `${folder}/node_modules/${name}`)
     if (found !== undefined || folder === "") return found
@@ -101,9 +101,9 @@ const visible = (placed: ReadonlyMap<string, string>, at: string, name: string):
 export const layOut = (roots: ReadonlyMap<string, string>): ReadonlyMap<string, string> => {
   const placed = new Map([...roots.keys()].sort().map((name) => [`node_modules/${name}`, roots.get(name) ?? ""]))
   for (const [at, folder] of placed) {
-    for (const name of needsOf(folder)) {
+    for (const name of dependenciesOf(folder)) {
       const wanted = find(name, folder)
-      const seen = visible(placed, at, name)
+      const seen = resolveInLayout(placed, at, name)
       if (wanted === undefined || wanted === seen) continue
       placed.set(placed.has(`node_modules/${name}`) ? `${at}/node_modules/${name}` : `node_modules/${name}`, wanted)
     }

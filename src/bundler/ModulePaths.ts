@@ -11,7 +11,7 @@ import * as Syntax from "./Syntax.ts"
 
 const runtime = "shoal:place"
 const required = "shoal:required:"
-const named = "__shoalPlace"
+const runtimeBinding = "__shoalPlace"
 
 /** Split in two so that it is not rewritten when Shoal itself is bundled. */
 const bundleUrl = ["import", "meta.url"].join(".")
@@ -35,7 +35,7 @@ const versionOf = (folder: string): string => {
 const inPackage = /^(.*[\\/]node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+))(?:[\\/](.*))?$/s
 
 /** Maps a source path to its deployed path, relative to the bundle. */
-export const placeOf = (entryFolder: string, path: string): string => {
+export const toDeployedPath = (entryFolder: string, path: string): string => {
   const [, folder, name = "", rest = ""] = inPackage.exec(path) ?? []
   const place = folder === undefined
     ? Path.relative(entryFolder, path)
@@ -47,8 +47,8 @@ export interface Options {
   readonly entryFolder: string
   /** The output directory, which is empty for the main bundle. */
   readonly at: string
-  /** Called for each path that a module reads. `isAsked` means that it explicitly uses the whole directory. */
-  readonly reads: (path: string, by: string, isAsked?: boolean) => void
+  /** Called for each path that a module reads. `isWholeDirectory` means that it explicitly uses the whole directory. */
+  readonly reads: (path: string, by: string, isWholeDirectory?: boolean) => void
 }
 
 const asText = (place: string): string =>
@@ -74,7 +74,7 @@ const resolvedFile = (specifier: string, from: string): string | undefined => {
 }
 
 /** Finds calls that pass a string literal to a function returned by `createRequire`. */
-const madeRequires = (program: Syntax.Node) => {
+const findCreatedRequires = (program: Syntax.Node) => {
   const made = new Set<string>()
   const isMaker = (node: unknown): boolean =>
     Syntax.isNode(node) && node.type === "CallExpression" && PathAnalysis.calledName(node) === "createRequire"
@@ -108,8 +108,8 @@ const rewrite = async (
 ): Promise<string | undefined> => {
   const program = Syntax.parse(source, id)
   if (program === undefined) return undefined
-  for (const { isAsked, path } of PathAnalysis.find(program, id)) reads(path, id, isAsked)
-  const own = placeOf(entryFolder, id)
+  for (const { isWholeDirectory, path } of PathAnalysis.find(program, id)) reads(path, id, isWholeDirectory)
+  const own = toDeployedPath(entryFolder, id)
   const isBeside = folderOf(own) === at
   const textOf = (place: string) => asText(Path.posix.relative(at, place))
   const edits: Array<Syntax.Edit> = []
@@ -119,33 +119,33 @@ const rewrite = async (
   const replace = ({ end, start }: Syntax.Node, text: string) => edits.push({ start, end, text })
   Syntax.walk(program, (node, around) => {
     const meta = PathAnalysis.metaProperty(node)
-    if (meta === "url" && !isBeside) replace(node, `${named}.url(${textOf(own)})`)
+    if (meta === "url" && !isBeside) replace(node, `${runtimeBinding}.url(${textOf(own)})`)
     if ((meta === "dirname" || meta === "filename") && !isBeside) {
-      replace(node, `${named}.file(${textOf(meta === "dirname" ? folderOf(own) : own)})`)
+      replace(node, `${runtimeBinding}.file(${textOf(meta === "dirname" ? folderOf(own) : own)})`)
     }
     const file = resolvedFile(resolveCall(node) ?? "", id)
     if (file !== undefined) {
       reads(file, id)
-      replace(node, `${named}.file(${textOf(placeOf(entryFolder, file))})`)
+      replace(node, `${runtimeBinding}.file(${textOf(toDeployedPath(entryFolder, file))})`)
     }
     const name = Syntax.nameOf(node)
     const parent = around.at(-1)
     const isKey = parent?.["computed"] === false && (parent["property"] === node || parent["key"] === node)
     if ((name === "__dirname" || name === "__filename") && !isKey && !declared.has(name)) free.add(name)
   })
-  for (const [i, { node, specifier }] of madeRequires(program).entries()) {
+  for (const [i, { node, specifier }] of findCreatedRequires(program).entries()) {
     const found = await context.resolve(specifier, id, { kind: "require-call" })
     if (found === null || found.external !== false) continue
-    heads.push(`import ${named}${i} from ${JSON.stringify(required + found.id)};`)
-    replace(node, `${named}${i}()`)
+    heads.push(`import ${runtimeBinding}${i} from ${JSON.stringify(required + found.id)};`)
+    replace(node, `${runtimeBinding}${i}()`)
   }
   for (const name of free) {
-    heads.push(`var ${name} = ${named}.file(${textOf(name === "__dirname" ? folderOf(own) : own)});`)
+    heads.push(`var ${name} = ${runtimeBinding}.file(${textOf(name === "__dirname" ? folderOf(own) : own)});`)
   }
   if (edits.length === 0 && heads.length === 0) return undefined
   const importing = isModule(program)
-    ? `import * as ${named} from "${runtime}";`
-    : `var ${named} = require("${runtime}");`
+    ? `import * as ${runtimeBinding} from "${runtime}";`
+    : `var ${runtimeBinding} = require("${runtime}");`
   const start = source.startsWith("#!") ? source.indexOf("\n") + 1 : source.startsWith("\ufeff") ? 1 : 0
   return Syntax.edit(source, [{ start, end: start, text: importing + heads.join("") }, ...edits])
 }

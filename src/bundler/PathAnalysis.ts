@@ -6,17 +6,17 @@ import * as Path from "node:path"
 import { fileURLToPath, pathToFileURL } from "node:url"
 import * as Syntax from "./Syntax.ts"
 
-export interface Found {
+export interface PathValue {
   readonly path: string
   /** False if an unknown segment follows. */
   readonly whole: boolean
   /** Whether the whole directory is wanted, even if it contains the module itself. */
-  readonly isAsked?: boolean
+  readonly isWholeDirectory?: boolean
 }
 
-type Value = string | Found | undefined
+type Value = string | PathValue | undefined
 
-const isPlace = (value: Value): value is Found => typeof value === "object"
+const isPath = (value: Value): value is PathValue => typeof value === "object"
 
 interface Scope {
   readonly file: string
@@ -44,9 +44,9 @@ export const metaProperty = (node: Syntax.Node): string | undefined =>
     ? Syntax.nameOf(node["property"])
     : undefined
 
-const joined = (values: ReadonlyArray<Value>): Value => {
+const evaluateJoin = (values: ReadonlyArray<Value>): Value => {
   const [first, ...rest] = values
-  if (!isPlace(first) || !first.whole) return first
+  if (!isPath(first) || !first.whole) return first
   let path = first.path
   for (const value of rest) {
     if (typeof value !== "string") return { path, whole: false }
@@ -56,9 +56,9 @@ const joined = (values: ReadonlyArray<Value>): Value => {
 }
 
 /** Evaluates string concatenation. An unknown suffix truncates the path to its last complete directory. */
-const appended = (values: ReadonlyArray<Value>): Value => {
+const evaluateConcat = (values: ReadonlyArray<Value>): Value => {
   const [first, ...rest] = values
-  if (!isPlace(first) || !first.whole) {
+  if (!isPath(first) || !first.whole) {
     return values.every((value) => typeof value === "string")
       ? values.join("")
       : first
@@ -73,24 +73,24 @@ const appended = (values: ReadonlyArray<Value>): Value => {
   return { path: Path.normalize(path).replace(/(?<=.)[\\/]$/, ""), whole: true }
 }
 
-const ofUrl = ([relative, base]: ReadonlyArray<Value>): Value => {
-  if (!isPlace(base) || !base.whole) return base === undefined && isPlace(relative) ? relative : undefined
+const evaluateUrl = ([relative, base]: ReadonlyArray<Value>): Value => {
+  if (!isPath(base) || !base.whole) return base === undefined && isPath(relative) ? relative : undefined
   if (typeof relative !== "string") return { path: Path.dirname(base.path), whole: false }
   const url = URL.canParse(relative, pathToFileURL(base.path)) ? new URL(relative, pathToFileURL(base.path)) : undefined
   return url?.protocol === "file:" ? { path: fileURLToPath(url).replace(/(?<=.)\/$/, ""), whole: true } : undefined
 }
 
-const ofCall = (node: Syntax.Node, scope: Scope): Value => {
-  const values = argumentsOf(node).map((argument) => valueOf(argument, scope))
+const evaluateCall = (node: Syntax.Node, scope: Scope): Value => {
+  const values = argumentsOf(node).map((argument) => evaluate(argument, scope))
   const [first] = values
   switch (calledName(node)) {
     case "join":
     case "resolve":
-      return joined(values)
+      return evaluateJoin(values)
     case "cwd":
       return scope.cwd === undefined ? undefined : { path: scope.cwd, whole: true }
     case "dirname":
-      return isPlace(first) && first.whole ? { path: Path.dirname(first.path), whole: true } : first
+      return isPath(first) && first.whole ? { path: Path.dirname(first.path), whole: true } : first
     case "normalize":
     case "fileURLToPath":
     case "pathToFileURL":
@@ -100,22 +100,22 @@ const ofCall = (node: Syntax.Node, scope: Scope): Value => {
     case "toString": {
       const callee = node["callee"]
       const text = Syntax.isNode(callee) && Syntax.isNode(callee["object"])
-        ? valueOf(callee["object"], scope)
+        ? evaluate(callee["object"], scope)
         : undefined
-      return appended([text, ...values])
+      return evaluateConcat([text, ...values])
     }
     default:
       return undefined
   }
 }
 
-const ofName = (name: string, scope: Scope): Value => {
+const evaluateName = (name: string, scope: Scope): Value => {
   const { file, open, values } = scope
   const defined = values.get(name)
   if (defined !== undefined) {
     if (open.has(name)) return undefined
     open.add(name)
-    const value = valueOf(defined, scope)
+    const value = evaluate(defined, scope)
     open.delete(name)
     return value
   }
@@ -123,43 +123,45 @@ const ofName = (name: string, scope: Scope): Value => {
   return name === "__filename" ? { path: file, whole: true } : undefined
 }
 
-const valueOf = (node: Syntax.Node, scope: Scope): Value => {
+const evaluate = (node: Syntax.Node, scope: Scope): Value => {
   const text = Syntax.text(node)
   if (text !== undefined) return text
   switch (node.type) {
     case "Identifier":
-      return ofName(Syntax.nameOf(node) ?? "", scope)
+      return evaluateName(Syntax.nameOf(node) ?? "", scope)
     case "MemberExpression": {
       const meta = metaProperty(node)
       if (meta !== undefined) {
-        return ofName(meta === "dirname" ? "__dirname" : "__filename", { ...scope, values: new Map() })
+        return evaluateName(meta === "dirname" ? "__dirname" : "__filename", { ...scope, values: new Map() })
       }
       const property = Syntax.nameOf(node["property"])
       return Syntax.isNode(node["object"]) && (property === "href" || property === "pathname")
-        ? valueOf(node["object"], scope)
+        ? evaluate(node["object"], scope)
         : undefined
     }
     case "NewExpression":
-      return calledName(node) === "URL" ? ofUrl(argumentsOf(node).map((one) => valueOf(one, scope))) : undefined
+      return calledName(node) === "URL" ? evaluateUrl(argumentsOf(node).map((one) => evaluate(one, scope))) : undefined
     case "CallExpression":
-      return ofCall(node, scope)
+      return evaluateCall(node, scope)
     case "BinaryExpression":
       return node["operator"] === "+"
-        ? appended([node["left"], node["right"]].map((side) => Syntax.isNode(side) ? valueOf(side, scope) : undefined))
+        ? evaluateConcat(
+          [node["left"], node["right"]].map((side) => Syntax.isNode(side) ? evaluate(side, scope) : undefined)
+        )
         : undefined
     case "LogicalExpression":
     case "ConditionalExpression":
       // Typically a setting with a default, so use whichever branch is known.
       return [node["left"], node["right"], node["consequent"], node["alternate"]].filter(Syntax.isNode)
-        .map((side) => valueOf(side, scope)).find((value) => value !== undefined)
+        .map((side) => evaluate(side, scope)).find((value) => value !== undefined)
     case "TemplateLiteral": {
       const quasis = (Array.isArray(node["quasis"]) ? node["quasis"] : []).map((one) => String(one.value?.cooked ?? ""))
       const inner = (Array.isArray(node["expressions"]) ? node["expressions"] : []).filter(Syntax.isNode)
       const parts = quasis.flatMap((text, i): ReadonlyArray<Value> => {
         const expression = inner[i]
-        return expression === undefined ? [text] : [text, valueOf(expression, scope)]
+        return expression === undefined ? [text] : [text, evaluate(expression, scope)]
       })
-      return appended(parts[0] === "" ? parts.slice(1) : parts)
+      return evaluateConcat(parts[0] === "" ? parts.slice(1) : parts)
     }
     default:
       return undefined
@@ -181,30 +183,31 @@ export const valuesOf = (program: Syntax.Node): ReadonlyMap<string, Syntax.Node>
   return values
 }
 
-const begins = new Set(["CallExpression", "NewExpression", "BinaryExpression", "TemplateLiteral"])
+const pathExpressionTypes = new Set(["CallExpression", "NewExpression", "BinaryExpression", "TemplateLiteral"])
 
 /** Compilers such as Emscripten append these file names to a directory that is computed at runtime. */
 const companion = /^[^\\/]+\.(?:wasm|data|mem)$/
 
 /** Detects uses of a whole directory, such as `express.static(__dirname)` and `path.resolve(__dirname)`. */
-const askedOf = (node: Syntax.Node, scope: Scope): Value => {
+const findDirectoryUse = (node: Syntax.Node, scope: Scope): Value => {
   const [first, ...rest] = argumentsOf(node)
   const name = node.type === "CallExpression" ? calledName(node) ?? "" : ""
-  const isAsked = /^(?:static|serveStatic)$/.test(name) || (/^(?:join|resolve)$/.test(name) && rest.length === 0)
-  const value = first === undefined || !isAsked ? undefined : valueOf(first, scope)
-  return isPlace(value) && value.whole ? { ...value, isAsked: true } : undefined
+  const isWholeDirectory = /^(?:static|serveStatic)$/.test(name) ||
+    (/^(?:join|resolve)$/.test(name) && rest.length === 0)
+  const value = first === undefined || !isWholeDirectory ? undefined : evaluate(first, scope)
+  return isPath(value) && value.whole ? { ...value, isWholeDirectory: true } : undefined
 }
 
-export const find = (program: Syntax.Node, file: string, cwd?: string): ReadonlyArray<Found> => {
+export const find = (program: Syntax.Node, file: string, cwd?: string): ReadonlyArray<PathValue> => {
   const scope: Scope = { file, cwd, values: valuesOf(program), open: new Set() }
-  const found: Array<Found> = []
+  const found: Array<PathValue> = []
   let done = -1
   Syntax.walk(program, (node) => {
     const text = Syntax.text(node) ?? ""
     if (companion.test(text)) found.push({ path: Path.join(Path.dirname(file), text), whole: true })
-    if (node.start < done || !begins.has(node.type)) return
-    const value = askedOf(node, scope) ?? valueOf(node, scope)
-    if (!isPlace(value)) return
+    if (node.start < done || !pathExpressionTypes.has(node.type)) return
+    const value = findDirectoryUse(node, scope) ?? evaluate(node, scope)
+    if (!isPath(value)) return
     found.push(value)
     done = node.end // skip its subexpressions
   })

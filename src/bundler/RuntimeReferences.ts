@@ -38,10 +38,10 @@ syncBuiltinESMExports()
 `
 
 /** Functions and options whose string argument names a directory, even without a slash. */
-const takesFolder = /^(?:static|serveStatic|join|resolve|configure|(?:read|open)dir(?:Sync)?|root|views|directory)$/
+const takesDirectory = /^(?:static|serveStatic|join|resolve|configure|(?:read|open)dir(?:Sync)?|root|views|directory)$/
 
 /** Returns the function or option that receives a string, and the argument's position. */
-const takerOf = (node: Syntax.Node, parent: Syntax.Node | undefined): readonly [name: string, index: number] => {
+const findReceiver = (node: Syntax.Node, parent: Syntax.Node | undefined): readonly [name: string, index: number] => {
   if (parent?.type === "Property" && parent["value"] === node) return [Syntax.nameOf(parent["key"]) ?? "", 0]
   const given = parent?.["arguments"]
   return parent === undefined || !Array.isArray(given)
@@ -52,31 +52,31 @@ const takerOf = (node: Syntax.Node, parent: Syntax.Node | undefined): readonly [
 const isSpecifier = (name: string, parent: Syntax.Node | undefined): boolean =>
   /^(?:require|URL)$/.test(name) || /^(?:Import|Export)/.test(parent?.type ?? "")
 
-interface Found {
+interface References {
   readonly paths: ReadonlySet<string>
   readonly packages: ReadonlySet<string>
 }
 
-export const find = (program: Syntax.Node): Found => {
+export const find = (program: Syntax.Node): References => {
   const paths = new Set<string>()
   const packages = new Set<string>()
   Syntax.walk(program, (node, around) => {
     const text = Syntax.text(node)
     if (text === undefined || !/^[^/\\\n][^\n]{0,200}$/.test(text)) return
     const parent = around.at(-1)
-    const [taker, index] = takerOf(node, parent)
-    if (isSpecifier(taker, parent)) {
+    const [receiver, index] = findReceiver(node, parent)
+    if (isSpecifier(receiver, parent)) {
       if (/^dotenv(?:\/config)?$/.test(text)) paths.add(".env")
       return
     }
     const [first] = Array.isArray(parent?.["arguments"]) ? parent["arguments"] : []
-    const setting = taker === "set" && index === 1 ? Syntax.text(first) : undefined
-    if (taker === "target" || setting === "view engine") packages.add(text)
-    if (taker === "render" && index === 0 && /\.\w+$/.test(text)) packages.add(Path.extname(text).slice(1))
-    if (/^(?:join|resolve)$/.test(taker) && index > 0) return
+    const setting = receiver === "set" && index === 1 ? Syntax.text(first) : undefined
+    if (receiver === "target" || setting === "view engine") packages.add(text)
+    if (receiver === "render" && index === 0 && /\.\w+$/.test(text)) packages.add(Path.extname(text).slice(1))
+    if (/^(?:join|resolve)$/.test(receiver) && index > 0) return
     // A path may be stored in a variable before it is used, so accept one anywhere.
     const isPath = /[\\/]|\.\w+$/.test(text)
-    if (isPath || setting === "views" || (takesFolder.test(taker) && index === 0)) paths.add(Path.normalize(text))
+    if (isPath || setting === "views" || (takesDirectory.test(receiver) && index === 0)) paths.add(Path.normalize(text))
   })
   return { paths, packages }
 }
@@ -97,7 +97,7 @@ export const plugin = ({ entryFolder, needs, project, reads }: Options): Plugin 
   load: {
     filter: { id: /^\0shoal:named$/ },
     handler: () => ({
-      code: runtimeCode([...new Set([".", ModulePaths.placeOf(entryFolder, project) || "."])]),
+      code: runtimeCode([...new Set([".", ModulePaths.toDeployedPath(entryFolder, project) || "."])]),
       moduleType: "js"
     })
   },

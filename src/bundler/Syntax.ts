@@ -112,10 +112,10 @@ export const isGuarded = (source: string, file: string, specifier: string): bool
   let isOpen = program === undefined
   if (program !== undefined) {
     walk(program, (node, around) => {
-      const asked = node.type === "CallExpression" && Array.isArray(node["arguments"])
+      const argument = node.type === "CallExpression" && Array.isArray(node["arguments"])
         ? node["arguments"][0]
         : node["source"]
-      if (text(asked) !== specifier) return
+      if (text(argument) !== specifier) return
       const path = [...around, node]
       if (!path.some((one, i) => one.type === "TryStatement" && one["block"] === path[i + 1])) isOpen = true
     })

@@ -11,7 +11,7 @@ const thread = `
     parentPort.postMessage({ problem: String(error.message) })
   }`
 
-type Told = { readonly code: string } | { readonly problem: string }
+type StripResult = { readonly code: string } | { readonly problem: string }
 
 /** Fails on a syntax error, or on syntax that cannot simply be erased, such as `enum`. */
 export const strip = (source: Uint8Array): Effect.Effect<Uint8Array, string> =>
@@ -22,8 +22,8 @@ export const strip = (source: Uint8Array): Effect.Effect<Uint8Array, string> =>
       stderr: true, // hides the ExperimentalWarning
       resourceLimits: { maxOldGenerationSizeMb: 256 }
     })
-    worker.on("message", (told: Told) =>
-      resume("code" in told ? Effect.succeed(new TextEncoder().encode(told.code)) : Effect.fail(told.problem)))
+    worker.on("message", (result: StripResult) =>
+      resume("code" in result ? Effect.succeed(new TextEncoder().encode(result.code)) : Effect.fail(result.problem)))
     worker.on("error", (error) =>
       resume(Effect.fail(error instanceof Error ? error.message : "the parser failed")))
     return Effect.promise(() =>

@@ -4,35 +4,35 @@
  * Passing in our own signal would cost a third of a call's time, so the global class is swapped while the request
  * is constructed. */
 
-let made: AbortController | undefined
+let captured: AbortController | undefined
 
-const keep = (controller: AbortController): void => {
-  made = controller
+const capture = (controller: AbortController): void => {
+  captured = controller
 }
 
 /** The subclass keeps the original class name. */
-const keeping = (Plain: typeof AbortController): typeof AbortController =>
+const makeCapturing = (Plain: typeof AbortController): typeof AbortController =>
   class AbortController extends Plain {
     constructor() {
       super()
-      keep(this)
+      capture(this)
     }
   }
 
-const Kept = keeping(AbortController)
+const CapturingController = makeCapturing(AbortController)
 
 /** `controller` is undefined if this version of Node.js does not use the global class. */
 export const withController = (
   make: () => Request
 ): { readonly request: Request; readonly controller: AbortController | undefined } => {
-  const usual = globalThis.AbortController
-  globalThis.AbortController = Kept
+  const original = globalThis.AbortController
+  globalThis.AbortController = CapturingController
   try {
     const request = make()
-    return { request, controller: made?.signal === request.signal ? made : undefined }
+    return { request, controller: captured?.signal === request.signal ? captured : undefined }
   } finally {
-    globalThis.AbortController = usual
-    made = undefined
+    globalThis.AbortController = original
+    captured = undefined
   }
 }
 

@@ -21,7 +21,7 @@ export interface Context {
 }
 
 /** An abort this close to the deadline counts as a timeout, because the gateway's timer starts slightly earlier. */
-const earlyMs = 50
+const timeoutSlackMs = 50
 
 const unknownOrigin = "http://function"
 
@@ -31,7 +31,7 @@ export class Call {
   readonly body: RequestBody | undefined
   readonly context: Context
   /** Created when the call first prints. */
-  printing: LogCapture.Printing | undefined
+  printing: LogCapture.OutputState | undefined
   /** Names the pending operation in the timeout message. */
   awaits = "the handler's promise"
   /** Receives the call's unhandled rejections, for adapters that respond through a callback. */
@@ -39,7 +39,7 @@ export class Call {
   readonly #started = performance.now()
   readonly #listeners: Array<(error: DOMException) => void> = []
   #controller: AbortController | undefined
-  #gone: DOMException | undefined
+  #abortReason: DOMException | undefined
 
   constructor(stream: Mux.MuxStream, head: Executor.CallHead) {
     this.stream = stream
@@ -68,16 +68,16 @@ export class Call {
   follow(controller: AbortController): void {
     if (this.#controller !== undefined) return this.onAbort((error) => controller.abort(error))
     this.#controller = controller
-    if (this.#gone !== undefined) controller.abort(this.#gone)
+    if (this.#abortReason !== undefined) controller.abort(this.#abortReason)
   }
 
   onAbort(listener: (error: DOMException) => void): void {
-    if (this.#gone !== undefined) listener(this.#gone)
+    if (this.#abortReason !== undefined) listener(this.#abortReason)
     else this.#listeners.push(listener)
   }
 
   end(): void {
-    working.delete(this)
+    backgroundWork.delete(this)
     if (!this.stream.finished) this.stream.end(Buffer.from(this.#trailer()))
   }
 
@@ -93,32 +93,32 @@ export class Call {
   }
 
   fail(error: unknown): void {
-    working.delete(this)
+    backgroundWork.delete(this)
     this.stream.error("handler-error", StackTraces.describe(error))
   }
 
   #abort(reason: string): void {
-    if (this.#gone !== undefined) return
-    working.set(this, this.#started + this.head.timeoutMs)
-    this.#gone = new DOMException(reason, "AbortError")
-    this.body?.fail(this.#gone)
-    if (performance.now() >= this.#started + this.head.timeoutMs - earlyMs) {
+    if (this.#abortReason !== undefined) return
+    backgroundWork.set(this, this.#started + this.head.timeoutMs)
+    this.#abortReason = new DOMException(reason, "AbortError")
+    this.body?.fail(this.#abortReason)
+    if (performance.now() >= this.#started + this.head.timeoutMs - timeoutSlackMs) {
       const text = `the call timed out after ${this.head.timeoutMs} ms: it was still waiting for ${this.awaits}`
       LogCapture.currentCall.run(this, () => console.error(text))
     }
-    this.#controller?.abort(this.#gone)
-    for (const listener of this.#listeners) listener(this.#gone)
+    this.#controller?.abort(this.#abortReason)
+    for (const listener of this.#listeners) listener(this.#abortReason)
   }
 }
 
 /** The deadlines of background work: aborted calls that are still running, and `waitUntil` promises. */
-const working = new Map<object, number>()
+const backgroundWork = new Map<object, number>()
 
-export const isWorking = (): boolean => {
+export const hasBackgroundWork = (): boolean => {
   const now = performance.now()
-  for (const [key, until] of working) {
+  for (const [key, until] of backgroundWork) {
     if (until > now) return true
-    working.delete(key)
+    backgroundWork.delete(key)
   }
   return false
 }
@@ -149,10 +149,10 @@ class CallContext implements Context {
   readonly waitUntil = (work: Promise<unknown>): void => {
     const until = performance.now() + this.#call.head.timeoutMs
     const key = {}
-    working.set(key, until)
+    backgroundWork.set(key, until)
     Promise.resolve(work)
       .catch((error: unknown) => console.error("waitUntil:", error))
-      .finally(() => working.delete(key))
+      .finally(() => backgroundWork.delete(key))
   }
 }
 

@@ -27,7 +27,7 @@ export class CallBatcher {
       this.#started = performance.now()
       this.#ran = 0
     }
-    if (this.#queue.length > 0 || !this.#room()) {
+    if (this.#queue.length > 0 || !this.#hasCapacity()) {
       this.#queue.push(job)
       return
     }
@@ -52,13 +52,13 @@ export class CallBatcher {
     this.#ran = 0
     // Let the event loop poll for I/O before the next batch.
     setImmediate(this.#turn)
-    while (this.#queue.length > 0 && this.#room()) {
+    while (this.#queue.length > 0 && this.#hasCapacity()) {
       this.#ran++
       this.#queue.shift()?.()
     }
   }
 
-  #room(): boolean {
+  #hasCapacity(): boolean {
     return this.#ran < this.#batch && (this.#ran === 0 || performance.now() - this.#started < TurnMs)
   }
 }

@@ -11,7 +11,7 @@ export const header = "x-shoal-depth"
 /** W3C Trace Context headers. Values that the function sets take precedence. */
 const traceHeaders = ["traceparent", "tracestate"]
 
-const added = (path: unknown): ReadonlyArray<readonly [string, string]> | undefined => {
+const headersFor = (path: unknown): ReadonlyArray<readonly [string, string]> | undefined => {
   if (typeof path !== "string" || !path.startsWith(Target.prefix)) return undefined
   const head = LogCapture.currentCall.getStore()?.head
   return head && [[header, String(head.depth + 1)], ...head.headers.filter(([name]) => traceHeaders.includes(name))]
@@ -38,14 +38,14 @@ const isTraced = (headers: unknown): boolean =>
 export const install = (): void => {
   DiagnosticsChannel.subscribe("undici:request:create", (message) => {
     const request = requestOf(message)
-    const headers = added(request.path)
+    const headers = headersFor(request.path)
     if (headers === undefined || typeof request.addHeader !== "function") return
     const own = isTraced(request.headers)
     for (const [name, value] of headers) if (name === header || !own) request.addHeader(name, value)
   })
   DiagnosticsChannel.subscribe("http.client.request.created", (message) => {
     const request = requestOf(message)
-    const headers = added(request.path)
+    const headers = headersFor(request.path)
     if (headers === undefined || request.headersSent === true || typeof request.setHeader !== "function") return
     const own = typeof request.hasHeader === "function" && request.hasHeader("traceparent") === true
     for (const [name, value] of headers) if (name === header || !own) request.setHeader(name, value)

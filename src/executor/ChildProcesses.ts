@@ -11,9 +11,9 @@ const childOf = (message: unknown): ChildProcess | undefined =>
 export const install = (report: (child: { readonly pid: number; readonly runs: boolean }) => void): void => {
   DiagnosticsChannel.subscribe("child_process", (message) => {
     const child = childOf(message)
-    const tell = (runs: boolean) => (): void => {
+    const notify = (runs: boolean) => (): void => {
       if (child?.pid !== undefined) report({ pid: child.pid, runs })
     }
-    child?.once("spawn", tell(true)).once("exit", tell(false))
+    child?.once("spawn", notify(true)).once("exit", notify(false))
   })
 }

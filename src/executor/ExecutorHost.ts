@@ -22,13 +22,13 @@ export interface Options {
   readonly onExit: (reason: Executor.ExitReason) => void
 }
 
-const BootMs = 15_000
+const BootTimeoutMs = 15_000
 /** If a thread takes longer than this to terminate, its whole host is killed. */
-const KillMs = 3000
+const KillTimeoutMs = 3000
 /** How often to check whether a retired thread has finished its calls. */
-const RetiredMs = 20
+const DrainPollMs = 20
 /** How long to wait for the host to report why a connection closed. */
-const ReasonMs = 2000
+const ExitReasonTimeoutMs = 2000
 
 const shortages: ReadonlySet<unknown> = new Set(["EMFILE", "ENFILE", "EAGAIN", "ENOMEM"])
 
@@ -74,7 +74,7 @@ export class ExecutorWorker {
     socket.on("error", () => {})
     socket.on("close", () => {
       // The host usually reports the reason a moment later.
-      if (!this.#gone) this.#timer ??= setTimeout(() => this.kill(lost), ReasonMs)
+      if (!this.#gone) this.#timer ??= setTimeout(() => this.kill(lost), ExitReasonTimeoutMs)
     })
   }
 
@@ -85,17 +85,17 @@ export class ExecutorWorker {
     clearTimeout(this.#timer)
     this.host.killWorker(this.id)
     this.mux.closeAll(this.reason.kind, this.reason.message)
-    this.#timer = setTimeout(() => this.host.killFor(this), KillMs)
+    this.#timer = setTimeout(() => this.host.killFor(this), KillTimeoutMs)
   }
 
   /** Terminates the thread once its calls have finished or timed out. */
   retire(reason: Executor.ExitReason): void {
     if (this.reason !== undefined) return
     this.#retire(reason)
-    const look = setInterval(() => {
+    const poll = setInterval(() => {
       if (this.mux.inflight === 0) this.kill(reason)
-      if (this.reason !== undefined) clearInterval(look)
-    }, RetiredMs)
+      if (this.reason !== undefined) clearInterval(poll)
+    }, DrainPollMs)
   }
 
   /** Called when the host reports that the thread has exited. */
@@ -186,7 +186,10 @@ export class ExecutorHost {
       reject({ kind: "crashed", message: error instanceof Error ? error.message : String(error) })
       return promise
     }
-    const timer = setTimeout(() => this.#failBoot(id, { kind: "crashed", message: "it did not boot in time" }), BootMs)
+    const timer = setTimeout(
+      () => this.#failBoot(id, { kind: "crashed", message: "it did not boot in time" }),
+      BootTimeoutMs
+    )
     this.#booting.set(id, { path, timer, resolve, reject, socket: undefined })
     this.#send({ _tag: "Spawn", id, path, memoryMb, nice })
     return promise

@@ -79,21 +79,21 @@ export class ExecutorInstance implements Executor.Instance {
     if (stream !== undefined) return stream
     const { reason } = this.#worker
     return reason === undefined
-      ? refused("capacity", "too many calls, or the request headers are too large")
-      : refused(reason.kind, reason.message)
+      ? failedStream("capacity", "too many calls, or the request headers are too large")
+      : failedStream(reason.kind, reason.message)
   }
 
   ping(timeoutMs?: number): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>()
-    const failed = (): void => answer(false)
+    const failed = (): void => settle(false)
     const timer = timeoutMs === undefined ? undefined : setTimeout(failed, timeoutMs)
-    const answer = (alive: boolean): void => {
+    const settle = (alive: boolean): void => {
       clearTimeout(timer)
       this.#pings.delete(failed)
       resolve(alive)
     }
     this.#pings.add(failed)
-    if (!this.#worker.mux.ping(() => answer(true))) answer(false)
+    if (!this.#worker.mux.ping(() => settle(true))) settle(false)
     return promise
   }
 
@@ -106,12 +106,12 @@ export class ExecutorInstance implements Executor.Instance {
       stream.cancel()
       resolve(false)
     }, withinMs)
-    const answer = (idle: boolean): void => {
+    const settle = (idle: boolean): void => {
       clearTimeout(timer)
       resolve(idle)
     }
-    stream.onEnd = (trailer) => answer(Buffer.from(trailer).toString() === Control.idle)
-    stream.onError = () => answer(false)
+    stream.onEnd = (trailer) => settle(Buffer.from(trailer).toString() === Control.idle)
+    stream.onError = () => settle(false)
     stream.end()
     return promise
   }
@@ -123,7 +123,7 @@ export class ExecutorInstance implements Executor.Instance {
 }
 
 /** Returns a stream that fails asynchronously, once the caller has attached its listeners. */
-const refused = (code: string, message: string): Mux.MuxStream => {
+const failedStream = (code: string, message: string): Mux.MuxStream => {
   const stream = { ...Mux.silent(), finished: true }
   queueMicrotask(() => stream.onError?.(code, message))
   return stream

@@ -34,12 +34,12 @@ export interface Options {
 const MaxWaiting = 256
 const MaxSuspects = 256
 /** A start that takes longer than this is probably waiting for I/O, so it releases its concurrency slot. */
-const TurnMs = 1000
+const SlotTimeoutMs = 1000
 /** How long a suspected version stays isolated. */
-const ClearMs = 5 * 60_000
+const QuarantineMs = 5 * 60_000
 const MaxBackoffMs = 5000
 /** This many consecutive failures indicate a problem with the machine rather than with one function. */
-const LastingFailures = 5
+const MaxFailures = 5
 /** Replacing a spare immediately would slow down the new instance's first calls. */
 const RefillMs = 50
 
@@ -63,13 +63,13 @@ export class ExecutorPool implements Executor.Executor {
   readonly #hosts = new Set<ExecutorHost.ExecutorHost>()
   readonly #suspects = new Map<string, number>()
   readonly #waiting: Array<() => void> = []
-  readonly #takers: Array<{
+  readonly #workerWaiters: Array<{
     readonly resolve: (worker: ExecutorHost.ExecutorWorker) => void
     readonly reject: (reason: Executor.ExitReason) => void
   }> = []
-  readonly #expecting: Array<() => void> = []
+  readonly #readyWaiters: Array<() => void> = []
   /** Hosts for functions that set process-level variables, keyed by those variables. */
-  readonly #particular = new Map<string, ExecutorHost.ExecutorHost>()
+  readonly #hostsByEnv = new Map<string, ExecutorHost.ExecutorHost>()
   #shared: ExecutorHost.ExecutorHost | undefined
   #spares: Array<ExecutorHost.ExecutorWorker> = []
   #booting = 0
@@ -79,7 +79,7 @@ export class ExecutorPool implements Executor.Executor {
   #hasBooted = false
   #isBurst = false
   /** Pending until `restMs` after the last start. */
-  #resting: NodeJS.Timeout | undefined
+  #burstTimer: NodeJS.Timeout | undefined
   #timer: NodeJS.Timeout | undefined
   #closed = false
 
@@ -108,13 +108,13 @@ export class ExecutorPool implements Executor.Executor {
 
   get isAble(): boolean {
     // Without spares, only a call can test the executor, and a node that is not ready receives no calls.
-    return this.#settings.spares === 0 || (this.#hasBooted && this.#failures < LastingFailures)
+    return this.#settings.spares === 0 || (this.#hasBooted && this.#failures < MaxFailures)
   }
 
   /** Resolves once all spares have booted or the pool has closed. */
   get ready(): Promise<void> {
     if (this.#closed || this.#spares.length >= this.#wanted) return Promise.resolve()
-    return new Promise((resolve) => this.#expecting.push(resolve))
+    return new Promise((resolve) => this.#readyWaiters.push(resolve))
   }
 
   get instances(): number {
@@ -135,18 +135,18 @@ export class ExecutorPool implements Executor.Executor {
     await this.#admit()
     this.#noteStart()
     let isCounted = true
-    const pass = (): void => {
+    const releaseSlot = (): void => {
       if (!isCounted) return
       isCounted = false
       this.#running--
       this.#waiting.shift()?.()
     }
-    const timer = setTimeout(pass, TurnMs)
+    const timer = setTimeout(releaseSlot, SlotTimeoutMs)
     try {
       return await this.#start(spec, began)
     } finally {
       clearTimeout(timer)
-      pass()
+      releaseSlot()
       this.#refillLater(RefillMs)
     }
   }
@@ -154,10 +154,10 @@ export class ExecutorPool implements Executor.Executor {
   async close(): Promise<void> {
     this.#closed = true
     clearTimeout(this.#timer)
-    clearTimeout(this.#resting)
+    clearTimeout(this.#burstTimer)
     for (const next of this.#waiting.splice(0)) next()
-    for (const next of this.#expecting.splice(0)) next()
-    for (const { reject } of this.#takers.splice(0)) reject({ kind: "stopped", message: "the executor closed" })
+    for (const next of this.#readyWaiters.splice(0)) next()
+    for (const { reject } of this.#workerWaiters.splice(0)) reject({ kind: "stopped", message: "the executor closed" })
     const hosts = [...this.#hosts]
     for (const host of hosts) host.kill({ kind: "stopped", message: "the executor closed" })
     await Promise.all(hosts.map(({ exited }) => exited))
@@ -165,10 +165,10 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   #noteStart(): void {
-    this.#isBurst = this.#resting !== undefined
-    clearTimeout(this.#resting)
-    this.#resting = setTimeout(() => {
-      this.#resting = undefined
+    this.#isBurst = this.#burstTimer !== undefined
+    clearTimeout(this.#burstTimer)
+    this.#burstTimer = setTimeout(() => {
+      this.#burstTimer = undefined
       this.#isBurst = false
       this.#trim()
     }, this.#settings.restMs)
@@ -182,14 +182,14 @@ export class ExecutorPool implements Executor.Executor {
 
   async #admit(): Promise<void> {
     if (this.#running >= this.#settings.concurrentStarts) {
-      if (this.#waiting.length >= MaxWaiting) throw refuse("capacity", "too many instances are waiting to start")
+      if (this.#waiting.length >= MaxWaiting) throw startError("capacity", "too many instances are waiting to start")
       await new Promise<void>((resolve) => this.#waiting.push(resolve))
     }
     if (this.#closed || this.isFull) {
       this.#waiting.shift()?.()
       throw this.#closed
-        ? refuse("closed", "the executor is closed")
-        : refuse("capacity", `${this.#settings.maxInstances} instances are already running`)
+        ? startError("closed", "the executor is closed")
+        : startError("capacity", `${this.#settings.maxInstances} instances are already running`)
     }
     this.#running++
     this.#acquiring++
@@ -205,16 +205,16 @@ export class ExecutorPool implements Executor.Executor {
       this.#log(worker, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
     }
     worker.host.assign(worker.id, spec.limits.memoryMb)
-    const giveUp = (): void => void instance.stop("its startup was canceled")
-    spec.signal?.addEventListener("abort", giveUp)
-    if (spec.signal?.aborted === true) giveUp()
+    const cancel = (): void => void instance.stop("its startup was canceled")
+    spec.signal?.addEventListener("abort", cancel)
+    if (spec.signal?.aborted === true) cancel()
     try {
       await instance.init({ began, nice: this.#settings.nice, timeoutMs: this.#settings.initTimeoutMs })
     } catch (error) {
       await instance.stop("it did not start")
-      throw await explained(error, spec)
+      throw await addSyntaxLocation(error, spec)
     } finally {
-      spec.signal?.removeEventListener("abort", giveUp)
+      spec.signal?.removeEventListener("abort", cancel)
     }
     return instance
   }
@@ -226,15 +226,17 @@ export class ExecutorPool implements Executor.Executor {
     const { memoryMb } = spec.limits
     const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text))
     try {
-      if (this.#isSuspect(spec.version)) return { worker: await ending(this.#host(env), memoryMb), start: "cold" }
-      if (env !== undefined) return { worker: await ending(this.#hostWith(env), memoryMb), start: "cold" }
+      if (this.#isSuspect(spec.version)) {
+        return { worker: await spawnDedicated(this.#host(env), memoryMb), start: "cold" }
+      }
+      if (env !== undefined) return { worker: await spawnDedicated(this.#hostWith(env), memoryMb), start: "cold" }
       if (memoryMb > this.#settings.spareMemoryMb) {
         return { worker: await this.#spawn(memoryMb), start: "cold" }
       }
       const spare = this.#spares.shift()
       if (spare !== undefined) return { worker: spare, start: "prewarmed" }
       const { promise, reject, resolve } = Promise.withResolvers<ExecutorHost.ExecutorWorker>()
-      this.#takers.push({ reject, resolve })
+      this.#workerWaiters.push({ reject, resolve })
       // Back off after a failure, to avoid restarting a broken host in a tight loop.
       if (this.#failures === 0) this.#refill()
       else this.#retryLater()
@@ -247,18 +249,18 @@ export class ExecutorPool implements Executor.Executor {
         return this.#worker({ ...spec, env: { ...spec.env, NODE_OPTIONS: "" } }, warnings)
       }
       const kind = reason.lacksRoom === true ? "capacity" : "host-crash"
-      throw refuse(this.#closed ? "closed" : kind, cause ?? reason.message)
+      throw startError(this.#closed ? "closed" : kind, cause ?? reason.message)
     }
   }
 
   #hostWith(env: Readonly<Record<string, string>>): ExecutorHost.ExecutorHost {
     const key = JSON.stringify(env)
-    const known = this.#particular.get(key)
+    const known = this.#hostsByEnv.get(key)
     if (known?.alive === true) return known
     const host = this.#host(env)
-    this.#particular.set(key, host)
+    this.#hostsByEnv.set(key, host)
     void host.exited.then(() => {
-      if (this.#particular.get(key) === host) this.#particular.delete(key)
+      if (this.#hostsByEnv.get(key) === host) this.#hostsByEnv.delete(key)
     })
     return host
   }
@@ -301,10 +303,10 @@ export class ExecutorPool implements Executor.Executor {
     this.#spares = this.#spares.filter((spare) => spare.host !== host)
     if (host === this.#shared || this.#spares.length < before) this.#retryLater()
     if (reason.kind !== "host-crash") return
-    const there = [...this.#instances].filter(([worker]) => worker.host === host).map(([, instance]) => instance)
+    const affected = [...this.#instances].filter(([worker]) => worker.host === host).map(([, instance]) => instance)
     const culprit = host.culprit === undefined ? undefined : this.#instances.get(host.culprit)
-    const busy = there.filter(({ inflight }) => inflight > 0)
-    const suspects = culprit !== undefined ? [culprit] : busy.length > 0 ? busy : there
+    const busy = affected.filter(({ inflight }) => inflight > 0)
+    const suspects = culprit !== undefined ? [culprit] : busy.length > 0 ? busy : affected
     for (const { version } of suspects) this.#suspect(version)
   }
 
@@ -320,17 +322,17 @@ export class ExecutorPool implements Executor.Executor {
   #isSuspect(version: string): boolean {
     const since = this.#suspects.get(version)
     if (since === undefined) return false
-    if (performance.now() - since < ClearMs) return true
+    if (performance.now() - since < QuarantineMs) return true
     this.#suspects.delete(version)
     return false
   }
 
   /** Boots workers for waiting starts and missing spares. */
   #refill(): void {
-    const wanted = (): number => this.#wanted + this.#takers.length
+    const wanted = (): number => this.#wanted + this.#workerWaiters.length
     while (!this.#closed && this.#spares.length + this.#booting < wanted()) {
       // The first worker boots at full priority, because the node's first call waits for it.
-      const isAwaited = !this.#hasBooted || this.#booting < this.#takers.length
+      const isAwaited = !this.#hasBooted || this.#booting < this.#workerWaiters.length
       const nice = isAwaited ? 0 : this.#settings.nice
       this.#booting++
       this.#spawn(this.#settings.spareMemoryMb, nice).then(
@@ -338,7 +340,7 @@ export class ExecutorPool implements Executor.Executor {
         (reason) => {
           this.#booting--
           // A resource shortage may be temporary, so retry before failing a start.
-          if (reason.lacksRoom !== true || this.#failures >= LastingFailures) this.#takers.shift()?.reject(reason)
+          if (reason.lacksRoom !== true || this.#failures >= MaxFailures) this.#workerWaiters.shift()?.reject(reason)
           this.#retryLater()
         }
       )
@@ -349,11 +351,11 @@ export class ExecutorPool implements Executor.Executor {
     this.#booting--
     this.#failures = 0
     this.#hasBooted = true
-    const taker = this.#takers.shift()
+    const taker = this.#workerWaiters.shift()
     if (taker !== undefined) return taker.resolve(worker)
     this.#spares.push(worker)
     this.#trim() // the burst may have ended while it was booting
-    if (this.#spares.length >= this.#wanted) { for (const next of this.#expecting.splice(0)) next() }
+    if (this.#spares.length >= this.#wanted) { for (const next of this.#readyWaiters.splice(0)) next() }
     void worker.exited.then(() => {
       if (!this.#spares.includes(worker)) return
       this.#spares = this.#spares.filter((spare) => spare !== worker)
@@ -386,11 +388,14 @@ export class ExecutorPool implements Executor.Executor {
   }
 }
 
-const refuse = (reason: Executor.StartReason, message: string): Executor.StartError =>
+const startError = (reason: Executor.StartReason, message: string): Executor.StartError =>
   new Executor.StartError({ reason, message })
 
 /** Spawns a worker in a host that exits with its last worker. */
-const ending = async (host: ExecutorHost.ExecutorHost, memoryMb: number): Promise<ExecutorHost.ExecutorWorker> => {
+const spawnDedicated = async (
+  host: ExecutorHost.ExecutorHost,
+  memoryMb: number
+): Promise<ExecutorHost.ExecutorWorker> => {
   const end = (): void => {
     if (host.size === 0) host.kill({ kind: "stopped", message: "its last instance has stopped" })
   }
@@ -405,11 +410,11 @@ const ending = async (host: ExecutorHost.ExecutorHost, memoryMb: number): Promis
 }
 
 /** Adds the location of a syntax error, which `import` does not report. */
-const explained = async (error: unknown, { bundlePath }: Executor.StartSpec): Promise<unknown> => {
+const addSyntaxLocation = async (error: unknown, { bundlePath }: Executor.StartSpec): Promise<unknown> => {
   if (!Executor.isStartError(error) || !error.message.startsWith("SyntaxError")) return error
   if (error.message.includes(Path.basename(bundlePath))) return error
   const place = await NodeCheck.syntax(bundlePath)
-  return place === undefined ? error : refuse(error.reason, place)
+  return place === undefined ? error : startError(error.reason, place)
 }
 
 const isReason = (value: unknown): value is Executor.ExitReason =>

@@ -16,13 +16,13 @@ const isDecoded = (headers: Headers): boolean => {
   return encoding !== null && encoding.toLowerCase().split(",").every((coding) => codings.has(coding.trim()))
 }
 
-const ofEncoded = (name: string): boolean => name === "content-encoding" || name === "content-length"
+const isEncodingHeader = (name: string): boolean => name === "content-encoding" || name === "content-length"
 
 function entries(this: Headers): ArrayIterator<[string, string]> {
-  return [...Headers.prototype.entries.call(this)].filter(([name]) => !ofEncoded(name)).values()
+  return [...Headers.prototype.entries.call(this)].filter(([name]) => !isEncodingHeader(name)).values()
 }
 
-const listing = {
+const iterationMethods = {
   entries,
   [Symbol.iterator]: entries,
   keys(this: Headers) {
@@ -44,25 +44,25 @@ const replace = (target: object, methods: object): void => {
   }
 }
 
-let fetches = false
+let hasFetched = false
 /** Whether each fetched body was decoded. */
 const bodies = new WeakMap<ReadableStream, boolean>()
 /** The content lengths of the undecoded bodies that each call fetched. */
 const lengths = new WeakMap<object, Set<string>>()
 
-const fit = (response: Response): Response => {
+const patchResponse = (response: Response): Response => {
   const { body, headers } = response
   if (body === null) return response
   const decoded = isDecoded(headers)
-  fetches = true
+  hasFetched = true
   bodies.set(body, decoded)
-  if (decoded) replace(headers, listing)
+  if (decoded) replace(headers, iterationMethods)
   else noteLength(headers.get("content-length"))
   replace(response, {
     clone: () => {
       const copy = Response.prototype.clone.call(response)
-      fit(response) // cloning replaced the original's body stream
-      return fit(copy)
+      patchResponse(response) // cloning replaced the original's body stream
+      return patchResponse(copy)
     }
   })
   return response
@@ -79,16 +79,16 @@ const noteLength = (length: string | null): void => {
 export const install = (): void => {
   const original = globalThis.fetch
   globalThis.fetch = function fetch(input, init) {
-    return original(LazyRequest.realOf(input), init).then(fit)
+    return original(LazyRequest.realOf(input), init).then(patchResponse)
   }
 }
 
 /** Lists a response's headers, dropping any copied from a fetched response that do not describe this body. */
 export const headersOf = ({ body, headers }: Response): Array<[string, string]> => {
   const pairs = [...headers]
-  if (!fetches) return pairs
+  if (!hasFetched) return pairs
   const decoded = body === null ? undefined : bodies.get(body)
-  if (decoded === true) return pairs.filter(([name]) => !ofEncoded(name))
+  if (decoded === true) return pairs.filter(([name]) => !isEncodingHeader(name))
   if (decoded === false || body === null) return pairs
   const call = LogCapture.currentCall.getStore()
   const copied = call === undefined ? undefined : lengths.get(call)

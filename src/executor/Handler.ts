@@ -18,10 +18,10 @@ export const call = (
   handler: Handler,
   stream: Mux.MuxStream,
   head: Executor.CallHead,
-  turns: CallBatcher.CallBatcher
+  batcher: CallBatcher.CallBatcher
 ): void => {
   const call = new Call(stream, head)
-  turns.add(() => {
+  batcher.add(() => {
     if (stream.finished) call.end()
     else void LogCapture.currentCall.run(call, run, handler, call)
   })

@@ -7,7 +7,7 @@ import * as HandlerSignature from "./HandlerSignature.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
 import * as StackTraces from "./StackTraces.ts"
 
-export class NoHandler extends StackTraces.Mistake {}
+export class NoHandler extends StackTraces.UsageError {}
 
 /** How long to wait for a module with no exports to call `listen`. */
 const listenMs = 5000
@@ -44,7 +44,8 @@ const isListener = (exported: Method, { bundlePath }: Control.StartHead): boolea
 /** Rejects with `NoHandler`, or with any error that the app throws while initializing. */
 export const find = async (module: unknown, about: Control.StartHead): Promise<Handler.Handler> => {
   const { exported } = await defaultOf(module)
-  const handler = fetchOf(exported, about) ?? routesOf(module) ?? await eventsOf(module, exported, about)
+  const handler = detectFetch(exported, about) ?? detectEffectRouter(module) ??
+    await detectLambda(module, exported, about)
   if (handler !== undefined) {
     ListenInterceptor.release()
     return handler
@@ -52,13 +53,13 @@ export const find = async (module: unknown, about: Control.StartHead): Promise<H
   const isSilent = exported === undefined && isObject(module) && Object.keys(module).every((name) => name === "default")
   const app = isObject(exported)
     ? exported
-    : middlewareOf(module, about) ?? await ListenInterceptor.first(isSilent ? listenMs : 0)
+    : detectMiddleware(module, about) ?? await ListenInterceptor.first(isSilent ? listenMs : 0)
   const listener = app === undefined ? undefined : await (await import("./adapters/Listener.ts")).find(app)
-  if (listener === undefined) throw new NoHandler(`it has no handler: ${foundOf(module, exported)}. ${remedy}`)
+  if (listener === undefined) throw new NoHandler(`it has no handler: ${describeExports(module, exported)}. ${remedy}`)
   return listener
 }
 
-const fetchOf = (exported: unknown, about: Control.StartHead): Handler.Handler | undefined => {
+const detectFetch = (exported: unknown, about: Control.StartHead): Handler.Handler | undefined => {
   const { env } = about
   if (isFunction(exported) && !isListener(exported, about)) {
     return Handler.fetchStyle((request, context) => exported(request, env, context))
@@ -70,7 +71,7 @@ const fetchOf = (exported: unknown, about: Control.StartHead): Handler.Handler |
 }
 
 /** Matches Effect's `export const { handler, dispose } = HttpRouter.toWebHandler(...)`. */
-const routesOf = (module: unknown): Handler.Handler | undefined => {
+const detectEffectRouter = (module: unknown): Handler.Handler | undefined => {
   const handler = fieldOf(module, "handler")
   return isFunction(handler) && isFunction(fieldOf(module, "dispose"))
     ? Handler.fetchStyle((request) => handler(request))
@@ -78,24 +79,24 @@ const routesOf = (module: unknown): Handler.Handler | undefined => {
 }
 
 /** Matches `export const handler = (req, res, next) => ...`, which Astro and SvelteKit generate. */
-const middlewareOf = (module: unknown, about: Control.StartHead): object | undefined => {
+const detectMiddleware = (module: unknown, about: Control.StartHead): object | undefined => {
   const handler = fieldOf(module, "handler")
   return isFunction(handler) && isListener(handler, about) ? handler : undefined
 }
 
 /** Matches an AWS Lambda handler, but not a Polka app, which also has a `handler` property. */
-const eventsOf = async (
+const detectLambda = async (
   module: unknown,
   exported: unknown,
   about: Control.StartHead
 ): Promise<Handler.Handler | undefined> => {
   const own = isFunction(fieldOf(exported, "listen")) ? undefined : fieldOf(exported, "handler")
   const handler = fieldOf(module, "handler") ?? own
-  if (middlewareOf(module, about) !== undefined) return undefined
+  if (detectMiddleware(module, about) !== undefined) return undefined
   return isFunction(handler) ? (await import("./adapters/Lambda.ts")).make(handler, about) : undefined
 }
 
-const foundOf = (module: unknown, exported: unknown): string => {
+const describeExports = (module: unknown, exported: unknown): string => {
   if (exported !== undefined) {
     const names = isObject(exported) ? Object.keys(exported).slice(0, 5) : []
     const kind = exported === null ? "null" : Array.isArray(exported) ? "an array" : `${typeof exported}`

@@ -15,7 +15,7 @@ import * as WorkerSource from "./WorkerSource.ts"
 
 const WatchMs = 100
 /** The memory sampling interval while all instances are idle. */
-const RestMs = 300
+const IdleWatchMs = 300
 /** Delays teardown after the node dies, so that it does not compete with a failover on the same machine. */
 const OrphanMs = 500
 const MiB = 1024 * 1024
@@ -43,7 +43,7 @@ const send = (message: Control.ToAgent): void => {
 }
 
 /** Kills this process and everything else in its process group. */
-const vanish = (): never => {
+const killGroup = (): never => {
   if (folder !== undefined) Fs.rmSync(folder, { recursive: true, force: true })
   try {
     process.kill(-process.pid, "SIGKILL")
@@ -167,17 +167,17 @@ let isWatching = false
 
 /** Samples the memory of busy instances, even those stuck in a loop. Stops when only spares remain. */
 const watch = (): void => {
-  let works = false
+  let isBusy = false
   isWatching = false
   for (const entry of workers.values()) {
     const { memory, worker } = entry
     if (memory === undefined) continue
     isWatching = true
-    const isDue = MemoryWatch.ask(memory, worker.performance.eventLoopUtilization().active)
-    works ||= memory.asked
+    const isDue = MemoryWatch.requestSample(memory, worker.performance.eventLoopUtilization().active)
+    isBusy ||= memory.isPending
     if (!isDue) continue
     worker.getHeapStatistics().then((heap) => {
-      const message = MemoryWatch.judge(memory, heap.used_heap_size, heap.external_memory)
+      const message = MemoryWatch.recordSample(memory, heap.used_heap_size, heap.external_memory)
       if (message === undefined) return
       entry.end ??= { kind: "out-of-memory", message }
       void worker.terminate()
@@ -185,7 +185,7 @@ const watch = (): void => {
       // The worker is already terminating.
     })
   }
-  if (isWatching) setTimeout(watch, works ? WatchMs : RestMs)
+  if (isWatching) setTimeout(watch, isBusy ? WatchMs : IdleWatchMs)
 }
 
 const receive = (message: Control.ToHost): void => {
@@ -195,7 +195,7 @@ const receive = (message: Control.ToHost): void => {
     case "Assign": {
       const entry = workers.get(message.id)
       if (entry !== undefined) entry.memory = MemoryWatch.make(message.memoryMb * MiB)
-      if (!isWatching) setTimeout(watch, RestMs)
+      if (!isWatching) setTimeout(watch, IdleWatchMs)
       isWatching = true
       return undefined
     }
@@ -205,7 +205,7 @@ const receive = (message: Control.ToHost): void => {
   }
 }
 
-process.on("disconnect", () => setTimeout(vanish, OrphanMs))
+process.on("disconnect", () => setTimeout(killGroup, OrphanMs))
 // Service managers signal every process of a service. Ignore that, because the node drains its calls and then kills
 // this host.
 for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1"] as const) process.on(signal, () => {})
@@ -213,4 +213,4 @@ process.on("message", receive)
 process.title = "shoal executor host"
 IdleHeap.shrink()
 // The node may have exited before the disconnect listener was attached.
-if (!process.connected) vanish()
+if (!process.connected) killGroup()

@@ -7,7 +7,7 @@ import type { Call } from "./Call.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"
 
 /** Other methods need the real class to validate and normalize them. */
-const usual = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
+const commonMethods = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
 /** Matches URLs that need no normalization: no dot segments and no characters to escape. */
 const plain = /^(?:\/(?!\.|%2e)[\w\-.~:@,+;=%]*)+(?:\?[\w\-.~:@,+;=%/?&]*)?$/i
 
@@ -51,7 +51,7 @@ const makeReal = (
   return request
 }
 
-class Light {
+class LazyRequest {
   readonly #call: Call
   readonly #url: string
   #headers: Headers | undefined
@@ -65,11 +65,11 @@ class Light {
     LazyPrototype.bind(this)
   }
 
-  static of(this: void, value: unknown): Light | undefined {
+  static of(this: void, value: unknown): LazyRequest | undefined {
     return typeof value === "object" && value !== null && #call in value ? value : undefined
   }
 
-  static real(this: void, self: Light): Request {
+  static real(this: void, self: LazyRequest): Request {
     const call = self.#call
     const headers = self.#headers
     if (self.#real === undefined) {
@@ -86,74 +86,78 @@ class Light {
     return self.#real
   }
 
-  static headers(this: void, self: Light): Headers {
+  static headers(this: void, self: LazyRequest): Headers {
     return self.#headers ?? self.#real?.headers ?? (self.#headers = makeHeaders(self.#call))
   }
 
-  static method(this: void, self: Light): string {
+  static method(this: void, self: LazyRequest): string {
     return self.#call.head.method
   }
 
-  static url(this: void, self: Light): string {
+  static url(this: void, self: LazyRequest): string {
     return self.#url
   }
 
-  static signal(this: void, self: Light): AbortSignal {
+  static signal(this: void, self: LazyRequest): AbortSignal {
     return self.#call.signal
   }
 
-  static bodyUsed(this: void, self: Light): boolean {
+  static bodyUsed(this: void, self: LazyRequest): boolean {
     return self.#isUsed || self.#real?.bodyUsed === true
   }
 
   /** Buffers the body, or returns undefined if a real request is needed. */
-  static whole(this: void, self: Light): Promise<Uint8Array<ArrayBuffer>> | undefined {
+  static whole(this: void, self: LazyRequest): Promise<Uint8Array<ArrayBuffer>> | undefined {
     const { body } = self.#call
     if (self.#real !== undefined || self.#isUsed || body === undefined || !hasBody(self.#call)) return undefined
     self.#isUsed = true
-    return body.whole()
+    return body.readAll()
   }
 }
 
-const reading = (
+const makeBodyReader = (
   name: "arrayBuffer" | "bytes" | "json" | "text",
   read: (bytes: Uint8Array<ArrayBuffer>) => unknown
-): LazyPrototype.Member<Light> =>
-(light) => Light.whole(light)?.then(read) ?? Light.real(light)[name]()
+): LazyPrototype.Member<LazyRequest> =>
+(light) => LazyRequest.whole(light)?.then(read) ?? LazyRequest.real(light)[name]()
 
 export const install = (): void => {
-  LazyPrototype.disguise(Light, RealRequest.prototype)
-  LazyPrototype.overlay<Light>(RealRequest.prototype, {
-    of: Light.of,
-    real: Light.real,
+  LazyPrototype.disguise(LazyRequest, RealRequest.prototype)
+  LazyPrototype.overlay<LazyRequest>(RealRequest.prototype, {
+    of: LazyRequest.of,
+    real: LazyRequest.real,
     own: {
-      method: Light.method,
-      url: Light.url,
-      headers: Light.headers,
-      signal: Light.signal,
-      bodyUsed: Light.bodyUsed,
-      text: reading("text", (bytes) => decoder.decode(bytes)),
-      json: reading("json", (bytes) => JSON.parse(decoder.decode(bytes))),
-      bytes: reading("bytes", (bytes) => bytes),
-      arrayBuffer: reading("arrayBuffer", ({ buffer }) => buffer)
+      method: LazyRequest.method,
+      url: LazyRequest.url,
+      headers: LazyRequest.headers,
+      signal: LazyRequest.signal,
+      bodyUsed: LazyRequest.bodyUsed,
+      text: makeBodyReader("text", (bytes) => decoder.decode(bytes)),
+      json: makeBodyReader("json", (bytes) => JSON.parse(decoder.decode(bytes))),
+      bytes: makeBodyReader("bytes", (bytes) => bytes),
+      arrayBuffer: makeBodyReader("arrayBuffer", ({ buffer }) => buffer)
     }
   })
   const construct = (Real: typeof Request, [input, ...rest]: ReadonlyArray<unknown>, Target: Function): object =>
-    Reflect.construct(Real, [realOf(input), ...rest], Target === Standing ? Real : Target)
-  const Standing = new Proxy(RealRequest, { construct })
-  Object.defineProperty(RealRequest.prototype, "constructor", { value: Standing, configurable: true, writable: true })
-  globalThis.Request = Standing
+    Reflect.construct(Real, [realOf(input), ...rest], Target === RequestProxy ? Real : Target)
+  const RequestProxy = new Proxy(RealRequest, { construct })
+  Object.defineProperty(RealRequest.prototype, "constructor", {
+    value: RequestProxy,
+    configurable: true,
+    writable: true
+  })
+  globalThis.Request = RequestProxy
 }
 
 /** Converts a lazy request to a real one, and returns any other value unchanged. */
 export const realOf = <A>(value: A): A | Request => {
-  const light = Light.of(value)
-  return light === undefined ? value : Light.real(light)
+  const light = LazyRequest.of(value)
+  return light === undefined ? value : LazyRequest.real(light)
 }
 
 /** Creates a call's request. It is lazy if `install` has run and the method is a common one. */
 export const make = (call: Call): Request => {
-  const light: unknown = usual.has(call.head.method) ? new Light(call) : undefined
+  const light: unknown = commonMethods.has(call.head.method) ? new LazyRequest(call) : undefined
   if (light instanceof RealRequest) return light
   return makeReal(call, makeHeaders(call), hasBody(call) ? call.body?.readable() : undefined)
 }

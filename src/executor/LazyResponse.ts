@@ -47,7 +47,7 @@ const headersOf = (given: unknown, type: string | undefined): Array<[string, str
 
 const hasBody = (status: number): boolean => status !== 204 && status !== 205 && status !== 304
 
-class Light {
+class LazyResponse {
   readonly #plain: Plain
   #real: Response | undefined
   #isSent = false
@@ -57,11 +57,11 @@ class Light {
     LazyPrototype.bind(this)
   }
 
-  static of(this: void, value: unknown): Light | undefined {
+  static of(this: void, value: unknown): LazyResponse | undefined {
     return typeof value === "object" && value !== null && #plain in value ? value : undefined
   }
 
-  static real(this: void, self: Light): Response {
+  static real(this: void, self: LazyResponse): Response {
     if (self.#real !== undefined) return self.#real
     const { headers, status, text } = self.#plain
     self.#real = new RealResponse(text ?? null, { status, headers: headers.map(([name, value]) => [name, value]) })
@@ -69,12 +69,12 @@ class Light {
     return self.#real
   }
 
-  static status(this: void, self: Light): number {
+  static status(this: void, self: LazyResponse): number {
     return self.#plain.status
   }
 
   /** Consumes the response, unless it was already sent or converted to a real one. */
-  static take(this: void, self: Light): Plain | undefined {
+  static take(this: void, self: LazyResponse): Plain | undefined {
     if (self.#real !== undefined || self.#isSent) return undefined
     self.#isSent = self.#plain.text !== undefined
     return self.#plain
@@ -91,11 +91,11 @@ const settingsOf = (init: unknown, type: string | undefined): Omit<Plain, "text"
   return pairs === undefined ? undefined : { status, headers: pairs }
 }
 
-const lightOf = ([body, init]: ReadonlyArray<unknown>): Light | undefined => {
+const tryLazy = ([body, init]: ReadonlyArray<unknown>): LazyResponse | undefined => {
   if (typeof body !== "string" && body !== null && body !== undefined) return undefined
   const text = body ?? undefined
   const settings = settingsOf(init, text === undefined ? undefined : textType)
-  return settings === undefined ? undefined : new Light({ ...settings, text })
+  return settings === undefined ? undefined : new LazyResponse({ ...settings, text })
 }
 
 /** Wraps `Response.json` to return a lazy response where possible. */
@@ -104,28 +104,34 @@ const jsonOf = (original: (data: unknown, init?: ResponseInit) => Response) =>
     const settings = settingsOf(init, "application/json")
     // Despite its type, `JSON.stringify` can return undefined.
     const text: string | undefined = settings === undefined ? undefined : JSON.stringify(data)
-    return settings === undefined || text === undefined ? original(data, init) : new Light({ ...settings, text })
+    return settings === undefined || text === undefined ? original(data, init) : new LazyResponse({ ...settings, text })
   }
 
 export const install = (): void => {
-  LazyPrototype.disguise(Light, RealResponse.prototype)
-  LazyPrototype.overlay<Light>(RealResponse.prototype, {
-    of: Light.of,
-    real: Light.real,
-    own: { status: Light.status, ok: (light) => Light.status(light) < 300 }
+  LazyPrototype.disguise(LazyResponse, RealResponse.prototype)
+  LazyPrototype.overlay<LazyResponse>(RealResponse.prototype, {
+    of: LazyResponse.of,
+    real: LazyResponse.real,
+    own: { status: LazyResponse.status, ok: (light) => LazyResponse.status(light) < 300 }
   })
   const construct = (Real: typeof Response, values: ReadonlyArray<unknown>, Target: Function): object =>
-    Target !== Standing ? Reflect.construct(Real, values, Target) : lightOf(values) ?? Reflect.construct(Real, values)
-  const Standing = new Proxy(RealResponse, { construct })
+    Target !== ResponseProxy
+      ? Reflect.construct(Real, values, Target)
+      : tryLazy(values) ?? Reflect.construct(Real, values)
+  const ResponseProxy = new Proxy(RealResponse, { construct })
   const json = jsonOf(Reflect.get(RealResponse, "json"))
   Object.defineProperty(json, "length", { value: 1, configurable: true })
   Object.defineProperty(RealResponse, "json", { value: json, configurable: true, enumerable: true, writable: true })
-  Object.defineProperty(RealResponse.prototype, "constructor", { value: Standing, configurable: true, writable: true })
-  globalThis.Response = Standing
+  Object.defineProperty(RealResponse.prototype, "constructor", {
+    value: ResponseProxy,
+    configurable: true,
+    writable: true
+  })
+  globalThis.Response = ResponseProxy
 }
 
 /** Returns the contents of a response that is still lazy, or undefined for any other value. */
 export const take = (returned: unknown): Plain | undefined => {
-  const light = Light.of(returned)
-  return light === undefined ? undefined : Light.take(light)
+  const light = LazyResponse.of(returned)
+  return light === undefined ? undefined : LazyResponse.take(light)
 }

@@ -6,15 +6,15 @@ import * as Net from "node:net"
 
 type Values = ReadonlyArray<unknown>
 
-interface Kept {
+interface PendingServer {
   readonly server: Net.Server
   /** Performs the real `listen` call. */
   readonly open: () => void
 }
 
-const kept: Array<Kept> = []
-let keeps = false
-let told: (() => void) | undefined
+const pending: Array<PendingServer> = []
+let isIntercepting = false
+let onListen: (() => void) | undefined
 
 /** Returns the port passed to `listen`, or 0 if there is none. */
 const portOf = ([first]: Values): number => {
@@ -23,7 +23,7 @@ const portOf = ([first]: Values): number => {
   return typeof number === "number" && Number.isInteger(number) ? number : 0
 }
 
-const pretend = (server: Net.Server, port: number, values: Values): void => {
+const simulateListen = (server: Net.Server, port: number, values: Values): void => {
   const host = values.find((value) => typeof value === "string" && Number.isNaN(Number(value)))
   const address = { address: typeof host === "string" ? host : "::", family: "IPv6", port }
   const own = { address: () => address, listening: true }
@@ -36,40 +36,40 @@ const pretend = (server: Net.Server, port: number, values: Values): void => {
 }
 
 export const install = (): void => {
-  keeps = true
+  isIntercepting = true
   const prototype: object = Net.Server.prototype
   const listen: (this: Net.Server, ...values: Values) => Net.Server = Reflect.get(prototype, "listen")
   const listenOrKeep = function(this: Net.Server, ...values: Values): Net.Server {
     const port = portOf(values)
     // Only HTTP and HTTPS servers have this property.
-    if (!keeps || port === 0 || !("requestTimeout" in this)) return listen.apply(this, [...values])
+    if (!isIntercepting || port === 0 || !("requestTimeout" in this)) return listen.apply(this, [...values])
     const open = (): void => {
       Reflect.deleteProperty(this, "address")
       Reflect.deleteProperty(this, "listening")
       this.on("error", (error) => console.error(`the function could not open port ${port}: ${error.message}`))
       listen.apply(this, [...values].filter((value) => typeof value !== "function"))
     }
-    kept.push({ server: this, open })
-    pretend(this, port, values)
-    told?.()
+    pending.push({ server: this, open })
+    simulateListen(this, port, values)
+    onListen?.()
     return this
   }
   Reflect.set(prototype, "listen", listenOrKeep)
 }
 
 /** Waits for the first server to call `listen`. Many apps connect to a database first. */
-export const first = async (patienceMs: number): Promise<Net.Server | undefined> => {
-  if (kept.length === 0) {
+export const first = async (timeoutMs: number): Promise<Net.Server | undefined> => {
+  if (pending.length === 0) {
     await new Promise<void>((resolve) => {
-      told = resolve
-      setTimeout(resolve, patienceMs)
+      onListen = resolve
+      setTimeout(resolve, timeoutMs)
     })
   }
-  return kept[0]?.server
+  return pending[0]?.server
 }
 
 /** Stops intercepting and opens the pending ports, once it is clear that the handler is not one of these servers. */
 export const release = (): void => {
-  keeps = false
-  for (const { open } of kept.splice(0)) open()
+  isIntercepting = false
+  for (const { open } of pending.splice(0)) open()
 }

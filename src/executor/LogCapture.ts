@@ -13,7 +13,7 @@ import * as StdioCapture from "./StdioCapture.ts"
 export const currentCall = new AsyncLocalStorage<{
   readonly head: Executor.CallHead
   readonly onLost: ((error: unknown) => void) | undefined
-  printing: Printing | undefined
+  printing: OutputState | undefined
   fail(error: unknown): void
 }>()
 
@@ -21,25 +21,25 @@ export type Sink = (line: Control.Line) => void
 type Level = Control.Line["level"]
 
 /** Kept per call, so that output from concurrent calls does not mix. */
-export interface Printing {
+export interface OutputState {
   /** The current `console.group` indentation. */
   indent: string
   /** The unterminated line on stdout and on stderr. */
   readonly begun: { 1: string; 2: string }
 }
 
-const nothing = (): Printing => ({ indent: "", begun: { 1: "", 2: "" } })
+const makeState = (): OutputState => ({ indent: "", begun: { 1: "", 2: "" } })
 
-const outside = nothing()
+const outside = makeState()
 
-const here = (): Printing => {
+const currentState = (): OutputState => {
   const call = currentCall.getStore()
-  return call === undefined ? outside : call.printing ??= nothing()
+  return call === undefined ? outside : call.printing ??= makeState()
 }
 const levels = { 1: "info", 2: "error" } as const
 const maxIndent = 64
 /** The delay before flushing a count of dropped lines, or a partial line printed outside a call. */
-const endMs = 1000
+const flushDelayMs = 1000
 
 /** Rate-limits log lines with a token bucket. */
 class Writer {
@@ -47,8 +47,8 @@ class Writer {
   #tokens = Control.LineBurst
   #filled = performance.now()
   #dropped = 0
-  #ending: NodeJS.Timeout | undefined
-  #telling: NodeJS.Timeout | undefined
+  #flushTimer: NodeJS.Timeout | undefined
+  #reportTimer: NodeJS.Timeout | undefined
 
   constructor(sink: Sink) {
     this.#sink = sink
@@ -61,7 +61,7 @@ class Writer {
       this.#tokens = Math.min(Control.LineBurst, (now - this.#filled) * Control.LinesPerSecond / 1000)
       if (this.#tokens < 1) {
         this.#dropped++
-        this.#telling ??= setTimeout(this.tell, endMs).unref()
+        this.#reportTimer ??= setTimeout(this.reportDropped, flushDelayMs).unref()
         return false
       }
       this.#filled = now
@@ -78,9 +78,9 @@ class Writer {
   }
 
   /** Reports dropped lines without waiting for another line to carry the count. */
-  readonly tell = (): void => {
-    clearTimeout(this.#telling)
-    this.#telling = undefined
+  readonly reportDropped = (): void => {
+    clearTimeout(this.#reportTimer)
+    this.#reportTimer = undefined
     if (this.#dropped > 0) this.#send({ callId: undefined, ...loss })
   }
 
@@ -90,18 +90,18 @@ class Writer {
   }
 
   readonly text = (stream: 1 | 2, text: string): void => {
-    const { begun } = here()
+    const { begun } = currentState()
     const lines = (begun[stream] + text).split("\n")
     const rest = lines.pop() ?? ""
     if (rest.length > Control.MaxLine) lines.push(rest)
     begun[stream] = rest.length > Control.MaxLine ? "" : rest
     for (const line of lines) this.line(levels[stream], line)
-    if (rest === "" || begun !== outside.begun || this.#ending !== undefined) return
-    this.#ending = setTimeout(() => this.#endOutside(), endMs).unref()
+    if (rest === "" || begun !== outside.begun || this.#flushTimer !== undefined) return
+    this.#flushTimer = setTimeout(() => this.#endOutside(), flushDelayMs).unref()
   }
 
   readonly end = (): void => {
-    const { begun } = here()
+    const { begun } = currentState()
     for (const stream of [1, 2] as const) {
       if (begun[stream] === "") continue
       this.line(levels[stream], begun[stream])
@@ -110,7 +110,7 @@ class Writer {
   }
 
   #endOutside(): void {
-    this.#ending = undefined
+    this.#flushTimer = undefined
     currentCall.exit(this.end)
   }
 }
@@ -128,7 +128,7 @@ export const end = (): void => {
 const consoleOf = (level?: Level): Console => {
   const to = (stream: 1 | 2) => ({
     write: (entry: string): boolean => {
-      const { begun, indent } = here()
+      const { begun, indent } = currentState()
       const text = entry.slice(0, -1)
       writer.line(
         level ?? levels[stream],
@@ -146,7 +146,7 @@ const consoleOf = (level?: Level): Console => {
 }
 
 /** Checks the rate limit first, to avoid formatting lines that would be dropped. */
-const gated =
+const rateLimit =
   (from: Console, method: "debug" | "error" | "info" | "log" | "warn") => (...values: Array<unknown>): void => {
     if (writer.admits()) from[method](...values)
   }
@@ -155,21 +155,21 @@ const replaceConsole = (): void => {
   const [plain, low, warning] = [consoleOf(), consoleOf("debug"), consoleOf("warn")]
   const group = (...values: Array<unknown>): void => {
     if (values.length > 0) plain.log(...values)
-    const printing = here()
+    const printing = currentState()
     if (printing.indent.length < maxIndent) printing.indent += "  "
   }
   Object.assign(console, plain, {
-    log: gated(plain, "log"),
-    info: gated(plain, "info"),
-    error: gated(plain, "error"),
-    debug: gated(low, "debug"),
-    warn: gated(warning, "warn"),
+    log: rateLimit(plain, "log"),
+    info: rateLimit(plain, "info"),
+    error: rateLimit(plain, "error"),
+    debug: rateLimit(low, "debug"),
+    warn: rateLimit(warning, "warn"),
     // A wrapper would show up in the printed stack trace.
     trace: Reflect.get(low, "trace"),
     group,
     groupCollapsed: group,
     groupEnd: () => {
-      const printing = here()
+      const printing = currentState()
       printing.indent = printing.indent.slice(2)
     }
   })
@@ -195,6 +195,6 @@ export const install = (sink: Sink): void => {
   StdioCapture.install(writer.text)
   process.on("exit", () => {
     writer.end()
-    writer.tell()
+    writer.reportDropped()
   })
 }

@@ -8,9 +8,9 @@ const MiB = 1024 * 1024
 export const heapSlack = 32 * MiB
 /** V8 accumulates about this much buffer garbage before collecting it. */
 const bufferSlack = 96 * MiB
-const patience = 5
+const maxSamplesOver = 5
 /** The busy time needed between samples. Sampling itself wakes the thread, and must not trigger another sample. */
-const leastWork = 1
+const minBusyMs = 1
 
 export interface MemoryWatch {
   /** In bytes. */
@@ -20,25 +20,25 @@ export interface MemoryWatch {
   /** The event loop's total busy time at the last sample, in milliseconds. */
   active: number
   /** Whether a sample is pending. */
-  asked: boolean
+  isPending: boolean
 }
 
-export const make = (limit: number): MemoryWatch => ({ limit, over: 0, active: 0, asked: false })
+export const make = (limit: number): MemoryWatch => ({ limit, over: 0, active: 0, isPending: false })
 
 /** Returns true, and marks a sample as pending, if one is due. */
-export const ask = (self: MemoryWatch, active: number): boolean => {
-  if (self.asked || (active - self.active < leastWork && self.over === 0)) return false
+export const requestSample = (self: MemoryWatch, active: number): boolean => {
+  if (self.isPending || (active - self.active < minBusyMs && self.over === 0)) return false
   self.active = active
-  self.asked = true
+  self.isPending = true
   return true
 }
 
 /** Records a sample, in bytes. Returns an error message if the instance must be stopped. */
-export const judge = (self: MemoryWatch, heap: number, buffers: number): string | undefined => {
+export const recordSample = (self: MemoryWatch, heap: number, buffers: number): string | undefined => {
   const { limit } = self
-  self.asked = false
+  self.isPending = false
   const isTooMuch = heap > limit + heapSlack / 2 || heap + buffers > limit + bufferSlack
   self.over = isTooMuch ? self.over + 1 : 0
-  if (self.over < patience && heap + buffers < 2 * limit + bufferSlack) return undefined
+  if (self.over < maxSamplesOver && heap + buffers < 2 * limit + bufferSlack) return undefined
   return `it used ${Math.round((heap + buffers) / MiB)} MiB, but its limit is ${Math.round(limit / MiB)} MiB`
 }

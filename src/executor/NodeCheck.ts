@@ -7,7 +7,7 @@ import process from "node:process"
 const MaxOutput = 4096
 const TimeoutMs = 5000
 
-const complaint = (
+const captureStderr = (
   args: ReadonlyArray<string>,
   { env = {}, input }: { readonly env?: Readonly<Record<string, string>>; readonly input?: string }
 ): Promise<string> => {
@@ -31,13 +31,13 @@ const complaint = (
 
 /** Returns the bundle's syntax error with its location, if it has one. */
 export const syntax = async (bundlePath: string): Promise<string | undefined> => {
-  const output = await complaint(["--input-type=module", "--check", "-"], { input: bundlePath })
+  const output = await captureStderr(["--input-type=module", "--check", "-"], { input: bundlePath })
   const [report = ""] = output.split(/\n {4}at /)
   return report.startsWith("[stdin]") ? report.replace("[stdin]", Path.basename(bundlePath)) : undefined
 }
 
 /** Returns the error if Node.js cannot start with these environment variables. */
 export const environment = async (env: Readonly<Record<string, string>>): Promise<string | undefined> => {
-  const output = (await complaint(["--eval", "0"], { env })).trim()
+  const output = (await captureStderr(["--eval", "0"], { env })).trim()
   return output === "" ? undefined : output.replace(/^\S*node\S*: /, "")
 }

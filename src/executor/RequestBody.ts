@@ -42,29 +42,29 @@ export class RequestBody {
   }
 
   /** Resolves to true at the first chunk, or to false if the body is empty. */
-  filled(): Promise<boolean> {
+  hasData(): Promise<boolean> {
     return new Promise((resolve) => {
-      const look = (): void => {
+      const poll = (): void => {
         if (this.#chunks.length > 0 || this.#ended) resolve(this.#chunks.length > 0)
-        else this.#waiting = look
+        else this.#waiting = poll
       }
-      look()
+      poll()
     })
   }
 
   /** Reads the whole body into a new, unpooled buffer. */
-  whole(): Promise<Uint8Array<ArrayBuffer>> {
+  readAll(): Promise<Uint8Array<ArrayBuffer>> {
     const taken: Array<Uint8Array> = []
     let length = 0
     return new Promise((resolve, reject) => {
-      const look = (): void => {
+      const poll = (): void => {
         for (const chunk of this.#chunks.splice(0)) {
           taken.push(chunk)
           length += chunk.length
           this.#stream.consumed(chunk.length)
         }
         if (!this.#ended) {
-          this.#waiting = look
+          this.#waiting = poll
           return
         }
         const bytes = new Uint8Array(length)
@@ -77,7 +77,7 @@ export class RequestBody {
       }
       if (this.#failed !== undefined) return reject(this.#failed)
       this.#reject = reject
-      look()
+      poll()
     })
   }
 

@@ -16,9 +16,9 @@ export const send = async (call: Call, returned: unknown): Promise<void> => {
   const response = returned instanceof Response ? returned : toResponse(returned)
   const { body, bodyUsed, status } = response
   if (bodyUsed || body?.locked === true) {
-    throw new StackTraces.Mistake("the body of the returned Response has already been used")
+    throw new StackTraces.UsageError("the body of the returned Response has already been used")
   }
-  if (status < 200) throw new StackTraces.Mistake("Response.error() cannot be sent: return a Response with a status")
+  if (status < 200) throw new StackTraces.UsageError("Response.error() cannot be sent: return a Response with a status")
   const head: Executor.ReplyHead = { status, headers: FetchedResponse.headersOf(response) }
   call.stream.head(Buffer.from(JSON.stringify(head)))
   if (body !== null) await sendBody(call, body)
@@ -58,7 +58,7 @@ const bytesOf = (chunk: unknown): Uint8Array => {
   if (chunk instanceof Uint8Array) return chunk
   if (typeof chunk === "string") return Buffer.from(chunk)
   if (ArrayBuffer.isView(chunk)) return new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength)
-  throw new StackTraces.Mistake(
+  throw new StackTraces.UsageError(
     `the body of the Response has a chunk that is ${nameOf(chunk)} instead of bytes or text`
   )
 }
@@ -67,14 +67,14 @@ type Fields = Readonly<Record<string, unknown>>
 
 const isObject = (value: unknown): value is Fields => typeof value === "object" && value !== null
 
-export const isReply = (returned: unknown): returned is Fields =>
+export const isResponseLike = (returned: unknown): returned is Fields =>
   isObject(returned) && Number.isInteger(returned["status"]) && ("headers" in returned || "body" in returned)
 
 const toResponse = (returned: unknown): Response => {
-  if (!isReply(returned)) throw new StackTraces.Mistake(mistakeOf(returned))
+  if (!isResponseLike(returned)) throw new StackTraces.UsageError(describeInvalidReturn(returned))
   const { status, statusText } = returned
   if (returned["bodyUsed"] === true) {
-    throw new StackTraces.Mistake("the body of the returned Response has already been used")
+    throw new StackTraces.UsageError("the body of the returned Response has already been used")
   }
   const init = { status: Number(status), headers: headersOf(returned["headers"]) }
   return new Response(
@@ -121,7 +121,7 @@ const bodyOf = (response: Fields): ConstructorParameters<typeof Response>[0] => 
   if (isObject(body) && (isAsyncIterable(body) || isIterable(body))) return from(body)
   const getReader = isObject(body) ? body["getReader"] : undefined
   if (typeof getReader === "function") return from(readAll(() => getReader.call(body)))
-  throw new StackTraces.Mistake(
+  throw new StackTraces.UsageError(
     `the body of the returned Response is ${nameOf(body)} instead of text, bytes or a stream`
   )
 }
@@ -151,7 +151,7 @@ const nameOf = (value: unknown): string => {
   return typeof constructor === "function" && constructor.name !== "" ? constructor.name : "object"
 }
 
-const mistakeOf = (returned: unknown): string => {
+const describeInvalidReturn = (returned: unknown): string => {
   const remedy = returned === undefined
     ? "is a `return` missing?"
     : isObject(returned) && "statusCode" in returned

@@ -61,17 +61,17 @@ const removeAbandoned = async (own: string): Promise<void> => {
 
 const make = (wanted: string): string => {
   const isShort = Buffer.byteLength(wanted) <= maxBytes
-  let refused: unknown
+  let firstError: unknown
   for (const place of isShort ? [wanted, "/tmp"] : ["/tmp"]) {
     try {
       return claim(Fs.mkdtempSync(Path.join(place, "shoal-executor-")))
     } catch (cause) {
-      refused ??= cause
+      firstError ??= cause
     }
   }
   throw new NoSocketFolder(
     `cannot create a temporary directory in ${isShort ? wanted : "/tmp"}: ${
-      SystemError.ofFile(refused, wanted)
+      SystemError.ofFile(firstError, wanted)
     }; functions need one: set TMPDIR to a directory with a path of at most ${maxBytes} bytes`
   )
 }

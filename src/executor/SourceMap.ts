@@ -2,12 +2,12 @@
  * function's memory. PURE. */
 
 /** Line and column are 1-based. */
-export interface Place {
+export interface Position {
   readonly line: number
   readonly column: number
 }
 
-export interface Source extends Place {
+export interface Source extends Position {
   /** An index into the map's `sources`. */
   readonly source: number
 }
@@ -20,7 +20,7 @@ const comma = 0x2c
 const semicolon = 0x3b
 
 /** Returns the source of each position, or undefined if it is unmapped. Expects version 3 mappings. */
-export const find = (mappings: string, places: ReadonlyArray<Place>): ReadonlyArray<Source | undefined> => {
+export const find = (mappings: string, places: ReadonlyArray<Position>): ReadonlyArray<Source | undefined> => {
   const found = places.map((): Source | undefined => undefined)
   const last = places.reduce((line, place) => Math.max(line, place.line), 0)
   // The fields are column, source, source line, source column and name. Only the column resets on each line.
@@ -43,7 +43,7 @@ export const find = (mappings: string, places: ReadonlyArray<Place>): ReadonlyAr
       value = shift = 0
       continue
     }
-    if (here && field > 0) take(fields, field, { line, places, found })
+    if (here && field > 0) applySegment(fields, field, { line, places, found })
     field = value = shift = 0
     if (code === comma) continue
     line++
@@ -54,10 +54,10 @@ export const find = (mappings: string, places: ReadonlyArray<Place>): ReadonlyAr
 }
 
 /** A segment applies from its column until the next segment. */
-const take = (
+const applySegment = (
   [start = 0, source = 0, line = 0, column = 0]: ReadonlyArray<number>,
   length: number,
-  among: { readonly line: number; readonly places: ReadonlyArray<Place>; readonly found: Array<Source | undefined> }
+  among: { readonly line: number; readonly places: ReadonlyArray<Position>; readonly found: Array<Source | undefined> }
 ): void => {
   for (const [index, place] of among.places.entries()) {
     if (place.line !== among.line || place.column - 1 < start) continue

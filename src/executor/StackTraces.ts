@@ -13,13 +13,13 @@ interface Map3 {
   readonly sources: ReadonlyArray<string>
 }
 
-const maxKnown = 2000
+const maxCached = 2000
 /** Larger files are not mapped, because reading them would count against the function's memory. */
 const maxBytes = 48 * 1024 * 1024
 const mark = "//# sourceMappingURL="
 
 /** This file must stay in the same directory as the worker's entry point. */
-const ours = new URL(".", import.meta.url).href
+const executorUrl = new URL(".", import.meta.url).href
 
 const read = (path: string): Buffer | undefined => Fs.statSync(path).size > maxBytes ? undefined : Fs.readFileSync(path)
 
@@ -58,7 +58,7 @@ const nameOf = (source: string): string =>
 /** Maps bundle positions to `file:line:column`. Returns undefined if the bundle has no source map. */
 export const sourcesOf = (
   path: string,
-  places: ReadonlyArray<SourceMap.Place>
+  places: ReadonlyArray<SourceMap.Position>
 ): ReadonlyArray<string | undefined> | undefined => {
   const map = load(path)
   if (map === undefined) return undefined
@@ -89,7 +89,7 @@ const makeBundle = (path: string): Bundle => {
   return { path, pattern: new RegExp(`${url}:(\\d+):(\\d+)`, "g"), known: new Map() }
 }
 
-const learn = ({ known, path, pattern }: Bundle, stack: string): void => {
+const cachePositions = ({ known, path, pattern }: Bundle, stack: string): void => {
   const missing = [...stack.matchAll(pattern)].filter(([text]) => !known.has(text))
   if (missing.length === 0) return
   const sources = sourcesOf(path, missing.map(([, line, column]) => ({ line: Number(line), column: Number(column) })))
@@ -99,19 +99,19 @@ const learn = ({ known, path, pattern }: Bundle, stack: string): void => {
   }
   for (const [index, [text]] of missing.entries()) known.set(text, sources[index] ?? text)
   for (const oldest of known.keys()) {
-    if (known.size <= maxKnown) return
+    if (known.size <= maxCached) return
     known.delete(oldest)
   }
 }
 
 const tidy = (stack: string): string => {
-  const own = stack.indexOf(ours)
+  const own = stack.indexOf(executorUrl)
   const above = own === -1 ? -1 : stack.lastIndexOf("\n    at ", own)
   const kept = above <= 0 || !stack.slice(0, above).includes("\n    at ") ? stack : stack.slice(0, above)
   if (followed === undefined) return kept
   bundle ??= makeBundle(followed)
   const { known, pattern } = bundle
-  learn(bundle, kept)
+  cachePositions(bundle, kept)
   return kept.replace(pattern, (text) => known.get(text) ?? text)
 }
 
@@ -125,11 +125,11 @@ export const install = (): void => {
 }
 
 /** A misuse of the handler API. It is logged without a stack trace, which would show only Shoal's frames. */
-export class Mistake extends Error {}
+export class UsageError extends Error {}
 
 /** Formats an error and its causes for the log. */
 export const describe = (error: unknown): string => {
-  if (error instanceof Mistake) return error.message
+  if (error instanceof UsageError) return error.message
   try {
     const text = error instanceof Error
       ? inspect(error, { maxStringLength: Control.MaxMessage })

@@ -107,11 +107,11 @@ const lowerPriority = (nice: number): void => {
 
 const serve = (socket: Net.Socket): void => {
   const outgoing = new WriteBuffer(socket, () => mux)
-  const turns = new CallBatcher.CallBatcher(() => mux.flush())
+  const batcher = new CallBatcher.CallBatcher(() => mux.flush())
   const onOpen = (stream: Mux.MuxStream, head: Uint8Array): void => {
     const text = decode(head)
-    if (text === Control.isIdle) return stream.end(Buffer.from(Call.isWorking() ? "" : Control.idle))
-    if (handler !== undefined) return Handler.call(handler, stream, CallText.decode(text), turns)
+    if (text === Control.isIdle) return stream.end(Buffer.from(Call.hasBackgroundWork() ? "" : Control.idle))
+    if (handler !== undefined) return Handler.call(handler, stream, CallText.decode(text), batcher)
     if (starting !== undefined) return stream.error("not-ready", "the instance is not started")
     starting = stream
     void start(stream, JSON.parse(text), () => mux.flush())

@@ -4,15 +4,15 @@ import process from "node:process"
 import type * as Mux from "../functions/protocol/Mux.ts"
 
 /** Batching starts above this many in-flight calls. */
-const few = 2
+const batchThreshold = 2
 /** Batching continues for this many flushes, because the in-flight count dips briefly even under load. */
-const patience = 16
+const cooldownFlushes = 16
 
 export class WriteBuffer {
   readonly #socket: Net.Socket
   readonly #mux: () => Mux.Mux
   #scheduled = false
-  #patience = 0
+  #cooldown = 0
 
   constructor(socket: Net.Socket, mux: () => Mux.Mux) {
     this.#socket = socket
@@ -27,11 +27,11 @@ export class WriteBuffer {
 
   readonly onPending = (isWhole: boolean): void => {
     if (this.#scheduled) return
-    if (this.#mux().inflight > few) this.#patience = patience
-    if (this.#patience === 0 && isWhole) return this.#mux().flush()
+    if (this.#mux().inflight > batchThreshold) this.#cooldown = cooldownFlushes
+    if (this.#cooldown === 0 && isWhole) return this.#mux().flush()
     this.#scheduled = true
-    if (this.#patience === 0) return process.nextTick(this.#flush)
-    this.#patience--
+    if (this.#cooldown === 0) return process.nextTick(this.#flush)
+    this.#cooldown--
     setImmediate(this.#flush)
   }
 

@@ -47,14 +47,14 @@ const toAgentError = ({ _tag, message }: { readonly _tag: string; readonly messa
 
 const loopback = { host: "127.0.0.1", port: 0 }
 
-const member = Effect.fnUntraced(function*(config: AgentConfig) {
+const startMember = Effect.fnUntraced(function*(config: AgentConfig) {
   const store = yield* Layer.build(
     config.dataDir === undefined ? Store.layerMemory : NodeStore.layer({ dir: config.dataDir })
   )
   // An agent only listens for gossip, so the other addresses are placeholders.
-  const judged: NodeConfig = { ...config, http: loopback, rpc: loopback, data: loopback, dataDir: "" }
+  const nodeConfig: NodeConfig = { ...config, http: loopback, rpc: loopback, data: loopback, dataDir: "" }
   yield* NodeKeyring.check(config.keys ?? [])
-  const { keyring, tcp } = yield* Effect.provideContext(NodeSecurity.make(judged), store)
+  const { keyring, tcp } = yield* Effect.provideContext(NodeSecurity.make(nodeConfig), store)
   const saved = yield* Effect.provideContext(SavedMembers.load, store)
   const layer = Membership.layer({
     name: config.name,
@@ -79,7 +79,7 @@ const member = Effect.fnUntraced(function*(config: AgentConfig) {
 export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, AgentError> =>
   Effect.scoped(Effect.gen(function*(): Effect.fn.Return<void, AgentError, Scope.Scope> {
     const manager = yield* ServiceManager.make(process.env, process.pid)
-    const { membership, store } = yield* Effect.mapError(member(config), toAgentError)
+    const { membership, store } = yield* Effect.mapError(startMember(config), toAgentError)
     if (config.handlers !== undefined) yield* Handlers.start(membership, config.handlers)
     yield* Effect.addFinalizer(() => {
       manager?.say("STOPPING=1")

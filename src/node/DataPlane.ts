@@ -24,13 +24,13 @@ export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnd
   }
 }
 
-export interface Functions extends Gateway.Gateway {
+export interface DataPlane extends Gateway.Gateway {
   readonly link: Link.ControlPort
   readonly failed: Effect.Effect<never, GatewayEnded>
 }
 
 /** Starts the gateway thread, or adopts `started`, and closes it with the scope. */
-export const thread = (started: GatewayThread | undefined): Effect.Effect<GatewayThread, never, Scope.Scope> =>
+export const acquireThread = (started: GatewayThread | undefined): Effect.Effect<GatewayThread, never, Scope.Scope> =>
   Effect.acquireRelease(
     Effect.sync(() => started ?? new GatewayThread()),
     (thread) => Effect.promise(() => thread.close())
@@ -47,15 +47,15 @@ export const make = Effect.fnUntraced(function*(options: {
   readonly pageToken?: string | undefined
   /** Holds the admin token. Default: the data directory. */
   readonly homeDir?: string | undefined
-}): Effect.fn.Return<Functions, GatewayNotOpened | NodeSecurity.KeyNeeded | NodeSecurity.TokenFileError, Scope.Scope> {
+}): Effect.fn.Return<DataPlane, GatewayNotOpened | NodeSecurity.KeyNeeded | NodeSecurity.TokenFileError, Scope.Scope> {
   const { logStore, bootId, config, pageToken, security, thread } = options
   const context = yield* Effect.context<never>()
-  const say = Effect.runForkWith(context)
+  const runFork = Effect.runForkWith(context)
   const localToken = yield* NodeSecurity.localToken(config, {
     directory: options.homeDir ?? config.dataDir,
     hasKey: security.keyring !== undefined
   })
-  const telemetry = yield* NodeTelemetry.begin(config)
+  const telemetry = yield* NodeTelemetry.start(config)
   const gateway = yield* Effect.acquireRelease(
     Effect.tryPromise({
       try: () =>
@@ -73,10 +73,10 @@ export const make = Effect.fnUntraced(function*(options: {
           },
           ring: security.keyring?.ring,
           telemetry,
-          onSaid: ({ fields, level, message }) => void say(Effect.annotateLogs(levels[level](message), fields)),
+          onSaid: ({ fields, level, message }) => void runFork(Effect.annotateLogs(levels[level](message), fields)),
           onWritten: (line) => {
             logStore.write(NodeLogger.written(line))
-            say(written(line))
+            runFork(logFunctionLine(line))
           },
           onRefused: security.onRefused
         }),
@@ -84,7 +84,7 @@ export const make = Effect.fnUntraced(function*(options: {
     }),
     (gateway) => Effect.promise(() => gateway.close())
   )
-  if (security.keyring === undefined) yield* NodeSecurity.refuseExposed([gateway.addresses.http])
+  if (security.keyring === undefined) yield* NodeSecurity.requireLoopback([gateway.addresses.http])
   const failed = Effect.promise(() => thread.ended).pipe(
     Effect.flatMap((cause) => Effect.fail(new GatewayEnded({ cause })))
   )
@@ -98,7 +98,9 @@ const levels = {
   error: Effect.logError
 } as const
 
-const written = ({ callId, dropped, instance, level, name, text, version }: Executor.Log): Effect.Effect<void> =>
+const logFunctionLine = (
+  { callId, dropped, instance, level, name, text, version }: Executor.Log
+): Effect.Effect<void> =>
   Effect.annotateLogs(levels[level](Executor.logged.line), {
     function: name,
     version,

@@ -8,23 +8,25 @@ import * as Store from "../cluster/Store.ts"
 const current = 1
 
 /** One file is sampled from each of these directories. */
-const folders = ["cluster", "membership", "records"]
+const sampledDirectories = ["cluster", "membership", "records"]
 
 const read = (file: string): Promise<Uint8Array | undefined> => Fs.readFile(file).catch(() => undefined)
 
 /** Returns the reason this release cannot use the directory, if there is one. */
-export const problem = async (root: string): Promise<string | undefined> => {
+export const findIncompatibility = async (root: string): Promise<string | undefined> => {
   const text = new TextDecoder().decode(await read(Path.join(root, "version"))).trim()
   if (text !== "" && text !== String(current)) {
-    return later(`its version is ${text.slice(0, 20)}, this release reads ${current}`)
+    return describeNewerFormat(`its version is ${text.slice(0, 20)}, this release reads ${current}`)
   }
-  for (const folder of folders) {
+  for (const folder of sampledDirectories) {
     const [first] = await Fs.readdir(Path.join(root, folder)).catch(() => [])
     const bytes = first === undefined ? undefined : await read(Path.join(root, folder, first))
-    if (bytes !== undefined && Store.isSealedLater(bytes)) return later(`${folder}/${first} has an unknown format`)
+    if (bytes !== undefined && Store.isSealedLater(bytes)) {
+      return describeNewerFormat(`${folder}/${first} has an unknown format`)
+    }
   }
   return undefined
 }
 
-const later = (evidence: string): string =>
+const describeNewerFormat = (evidence: string): string =>
   `it was written by a newer release of Shoal (${evidence}); run that release, or use another data directory`

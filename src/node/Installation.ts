@@ -28,7 +28,7 @@ export const explain = (cause: unknown, installed: string | undefined): string =
       `(${cause instanceof Error ? cause.message.split("\n", 1)[0] : String(cause)})`
 
 /** Wraps an import in progress. Once the module has loaded, the effect completes synchronously. */
-const part = <A>(loading: Promise<A>): Effect.Effect<A> => {
+const fromImport = <A>(loading: Promise<A>): Effect.Effect<A> => {
   let loaded: A | undefined
   const settled = loading.then(
     (module) => Effect.succeed(loaded = module),
@@ -40,8 +40,8 @@ const part = <A>(loading: Promise<A>): Effect.Effect<A> => {
   )
 }
 
-export const nodeCrypto = part(import("@effect/platform-node/NodeCrypto"))
-export const nodeSocket = part(import("@effect/platform-node/NodeSocket"))
+export const nodeCrypto = fromImport(import("@effect/platform-node/NodeCrypto"))
+export const nodeSocket = fromImport(import("@effect/platform-node/NodeSocket"))
 
 let warned = false
 

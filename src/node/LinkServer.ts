@@ -22,8 +22,8 @@ import { Trials } from "../functions/StartupCheck.ts"
 import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
 import { ResponseStreams } from "./ResponseStreams.ts"
 
-export const maxQuestions = 2048
-export const maxNews = 16_384
+export const maxRequests = 2048
+export const maxNotifications = 16_384
 
 export const dropped = Metric.counter("shoal_link_dropped_total", {
   description: "Gateway messages dropped because too many were pending",
@@ -37,10 +37,10 @@ export class LinkServer extends Context.Service<LinkServer, {
   readonly drain: Effect.Effect<void>
 }>()("shoal/node/LinkServer") {}
 
-type Question = Extract<Link.ToControl, { readonly id: number }>
-type News = Exclude<Link.ToControl, Question>
+type Request = Extract<Link.ToControl, { readonly id: number }>
+type Notification = Exclude<Link.ToControl, Request>
 
-const isQuestion = (message: Link.ToControl): message is Question => "id" in message
+const isRequest = (message: Link.ToControl): message is Request => "id" in message
 
 const toView = (view: ClusterView): Link.ToGateway => ({
   _tag: "View",
@@ -66,9 +66,9 @@ interface Services {
   readonly bodies: ResponseStreams
 }
 
-type Plain = Exclude<Question, { readonly _tag: "Admin" }>
+type LookupRequest = Exclude<Request, { readonly _tag: "Admin" }>
 
-const answer = ({ catalog, cluster }: Services, question: Plain): Effect.Effect<Link.ToGateway> => {
+const handleLookup = ({ catalog, cluster }: Services, question: LookupRequest): Effect.Effect<Link.ToGateway> => {
   const { id } = question
   switch (question._tag) {
     case "Locate":
@@ -96,9 +96,9 @@ const answer = ({ catalog, cluster }: Services, question: Plain): Effect.Effect<
   }
 }
 
-const administer = (
+const handleAdmin = (
   { administration, bodies, trials }: Services,
-  question: Question & { readonly _tag: "Admin" },
+  question: Request & { readonly _tag: "Admin" },
   post: Link.ControlPort["post"]
 ): Effect.Effect<void> =>
   Effect.flatMap(
@@ -109,29 +109,32 @@ const administer = (
         : bodies.send(question.id, head, body)
   )
 
-const take = ({ bodies, catalog, cluster, figures, trials }: Services, news: News): Effect.Effect<void> => {
-  switch (news._tag) {
+const handleNotification = (
+  { bodies, catalog, cluster, figures, trials }: Services,
+  notification: Notification
+): Effect.Effect<void> => {
+  switch (notification._tag) {
     case "Started":
-      return cluster.register(news.version)
+      return cluster.register(notification.version)
     case "Stopped":
-      return cluster.deregister(news.version)
+      return cluster.deregister(notification.version)
     case "LeaseRenew":
-      return cluster.renewLease(news.version)
+      return cluster.renewLease(notification.version)
     case "LeaseEnd":
-      return cluster.endLease(news.version)
+      return cluster.endLease(notification.version)
     case "Follows":
-      return catalog.taken(news.piece)
+      return catalog.taken(notification.piece)
     case "Tried":
-      return Effect.sync(() => trials.tried(news))
+      return Effect.sync(() => trials.tried(notification))
     case "Taken":
-      return Effect.sync(() => bodies.taken(news))
+      return Effect.sync(() => bodies.acknowledge(notification))
     case "Gone":
       return Effect.sync(() => {
-        trials.gone(news.question)
-        bodies.gone(news.question)
+        trials.gone(notification.question)
+        bodies.cancel(notification.question)
       })
     case "Counted":
-      return Effect.sync(() => news.tallies.forEach((tally) => figures.add(tally)))
+      return Effect.sync(() => notification.tallies.forEach((tally) => figures.add(tally)))
     case "Drained":
       return Effect.logInfo("the gateway has finished its calls")
   }
@@ -145,14 +148,14 @@ interface Shared extends Omit<Services, "trials" | "bodies"> {
 const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort) {
   const { catalog, cluster } = shared
   const services = { ...shared, trials: new Trials(port), bodies: new ResponseStreams(port, shared.leaving) }
-  const news = yield* Queue.dropping<News>(maxNews)
-  const questions = yield* FiberSet.make<void>()
-  const fork = yield* FiberSet.runtime(questions)()
+  const notifications = yield* Queue.dropping<Notification>(maxNotifications)
+  const requests = yield* FiberSet.make<void>()
+  const fork = yield* FiberSet.runtime(requests)()
   const drop = (message: Link.ToControl) => Metric.update(Metric.withAttributes(dropped, { kind: message._tag }), 1)
-  const reply = (question: Question) =>
+  const reply = (question: Request) =>
     (question._tag === "Admin"
-      ? administer(services, question, port.post)
-      : Effect.map(answer(services, question), port.post)).pipe(
+      ? handleAdmin(services, question, port.post)
+      : Effect.map(handleLookup(services, question), port.post)).pipe(
         Effect.catchCause((cause) =>
           Cause.hasInterruptsOnly(cause)
             ? Effect.void
@@ -166,9 +169,9 @@ const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort
     open--
   })
   port.onMessage((message) => {
-    if (!isQuestion(message)) {
-      if (!Queue.offerUnsafe(news, message)) fork(drop(message))
-    } else if (open < maxQuestions) {
+    if (!isRequest(message)) {
+      if (!Queue.offerUnsafe(notifications, message)) fork(drop(message))
+    } else if (open < maxRequests) {
       open++
       fork(Effect.ensuring(reply(message), closed))
     } else fork(drop(message))
@@ -177,7 +180,10 @@ const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort
     Stream.runForEach(cluster.views, (view) => Effect.sync(() => port.post(toView(view)))),
     Stream.runForEach(catalog.changes, (change) => Effect.sync(() => port.post({ _tag: "Catalog", ...change }))),
     Effect.forever(
-      Effect.flatMap(Queue.takeAll(news), Effect.forEach((each) => take(services, each), { discard: true }))
+      Effect.flatMap(
+        Queue.takeAll(notifications),
+        Effect.forEach((each) => handleNotification(services, each), { discard: true })
+      )
     )
   ]).pipe(Effect.andThen(Effect.die("a change stream feeding the gateway ended unexpectedly")))
 }, Effect.scoped)

@@ -134,7 +134,7 @@ const make = Effect.fnUntraced(function*(
   process: NodeLayers.ProcessOptions = {}
 ): Effect.fn.Return<Context.Context<Services>, NodeError, Scope.Scope> {
   yield* Installation.check
-  const thread = yield* DataPlane.thread(process.thread) // loads while the first layers are built
+  const thread = yield* DataPlane.acquireThread(process.thread) // loads while the first layers are built
   const bootId = yield* Random.nextIntBetween(1, Member.maxBootId)
   const logStore = LogStore.make({ node: config.name, run: bootId })
   const boot = {

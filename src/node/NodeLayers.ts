@@ -77,7 +77,7 @@ export interface Boot extends ProcessOptions {
 
 export class Security extends Context.Service<Security, NodeSecurity.Security>()("shoal/node/Security") {}
 
-export class Gateway extends Context.Service<Gateway, DataPlane.Functions>()("shoal/node/Gateway") {}
+export class Gateway extends Context.Service<Gateway, DataPlane.DataPlane>()("shoal/node/Gateway") {}
 
 /** The node's metadata does not fit in a gossip message, so it has not joined. Retry with shorter tags. */
 export class TagsTooLong extends Schema.TaggedError<TagsTooLong>()("TagsTooLong", {}) {
@@ -126,7 +126,7 @@ const encodeMetadata = Effect.fnUntraced(function*(config: NodeConfig) {
   const { data, http } = (yield* Gateway).addresses
   const { address: rpc } = yield* PeerServer.PeerServer
   const { eligible = true, release, tags } = config
-  const advertise = (address: Member.Address): string => ClientAddress.told(address, advertisedHost(config))
+  const advertise = (address: Member.Address): string => ClientAddress.formatAdvertised(address, advertisedHost(config))
   const meta = { http: advertise(http), rpc: advertise(rpc), data: advertise(data), release, eligible, tags }
   // If long tags leave no room for the `files` flag, the cluster rejects functions that have assets.
   return NodeMeta.encode({ ...meta, files: true }) ?? NodeMeta.encode(meta) ?? (yield* new TagsTooLong())

@@ -19,12 +19,12 @@ import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 import * as Resume from "./upgrade/Resume.ts"
 
 /** Every step of a leave has a time limit, so a node that takes longer than this is stuck. */
-const mostLeavingMs = maxHandoverMs + maxLingerMs + Manifest.longestCallMs + 60_000
+const maxLeaveMs = maxHandoverMs + maxLingerMs + Manifest.longestCallMs + 60_000
 
-const betweenLooks = "50 millis"
+const pollInterval = "50 millis"
 
 export type Run = (
-  config: NodeConfig & { readonly handlers?: Handler.Settings; readonly program: NodeUpgrades.Running },
+  config: NodeConfig & { readonly handlers?: Handler.Settings; readonly program: NodeUpgrades.Program },
   onReady: (ready: Node.Ready) => void,
   onListening?: (ready: Node.Ready) => void
 ) => Effect.Effect<void, Node.NodeError>
@@ -33,22 +33,25 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
   const successor: InPlace.Successor = {}
   const running = Effect.gen(function*() {
     const [manages, isSeen] = [ServiceManager.variables(process.env), isWatched()]
-    const socket = yield* handedOver
+    const socket = yield* inheritedSocket
     const { program } = config
-    if (config.releases !== undefined && config.release !== program.version) return yield* hidden(config)
-    const told = isLaunched() ? yield* launchedFor(config.dataDir) : undefined
-    const resumed: Resume.Resumed<typeof config> = told?.home === undefined
+    if (config.releases !== undefined && config.release !== program.version) return yield* releaseFlagConflict(config)
+    const launchInfo = isLaunched() ? yield* readLaunchInfo(config.dataDir) : undefined
+    const resumed: Resume.Resumed<typeof config> = launchInfo?.home === undefined
       ? yield* Resume.resume(config, { program, args: process.argv.slice(2), env: process.env, socket })
-      : { config, home: told.home }
-    const launched = told?.id === resumed.launch ? undefined : told
-    const home = { ...resumed.home, ...(told?.installed === undefined ? {} : { installed: told.installed }) }
+      : { config, home: launchInfo.home }
+    const launched = launchInfo?.id === resumed.launch ? undefined : launchInfo
+    const home = {
+      ...resumed.home,
+      ...(launchInfo?.installed === undefined ? {} : { installed: launchInfo.installed })
+    }
     // A replacement node cannot become master until it has proved healthy.
     const own = launched === undefined ? resumed.config : {
       ...config,
       name: launched.name ?? config.name,
       eligible: false
     }
-    const releases = own.releases === undefined ? undefined : (yield* parts).of(own, {
+    const releases = own.releases === undefined ? undefined : (yield* loadUpgrades).of(own, {
       program,
       home,
       launched,
@@ -60,22 +63,22 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
     const manager = yield* ServiceManager.make(process.env, process.pid)
     const fork = Effect.runForkWith(yield* Effect.context<never>())
     const scope = yield* Effect.scope
-    const reporting = (reports: Effect.Effect<unknown>) => void fork(Effect.forkIn(reports, scope))
+    const forkReport = (reports: Effect.Effect<unknown>) => void fork(Effect.forkIn(reports, scope))
     const begin = (ready: Node.Ready) => {
       onListening?.(ready)
       V8Flags.keep()
       IdleHeap.shrink()
       const watch = Effect.forkIn(resumed.onReady ?? Effect.void, scope)
-      reporting(started(ready, manager, Effect.map(watch, () => onReady(ready))))
+      forkReport(reportWhenReady(ready, manager, Effect.map(watch, () => onReady(ready))))
     }
     const onLeaving = () => {
       if (manager === undefined) return
       const report = successor.next === undefined
         ? ServiceManager.reportEnd(manager, "leaving the cluster and finishing calls in progress")
         : ServiceManager.reportChange(manager, "restarting with another release once calls have finished")
-      reporting(Effect.timeoutOption(report, mostLeavingMs))
+      forkReport(Effect.timeoutOption(report, maxLeaveMs))
     }
-    if (launched !== undefined) yield* isFree(own.dataDir)
+    if (launched !== undefined) yield* awaitUnlocked(own.dataDir)
     yield* Node.run(own, begin, {
       thread,
       handlers: config.handlers,
@@ -94,11 +97,11 @@ const afterLeaving = ({ failure, next }: InPlace.Successor): Effect.Effect<void,
   return failure === undefined ? Effect.void : Effect.fail(new Node.NodeError({ reason: "stopped", message: failure }))
 }
 
-const parts = Effect.promise(() => import("./upgrade/NodeUpgrades.ts"))
+const loadUpgrades = Effect.promise(() => import("./upgrade/NodeUpgrades.ts"))
 
 const isLaunched = (): boolean => process.env[LaunchInfo.variable] !== undefined
 
-const launchedFor = (folder: string) =>
+const readLaunchInfo = (folder: string) =>
   Effect.promise(() => import("../upgrade/drivers/External.ts")).pipe(
     Effect.flatMap((external) => external.launched(process.env, folder)),
     Effect.mapError(({ message }) => new Node.NodeError({ reason: "configuration", message }))
@@ -106,13 +109,13 @@ const launchedFor = (folder: string) =>
 
 /** During a rollback, the previous owner of the data directory may still be draining. The launcher enforces the
  * timeout. */
-const isFree = (folder: string): Effect.Effect<void> =>
+const awaitUnlocked = (folder: string): Effect.Effect<void> =>
   Effect.scoped(DirectoryLock.acquire(folder)).pipe(
-    Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced(betweenLooks) }),
+    Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced(pollInterval) }),
     Effect.ignore // the node reports other errors when it opens the directory
   )
 
-const hidden = ({ release }: NodeConfig) =>
+const releaseFlagConflict = ({ release }: NodeConfig) =>
   new Node.NodeError({
     reason: "configuration",
     message:
@@ -127,24 +130,24 @@ const isWatched = (): boolean =>
   })
 
 /** Waits for `/readyz` to succeed, then notifies the caller and the service manager. */
-const started = (
+const reportWhenReady = (
   { http, name }: Node.Ready,
   manager: ServiceManager.Manager | undefined,
-  tell: Effect.Effect<void>
+  notify: Effect.Effect<void>
 ): Effect.Effect<void> => {
   const status = (path: string) => ServiceManager.probe(`http://${http}${path}`)
   const isReady = Effect.repeat(status("/readyz"), {
     until: (code) => code === 200,
-    schedule: Schedule.spaced(betweenLooks)
+    schedule: Schedule.spaced(pollInterval)
   })
   const report = manager === undefined ? Effect.void : ServiceManager.report(manager, {
     isAlive: Effect.map(status("/healthz"), (code) => code > 0),
     status: `${name} serves ${http}`
   })
-  return isReady.pipe(Effect.andThen(tell), Effect.andThen(report))
+  return isReady.pipe(Effect.andThen(notify), Effect.andThen(report))
 }
 
-const handedOver = Effect.gen(function*() {
+const inheritedSocket = Effect.gen(function*() {
   const kept = Reexec.take(process.env)
   if (kept !== undefined) return kept
   const sockets = ServiceManager.sockets(process.env, process.pid)

@@ -43,9 +43,9 @@ export interface Security {
   readonly onRefused: (refused: Tcp.Refused) => void
 }
 
-const open: Security = { keyring: undefined, tcp: Tcp.plain, onRefused: () => {} }
+const unencrypted: Security = { keyring: undefined, tcp: Tcp.plain, onRefused: () => {} }
 
-export const refuseExposed = (addresses: ReadonlyArray<Address>): Effect.Effect<void, KeyNeeded> => {
+export const requireLoopback = (addresses: ReadonlyArray<Address>): Effect.Effect<void, KeyNeeded> => {
   const exposed = addresses.find(({ host }) => !isLoopback(host))
   return exposed === undefined ? Effect.void : Effect.fail(new KeyNeeded({ address: formatAddress(exposed) }))
 }
@@ -78,26 +78,26 @@ export const make = Effect.fnUntraced(function*(config: NodeConfig): Effect.fn.R
 > {
   const keyring = yield* Effect.provide(NodeKeyring.make(config.keys ?? []), NodeCipher.layer)
   if (keyring === undefined) {
-    yield* refuseExposed([config.bind, config.http, config.rpc, config.data])
-    return open
+    yield* requireLoopback([config.bind, config.http, config.rpc, config.data])
+    return unencrypted
   }
   yield* Effect.annotateLogs(Effect.logInfo("encrypting with a cluster key"), {
     key: keyring.ring.primary().id,
     keys: keyring.ring.keys().length
   })
-  const say = Effect.runForkWith(yield* Effect.context<never>())
+  const runFork = Effect.runForkWith(yield* Effect.context<never>())
   const clock = yield* Clock.Clock
-  const complaints = new LogThrottle()
+  const throttle = new LogThrottle()
   const onRefused = ({ reason, remote }: Tcp.Refused) => {
-    say(Metric.update(Metric.withAttributes(PeerServer.rejected, { reason: `tls ${reason}` }), 1))
-    if (!complaints.due(remote, monotonicMillis(clock))) return
-    say(Effect.annotateLogs(Effect.logWarning("rejected a connection without a valid cluster key"), {
+    runFork(Metric.update(Metric.withAttributes(PeerServer.rejected, { reason: `tls ${reason}` }), 1))
+    if (!throttle.due(remote, monotonicMillis(clock))) return
+    runFork(Effect.annotateLogs(Effect.logWarning("rejected a connection without a valid cluster key"), {
       reason,
       from: remote
     }))
   }
   const onAccepted = (key: string) =>
-    say(
+    runFork(
       keyring.use(key).pipe(
         Effect.andThen(Effect.logInfo("switched to the key that the rest of the cluster uses")),
         Effect.catch(({ message }) => Effect.logWarning("cannot switch to the cluster's key", message)),

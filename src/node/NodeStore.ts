@@ -80,7 +80,7 @@ const clean = async (folder: string): Promise<void> => {
 }
 
 /** The directory almost always exists, so it is only created after a write fails. */
-const inFolder = async <A>(folder: string, write: () => Promise<A>): Promise<A> => {
+const withDirectory = async <A>(folder: string, write: () => Promise<A>): Promise<A> => {
   try {
     return await write()
   } catch (cause) {
@@ -92,7 +92,7 @@ const inFolder = async <A>(folder: string, write: () => Promise<A>): Promise<A> 
 
 const replaceFile = async (file: string, bytes: Uint8Array, temporary: string): Promise<void> => {
   const folder = Path.dirname(file)
-  await inFolder(folder, () => writeSynced(temporary, bytes))
+  await withDirectory(folder, () => writeSynced(temporary, bytes))
   await Fs.rename(temporary, file).catch(async (cause: unknown) => {
     await Fs.rm(temporary, { force: true })
     throw cause
@@ -104,7 +104,7 @@ const appendFile = async (file: string, bytes: Uint8Array): Promise<void> => {
   const folder = Path.dirname(file)
   const size = await Fs.stat(file).then((found) => found.size, () => undefined)
   if ((size ?? 0) + bytes.length > maxFileBytes) throw tooLarge()
-  const handle = await inFolder(folder, () => Fs.open(file, "a", 0o600))
+  const handle = await withDirectory(folder, () => Fs.open(file, "a", 0o600))
   try {
     await handle.writeFile(bytes)
     await handle.sync()
@@ -220,9 +220,9 @@ export const layer = (options: {
     Store,
     Effect.gen(function*() {
       const root = Path.resolve(options.dir)
-      const later = yield* Effect.promise(() => DataVersion.problem(root))
-      if (later !== undefined) {
-        return yield* new StoreError({ operation: "read", path: root, reason: "Unknown", detail: later })
+      const incompatibility = yield* Effect.promise(() => DataVersion.findIncompatibility(root))
+      if (incompatibility !== undefined) {
+        return yield* new StoreError({ operation: "read", path: root, reason: "Unknown", detail: incompatibility })
       }
       yield* attempt("create", root, root, () => DataDirectory.make(root))
       yield* DirectoryLock.acquire(root)

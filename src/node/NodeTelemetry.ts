@@ -8,7 +8,7 @@ import * as OtelSettings from "../telemetry/otel/OtelSettings.ts"
 
 /** Exports metrics until the scope closes. Returns the settings for the gateway, or undefined if export is not
  * configured. */
-export const begin = Effect.fnUntraced(function*(
+export const start = Effect.fnUntraced(function*(
   { name, release }: Pick<NodeConfig, "name" | "release">
 ): Effect.fn.Return<OtelSettings.Settings | undefined, never, Scope.Scope> {
   const { settings, warnings } = OtelSettings.read(process.env, { instance: name, release })

@@ -44,15 +44,15 @@ const withRemedy = (bind: Address) => ({ address, cause, reason }: TransportErro
 const datagrams = (bind: Address): ReturnType<Transport["Service"]["datagrams"]> =>
   Effect.map(
     Effect.mapError(Udp.open(bind), withRemedy(bind)),
-    (opened) => opened.address.host === "::" ? forBoth(opened) : opened
+    (opened) => opened.address.host === "::" ? toDualStack(opened) : opened
   )
 
 const mapped = "::ffff:"
 
 /** Translates between IPv4 addresses and the IPv4-mapped form that a dual-stack socket uses. */
-const forBoth = (socket: Datagrams): Datagrams => ({
+const toDualStack = (socket: Datagrams): Datagrams => ({
   ...socket,
-  pull: Effect.map(socket.pull, Arr.map(({ from, payload }) => ({ payload, from: plain(from) }))),
+  pull: Effect.map(socket.pull, Arr.map(({ from, payload }) => ({ payload, from: unmapAddress(from) }))),
   sendAll: (datagrams) =>
     socket.sendAll(
       Arr.map(datagrams, (one) =>
@@ -62,7 +62,7 @@ const forBoth = (socket: Datagrams): Datagrams => ({
     )
 })
 
-const plain = (address: Address): Address =>
+const unmapAddress = (address: Address): Address =>
   address.host.startsWith(mapped) && address.host.includes(".")
     ? { host: address.host.slice(mapped.length), port: address.port }
     : address
@@ -77,7 +77,7 @@ const closeLater = (connection: Net.Socket): void => {
   connection.allowHalfOpen = true
 }
 
-const unhurriedMs = 100
+const closeDelayMs = 100
 
 /** Calls `onEnd` as soon as the connection ends, and delays notifying the reader if it returns true. The whole
  * `destroy` call is deferred, because data arriving on a destroyed stream with an open handle crashes the process. */
@@ -86,13 +86,13 @@ const endLater = (connection: Net.Socket, onEnd: () => boolean, takes?: DialOpti
   connection.push = (chunk: Uint8Array | null, encoding) => {
     if (chunk !== null && takes?.(chunk) === true) return true
     if (chunk !== null || !onEnd()) return push(chunk, encoding)
-    setTimeout(push, unhurriedMs, null)
+    setTimeout(push, closeDelayMs, null)
     return false
   }
   const destroy = connection.destroy.bind(connection)
   connection.destroy = (error) => {
     if (error === undefined || !onEnd()) return destroy(error)
-    setTimeout(destroy, unhurriedMs, error)
+    setTimeout(destroy, closeDelayMs, error)
     return connection
   }
 }
@@ -130,7 +130,7 @@ const listen = (tcp: Tcp.Tcp) =>
         yield* Effect.addFinalizer(() => Effect.sync(() => accept = undefined))
         accept = (connection) => {
           const { remoteAddress: host = "", remotePort: port = 0 } = connection
-          fork(serve(connection, (socket) => handler(socket, plain({ host, port }))))
+          fork(serve(connection, (socket) => handler(socket, unmapAddress({ host, port }))))
         }
         for (const connection of waiting) {
           waiting.delete(connection)
@@ -170,25 +170,25 @@ const serve = <R>(
   connection: Net.Socket,
   handler: (socket: Socket.Socket) => Effect.Effect<void, never, R>
 ): Effect.Effect<void, never, R> =>
-  fromDuplex(Effect.suspend(() => connection.destroyed ? Effect.fail(gone) : Effect.succeed(connection)))
+  fromDuplex(Effect.suspend(() => connection.destroyed ? Effect.fail(closedError) : Effect.succeed(connection)))
     .pipe(
       Effect.flatMap(handler),
       Effect.ignoreCause({ log: "Error", message: "connection handler failed with a defect" }),
       Effect.ensuring(Effect.sync(() => connection.destroySoon()))
     )
 
-const after = (millis: number, late: () => void): () => void => {
+const startTimer = (millis: number, late: () => void): () => void => {
   const timer = setTimeout(late, millis)
   return () => clearTimeout(timer)
 }
 
-const gone = new Socket.SocketError({ reason: new Socket.SocketCloseError({ code: 1000 }) })
+const closedError = new Socket.SocketError({ reason: new Socket.SocketCloseError({ code: 1000 }) })
 
 /** The connection opens when its reader is acquired and closes when the reader is released. */
 const dial = (tcp: Tcp.Tcp): Transport["Service"]["dial"] => (to, options) => {
   const opening = Effect.callback<Net.Socket, Socket.SocketError>((resume) => {
     const connection = tcp.connect(to, () => {
-      inTime()
+      cancelTimeout()
       closeLater(connection)
       if (options?.onEnd !== undefined) endLater(connection, options.onEnd, options.takes)
       connection.off("error", failed)
@@ -201,11 +201,11 @@ const dial = (tcp: Tcp.Tcp): Transport["Service"]["dial"] => (to, options) => {
       resume(Effect.fail(new Socket.SocketError({ reason: new Socket.SocketOpenError({ kind, cause }) })))
     }
     const abandon = () => {
-      inTime()
+      cancelTimeout()
       connection.destroy()
     }
-    const late = () => failed(new Error("Connection timed out"), "Timeout")
-    const inTime = after(options?.openTimeoutMs ?? 1000, late)
+    const onTimeout = () => failed(new Error("Connection timed out"), "Timeout")
+    const cancelTimeout = startTimer(options?.openTimeoutMs ?? 1000, onTimeout)
     connection.on("error", failed)
     return Effect.sync(abandon)
   })

@@ -11,13 +11,13 @@ import type * as Link from "../functions/protocol/Link.ts"
 
 /** The maximum number of unacknowledged bytes. */
 export const window = 256 * 1024
-export const pieceBytes = 64 * 1024
+export const chunkBytes = 64 * 1024
 /** A stream is aborted if its client stops reading for this long. */
-export const patience = "1 minute"
+export const stallTimeout = "1 minute"
 /** How long streams may continue once the node starts leaving. An endless stream would otherwise block the leave. */
-const farewell = "500 millis"
+const leaveGracePeriod = "500 millis"
 
-interface Open {
+interface StreamState {
   ahead: number
   /** Set while the window is full. */
   waiting: Deferred.Deferred<void> | undefined
@@ -28,7 +28,7 @@ interface Open {
 export class ResponseStreams {
   private readonly port: Link.ControlPort
   private readonly leaving: Effect.Effect<void>
-  private readonly open = new Map<number, Open>()
+  private readonly open = new Map<number, StreamState>()
 
   /** `leaving` completes when the node starts leaving. */
   constructor(port: Link.ControlPort, leaving: Effect.Effect<void>) {
@@ -37,7 +37,7 @@ export class ResponseStreams {
   }
 
   /** Acknowledges bytes that the client has read. */
-  taken({ bytes, question }: Link.ToControl & { readonly _tag: "Taken" }): void {
+  acknowledge({ bytes, question }: Link.ToControl & { readonly _tag: "Taken" }): void {
     const body = this.open.get(question)
     if (body === undefined) return
     body.ahead -= bytes
@@ -45,7 +45,7 @@ export class ResponseStreams {
   }
 
   /** Cancels a stream whose client has disconnected. */
-  gone(question: number): void {
+  cancel(question: number): void {
     const body = this.open.get(question)
     if (body !== undefined) Deferred.doneUnsafe(body.gone, Exit.void)
   }
@@ -53,12 +53,12 @@ export class ResponseStreams {
   /** Sends a response, and completes when the stream ends for any reason. */
   send(id: number, head: Omit<Reply, "body">, body: Stream.Stream<Uint8Array>): Effect.Effect<void> {
     return Effect.suspend(() => {
-      const open: Open = { ahead: 0, waiting: undefined, gone: Deferred.makeUnsafe() }
+      const open: StreamState = { ahead: 0, waiting: undefined, gone: Deferred.makeUnsafe() }
       this.open.set(id, open)
-      this.port.post({ _tag: "AdminReply", id, ...head, body: nothing, continues: true })
+      this.port.post({ _tag: "AdminReply", id, ...head, body: emptyBody, continues: true })
       return Effect.raceAllFirst([
-        Effect.as(Stream.runForEach(body, (bytes) => this.pieces(id, open, bytes)), true),
-        Effect.as(Effect.andThen(this.leaving, Effect.sleep(farewell)), true),
+        Effect.as(Stream.runForEach(body, (bytes) => this.sendChunks(id, open, bytes)), true),
+        Effect.as(Effect.andThen(this.leaving, Effect.sleep(leaveGracePeriod)), true),
         Effect.as(Deferred.await(open.gone), false)
       ]).pipe(
         Effect.onExit((exit) =>
@@ -73,28 +73,28 @@ export class ResponseStreams {
     })
   }
 
-  private pieces(id: number, open: Open, bytes: Uint8Array): Effect.Effect<void> {
+  private sendChunks(id: number, open: StreamState, bytes: Uint8Array): Effect.Effect<void> {
     const piece = (at: number): Effect.Effect<void> =>
       Effect.suspend(() => {
         if (at >= bytes.length) return Effect.void
-        if (open.ahead >= window) return Effect.andThen(this.reader(open), piece(at))
-        const body = bytes.slice(at, at + pieceBytes)
+        if (open.ahead >= window) return Effect.andThen(this.awaitCredit(open), piece(at))
+        const body = bytes.slice(at, at + chunkBytes)
         open.ahead += body.length
         this.port.post({ _tag: "AdminPart", id, body })
-        return piece(at + pieceBytes)
+        return piece(at + chunkBytes)
       })
     return piece(0)
   }
 
-  private reader(open: Open): Effect.Effect<void> {
+  private awaitCredit(open: StreamState): Effect.Effect<void> {
     return Effect.suspend(() => {
       open.waiting = Deferred.makeUnsafe()
       return Effect.timeoutOrElse(Deferred.await(open.waiting), {
-        duration: patience,
+        duration: stallTimeout,
         orElse: () => Deferred.succeed(open.gone, undefined)
       })
     })
   }
 }
 
-const nothing = new Uint8Array(0)
+const emptyBody = new Uint8Array(0)

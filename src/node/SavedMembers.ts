@@ -8,7 +8,7 @@ import * as Member from "../swim/Member.ts"
 import * as Saved from "../wire/Saved.ts"
 
 const path = "membership/members"
-const every = "30 seconds"
+const saveInterval = "30 seconds"
 
 export interface Loaded {
   readonly bytes: Uint8Array
@@ -52,4 +52,4 @@ export const save = (membership: Membership["Service"]): Effect.Effect<void, nev
 
 /** Saves the member list periodically. */
 export const keep = (membership: Membership["Service"]): Effect.Effect<never, never, Store.Store> =>
-  Effect.forever(Effect.andThen(Effect.sleep(every), save(membership)))
+  Effect.forever(Effect.andThen(Effect.sleep(saveInterval), save(membership)))

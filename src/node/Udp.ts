@@ -15,14 +15,14 @@ const kernelBytes = 4 * 1024 * 1024
 /** When the receive queue is full, the oldest datagrams are dropped and counted. */
 const capacity = 4096
 
-const notOpened: Readonly<Record<string, TransportError["reason"]>> = {
+const bindErrors: Readonly<Record<string, TransportError["reason"]>> = {
   EADDRINUSE: "AddressInUse",
   EADDRNOTAVAIL: "AddressNotAvailable",
   EACCES: "PermissionDenied",
   EPERM: "PermissionDenied"
 }
 
-const notSent: Readonly<Record<string, NotSent["reason"]>> = {
+const sendErrors: Readonly<Record<string, NotSent["reason"]>> = {
   EMSGSIZE: "too-large",
   EHOSTUNREACH: "unreachable",
   ENETUNREACH: "unreachable",
@@ -36,7 +36,7 @@ const notSent: Readonly<Record<string, NotSent["reason"]>> = {
 }
 
 /** The error for a destination that is not an IP address. Host names are not resolved when sending. */
-const nowhere = { code: "EADDRNOTAVAIL" }
+const notAnIpAddress = { code: "EADDRNOTAVAIL" }
 
 type Pulled = Effect.Effect<Arr.NonEmptyReadonlyArray<Incoming>, TransportError>
 
@@ -54,7 +54,7 @@ class Udp implements Datagrams {
     this.socket = socket
     socket.on(
       "message",
-      (payload, { address, port }) => this.receive({ payload, from: { host: unscoped(address), port } })
+      (payload, { address, port }) => this.receive({ payload, from: { host: stripZone(address), port } })
     )
     socket.once("close", () => this.end())
   }
@@ -92,14 +92,14 @@ class Udp implements Datagrams {
       let reason: NotSent["reason"] | undefined
       const done = (error: unknown) => {
         if (error !== null && error !== undefined) {
-          reason ??= notSent[SystemError.codeOf(error) ?? ""] ?? "unknown"
+          reason ??= sendErrors[SystemError.codeOf(error) ?? ""] ?? "unknown"
           count++
         }
         if (--left === 0) resume(reason === undefined ? Effect.void : new NotSent({ reason, count }))
       }
       for (const { payload, to } of datagrams) {
         try {
-          if (Net.isIP(to.host) === 0) done(nowhere)
+          if (Net.isIP(to.host) === 0) done(notAnIpAddress)
           else this.socket.send(payload, to.port, to.host, done)
         } catch (error) {
           done(error)
@@ -124,13 +124,13 @@ class Udp implements Datagrams {
 }
 
 /** Strips the zone ID from a link-local address. */
-const unscoped = (host: string): string => {
+const stripZone = (host: string): string => {
   const end = host.indexOf("%")
   return end < 0 ? host : host.slice(0, end)
 }
 
 /** Skips DNS, because every destination is already an IP address. */
-const literal = (
+const skipLookup = (
   host: string,
   family: unknown,
   callback: (error: NodeJS.ErrnoException | null, address: string, family: number) => void
@@ -146,13 +146,13 @@ const ignore = () => {}
 /** Binds a socket and closes it with the scope. */
 export const open = (bind: Address): Effect.Effect<Datagrams, TransportError, Scope.Scope> => {
   const opening = Effect.callback<Udp, TransportError>((resume) => {
-    const refuse = (cause: unknown, reason = notOpened[SystemError.codeOf(cause) ?? ""] ?? "Unknown") =>
+    const refuse = (cause: unknown, reason = bindErrors[SystemError.codeOf(cause) ?? ""] ?? "Unknown") =>
       resume(new TransportError({ reason, address: formatAddress(bind), cause }))
     lookup(bind.host, (error, ip) => {
       if (error !== null) return refuse(error, "AddressNotAvailable")
       const socket = Dgram.createSocket({
         type: Net.isIPv6(ip) ? "udp6" : "udp4",
-        lookup: literal,
+        lookup: skipLookup,
         recvBufferSize: kernelBytes
       })
       const failed = (cause: Error) => {

@@ -13,7 +13,8 @@ describe("SocketDirectory", () => {
       const running = new SocketDirectory(parent)
       await running.cleanup
       const kept = [Path.basename(running.path), "shoal-executor-recent", "unrelated"]
-      const script = `new (await import("${source}")).SocketFolder("${parent}"); process.kill(process.pid, "SIGKILL")`
+      const script =
+        `new (await import("${source}")).SocketDirectory("${parent}"); process.kill(process.pid, "SIGKILL")`
       assert.strictEqual(spawnSync(process.execPath, ["--input-type=module", "-e", script]).signal, "SIGKILL")
       for (const name of ["shoal-executor-recent", "shoal-executor-unused", "unrelated"]) {
         Fs.mkdirSync(Path.join(parent, name))

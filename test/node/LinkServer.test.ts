@@ -175,13 +175,13 @@ describe("LinkServer", () => {
     Effect.gen(function*() {
       const { gateway, received, settle, slow } = yield* setup
       received.length = 0
-      for (let id = 0; id < LinkServer.maxQuestions + 100; id++) gateway.post(ask("/slow", id))
+      for (let id = 0; id < LinkServer.maxRequests + 100; id++) gateway.post(ask("/slow", id))
       yield* Deferred.succeed(slow, undefined)
-      for (let round = 0; round < 200 && received.length < LinkServer.maxQuestions; round++) yield* settle
-      assert.strictEqual(received.length, LinkServer.maxQuestions)
+      for (let round = 0; round < 200 && received.length < LinkServer.maxRequests; round++) yield* settle
+      assert.strictEqual(received.length, LinkServer.maxRequests)
       gateway.post(ask("/again", 1))
       yield* settle
-      assert.strictEqual(received.length, LinkServer.maxQuestions + 1)
+      assert.strictEqual(received.length, LinkServer.maxRequests + 1)
     }))
 
   it.effect("notifies its gateways when the node leaves", () =>

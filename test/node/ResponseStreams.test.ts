@@ -31,10 +31,10 @@ describe("a streaming response", () => {
   it.effect("is delivered in full, in chunks", () =>
     Effect.gen(function*() {
       const { bodies, posted } = yield* setup
-      const long = Uint8Array.from({ length: ResponseStreams.pieceBytes + 5 }, (_, at) => at % 251)
+      const long = Uint8Array.from({ length: ResponseStreams.chunkBytes + 5 }, (_, at) => at % 251)
       yield* bodies.send(7, head, Stream.make(Uint8Array.of(1), long))
       const parts = posted.flatMap((message) => message._tag === "AdminPart" ? [message.body] : [])
-      assert.deepStrictEqual(parts.map(({ length }) => length), [1, ResponseStreams.pieceBytes, 5])
+      assert.deepStrictEqual(parts.map(({ length }) => length), [1, ResponseStreams.chunkBytes, 5])
       assert.deepStrictEqual(Buffer.concat(parts), Buffer.concat([Uint8Array.of(1), long]))
       assert.deepStrictEqual(posted[0], {
         _tag: "AdminReply",
@@ -51,10 +51,10 @@ describe("a streaming response", () => {
       const { bodies, bytes, endless, settle } = yield* setup
       yield* Effect.forkScoped(bodies.send(1, head, endless))
       yield* settle
-      const most = ResponseStreams.window + ResponseStreams.pieceBytes
+      const most = ResponseStreams.window + ResponseStreams.chunkBytes
       assert.isAtLeast(bytes(), ResponseStreams.window)
       assert.isAtMost(bytes(), most)
-      bodies.taken({ _tag: "Taken", question: 1, bytes: 100_000 })
+      bodies.acknowledge({ _tag: "Taken", question: 1, bytes: 100_000 })
       yield* settle
       assert.isAtLeast(bytes(), ResponseStreams.window + 90_000)
       assert.isAtMost(bytes(), most + 100_000)
@@ -66,8 +66,8 @@ describe("a streaming response", () => {
         const { bodies, endless, posted, settle, state } = yield* setup
         const sending = yield* Effect.forkScoped(bodies.send(1, head, endless))
         yield* settle
-        if (how === "gone") bodies.gone(1)
-        else yield* TestClock.adjust(ResponseStreams.patience)
+        if (how === "gone") bodies.cancel(1)
+        else yield* TestClock.adjust(ResponseStreams.stallTimeout)
         yield* Fiber.join(sending)
         assert.isTrue(state.interrupted)
         assert.deepStrictEqual(posted.at(-1), { _tag: "AdminEnd", id: 1, whole: false })

@@ -37,14 +37,14 @@ export interface Options {
   readonly requiresToken?: boolean | undefined
 }
 
-const answersWithin = "2 seconds"
-const atOnce = 16
+const probeTimeout = "2 seconds"
+const concurrency = 16
 
 /** Needs no subscriber, because the receiver's membership service acknowledges it. */
 const probe = Broadcast.define({ name: "shoal/probe", schema: Schema.String })
 
 /** The maximum overhead of a probe datagram, in bytes. */
-const head = 256
+const overheadBytes = 256
 
 export const make = Effect.fnUntraced(function*({ keys, membership, probes, requiresToken }: Options) {
   const cluster = yield* ClusterManager
@@ -53,20 +53,20 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
   const measure = yield* PeerProbe.make
   const { inspect } = yield* Catalog
 
-  const longest = Effect.gen(function*() {
+  const maxProbeBytes = Effect.gen(function*() {
     const { datagramBudget } = yield* membership.params
-    return datagramBudget - head
+    return datagramBudget - overheadBytes
   })
 
-  const delivered = (member: ClusterView.MemberView, size: number): Effect.Effect<boolean> =>
+  const sendProbe = (member: ClusterView.MemberView, size: number): Effect.Effect<boolean> =>
     membership.send(member.id, probe, "x".repeat(size)).pipe(
       Effect.as(true),
-      Effect.catchTag("MessageTooLarge", () => size > 64 ? delivered(member, size - 16) : Effect.succeed(false)),
+      Effect.catchTag("MessageTooLarge", () => size > 64 ? sendProbe(member, size - 16) : Effect.succeed(false)),
       Effect.orElseSucceed(() => false)
     )
 
-  const arrives = (member: ClusterView.MemberView, size: number): Effect.Effect<boolean> =>
-    Effect.map(Effect.timeoutOption(delivered(member, size), answersWithin), Option.getOrElse(() => false))
+  const probeDatagram = (member: ClusterView.MemberView, size: number): Effect.Effect<boolean> =>
+    Effect.map(Effect.timeoutOption(sendProbe(member, size), probeTimeout), Option.getOrElse(() => false))
 
   const readClock = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
     const peer = PeerAddress.peerOf(member)
@@ -79,19 +79,24 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
     return { ahead: theirs - (before + after) / 2, within: (after - before) / 2 }
   }, Effect.scoped)
 
-  const control = (member: ClusterView.MemberView): Effect.Effect<Pick<Facts.Peer, "silent" | "clock">> =>
+  const probeControl = (member: ClusterView.MemberView): Effect.Effect<Pick<Facts.Peer, "silent" | "clock">> =>
     readClock(member).pipe(
-      Effect.timeoutOrElse({ duration: answersWithin, orElse: () => Effect.fail("timed out") }),
-      Effect.match({ onSuccess: (clock) => ({ clock, silent: undefined }), onFailure: (error) => silence(error) }),
+      Effect.timeoutOrElse({ duration: probeTimeout, orElse: () => Effect.fail("timed out") }),
+      Effect.match({
+        onSuccess: (clock) => ({ clock, silent: undefined }),
+        onFailure: (error) => toUnreachable(error)
+      }),
       // An older node that rejects the request is still reachable.
       Effect.catchCause((cause) =>
         Effect.succeed(
-          Cause.pretty(cause).includes("Unknown request tag") ? { clock: undefined, silent: undefined } : silence("")
+          Cause.pretty(cause).includes("Unknown request tag")
+            ? { clock: undefined, silent: undefined }
+            : toUnreachable("")
         )
       )
     )
 
-  const closedAt = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
+  const findClosedPorts = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
     const data = Discovery.parseAddress(member.meta?.data ?? "")
     const listeners = [
       ["gossip", member.address] as const,
@@ -110,7 +115,13 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
 
   const examine = Effect.fnUntraced(function*(member: ClusterView.MemberView, long: number) {
     const [answer, isShort, isLong, closed, measured] = yield* Effect.all(
-      [control(member), arrives(member, 1), arrives(member, long), closedAt(member), measure(member)],
+      [
+        probeControl(member),
+        probeDatagram(member, 1),
+        probeDatagram(member, long),
+        findClosedPorts(member),
+        measure(member)
+      ],
       { concurrency: "unbounded" }
     )
     const peer: Facts.Peer = {
@@ -125,16 +136,16 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
 
   const checkup = Effect.gen(function*(): Effect.fn.Return<Schemas.Checkup> {
     const view = yield* cluster.view
-    const long = yield* longest
+    const long = yield* maxProbeBytes
     const others = view.members.filter(({ id, meta, status }) =>
       id !== view.self && meta !== undefined && isActive(status)
     )
     const [peers, replication, machine, held, joined] = yield* Effect.all([
-      Effect.forEach(others, (member) => examine(member, long), { concurrency: atOnce }),
+      Effect.forEach(others, (member) => examine(member, long), { concurrency: concurrency }),
       inspect,
       probes.machine,
       Effect.option(keys.list),
-      Effect.timeoutOption(membership.ready, answersWithin)
+      Effect.timeoutOption(membership.ready, probeTimeout)
     ], { concurrency: "unbounded" })
     const findings = Findings.of({
       self: view.self,
@@ -157,7 +168,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
   return { checkup }
 })
 
-const silence = (error: unknown): Pick<Facts.Peer, "silent" | "clock"> => ({
+const toUnreachable = (error: unknown): Pick<Facts.Peer, "silent" | "clock"> => ({
   clock: undefined,
   silent: typeof error === "string" && error !== ""
     ? error

@@ -7,26 +7,26 @@ type Finding = Schemas.Finding
 type Check = (facts: Facts) => Finding
 
 /** More skew than this puts log lines and node start times in the wrong order. */
-const clockMs = 1000
+const maxSkewMs = 1000
 const mib = 1024 * 1024
-export const leastDisk = 256 * mib
+export const minDiskBytes = 256 * mib
 /** Enough for one function instance, with headroom. */
-export const leastMemory = 256 * mib
-export const leastDescriptors = 1024
+export const minMemoryBytes = 256 * mib
+export const minDescriptors = 1024
 
-const good = (check: string, text: string): Finding => ({ check, isWell: true, text, remedy: null })
-const bad = (check: string, text: string, remedy: string): Finding => ({ check, isWell: false, text, remedy })
+const pass = (check: string, text: string): Finding => ({ check, isWell: true, text, remedy: null })
+const fail = (check: string, text: string, remedy: string): Finding => ({ check, isWell: false, text, remedy })
 
-const listed = (names: ReadonlyArray<string>): string =>
+const formatList = (names: ReadonlyArray<string>): string =>
   names.length <= 4 ? names.join(", ") : `${names.slice(0, 3).join(", ")} and ${names.length - 3} more`
-const idsOf = (peers: ReadonlyArray<Peer>): string => listed(peers.map(({ id }) => id))
-const counted = (count: number, what: string): string => `${count} ${what}${count === 1 ? "" : "s"}`
-const sizeOf = (bytes: number): string => `${Math.floor(bytes / mib).toLocaleString("en")} MiB`
+const idsOf = (peers: ReadonlyArray<Peer>): string => formatList(peers.map(({ id }) => id))
+const pluralize = (count: number, what: string): string => `${count} ${what}${count === 1 ? "" : "s"}`
+const formatSize = (bytes: number): string => `${Math.floor(bytes / mib).toLocaleString("en")} MiB`
 const seconds = (milliseconds: number): string => `${(Math.abs(milliseconds) / 1000).toFixed(1)} s`
 
 const members: Check = ({ hasJoined, master, members, self }) => {
   if (!hasJoined) {
-    return bad(
+    return fail(
       "members",
       `${self} has not reached any other member since it started`,
       "Check --join, --label, the key and the firewall; `shoal logs --level warn` shows why each address failed."
@@ -34,32 +34,32 @@ const members: Check = ({ hasJoined, master, members, self }) => {
   }
   const dead = members.filter(({ status }) => status === "dead").map(({ id }) => id)
   if (dead.length > 0) {
-    return bad(
+    return fail(
       "members",
-      `${listed(dead)} ${dead.length === 1 ? "has" : "have"} failed`,
+      `${formatList(dead)} ${dead.length === 1 ? "has" : "have"} failed`,
       `Start ${dead.length === 1 ? "it" : "them"} again, or run \`shoal forget ${dead[0]}\` if it will not return.`
     )
   }
   if (master === undefined) {
-    return bad(
+    return fail(
       "members",
       "there is no master: functions still run, but deploys are blocked",
       "Try again in a few seconds. If there is still no master, start more nodes."
     )
   }
   const alive = members.filter(({ status }) => status === "alive").length
-  return good("members", `${counted(alive, "node")}, ${master} is master`)
+  return pass("members", `${pluralize(alive, "node")}, ${master} is master`)
 }
 
 const clock: Check = ({ peers, self }) => {
-  const asked = peers.filter(({ clock }) => clock !== undefined)
-  const isOff = ({ clock }: Peer) => clock !== undefined && Math.abs(clock.ahead) - clock.within > clockMs
-  const off = asked.filter(isOff)
+  const measured = peers.filter(({ clock }) => clock !== undefined)
+  const isOff = ({ clock }: Peer) => clock !== undefined && Math.abs(clock.ahead) - clock.within > maxSkewMs
+  const off = measured.filter(isOff)
   const remedy = (where: string) =>
     `Synchronize the clock on ${where} with NTP, for example using chrony or systemd-timesyncd.`
-  if (off.length > 0 && off.length * 2 > asked.length && asked.length > 1) {
+  if (off.length > 0 && off.length * 2 > measured.length && measured.length > 1) {
     const ahead = off[0]?.clock?.ahead ?? 0
-    return bad(
+    return fail(
       "clock",
       `the clock on ${self} is ${seconds(ahead)} ${ahead > 0 ? "behind" : "ahead of"} the others`,
       remedy(self)
@@ -67,15 +67,15 @@ const clock: Check = ({ peers, self }) => {
   }
   if (off.length > 0) {
     const apart = off.map(({ clock, id }) => `${id} by ${seconds(clock?.ahead ?? 0)}`)
-    return bad("clock", `clocks are out of sync with ${self}: ${listed(apart)}`, remedy(idsOf(off)))
+    return fail("clock", `clocks are out of sync with ${self}: ${formatList(apart)}`, remedy(idsOf(off)))
   }
-  const unknown = peers.length - asked.length
-  const rest = unknown === 0 ? "" : `, ${counted(unknown, "node")} unknown`
-  return good(
+  const unknown = peers.length - measured.length
+  const rest = unknown === 0 ? "" : `, ${pluralize(unknown, "node")} unknown`
+  return pass(
     "clock",
-    asked.length === 0
+    measured.length === 0
       ? `no other clock to compare with${rest}`
-      : `within a second of ${counted(asked.length, "other node")}${rest}`
+      : `within a second of ${pluralize(measured.length, "other node")}${rest}`
   )
 }
 
@@ -83,33 +83,33 @@ const streams: Check = ({ peers, self }) => {
   const silent = peers.filter(({ silent }) => silent !== undefined)
   if (silent.length > 0) {
     const why = silent.map(({ id, silent }) => `${id} (${silent})`)
-    return bad(
+    return fail(
       "streams",
-      `no response on the control connection to ${listed(why)}`,
+      `no response on the control connection to ${formatList(why)}`,
       "Open the --rpc port between the machines, and check whether the other node is overloaded."
     )
   }
   const closed = peers.flatMap((peer) => peer.closed.map((address) => `${peer.id} (${address})`))
   return closed.length > 0
-    ? bad("streams", `${self} cannot connect to ${listed(closed)}`, "Open these TCP ports between the machines.")
-    : good("streams", `connected to ${counted(peers.length, "other node")}`)
+    ? fail("streams", `${self} cannot connect to ${formatList(closed)}`, "Open these TCP ports between the machines.")
+    : pass("streams", `connected to ${pluralize(peers.length, "other node")}`)
 }
 
 const datagrams: Check = ({ peers }) => {
   const lost = peers.filter(({ datagrams }) => !datagrams.short)
   return lost.length > 0
-    ? bad(
+    ? fail(
       "datagrams",
       `UDP datagrams to ${idsOf(lost)} are not acknowledged`,
       "Open the --bind port for UDP between the machines, in both directions."
     )
-    : good("datagrams", `acknowledged by ${counted(peers.length, "other node")}`)
+    : pass("datagrams", `acknowledged by ${pluralize(peers.length, "other node")}`)
 }
 
 const packetSize: Check = ({ long, peers, self }) => {
   const stalled = peers.filter(({ dropsFullPackets, silent }) => silent === undefined && dropsFullPackets === true)
   if (stalled.length > 0) {
-    return bad(
+    return fail(
       "packet size",
       `full-size TCP packets are lost between ${self} and ${idsOf(stalled)}, so code cannot be copied`,
       "Lower the MTU of these machines to that of the network between them, or allow ICMP \"fragmentation needed\"."
@@ -117,81 +117,83 @@ const packetSize: Check = ({ long, peers, self }) => {
   }
   const lost = peers.filter(({ datagrams }) => datagrams.short && !datagrams.long)
   return lost.length > 0
-    ? bad(
+    ? fail(
       "packet size",
       `datagrams of ${long} bytes are lost on the way to ${idsOf(lost)}, but smaller ones arrive`,
       "Give all nodes a smaller --datagram-size, such as 1200, or let the network forward fragments."
     )
-    : good("packet size", `datagrams of ${long} bytes and full-size TCP packets arrive`)
+    : pass("packet size", `datagrams of ${long} bytes and full-size TCP packets arrive`)
 }
 
 const disk: Check = ({ machine: { disk }, peers }) => {
   const low = [
-    ...disk !== undefined && disk.free < leastDisk ? [`${sizeOf(disk.free)} free in ${disk.folder}`] : [],
-    ...peers.flatMap(({ freeDisk = Infinity, id }) => freeDisk < leastDisk ? [`${sizeOf(freeDisk)} free on ${id}`] : [])
+    ...disk !== undefined && disk.free < minDiskBytes ? [`${formatSize(disk.free)} free in ${disk.folder}`] : [],
+    ...peers.flatMap(({ freeDisk = Infinity, id }) =>
+      freeDisk < minDiskBytes ? [`${formatSize(freeDisk)} free on ${id}`] : []
+    )
   ]
   return low.length > 0
-    ? bad(
+    ? fail(
       "disk",
-      `only ${listed(low)}`,
+      `only ${formatList(low)}`,
       "Free some space there: with a full disk the node cannot store functions or be master."
     )
-    : good("disk", disk === undefined ? "free space unknown" : `${sizeOf(disk.free)} free`)
+    : pass("disk", disk === undefined ? "free space unknown" : `${formatSize(disk.free)} free`)
 }
 
 const replication: Check = (
   { replication: { examples, problems, target, unavailable, underReplicated, unverified } }
 ) => {
-  const details = `${examples.join(", ")}${problems.length === 0 ? "" : ` (${listed(problems)})`}`
+  const details = `${examples.join(", ")}${problems.length === 0 ? "" : ` (${formatList(problems)})`}`
   if (unavailable > 0) {
-    return bad(
+    return fail(
       "replication",
-      `no reachable node has the code of ${counted(unavailable, "version")}, such as ${details}`,
+      `no reachable node has the code of ${pluralize(unavailable, "version")}, such as ${details}`,
       "Start a node that has the code, deploy it again, or erase the version with `shoal remove NAME@VERSION`."
     )
   }
   if (underReplicated > 0) {
-    return bad(
+    return fail(
       "replication",
-      `fewer than ${target} copies of ${counted(underReplicated, "version")}, such as ${details}`,
+      `fewer than ${target} copies of ${pluralize(underReplicated, "version")}, such as ${details}`,
       `${problems.length === 0 ? "Wait for the repair to finish" : "Fix the nodes named"} before you remove a machine.`
     )
   }
-  return good(
+  return pass(
     "replication",
     unverified.length === 0
-      ? `every version is on ${counted(target, "disk")}`
-      : `not verified on ${listed(unverified)}: nodes before 0.3.0 do not report their copies`
+      ? `every version is on ${pluralize(target, "disk")}`
+      : `not verified on ${formatList(unverified)}: nodes before 0.3.0 do not report their copies`
   )
 }
 
 const descriptors: Check = ({ machine: { descriptors: { limit, open } } }) => {
   const remedy =
     "Raise the open file limit: run `ulimit -n 65536` before starting the node, or set LimitNOFILE=65536 in its systemd unit."
-  if (limit < leastDescriptors) {
-    return bad("descriptors", `the node may open only ${limit} files and connections`, remedy)
+  if (limit < minDescriptors) {
+    return fail("descriptors", `the node may open only ${limit} files and connections`, remedy)
   }
-  if (open !== undefined && open > limit * 0.9) return bad("descriptors", `${open} of ${limit} are in use`, remedy)
+  if (open !== undefined && open > limit * 0.9) return fail("descriptors", `${open} of ${limit} are in use`, remedy)
   const used = open === undefined ? "" : `${open} in use, `
-  return good("descriptors", `${used}${limit === Infinity ? "no limit" : `${limit} allowed`}`)
+  return pass("descriptors", `${used}${limit === Infinity ? "no limit" : `${limit} allowed`}`)
 }
 
 const memory: Check = ({ machine: { memory } }) =>
-  memory < leastMemory
-    ? bad(
+  memory < minMemoryBytes
+    ? fail(
       "memory",
-      `only ${sizeOf(memory)} available for function instances`,
+      `only ${formatSize(memory)} available for function instances`,
       "Give the machine or container more memory, or add a node."
     )
-    : good("memory", `${sizeOf(memory)} available`)
+    : pass("memory", `${formatSize(memory)} available`)
 
 const key: Check = ({ keys }) => {
-  if (keys === undefined) return good("key", "none, the node listens on loopback only")
+  if (keys === undefined) return pass("key", "none, the node listens on loopback only")
   const unknown = keys.filter(({ problem }) => problem !== undefined).map(({ node }) => node)
   if (unknown.length > 0) {
-    return bad(
+    return fail(
       "key",
-      `could not read the keys of ${listed(unknown)}`,
+      `could not read the keys of ${formatList(unknown)}`,
       "Run `shoal key list` once these nodes are reachable."
     )
   }
@@ -199,7 +201,7 @@ const key: Check = ({ keys }) => {
   const held = new Set(keys.flatMap(({ keys }) => keys.map(({ id }) => id)))
   const [first = ""] = used
   if (used.size > 1 || keys.some(({ keys }) => !keys.some(({ id }) => id === first))) {
-    return bad(
+    return fail(
       "key",
       "nodes use different keys",
       `Run \`shoal key list\`, then \`shoal key use\` with the one that all nodes should use.`
@@ -207,30 +209,30 @@ const key: Check = ({ keys }) => {
   }
   const old = [...held].filter((id) => id !== first)
   return old.length > 0
-    ? bad(
+    ? fail(
       "key",
-      `${listed(old)} is still installed alongside ${first}`,
+      `${formatList(old)} is still installed alongside ${first}`,
       `Finish the key rotation: \`shoal key remove ${old[0]}\`, or \`shoal key use\` it first.`
     )
-    : good("key", `all nodes use ${first}`)
+    : pass("key", `all nodes use ${first}`)
 }
 
 /** A passing check with a remedy is a warning. */
 const adminApi: Check = ({ keys, requiresToken }) => {
-  if (requiresToken === true) return good("admin API", "every request needs a token")
-  if (keys === undefined) return good("admin API", "local programs need no token")
+  if (requiresToken === true) return pass("admin API", "every request needs a token")
+  if (keys === undefined) return pass("admin API", "local programs need no token")
   return {
-    ...good("admin API", "no token is needed on a loopback listener, where a proxy could expose it"),
+    ...pass("admin API", "no token is needed on a loopback listener, where a proxy could expose it"),
     remedy: "Start the node with --admin-auth required."
   }
 }
 
 const versions: Check = ({ members }) => {
-  const here = members.filter(({ status }) => Member.isActive(status))
-  const releases = Map.groupBy(here, ({ release }) => release ?? "unknown")
-  if (releases.size < 2) return good("versions", `all nodes run ${[...releases.keys()][0] ?? "unknown"}`)
-  const groups = [...releases].map(([release, nodes]) => `${release} on ${listed(nodes.map(({ id }) => id))}`)
-  return bad(
+  const active = members.filter(({ status }) => Member.isActive(status))
+  const releases = Map.groupBy(active, ({ release }) => release ?? "unknown")
+  if (releases.size < 2) return pass("versions", `all nodes run ${[...releases.keys()][0] ?? "unknown"}`)
+  const groups = [...releases].map(([release, nodes]) => `${release} on ${formatList(nodes.map(({ id }) => id))}`)
+  return fail(
     "versions",
     `nodes run different releases: ${groups.join("; ")}`,
     "Finish upgrading the remaining nodes."

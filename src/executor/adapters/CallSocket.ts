@@ -6,7 +6,7 @@ import { Duplex } from "node:stream"
 import type { Call } from "../Call.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
 import * as StackTraces from "../StackTraces.ts"
-import { Answer } from "./ResponseParser.ts"
+import { ResponseParser } from "./ResponseParser.ts"
 
 type Done = (error?: Error | null) => void
 
@@ -33,11 +33,11 @@ export class CallSocket extends Duplex {
   readonly remoteFamily: "IPv4" | "IPv6" | undefined
   readonly remotePort = 0
   readonly #call: Call
-  readonly #answer: Answer
+  readonly #parser: ResponseParser
   readonly #settle: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
   #chunked = false
   #begun = false
-  #room = true
+  #hasCredit = true
   #resume: Done | undefined
 
   constructor(call: Call) {
@@ -50,10 +50,10 @@ export class CallSocket extends Duplex {
     this.encrypted = origin?.startsWith("https:") === true
     this.remoteAddress = client
     this.remoteFamily = client === undefined ? undefined : client.includes(":") ? "IPv6" : "IPv4"
-    this.#answer = new Answer(call.head.method, {
+    this.#parser = new ResponseParser(call.head.method, {
       onHead: (head) => call.stream.head(Buffer.from(JSON.stringify(head))),
       onData: (chunk) => {
-        this.#room = call.stream.write(chunk)
+        this.#hasCredit = call.stream.write(chunk)
       },
       onEnd: resolve
     })
@@ -65,12 +65,12 @@ export class CallSocket extends Duplex {
 
   /** Whether the response headers have been written. */
   get hasBegun(): boolean {
-    return this.#answer.hasBegun
+    return this.#parser.hasBegun
   }
 
   /** Fails the call, or only logs the error if the response is already complete. */
   fail(error: unknown): void {
-    if (this.#answer.isDone) console.error(`error after the response was sent: ${StackTraces.describe(error)}`)
+    if (this.#parser.isDone) console.error(`error after the response was sent: ${StackTraces.describe(error)}`)
     else this.#settle.reject(error)
   }
 
@@ -85,7 +85,7 @@ export class CallSocket extends Duplex {
     const { body, head } = this.#call
     const isSized = head.headers.some(([name]) => name === "content-length")
     // Only use chunked encoding for a non-empty body, because apps take it as a sign that there is something to parse.
-    this.#chunked = !isSized && body !== undefined && await body.filled()
+    this.#chunked = !isSized && body !== undefined && await body.hasData()
     this.push(headOf(this.#call, this.#chunked))
     this.#begun = true
     this._read()
@@ -107,13 +107,13 @@ export class CallSocket extends Duplex {
   }
 
   override _write(chunk: Buffer, _encoding: BufferEncoding, done: Done): void {
-    const wrong = this.#answer.push(chunk)
-    if (wrong !== undefined) {
-      const mistake = new StackTraces.Mistake(wrong)
+    const problem = this.#parser.push(chunk)
+    if (problem !== undefined) {
+      const mistake = new StackTraces.UsageError(problem)
       this.#settle.reject(mistake)
       return done(mistake)
     }
-    if (this.#room || this.#answer.isDone) done()
+    if (this.#hasCredit || this.#parser.isDone) done()
     else this.#resume = done
   }
 
@@ -157,15 +157,15 @@ export class CallSocket extends Duplex {
   }
 
   #close(): void {
-    if (this.#answer.end()) return
-    this.#settle.reject(new StackTraces.Mistake("the app closed the connection before its response was complete"))
+    if (this.#parser.end()) return
+    this.#settle.reject(new StackTraces.UsageError("the app closed the connection before its response was complete"))
   }
 
   /** Completes the write in a later turn, like a real socket. The server assumes that it cannot complete within the
    * same tick. */
   #writable(): void {
     const resume = this.#resume
-    this.#room = true
+    this.#hasCredit = true
     this.#resume = undefined
     if (resume !== undefined) setImmediate(resume)
   }

@@ -21,10 +21,10 @@ const add = (lists: Lists, name: string, value: string): void => {
   else Object.defineProperty(lists, name, { value: [value], enumerable: true, configurable: true, writable: true })
 }
 
-const joined = (lists: Lists): Record<string, string> =>
+const joinValues = (lists: Lists): Record<string, string> =>
   Object.fromEntries(Object.entries(lists).map(([name, values]) => [name, values.join(",")]))
 
-const wholeOf = (call: Call): Promise<Buffer> => {
+const readBody = (call: Call): Promise<Buffer> => {
   const { promise, reject, resolve } = Promise.withResolvers<Buffer>()
   const { body } = call
   if (body === undefined) return Promise.resolve(Buffer.alloc(0))
@@ -74,8 +74,8 @@ const eventOf = (head: Executor.CallHead, bytes: Buffer): Fields => {
     rawPath,
     rawQueryString,
     ...(cookies.length === 0 ? {} : { cookies }),
-    headers: joined(headers),
-    ...(hasQuery ? { queryStringParameters: joined(parameters) } : {}),
+    headers: joinValues(headers),
+    ...(hasQuery ? { queryStringParameters: joinValues(parameters) } : {}),
     requestContext: {
       accountId: "anonymous",
       apiId: "shoal",
@@ -98,7 +98,7 @@ const eventOf = (head: Executor.CallHead, bytes: Buffer): Fields => {
 }
 
 /** Builds the Lambda context, including the legacy `done`, `fail` and `succeed` callbacks. */
-const contextOf = (call: Call, about: Control.StartHead, answer: Answer): Fields => ({
+const contextOf = (call: Call, about: Control.StartHead, answer: Callback): Fields => ({
   callbackWaitsForEmptyEventLoop: true,
   functionName: about.name,
   functionVersion: about.version,
@@ -109,11 +109,11 @@ const contextOf = (call: Call, about: Control.StartHead, answer: Answer): Fields
   logStreamName: about.version,
   getRemainingTimeInMillis: () => Math.max(0, call.context.deadline - Date.now()),
   done: answer,
-  fail: (error: unknown) => answer(error ?? new StackTraces.Mistake("the handler called context.fail()")),
+  fail: (error: unknown) => answer(error ?? new StackTraces.UsageError("the handler called context.fail()")),
   succeed: (result: unknown) => answer(null, result)
 })
 
-type Answer = (error?: unknown, result?: unknown) => void
+type Callback = (error?: unknown, result?: unknown) => void
 
 /** Settles with the handler's return value or callback result, whichever comes first. */
 const resultOf = (
@@ -123,7 +123,7 @@ const resultOf = (
 ) => {
   const { promise, reject, resolve } = Promise.withResolvers<unknown>()
   let answered = false
-  const answer: Answer = (error, result) => {
+  const answer: Callback = (error, result) => {
     if (answered) return console.error("the handler responded twice; the second response is ignored")
     answered = true
     if (error === undefined || error === null) resolve(result)
@@ -144,14 +144,14 @@ const resultOf = (
 /** A result without `statusCode` becomes the response body. */
 const responseOf = (result: unknown): Response => {
   if (!isObject(result) || !("statusCode" in result)) {
-    if (result === undefined) throw new StackTraces.Mistake("the handler returned nothing: is a `return` missing?")
+    if (result === undefined) throw new StackTraces.UsageError("the handler returned nothing: is a `return` missing?")
     const text = typeof result === "string" ? result : JSON.stringify(result)
     return new Response(text, { headers: { "content-type": "application/json" } })
   }
   const { body, cookies, headers, isBase64Encoded, multiValueHeaders, statusCode } = result
   const status = Number(statusCode)
   if (!Number.isInteger(status) || status < 200 || status > 599) {
-    throw new StackTraces.Mistake(`the handler returned ${String(statusCode)} as its statusCode`)
+    throw new StackTraces.UsageError(`the handler returned ${String(statusCode)} as its statusCode`)
   }
   const all = new Headers()
   for (const [name, value] of entriesOf(headers)) all.set(name, String(value))
@@ -171,6 +171,6 @@ const entriesOf = (fields: unknown): ReadonlyArray<[string, unknown]> =>
 
 export const make = (handler: Method, about: Control.StartHead): Handler => async (call) => {
   call.awaits = "the handler's promise or callback"
-  const event = eventOf(call.head, await wholeOf(call))
+  const event = eventOf(call.head, await readBody(call))
   await ResponseWriter.send(call, responseOf(await resultOf(handler, call, { event, about })))
 }

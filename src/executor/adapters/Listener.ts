@@ -7,7 +7,7 @@ import { CallSocket } from "./CallSocket.ts"
 
 /** How long a call may take to respond after an unhandled rejection. Express 4 never responds if an async handler
  * rejects. */
-const lostMs = 1000
+const rejectionGraceMs = 1000
 /** Large enough for any request that the gateway accepts. */
 const maxHeaderSize = 256 * 1024
 
@@ -26,7 +26,7 @@ const isEmitter = (value: unknown): value is Http.Server =>
   && methodOf(value, "listen") !== undefined
 
 /** Extracts the server or listener through the framework's embedding API. */
-const embedded = async (app: object): Promise<unknown> => {
+const unwrapApp = async (app: object): Promise<unknown> => {
   const ready = methodOf(app, "ready")
   if (ready !== undefined && "server" in app) { // fastify
     await ready()
@@ -56,7 +56,7 @@ const serverOf = async (app: unknown): Promise<Http.Server | undefined> => {
     for (const listener of app.listeners("request")) server.on("request", (...values) => listener.apply(app, values))
     return server
   }
-  return serverOf(await embedded(app))
+  return serverOf(await unwrapApp(app))
 }
 
 /** Calls request listeners directly, because `emit` discards their results and promises. */
@@ -78,7 +78,7 @@ const run = async (response: Http.ServerResponse, listener: () => unknown): Prom
   response.on("error", (error) => socket.fail(error))
   try {
     const returned = await listener()
-    if (ResponseWriter.isReply(returned) && !response.headersSent) await socket.reply(returned)
+    if (ResponseWriter.isResponseLike(returned) && !response.headersSent) await socket.reply(returned)
   } catch (error) {
     socket.fail(error)
   }
@@ -92,7 +92,7 @@ export const find = async (app: unknown): Promise<Handler | undefined> => {
   return async (call) => {
     const socket = new CallSocket(call)
     call.awaits = "response.end()"
-    call.onLost = (error) => setTimeout(() => socket.hasBegun || socket.fail(error), lostMs)
+    call.onLost = (error) => setTimeout(() => socket.hasBegun || socket.fail(error), rejectionGraceMs)
     server.emit("connection", socket)
     void socket.begin()
     await socket.answered

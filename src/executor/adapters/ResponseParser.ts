@@ -35,12 +35,12 @@ const endOfHead = (bytes: Uint8Array): number => {
   return -1
 }
 
-export class Answer {
+export class ResponseParser {
   readonly #sink: Sink
   readonly #bodiless: boolean
   #state: State = "head"
   /** The incomplete header block or line. */
-  #held: Uint8Array = nothing
+  #pending: Uint8Array = nothing
   /** The bytes remaining in the body or the current chunk. */
   #left = 0
 
@@ -90,13 +90,13 @@ export class Answer {
   }
 
   #head(bytes: Uint8Array): Uint8Array | string {
-    const head = join(this.#held, bytes)
+    const head = join(this.#pending, bytes)
     const end = endOfHead(head)
     if (end === -1) {
-      this.#held = head
+      this.#pending = head
       return head.length > maxHead ? "the response headers are too large" : nothing
     }
-    this.#held = nothing
+    this.#pending = nothing
     const [first = "", ...lines] = latin1(head.subarray(0, end)).split(/\r?\n/)
     const status = Number(/^HTTP\/1\.[01] (\d{3})\b/.exec(first)?.[1])
     if (Number.isNaN(status)) return "the app wrote an invalid HTTP response"
@@ -141,14 +141,14 @@ export class Answer {
   /** Parses a chunk size, a chunk terminator or a trailer. */
   #line(bytes: Uint8Array): Uint8Array | string {
     const end = bytes.indexOf(newline)
-    this.#held = join(this.#held, end === -1 ? bytes : bytes.subarray(0, end))
-    if (this.#held.length > maxLine) {
+    this.#pending = join(this.#pending, end === -1 ? bytes : bytes.subarray(0, end))
+    if (this.#pending.length > maxLine) {
       if (this.#state !== "trailer") return "the response body has invalid chunked encoding"
-      this.#held = this.#held.slice(0, maxLine)
+      this.#pending = this.#pending.slice(0, maxLine)
     }
     if (end === -1) return nothing
-    const line = latin1(this.#held).trim()
-    this.#held = nothing
+    const line = latin1(this.#pending).trim()
+    this.#pending = nothing
     if (this.#state === "chunk-end") {
       if (line !== "") return "the response body has invalid chunked encoding"
       this.#state = "chunk-size"

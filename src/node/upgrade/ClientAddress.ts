@@ -15,7 +15,7 @@ export class AddressNotTaken extends Schema.TaggedError<AddressNotTaken>()("Addr
 const unspecified = new Set(["0.0.0.0", "::"])
 
 /** Formats an address for other members, replacing a wildcard host with `reachable`. */
-export const told = (address: Address, reachable: string): string =>
+export const formatAdvertised = (address: Address, reachable: string): string =>
   formatAddress(unspecified.has(address.host) ? { ...address, host: reachable } : address)
 
 /** Starts serving on an inherited socket and advertises its address. Calling it again has no effect. */
@@ -30,5 +30,5 @@ export const take = Effect.fnUntraced(function*(descriptor: number, node: {
     try: () => gateway.takeAddress(descriptor),
     catch: (error) => new AddressNotTaken({ message: error instanceof Error ? error.message : String(error) })
   })
-  yield* member.updateMetadata((meta) => NodeMetadata.changed(meta, { http: told(address, reachable) }))
+  yield* member.updateMetadata((meta) => NodeMetadata.changed(meta, { http: formatAdvertised(address, reachable) }))
 })

@@ -32,13 +32,13 @@ import type { Security } from "../NodeSecurity.ts"
 import * as ClientAddress from "./ClientAddress.ts"
 import * as LocalState from "./LocalState.ts"
 
-export interface Running {
+export interface Program {
   readonly version: string
   readonly entry: string
 }
 
 export interface Process {
-  readonly program: Running
+  readonly program: Program
   readonly home: LaunchInfo.Home
   readonly launched: LaunchInfo.LaunchInfo | undefined
   /** The version that this node fell back from. */
@@ -50,7 +50,7 @@ export interface Process {
   readonly successor: InPlace.Successor
 }
 
-export interface Opened {
+export interface RunningNode {
   readonly gossip: Address
   /** The node's advertised host. */
   readonly reachable: string
@@ -68,10 +68,10 @@ const step = Broadcast.define({
   name: "shoal-release",
   schema: Schema.Struct({ at: Schema.Finite, version: Schema.String, text: Schema.String })
 })
-const announceWithin = "1 second"
+const announceTimeout = "1 second"
 
 const isReady = (address: Address): Effect.Effect<boolean> =>
-  ServiceManager.probe(`http://${ClientAddress.told(address, "127.0.0.1")}/readyz`).pipe(
+  ServiceManager.probe(`http://${ClientAddress.formatAdvertised(address, "127.0.0.1")}/readyz`).pipe(
     Effect.timeoutOrElse({ duration: "2 seconds", orElse: () => Effect.succeed(0) }),
     Effect.map((status) => status === 200)
   )
@@ -79,7 +79,9 @@ const isReady = (address: Address): Effect.Effect<boolean> =>
 /** Stops a node that has been replaced. It gives up its socket early only if a local replacement shares it.
  * Otherwise clients keep connecting until they discover the new node. */
 export const leave = (
-  { askToLeave, gateway }: Pick<Opened, "askToLeave"> & { readonly gateway: Pick<Gateway.Gateway, "yieldAddress"> },
+  { askToLeave, gateway }: Pick<RunningNode, "askToLeave"> & {
+    readonly gateway: Pick<Gateway.Gateway, "yieldAddress">
+  },
   successor: InPlace.Successor,
   external: Pick<External.External, "end"> | undefined
 ): Effect.Effect<void> =>
@@ -89,7 +91,7 @@ export const leave = (
   })
 
 /** Explains why a replacement node has met no other member, using the last error logged for a seed. */
-const joinFailure = ({ logStore, member }: Opened): Effect.Effect<string | undefined> =>
+const joinFailure = ({ logStore, member }: RunningNode): Effect.Effect<string | undefined> =>
   Effect.map(member.members, (members) => {
     if (members.filter(({ status }) => status === "alive").length > 1) return undefined
     const { lines } = logStore.since(0, { most: 500, size: 64 * 1024 })
@@ -97,10 +99,10 @@ const joinFailure = ({ logStore, member }: Opened): Effect.Effect<string | undef
     return `could not join the cluster: ${error ?? "no seed answered"}; check the key, the label and the firewall`
   })
 
-const ownNode = (
+const makeLocalNode = (
   config: NodeConfig,
   process: Process,
-  node: Opened,
+  node: RunningNode,
   external: External.External | undefined
 ): LocalNode["Service"] => {
   const { home, launched, program, successor } = process
@@ -126,7 +128,7 @@ const ownNode = (
         node.member.updateMetadata((meta) => NodeMetadata.changed(meta, { eligible }))
       ),
     announce: (announced) =>
-      Effect.ignore(Effect.timeoutOption(node.member.broadcast(step, announced), announceWithin)),
+      Effect.ignore(Effect.timeoutOption(node.member.broadcast(step, announced), announceTimeout)),
     takeAddress: Effect.gen(function*() {
       if (socket !== undefined) yield* Effect.orDie(ClientAddress.take(socket, node))
       isCandidate = false
@@ -141,11 +143,11 @@ const ownNode = (
 }
 
 /** Long enough for a node to hand over its code, linger and finish its calls. */
-const patienceMs = ({ lingerMs = defaultLingerMs }: NodeConfig): number =>
+const stopTimeoutMs = ({ lingerMs = defaultLingerMs }: NodeConfig): number =>
   maxHandoverMs + lingerMs + Manifest.longestCallMs + 60_000
 
 export type Make = (
-  node: Opened
+  node: RunningNode
 ) => Layer.Layer<Upgrades, SourceError, Catalog | ClusterManager | Figures>
 
 /** Returns undefined if no release source is configured. */
@@ -158,19 +160,19 @@ export const of = (config: NodeConfig, process: Process): Make | undefined => {
 const infrastructure = (
   config: NodeConfig & { readonly releases: Releases },
   { home, isWatched, launched, manager, successor }: Process,
-  { gateway, gossip }: Opened
+  { gateway, gossip }: RunningNode
 ): Layer.Layer<Infrastructure> => {
   const { infrastructure: kind = isWatched ? "in-place" : "processes" } = config.releases
   const own = { config, home, gossip, http: () => gateway.served().descriptor }
   return kind === "in-place"
     ? InPlace.layer({ ...own, launch: launched?.id, manager, successor })
-    : Processes.layer({ ...own, patienceMs: patienceMs(config) })
+    : Processes.layer({ ...own, patienceMs: stopTimeoutMs(config) })
 }
 
 const layer = (
   config: NodeConfig & { readonly releases: Releases },
   process: Process,
-  node: Opened
+  node: RunningNode
 ): ReturnType<Make> => {
   const { home } = process
   const { key, plan, policy, source } = config.releases
@@ -179,12 +181,12 @@ const layer = (
     gossip: node.gossip,
     installed: home.installed,
     ring: node.security.keyring?.ring,
-    patienceMs: patienceMs(config)
+    patienceMs: stopTimeoutMs(config)
   })
   const words = [policy.upTo, ...policy.prerelease ? ["prerelease"] : [], ...policy.announce ? ["announce"] : []]
   return UpgradeNode.layer({ policy: words.join(","), announce: policy.announce, plan }).pipe(Layer.provide([
     external?.layer ?? infrastructure(config, process, node),
     Source.layer({ source, policy, key, folder: Path.join(home.dataDir, "programs") }),
-    Layer.succeed(LocalNode, ownNode(config, process, node, external))
+    Layer.succeed(LocalNode, makeLocalNode(config, process, node, external))
   ]))
 }

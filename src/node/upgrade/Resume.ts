@@ -28,7 +28,7 @@ const decodeCounted = Schema.decodeUnknownOption(
   Schema.fromJsonString(Schema.Struct({ counted: Schema.Literal(true) }))
 )
 
-export interface Started {
+export interface Invocation {
   readonly program: LaunchInfo.Home["installed"]
   readonly args: ReadonlyArray<string>
   readonly env: typeof process.env
@@ -36,7 +36,10 @@ export interface Started {
   readonly socket: number | undefined
 }
 
-const homeOf = ({ bind, data, dataDir, name, rpc }: NodeConfig, { args, env, program }: Started): LaunchInfo.Home => ({
+const homeOf = (
+  { bind, data, dataDir, name, rpc }: NodeConfig,
+  { args, env, program }: Invocation
+): LaunchInfo.Home => ({
   name,
   dataDir: Path.resolve(dataDir),
   args: [...Arguments.without(args, new Set(["key"]))],
@@ -46,9 +49,9 @@ const homeOf = ({ bind, data, dataDir, name, rpc }: NodeConfig, { args, env, pro
 })
 
 /** Replaces this process with `entry`. Returns only on failure, with the reason. */
-const becoming = async (
+const execRelease = async (
   config: NodeConfig,
-  { args, env, program, socket }: Started,
+  { args, env, program, socket }: Invocation,
   entry: string
 ): Promise<string> => {
   if (!Fs.existsSync(entry)) return `${entry} does not exist`
@@ -84,7 +87,7 @@ export interface Resumed<C> {
  * exit. */
 export const resume = Effect.fnUntraced(function*<C extends NodeConfig>(
   config: C,
-  started: Started
+  started: Invocation
 ): Effect.fn.Return<Resumed<C>, never, Scope.Scope> {
   const home = homeOf(config, started)
   const { dataDir: root, installed } = home
@@ -96,7 +99,7 @@ export const resume = Effect.fnUntraced(function*<C extends NodeConfig>(
   const served = mustCount ? yield* CrashLoop.countStart(root, last) : last
   const { entry, version } = ActiveRelease.isNewer(served, installed) ? served : installed
   if (version !== started.program.version && (resumedBy === undefined || served !== last)) {
-    const problem = yield* Effect.promise(() => becoming(config, { ...started, program: installed }, entry))
+    const problem = yield* Effect.promise(() => execRelease(config, { ...started, program: installed }, entry))
     yield* Effect.annotateLogs(
       Effect.logWarning("cannot start the last active release, falling back to the installed one"),
       { version, problem }

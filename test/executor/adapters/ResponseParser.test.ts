@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
-import { Answer } from "../../../src/executor/adapters/ResponseParser.ts"
+import { ResponseParser } from "../../../src/executor/adapters/ResponseParser.ts"
 
 const Size = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 50 }))
 const Parts = Schema.Array(Schema.Array(Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 255 }))))
@@ -8,7 +8,7 @@ const Parts = Schema.Array(Schema.Array(Schema.Int.check(Schema.isBetween({ mini
 /** Parses a response in chunks of these sizes. */
 const read = (bytes: Uint8Array, sizes: ReadonlyArray<number>, method = "GET") => {
   const seen = { status: 0, headers: Array<readonly [string, string]>(), body: Array<number>(), ends: 0 }
-  const answer = new Answer(method, {
+  const answer = new ResponseParser(method, {
     onHead: ({ headers, status }) => void Object.assign(seen, { status, headers }),
     onData: (chunk) => void seen.body.push(...chunk),
     onEnd: () => void seen.ends++

@@ -9,7 +9,10 @@ it("A published port prevents a second container, but an exposed port does not",
   assert.isUndefined(obstacle({ NetworkMode: "bridge" }))
   assert.isUndefined(obstacle({ PortBindings: { "8080/tcp": null } }))
   assert.isUndefined(obstacle({ PortBindings: { "8080/tcp": [] } }))
-  assert.match(obstacle({ PortBindings: { "8080/tcp": [{ HostPort: "80" }] } }) ?? "", /^the container a binds host ports/)
+  assert.match(
+    obstacle({ PortBindings: { "8080/tcp": [{ HostPort: "80" }] } }) ?? "",
+    /^the container a binds host ports/
+  )
   assert.match(obstacle({ NetworkMode: "host" }) ?? "", /in-place$/)
 })
 
