@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as RpcMessage from "effect/rpc/RpcMessage"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
+import * as Bytes from "../wire/Bytes.ts"
 import * as LookupFrames from "./LookupFrames.ts"
 
 /** A pre-encoded frame. When used as a payload, it is sent as is in place of the whole message. */
@@ -39,13 +40,6 @@ const toMessage = (frame: LookupFrames.Asked | LookupFrames.Answered): unknown =
 
 const empty = new Uint8Array(0)
 
-const joined = (first: Uint8Array, second: Uint8Array): Uint8Array => {
-  const bytes = new Uint8Array(first.length + second.length)
-  bytes.set(first)
-  bytes.set(second, first.length)
-  return bytes
-}
-
 /** The maximum size of a frame's varint length prefix. */
 const maxLengthBytes = 10
 
@@ -66,11 +60,11 @@ const frameAt = (bytes: Uint8Array, from: number): { readonly end: number; reado
 
 export const make = (library: RpcSerialization.Parser): Parser => {
   /** An incomplete header or lookup frame, buffered until more data arrives. */
-  let held = empty
+  let held: Uint8Array = empty
   /** The bytes remaining in the current Effect frame. */
   let missing = 0
   const decode = (data: Uint8Array): ReadonlyArray<unknown> => {
-    const bytes = held.length === 0 ? data : joined(held, data)
+    const bytes = held.length === 0 ? data : Bytes.concat([held, data])
     held = empty
     let messages: ReadonlyArray<unknown> = []
     const append = (more: ReadonlyArray<unknown>): void => {

@@ -25,6 +25,7 @@ import * as Socket from "effect/socket/Socket"
 import * as Tracer from "effect/Tracer"
 import { formatAddress, HandshakeFailed, Transport } from "../membership/Transport.ts"
 import type { Address } from "../swim/Member.ts"
+import * as Bytes from "../wire/Bytes.ts"
 import * as FrameLimit from "./FrameLimit.ts"
 import * as FrameParser from "./FrameParser.ts"
 import * as Hello from "./Hello.ts"
@@ -90,13 +91,13 @@ export interface Serialization {
 }
 
 /** The name and layout digest of the binary serialization in release 0.1.0. */
-const first = { name: "binary+check-ups/effect-4.1.0", layout: "92eecfecdc835a31" }
+const first = { name: "binary+look-ups/effect-4.1.0", layout: "92eecfecdc835a31" }
 
 /** Lists the serializations in order of preference. The binary format's name includes its layout digest, so nodes
  * with incompatible Effect versions fall back to NDJSON. */
 export const serializationsOf = (layout: string): ReadonlyArray<Serialization> => [
   {
-    names: [`binary+check-ups/${layout}`, ...(layout === first.layout ? [first.name] : [])],
+    names: [`binary+look-ups/${layout}`, ...(layout === first.layout ? [first.name] : [])],
     layer: FrameLimit.layer(FrameParser.layer),
     hasShortFrames: true
   },
@@ -141,14 +142,11 @@ export const readHello = Effect.fnUntraced(function*(pull: Pull): Effect.fn.Retu
   { readonly hello: Hello.Hello; readonly size: number; readonly pull: Pull },
   Socket.SocketError | HelloRejected
 > {
-  let bytes = new Uint8Array(0)
+  let bytes: Uint8Array = new Uint8Array(0)
   while (true) {
     for (const chunk of yield* pull) {
       const part = typeof chunk === "string" ? new TextEncoder().encode(chunk) : chunk
-      const joined = new Uint8Array(bytes.length + part.length)
-      joined.set(bytes)
-      joined.set(part, bytes.length)
-      bytes = joined
+      bytes = Bytes.concat([bytes, part])
     }
     const result = Hello.read(bytes)
     if (Result.isFailure(result)) return yield* new HelloRejected({ reason: result.failure })
