@@ -54,7 +54,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       "functions.sendBundle": ({ body, params }) =>
         Effect.flatMap(loadBackup, (_) => _.receiveBundle(params.digest, body)),
       "release.status": () => UpgradeRoutes.read(upgrades),
-      "release.change": ({ body }) => UpgradeRoutes.tell(upgrades, body),
+      "release.change": ({ body }) => UpgradeRoutes.runCommand(upgrades, body),
       openApi: () => json(200, document()),
       metrics: () => metrics
     })

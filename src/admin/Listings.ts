@@ -109,7 +109,7 @@ export const functions = Effect.fnUntraced(function*(query: string, figures: Sta
       const one = toListed(record, known)
       return calls === undefined ? one : { ...one, calls: { ...calls.get(record.name) ?? noCalls } }
     }
-    const body = yield* Batching.jsonArray(page, (some) => encodeJson(some.map(listed)))
+    const body = yield* Batching.encodeJsonArray(page, (some) => encodeJson(some.map(listed)))
     return { status: 200, contentType: "application/json", body }
   })
   return yield* paginate(query, records, ({ name }) => name, reply)

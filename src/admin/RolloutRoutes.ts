@@ -6,7 +6,7 @@ import { Catalog } from "../catalog/Catalog.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { Starter } from "../functions/StartupCheck.ts"
 import * as Rollback from "../rollout/Rollback.ts"
-import type { RolloutController, Seen } from "../rollout/RolloutController.ts"
+import type { RolloutController, RolloutStatus } from "../rollout/RolloutController.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import * as AdminError from "./AdminError.ts"
 import { perPercent, toStepwise } from "./RolloutView.ts"
@@ -40,7 +40,7 @@ export const makePlan = (steps: Schemas.Steps): Effect.Effect<RolloutState.Plan,
   )
 }
 
-export const toRollout = (name: string, { numbers, release }: Seen): Schemas.Rollout => ({
+export const toRollout = (name: string, { numbers, release }: RolloutStatus): Schemas.Rollout => ({
   name,
   ...toStepwise(release, numbers),
   byHand: release.plan.byHand

@@ -50,7 +50,7 @@ export const read = Effect.fnUntraced(function*(upgrades: Service | undefined) {
   return yield* AdminError.json(200, toStatus(yield* upgrades.status))
 })
 
-export const tell = Effect.fnUntraced(function*(upgrades: Service | undefined, body: Uint8Array | undefined) {
+export const runCommand = Effect.fnUntraced(function*(upgrades: Service | undefined, body: Uint8Array | undefined) {
   if (upgrades === undefined) return yield* AdminError.upgradesDisabled
   const { action, version } = yield* AdminError.decodeBody(CommandBody, body, `{ "action": "apply" }`)
   if (version !== undefined && action !== "apply") {

@@ -54,7 +54,7 @@ const reasonOf = (upgrade: Upgrade, { numbers, outcome, reason }: NonNullable<Up
 }
 
 /** Summarizes the current state in one sentence. */
-export const standing = (upgrade: Upgrade): string => {
+export const describeState = (upgrade: Upgrade): string => {
   const { from, nodes, paused, phase, share, to, verdict } = upgrade
   const why = verdict === null ? "" : `, because ${reasonOf(upgrade, verdict)}`
   switch (phase) {
@@ -78,7 +78,7 @@ export const standing = (upgrade: Upgrade): string => {
 }
 
 /** Describes what will happen next if no operator intervenes. `time` formats a timestamp. */
-export const next = (upgrade: Upgrade, time: (iso: string) => string): string => {
+export const describeNext = (upgrade: Upgrade, time: (iso: string) => string): string => {
   const { calls, deadline, from, leaving, paused, phase, share, shares, to, verdict } = upgrade
   const nextShare = shares.find((one) => one > share)
   const more = nextShare === undefined ? "all nodes" : `${nextShare}% of the calls`

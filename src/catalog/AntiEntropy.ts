@@ -11,7 +11,7 @@ import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
-import type { Heard } from "../cluster/HandoverParts.ts"
+import type { AnnounceOutcome } from "../cluster/HandoverParts.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import type { Run } from "../swim/Member.ts"
 import type * as Aliases from "./Aliases.ts"
@@ -42,7 +42,7 @@ export interface AntiEntropy {
   /** Syncs with the outgoing master during a handover. `mark` is its digest after it stopped accepting writes. */
   readonly load: (from: Run, mark: string | undefined) => Effect.Effect<void, CatalogPeers.Unreachable>
   /** Records a member's response to this node's reign announcement. */
-  readonly heard: (from: Run, reign: Reign.Reign, heard: Heard) => Effect.Effect<void>
+  readonly heard: (from: Run, reign: Reign.Reign, heard: AnnounceOutcome) => Effect.Effect<void>
   /** Waits until this node may write in `reign`. */
   readonly ready: (reign: Reign.Reign) => Effect.Effect<void>
   /** Waits until this node has every acknowledged write, and can therefore report that a record does not exist. */

@@ -21,7 +21,7 @@ const merge = <A extends Named>(a: ReadonlyArray<A>, b: ReadonlyArray<A>): Reado
 }
 
 /** Merges the groups into one list, sorted by name. */
-export const sorted = Effect.fnUntraced(function*<A extends Named>(groups: Iterable<ReadonlyArray<A>>) {
+export const sortByName = Effect.fnUntraced(function*<A extends Named>(groups: Iterable<ReadonlyArray<A>>) {
   let runs: Array<ReadonlyArray<A>> = []
   for (const group of groups) {
     runs.push([...group].sort(byName))
@@ -39,7 +39,7 @@ export const sorted = Effect.fnUntraced(function*<A extends Named>(groups: Itera
 })
 
 /** Encodes `items` as a single JSON array. `encode` must return the JSON array for one batch. */
-export const jsonArray = Effect.fnUntraced(function*<A>(
+export const encodeJsonArray = Effect.fnUntraced(function*<A>(
   items: ReadonlyArray<A>,
   encode: (some: ReadonlyArray<A>) => Effect.Effect<string>
 ) {

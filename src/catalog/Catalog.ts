@@ -451,7 +451,7 @@ const make = Effect.gen(function*() {
     erase: (target) => erase(node, cluster, target),
     describe: (name) =>
       Effect.sync(() => Option.filter(Option.fromUndefinedOr(ledger.get(name)), CatalogState.isVisible)),
-    list: Effect.suspend(() => Batching.sorted(CatalogState.visibleIn(ledger.state))),
+    list: Effect.suspend(() => Batching.sortByName(CatalogState.visibleIn(ledger.state))),
     changes: ledger.feed.changes,
     taken: (piece) => Effect.sync(() => ledger.feed.acknowledge(piece)),
     count: Effect.sync(() => ledger.state.visible),

@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
-import type { Heard } from "../cluster/HandoverParts.ts"
+import type { AnnounceOutcome } from "../cluster/HandoverParts.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import type { Run } from "../swim/Member.ts"
 
@@ -19,7 +19,7 @@ const retryInterval = "1 second"
 
 export interface MasterCatchUp {
   /** Records a member's response to this node's reign announcement. */
-  readonly heard: (from: Run, reign: Reign.Reign, heard: Heard) => Effect.Effect<void>
+  readonly heard: (from: Run, reign: Reign.Reign, heard: AnnounceOutcome) => Effect.Effect<void>
   /** Waits until this node may write in `reign`. */
   readonly ready: (reign: Reign.Reign) => Effect.Effect<void>
   /** Waits until this node has synced with all reachable peers. A few unresponsive peers delay it only briefly. */
@@ -46,7 +46,7 @@ export interface Options<E> {
 interface Round {
   readonly reign: Reign.Reign
   /** Announcement responses by member ID. */
-  readonly answers: Map<string, Deferred.Deferred<Heard>>
+  readonly answers: Map<string, Deferred.Deferred<AnnounceOutcome>>
   readonly ready: Deferred.Deferred<void>
   readonly complete: Deferred.Deferred<void>
   started: boolean
@@ -60,10 +60,10 @@ const makeRound = (reign: Reign.Reign): Round => ({
   started: false
 })
 
-const responseOf = ({ answers }: Round, id: string): Deferred.Deferred<Heard> => {
+const responseOf = ({ answers }: Round, id: string): Deferred.Deferred<AnnounceOutcome> => {
   const known = answers.get(id)
   if (known !== undefined) return known
-  const answer = Deferred.makeUnsafe<Heard>()
+  const answer = Deferred.makeUnsafe<AnnounceOutcome>()
   answers.set(id, answer)
   return answer
 }

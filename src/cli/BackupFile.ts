@@ -61,7 +61,7 @@ const remedies: Readonly<Record<Archive.ArchiveError["reason"], string>> = {
 /** Opens a backup. The stream can be run repeatedly, and reads the same file even if a newer backup replaces it. */
 export const open = Effect.fnUntraced(function*(file: string) {
   const unreadable = (cause: unknown): CommandError =>
-    new CommandError({ message: SystemError.ofReading(cause, "the backup", file) })
+    new CommandError({ message: SystemError.explainRead(cause, "the backup", file) })
   const stats = yield* Effect.tryPromise({ try: () => Fs.stat(file), catch: unreadable })
   if (!stats.isFile()) return yield* new CommandError({ message: `${file} is not a regular file` })
   const handle = yield* Effect.acquireRelease(
@@ -90,7 +90,7 @@ export const create = Effect.fnUntraced(function*(file: string) {
   const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
     Effect.tryPromise({
       try: run,
-      catch: (cause) => new CommandError({ message: `cannot write ${file}: ${SystemError.ofFile(cause, file)}` })
+      catch: (cause) => new CommandError({ message: `cannot write ${file}: ${SystemError.explainFile(cause, file)}` })
     })
   const existing = yield* Effect.orElseSucceed(attempt(() => Fs.stat(file)), () => undefined)
   if (existing?.isFile() === false) return yield* new CommandError({ message: `${file} is not a regular file` })

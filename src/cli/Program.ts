@@ -98,7 +98,7 @@ export const run = (options: Options): void => {
   fiber.addObserver((exit) => {
     keepAlive.interruptUnsafe()
     const { code, line } = conclude(exit, state)
-    if (line !== "") LaunchInfo.tellEnd(launch, line)
+    if (line !== "") LaunchInfo.saveExitReason(launch, line)
     Effect.runFork(Effect.gen(function*() {
       if (line !== "" && options.args.includes("--json")) yield* write(process.stdout, asJson(exit, options.args))
       if (line !== "") yield* write(process.stderr, `${line}\n`)
@@ -146,7 +146,7 @@ const findExpectedError = (exit: Exit.Exit<void, unknown>): UsageError | Command
   const lacksFiles = exit.cause.reasons.some((reason) =>
     Cause.isDieReason(reason) && /^E[MN]FILE$/.test(SystemError.codeOf(reason.defect) ?? "")
   )
-  if (lacksFiles) return new CommandError({ message: SystemError.noFiles })
+  if (lacksFiles) return new CommandError({ message: SystemError.tooManyOpenFiles })
   const isCwdDeleted = exit.cause.reasons.some((reason) =>
     Cause.isDieReason(reason) && reason.defect instanceof Error && "syscall" in reason.defect
     && reason.defect.syscall === "uv_cwd"

@@ -216,7 +216,7 @@ const grantedHere = Effect.succeed<Found>({ _tag: "Granted", home: undefined })
 
 const locate = (actor: Actor, version: string): Effect.Effect<Found> =>
   Effect.suspend(() => {
-    const where = actor.peek((state) => ClusterState.glance(state, version))
+    const where = actor.peek((state) => ClusterState.tryLookup(state, version))
     if (where !== undefined) return followReferral(actor, version, where)
     return actor.ask({ _tag: "Locate", version }).pipe(
       Effect.flatMap((answer) =>

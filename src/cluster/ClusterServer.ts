@@ -199,7 +199,7 @@ const tryLookup = (
   const asker = Context.getOrUndefined(context, Caller)
   if (asker === undefined || !knownCallers.has(asker) || version.length > maxVersionLength) return undefined
   const from = { run: { id: Member.id(asker.id), bootId: asker.bootId }, live }
-  const where = actor.peek((state) => ClusterState.glance(state, version, from))
+  const where = actor.peek((state) => ClusterState.tryLookup(state, version, from))
   return where === undefined ? undefined : toFound(where, actor.self)
 }
 

@@ -14,7 +14,7 @@ export interface Answer {
 
 /** The outcome of announcing a reign to a member. `Answers` means that the member is reachable but has not accepted
  * the reign yet. */
-export type Heard =
+export type AnnounceOutcome =
   | { readonly _tag: "Obeys"; readonly mark: string }
   | { readonly _tag: "Answers" }
   | { readonly _tag: "Unreachable" }
@@ -24,7 +24,7 @@ export interface Part {
   /** A fingerprint of the current state. */
   readonly mark: Effect.Effect<string>
   /** Called with the outcome of announcing this node's reign to a member. */
-  readonly heard: (from: Run, reign: Reign, heard: Heard) => Effect.Effect<void>
+  readonly heard: (from: Run, reign: Reign, heard: AnnounceOutcome) => Effect.Effect<void>
   /** Waits until no write is in progress, without blocking new ones. */
   readonly calm: Effect.Effect<void>
   /** Drains in-flight writes and returns the final mark. Called once new writes are paused. */
@@ -53,7 +53,7 @@ export const heard = (
 ): Effect.Effect<void> =>
   Effect.forEach(parts.values(), ({ heard, name }) => heard(from, reign, heardOf(name, answer)), { discard: true })
 
-const heardOf = (name: string, answer: Answer | undefined): Heard => {
+const heardOf = (name: string, answer: Answer | undefined): AnnounceOutcome => {
   if (answer === undefined) return { _tag: "Unreachable" }
   const mark = answer.marks !== undefined && Object.hasOwn(answer.marks, name) ? answer.marks[name] : undefined
   return mark === undefined ? { _tag: "Answers" } : { _tag: "Obeys", mark }

@@ -63,11 +63,11 @@ export const makeClient = Effect.fnUntraced(function*(connection: Peers.Connecti
   const clientId = --lastClient
   const { decodeExit, encodePayload } = codecsOf(codecFor)
   const toPayload = (id: string | number, payload: Payload): unknown => {
-    const frame = connection.hasShortFrames ? LookupFrames.encodeLookUp(id, payload) : undefined
+    const frame = connection.hasShortFrames ? LookupFrames.encodeLookup(id, payload) : undefined
     return frame === undefined ? encodePayload(payload) : new FrameParser.Framed(frame)
   }
   const toAnswer = (exit: unknown): Answer => {
-    if (exit instanceof LookupFrames.Answered) return Exit.succeed(exit.known)
+    if (exit instanceof LookupFrames.ResponseFrame) return Exit.succeed(exit.known)
     const decoded = decodeExit(exit)
     return Exit.isSuccess(decoded) ? decoded.value : Exit.die(decoded.cause)
   }
@@ -131,7 +131,7 @@ export const withFastPath = (
       protocol.run((client, request) => {
         if (request._tag !== "Request" || request.tag !== Query._tag) return serve(client, request)
         return Effect.contextWith((context: Context.Context<never>) => {
-          const isShort = request.payload instanceof LookupFrames.Asked
+          const isShort = request.payload instanceof LookupFrames.RequestFrame
           const payload = isShort ? request.payload.lookUp : toPayload(request.payload)
           const found = payload === undefined ? undefined : tryLookup(payload, context)
           if (found !== undefined) {

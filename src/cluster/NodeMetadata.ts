@@ -22,7 +22,7 @@ const fields = (bytes: Uint8Array): Fields | undefined => {
 
 /** Merges in application metadata. A JSON object contributes its unreserved fields and replaces the tags. Any other
  * value is stored under `metadata`, as text or base64. */
-export const beside = (node: Uint8Array, program: Uint8Array): Uint8Array => {
+export const merge = (node: Uint8Array, program: Uint8Array): Uint8Array => {
   const known = fields(node) ?? {}
   const { tags = {} } = known
   const kept = Object.fromEntries(Object.entries(known).filter(([name]) => name === "tags" || own.includes(name)))
@@ -32,7 +32,7 @@ export const beside = (node: Uint8Array, program: Uint8Array): Uint8Array => {
 }
 
 /** Updates the node's fields and preserves the application's. */
-export const changed = (node: Uint8Array, change: Partial<Pick<NodeMeta, "http" | "eligible">>): Uint8Array =>
+export const update = (node: Uint8Array, change: Partial<Pick<NodeMeta, "http" | "eligible">>): Uint8Array =>
   utf8.encode(JSON.stringify({ ...fields(node), ...change }))
 
 const textOf = (bytes: Uint8Array): string => {
@@ -44,8 +44,8 @@ const textOf = (bytes: Uint8Array): string => {
 }
 
 /** Wraps the membership service so that `setMetadata` preserves the node's fields. */
-export const guarded = (member: Membership["Service"]): Membership["Service"] =>
+export const protect = (member: Membership["Service"]): Membership["Service"] =>
   Membership.of({
     ...member,
-    setMetadata: (meta) => member.updateMetadata((node) => beside(node, meta))
+    setMetadata: (meta) => member.updateMetadata((node) => merge(node, meta))
   })

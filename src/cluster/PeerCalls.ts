@@ -134,7 +134,7 @@ export const make = Effect.fnUntraced(function*(directory: Directory) {
       const peer = directory.peerOf(to)
       if (peer === undefined) return Effect.fail(new Unavailable({ id: to.id, reason: "unknown" }))
       const found = held.find(peer)
-      const begin = ({ client, connection }: ClientCache.Held<Client>) => use(client, connection)
+      const begin = ({ client, connection }: ClientCache.CachedClient<Client>) => use(client, connection)
       return Effect.catchCause(
         found === undefined ? Effect.flatMap(held.take(peer), begin) : begin(found),
         (cause) => mapFailure(to, cause)

@@ -14,7 +14,7 @@ export const read = (path: string | undefined): Effect.Effect<NodeSettings.File 
     const bytes = yield* Effect.tryPromise({
       try: () => readFile(path),
       catch: (cause) =>
-        new SettingsError({ reason: "file", message: SystemError.ofReading(cause, "the configuration file", path) })
+        new SettingsError({ reason: "file", message: SystemError.explainRead(cause, "the configuration file", path) })
     })
     const text = TextFile.decode(bytes)
     if (text === undefined) {

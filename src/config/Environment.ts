@@ -75,7 +75,7 @@ const read = Effect.gen(function*() {
     file,
     hostname: hostname(),
     addressOn: Interfaces.find,
-    textOf: TextFile.readNow,
+    textOf: TextFile.readSync,
     home: homedir(),
     version: "0",
     keyed: keys.length > 0

@@ -98,5 +98,5 @@ export const readText = (path: string, from: string): Effect.Effect<string, Sett
           reason: "usage",
           message: `${from} must name a readable file that holds the key; to pass the key itself, use SHOAL_KEY`
         })
-        : new SettingsError({ reason: "file", message: SystemError.ofReading(cause, "the key file", path) })
+        : new SettingsError({ reason: "file", message: SystemError.explainRead(cause, "the key file", path) })
   })

@@ -30,7 +30,7 @@ const fileName = "admin-token"
 export const fileIn = (dataDir: string): string => Path.resolve(dataDir, fileName)
 
 const read = (file: string): string | undefined =>
-  /^[A-Za-z0-9_-]{32,100}$/.exec(TextFile.readNow(file)?.trim() ?? "")?.[0]
+  /^[A-Za-z0-9_-]{32,100}$/.exec(TextFile.readSync(file)?.trim() ?? "")?.[0]
 
 /** Reads the token of a data directory, creating it on first use, and restricts the file to its owner. */
 export const open = async (dataDir: string): Promise<LocalToken> => {

@@ -110,8 +110,8 @@ const upgrade = (release: Schemas.Upgrade, { members }: Cluster): ReadonlyArray<
     h(
       "p",
       { role: "status" },
-      `${Text.sentence(UpgradeText.standing(release))} `,
-      h("span", { class: "quiet" }, `Next: ${UpgradeText.next(release, time)}.`)
+      `${Text.sentence(UpgradeText.describeState(release))} `,
+      h("span", { class: "quiet" }, `Next: ${UpgradeText.describeNext(release, time)}.`)
     ),
     UpgradeText.isRunning(release) && h(
       "div",

@@ -124,7 +124,7 @@ export class ExecutorInstance implements Executor.Instance {
 
 /** Returns a stream that fails asynchronously, once the caller has attached its listeners. */
 const failedStream = (code: string, message: string): Mux.MuxStream => {
-  const stream = { ...Mux.silent(), finished: true }
+  const stream = { ...Mux.makeNullStream(), finished: true }
   queueMicrotask(() => stream.onError?.(code, message))
   return stream
 }

@@ -45,7 +45,7 @@ export const fetchStyle = (fetch: Fetch): Handler => async (call) => {
 /** Runs a dummy call, so that the first real call finds the code loaded and compiled. */
 export const warm = async (): Promise<void> => {
   const { promise, resolve } = Promise.withResolvers<void>()
-  const stream = { ...Mux.silent(), end: () => resolve(), error: () => resolve() }
+  const stream = { ...Mux.makeNullStream(), end: () => resolve(), error: () => resolve() }
   const head = { callId: "", method: "POST", url: "/", headers: [["a", "b"]], timeoutMs: 1000, depth: 0 } as const
   const handler = fetchStyle(async (request, { signal }) =>
     new Response(signal.aborted ? null : await request.text(), { headers: { a: new URL(request.url).pathname } })

@@ -9,7 +9,7 @@ import process from "node:process"
 import * as SystemError from "../os/SystemError.ts"
 
 /** The directory could not be created, so nothing was started. Retry after fixing TMPDIR. */
-export class NoSocketFolder extends Error {}
+export class SocketDirectoryError extends Error {}
 
 /** Socket paths are limited to about 104 bytes, and our own names take 40. */
 const maxBytes = 60
@@ -69,9 +69,9 @@ const make = (wanted: string): string => {
       firstError ??= cause
     }
   }
-  throw new NoSocketFolder(
+  throw new SocketDirectoryError(
     `cannot create a temporary directory in ${isShort ? wanted : "/tmp"}: ${
-      SystemError.ofFile(firstError, wanted)
+      SystemError.explainFile(firstError, wanted)
     }; functions need one: set TMPDIR to a directory with a path of at most ${maxBytes} bytes`
   )
 }

@@ -33,7 +33,7 @@ export type Starter = <A, E, R>(
 /** Longer than the executor's own startup timeout. */
 const timeout = "18 seconds"
 
-const timedOut: Link.Tried = {
+const timedOut: Link.StartupResult = {
   _tag: "NotStarted",
   reason: "capacity",
   message: "timed out after 18 s waiting for an instance",
@@ -41,10 +41,10 @@ const timedOut: Link.Tried = {
   tookMs: 18_000
 }
 
-export class Trials {
+export class StartupChecks {
   private readonly port: Link.ControlPort
-  private readonly open = new Map<number, Deferred.Deferred<Link.Tried>>()
-  private readonly clients = new Map<number, Deferred.Deferred<Link.Tried>>()
+  private readonly open = new Map<number, Deferred.Deferred<Link.StartupResult>>()
+  private readonly clients = new Map<number, Deferred.Deferred<Link.StartupResult>>()
   private last = 0
 
   constructor(port: Link.ControlPort) {
@@ -52,7 +52,7 @@ export class Trials {
   }
 
   /** Delivers the gateway's result to the waiting check. */
-  tried({ outcome, trial }: Link.ToControl & { readonly _tag: "Tried" }): void {
+  complete({ outcome, trial }: Link.ToControl & { readonly _tag: "Tried" }): void {
     const waiting = this.open.get(trial)
     if (waiting !== undefined) Deferred.doneUnsafe(waiting, Exit.succeed(outcome))
   }
@@ -64,9 +64,9 @@ export class Trials {
   }
 
   /** Runs an admin request, which may use the starter to deploy one version. */
-  during<A, E, R>(question: number, request: (starter: Starter) => Effect.Effect<A, E, R>): Effect.Effect<A, E, R> {
+  runRequest<A, E, R>(question: number, request: (starter: Starter) => Effect.Effect<A, E, R>): Effect.Effect<A, E, R> {
     return Effect.suspend(() => {
-      const gone = Deferred.makeUnsafe<Link.Tried>()
+      const gone = Deferred.makeUnsafe<Link.StartupResult>()
       this.clients.set(question, gone)
       const starter: Starter = (manifest, publish) => this.start(manifest, gone, publish)
       return Effect.ensuring(request(starter), Effect.sync(() => this.clients.delete(question)))
@@ -75,12 +75,12 @@ export class Trials {
 
   private start<A, E, R>(
     manifest: Manifest.Manifest,
-    gone: Deferred.Deferred<Link.Tried>,
+    gone: Deferred.Deferred<Link.StartupResult>,
     publish: (tookMs: number) => Effect.Effect<A, E, R>
   ): Effect.Effect<A, E | NotStarted, R> {
     return Effect.suspend(() => {
       const trial = ++this.last
-      const outcome = Deferred.makeUnsafe<Link.Tried>()
+      const outcome = Deferred.makeUnsafe<Link.StartupResult>()
       this.open.set(trial, outcome)
       this.port.post({ _tag: "Try", trial, manifest })
       return Effect.raceFirst(Deferred.await(outcome), Deferred.await(gone)).pipe(
@@ -99,7 +99,7 @@ export class Trials {
   }
 }
 
-const abandoned: Link.Tried = {
+const abandoned: Link.StartupResult = {
   _tag: "NotStarted",
   reason: "closed",
   message: "the client disconnected",
@@ -109,5 +109,5 @@ const abandoned: Link.Tried = {
 
 const notStarted = (
   manifest: Manifest.Manifest,
-  { lines, message, reason, tookMs }: Extract<Link.Tried, { readonly _tag: "NotStarted" }>
+  { lines, message, reason, tookMs }: Extract<Link.StartupResult, { readonly _tag: "NotStarted" }>
 ) => new NotStarted({ manifest, reason, detail: message, lines, tookMs })

@@ -14,7 +14,7 @@ import type { Listeners } from "./http/Listeners.ts"
 import type { Log } from "./Log.ts"
 
 /** How long to wait for peers to confirm that they have stopped forwarding. */
-export const goodbyeMs = 2000
+export const announceMs = 2000
 /** Grace period for idle connections that never received `Connection: close` and may be about to be reused. */
 const idleMs = 1000
 /** Grace period when another process has taken over the socket. It outlasts the advertised keep-alive timeout. */
@@ -22,7 +22,7 @@ const handoverIdleMs = 2 * advertisedKeepAliveMs
 /** How long to wait for replacement nodes to pre-warm this node's functions. */
 const warmMs = 5000
 /** How long clients have to read their responses after the last call ends. */
-export const answersMs = 30_000
+export const responsesMs = 30_000
 const pollMs = 20
 
 export interface Parts {
@@ -42,7 +42,7 @@ export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
   const { connectionLimit, listeners, peers, dispatcher } = parts
   await Promise.race([parts.prewarm.idle, pause(warmMs)])
   dispatcher.draining = true
-  await peers.announceLeave(goodbyeMs)
+  await peers.announceLeave(announceMs)
   // Closes nothing, but starts the idle clock of each connection.
   connectionLimit.closeIdle(Infinity)
   await linger(parts, lingerMs)
@@ -71,10 +71,10 @@ const logInFlight = ({ log, now, dispatcher }: Parts): void => {
 
 /** Resolves once all responses to clients and peers have been sent. */
 const awaitResponses = async ({ connectionLimit, listener, now, dispatcher }: Parts, idle: number): Promise<void> => {
-  let until = now() + answersMs
+  let until = now() + responsesMs
   for (;;) {
     const clients = connectionLimit.closeIdle(idle)
-    if (dispatcher.calls.size > 0) until = now() + answersMs
+    if (dispatcher.calls.size > 0) until = now() + responsesMs
     else if ((clients === 0 && listener.inflight === 0) || now() > until) return
     await pause(pollMs)
   }

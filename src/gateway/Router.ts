@@ -58,7 +58,7 @@ export class Router {
   readonly #grants = Cors.make()
   readonly #admin: AdminRelay
   /** Calls waiting for the node to become ready. Undefined when calls are dispatched immediately. */
-  #held: Array<Exchange.Exchange<Exchange.Answer>> | undefined
+  #held: Array<Exchange.Exchange<Exchange.ResponseSink>> | undefined
 
   constructor(options: Options) {
     this.#options = options
@@ -69,7 +69,7 @@ export class Router {
     this.#trust = TrustedProxies.trust(options.trustProxy)
     const { bootId, fastHttp = true, keepAliveMs, metrics, dispatcher, read } = options
     const accept = (exchange: Exchange.Exchange) => this.#accept(exchange)
-    const acceptCall = (exchange: Exchange.Exchange<Exchange.Answer>) => this.#acceptCall(exchange)
+    const acceptCall = (exchange: Exchange.Exchange<Exchange.ResponseSink>) => this.#acceptCall(exchange)
     this.server = HttpServer.createServer({
       bootId,
       metrics,
@@ -85,7 +85,7 @@ export class Router {
   /** Queues calls until the node is ready, starts draining, or reaches the deadline. */
   #hold(until: number): void {
     const { explainNotReady, dispatcher } = this.#options
-    const held = this.#held = new Array<Exchange.Exchange<Exchange.Answer>>()
+    const held = this.#held = new Array<Exchange.Exchange<Exchange.ResponseSink>>()
     const timer = setInterval(() => {
       if (explainNotReady() !== undefined && !dispatcher.draining && dispatcher.now() < until) return
       clearInterval(timer)
@@ -95,7 +95,7 @@ export class Router {
     this.server.once("close", () => clearInterval(timer))
   }
 
-  #acceptCall(exchange: Exchange.Exchange<Exchange.Answer>): void {
+  #acceptCall(exchange: Exchange.Exchange<Exchange.ResponseSink>): void {
     if (this.#held === undefined) this.#invoke(exchange, exchange.url)
     else this.#held.push(exchange)
   }
@@ -136,7 +136,7 @@ export class Router {
     exchange.answer(200, "application/json", "{\"status\":\"ready\"}")
   }
 
-  #invoke(exchange: Exchange.Exchange<Exchange.Answer>, url: string): void {
+  #invoke(exchange: Exchange.Exchange<Exchange.ResponseSink>, url: string): void {
     const arrivedAt = this.#options.dispatcher.now()
     const { headers, method } = exchange.request
     const target = Target.parse(url)
@@ -165,7 +165,7 @@ export class Router {
   }
 
   #choose(
-    { request: { headers } }: Exchange.Exchange<Exchange.Answer>,
+    { request: { headers } }: Exchange.Exchange<Exchange.ResponseSink>,
     { name, ref }: Target.Target
   ): FunctionIndex.Chosen | undefined {
     if (ref === undefined) {
@@ -176,7 +176,7 @@ export class Router {
   }
 
   #call(
-    exchange: Exchange.Exchange<Exchange.Answer>,
+    exchange: Exchange.Exchange<Exchange.ResponseSink>,
     wanted: FunctionIndex.Chosen & { readonly target: Target.Target; readonly arrivedAt: number }
   ): void {
     const { dispatcher, self } = this.#options
@@ -240,7 +240,7 @@ export class Router {
 
   /** Fails a request that never becomes a call, and records its span. */
   #reject(
-    exchange: Exchange.Exchange<Exchange.Answer>,
+    exchange: Exchange.Exchange<Exchange.ResponseSink>,
     arrivedAt: number,
     ...error: Parameters<Exchange.Exchange["error"]>
   ): void {
@@ -258,7 +258,7 @@ export class Router {
   }
 
   /** Builds the headers passed to the function and identifies the caller. */
-  #identifyCaller({ authority, connection, request }: Exchange.Exchange<Exchange.Answer>) {
+  #identifyCaller({ authority, connection, request }: Exchange.Exchange<Exchange.ResponseSink>) {
     const { headers, socket } = request
     const peer = connection?.peer ?? ""
     const trusted = headers["x-forwarded-for"] !== undefined && this.#trust.proxy(peer)

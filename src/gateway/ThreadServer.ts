@@ -6,7 +6,7 @@ import * as Os from "node:os"
 import process from "node:process"
 import type { MessagePort } from "node:worker_threads"
 import * as ExecutorPool from "../executor/ExecutorPool.ts"
-import { NoSocketFolder } from "../executor/SocketDirectory.ts"
+import { SocketDirectoryError } from "../executor/SocketDirectory.ts"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Link from "../functions/protocol/Link.ts"
 import * as IdleHeap from "../os/IdleHeap.ts"
@@ -106,7 +106,7 @@ class ThreadServer {
     try {
       this.#executor = this.#makeExecutor(undefined)
     } catch (error) {
-      if (!(error instanceof NoSocketFolder)) throw error // `#open` will report this error.
+      if (!(error instanceof SocketDirectoryError)) throw error // `#open` will report this error.
     }
   }
 
@@ -133,7 +133,7 @@ class ThreadServer {
       this.#post({ _tag: "Opened", addresses: this.#gateway.addresses, served: this.#gateway.served() })
     } catch (error) {
       // Unexpected errors crash the thread, and the main thread reports them.
-      if (!(error instanceof ListenError || error instanceof NoSocketFolder)) throw error
+      if (!(error instanceof ListenError || error instanceof SocketDirectoryError)) throw error
       this.#post({ _tag: "Failed", message: error.message })
     }
   }

@@ -98,7 +98,7 @@ const replace = (path: string, text: string): Effect.Effect<void, MembersFileErr
         throw cause
       }
     },
-    catch: (cause) => new MembersFileError({ path, detail: SystemError.ofFile(cause, path) })
+    catch: (cause) => new MembersFileError({ path, detail: SystemError.explainFile(cause, path) })
   }))
 
 /** Keeps the file up to date until interrupted. */

@@ -60,7 +60,7 @@ const detectBadEncoding = (bytes: Uint8Array): string | undefined => {
 const remedy = "create one with `shoal key generate`"
 
 /** Returns a warning if a key has a valid length but appears to be incorrectly encoded. */
-export const doubt = (secret: Secret): string | undefined => detectBadEncoding(Redacted.value(secret))
+export const checkEncoding = (secret: Secret): string | undefined => detectBadEncoding(Redacted.value(secret))
 
 /** Creates a key from a copy of `bytes`. Rejects an all-zero key, which is almost certainly a mistake. */
 export const make = (bytes: Uint8Array): Result.Result<Secret, string> =>

@@ -85,7 +85,7 @@ const toSaved = (state: State): Saved => ({
 })
 
 /** The result of loading a configured key at startup. */
-export interface Given {
+export interface ConfiguredKey {
   readonly id: string
   /** The key is ignored if it was previously `removed` or the keyring is `full`. */
   readonly outcome: "known" | "installed" | "removed" | "full"
@@ -101,7 +101,7 @@ export interface Options {
 
 /** Builds a keyring from the saved keys, then adds the configured ones. Returns undefined if there are no keys. */
 export const make = Effect.fnUntraced(function*(options: Options): Effect.fn.Return<
-  { readonly keyring: Keyring["Service"]; readonly given: ReadonlyArray<Given> } | undefined,
+  { readonly keyring: Keyring["Service"]; readonly given: ReadonlyArray<ConfiguredKey> } | undefined,
   KeyringError,
   Cipher
 > {
@@ -166,7 +166,7 @@ const restore = Effect.fnUntraced(function*(cipher: Cipher["Service"], { given, 
     keys.push(ClusterKey.derive(cipher, secret.success))
   }
   const removed = saved?.removed ?? []
-  const outcomes: Array<Given> = []
+  const outcomes: Array<ConfiguredKey> = []
   for (const secret of given) {
     const key = ClusterKey.derive(cipher, secret)
     const outcome = keys.some(({ id }) => id === key.id)

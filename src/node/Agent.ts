@@ -85,7 +85,7 @@ export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, Agen
       manager?.say("STOPPING=1")
       return Effect.andThen(Effect.provideContext(SavedMembers.save(membership), store), membership.leave)
     })
-    yield* Effect.forkScoped(Effect.provideContext(SavedMembers.keep(membership), store))
+    yield* Effect.forkScoped(Effect.provideContext(SavedMembers.savePeriodically(membership), store))
     const { membersFile } = config
     if (membersFile !== undefined) {
       yield* Effect.mapError(MembersFile.write(membership, membersFile), toAgentError)

@@ -75,7 +75,7 @@ export const make = Effect.fnUntraced(function*(options: {
           telemetry,
           onSaid: ({ fields, level, message }) => void runFork(Effect.annotateLogs(levels[level](message), fields)),
           onWritten: (line) => {
-            logStore.write(NodeLogger.written(line))
+            logStore.write(NodeLogger.fromFunctionLog(line))
             runFork(logFunctionLine(line))
           },
           onRefused: security.onRefused

@@ -18,7 +18,7 @@ import { Catalog } from "../catalog/Catalog.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import type * as Link from "../functions/protocol/Link.ts"
-import { Trials } from "../functions/StartupCheck.ts"
+import { StartupChecks } from "../functions/StartupCheck.ts"
 import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
 import { ResponseStreams } from "./ResponseStreams.ts"
 
@@ -62,7 +62,7 @@ interface Services {
   readonly catalog: Catalog["Service"]
   readonly administration: AdminHandler["Service"]
   readonly figures: FigureBook["Service"]
-  readonly trials: Trials
+  readonly trials: StartupChecks
   readonly bodies: ResponseStreams
 }
 
@@ -102,7 +102,7 @@ const handleAdmin = (
   post: Link.ControlPort["post"]
 ): Effect.Effect<void> =>
   Effect.flatMap(
-    trials.during(question.id, (starter) => administration.handle(question, starter)),
+    trials.runRequest(question.id, (starter) => administration.handle(question, starter)),
     ({ body, ...head }) =>
       body instanceof Uint8Array
         ? Effect.sync(() => post({ _tag: "AdminReply", id: question.id, ...head, body }))
@@ -125,7 +125,7 @@ const handleNotification = (
     case "Follows":
       return catalog.taken(notification.piece)
     case "Tried":
-      return Effect.sync(() => trials.tried(notification))
+      return Effect.sync(() => trials.complete(notification))
     case "Taken":
       return Effect.sync(() => bodies.acknowledge(notification))
     case "Gone":
@@ -147,7 +147,7 @@ interface Shared extends Omit<Services, "trials" | "bodies"> {
 
 const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort) {
   const { catalog, cluster } = shared
-  const services = { ...shared, trials: new Trials(port), bodies: new ResponseStreams(port, shared.leaving) }
+  const services = { ...shared, trials: new StartupChecks(port), bodies: new ResponseStreams(port, shared.leaving) }
   const notifications = yield* Queue.dropping<Notification>(maxNotifications)
   const requests = yield* FiberSet.make<void>()
   const fork = yield* FiberSet.runtime(requests)()

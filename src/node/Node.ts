@@ -93,7 +93,7 @@ const assemble = (boot: NodeLayers.Boot) => {
   return Layer.mergeAll(
     Layer.effect(Node, makeService(boot)),
     Layer.effect(Transport, Transport),
-    Layer.effect(Membership.Membership, Effect.map(Membership.Membership, NodeMetadata.guarded))
+    Layer.effect(Membership.Membership, Effect.map(Membership.Membership, NodeMetadata.protect))
   ).pipe(Layer.provide(operations), Layer.provideMerge(cluster), Layer.provide(local))
 }
 

@@ -15,7 +15,7 @@ import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
 import * as NodeMeta from "../cluster/state/NodeMeta.ts"
 import type { Store } from "../cluster/Store.ts"
 import type { NodeConfig } from "../config/NodeConfig.ts"
-import { Tallies } from "../functions/protocol/CallHistogram.ts"
+import { Histograms } from "../functions/protocol/CallHistogram.ts"
 import type { GatewayThread } from "../gateway/GatewayThread.ts"
 import type * as Handler from "../hooks/Handler.ts"
 import * as Handlers from "../hooks/Handlers.ts"
@@ -118,7 +118,7 @@ export const peerServer = (boot: Boot) => PeerServer.layer({ self: toPeer(boot),
 export const gateway = (boot: Boot) =>
   Layer.effect(Gateway)(Effect.gen(function*() {
     const gateway = yield* DataPlane.make({ ...boot, security: yield* Security })
-    yield* DirectoryLock.tellAddress(boot.config.dataDir, formatAddress(gateway.addresses.http))
+    yield* DirectoryLock.recordAddress(boot.config.dataDir, formatAddress(gateway.addresses.http))
     return gateway
   }))
 
@@ -175,7 +175,7 @@ export const catalog = Layer.provideMerge(
 export const telemetry = ({ logStore }: Boot) =>
   Layer.provideMerge(Layer.merge(Logs.layer, CallStats.layer), [
     Layer.succeed(LogStore.LogStore, logStore),
-    Layer.sync(FigureBook, () => new Tallies())
+    Layer.sync(FigureBook, () => new Histograms())
   ])
 
 export const upgrades = ({ config, leaveRequested, logStore, releases }: Boot) =>
@@ -220,7 +220,7 @@ export const admin = ({ config, leaveRequested }: Boot) =>
 export const hooks = ({ config: { membersFile }, handlers }: Boot) =>
   Layer.effectDiscard(Effect.gen(function*() {
     const member = yield* Membership.Membership
-    yield* Effect.forkScoped(SavedMembers.keep(member))
+    yield* Effect.forkScoped(SavedMembers.savePeriodically(member))
     if (membersFile !== undefined) {
       yield* MembersFile.write(member, membersFile)
       yield* Effect.forkScoped(MembersFile.keep(member, membersFile))

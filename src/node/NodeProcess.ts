@@ -74,8 +74,8 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
     const onLeaving = () => {
       if (manager === undefined) return
       const report = successor.next === undefined
-        ? ServiceManager.reportEnd(manager, "leaving the cluster and finishing calls in progress")
-        : ServiceManager.reportChange(manager, "restarting with another release once calls have finished")
+        ? ServiceManager.reportStopping(manager, "leaving the cluster and finishing calls in progress")
+        : ServiceManager.reportUpgrading(manager, "restarting with another release once calls have finished")
       forkReport(Effect.timeoutOption(report, maxLeaveMs))
     }
     if (launched !== undefined) yield* awaitUnlocked(own.dataDir)
@@ -103,7 +103,7 @@ const isLaunched = (): boolean => process.env[LaunchInfo.variable] !== undefined
 
 const readLaunchInfo = (folder: string) =>
   Effect.promise(() => import("../upgrade/drivers/External.ts")).pipe(
-    Effect.flatMap((external) => external.launched(process.env, folder)),
+    Effect.flatMap((external) => external.readLaunchInfo(process.env, folder)),
     Effect.mapError(({ message }) => new Node.NodeError({ reason: "configuration", message }))
   )
 
@@ -123,7 +123,7 @@ const releaseFlagConflict = ({ release }: NodeConfig) =>
   })
 
 const isWatched = (): boolean =>
-  ServiceManager.isWatching(process.env, {
+  ServiceManager.isSupervised(process.env, {
     pid: process.pid,
     ppid: process.ppid,
     isTerminal: process.stdout.isTTY

@@ -67,7 +67,7 @@ export const localToken = Effect.fnUntraced(function*(
   yield* Effect.annotateLogs(Effect.logInfo("the admin API requires a token"), { file })
   return yield* Effect.tryPromise({
     try: () => LocalToken.open(directory),
-    catch: (cause) => new TokenFileError({ file, detail: SystemError.ofFile(cause, file) })
+    catch: (cause) => new TokenFileError({ file, detail: SystemError.explainFile(cause, file) })
   })
 })
 

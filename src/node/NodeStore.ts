@@ -37,7 +37,7 @@ const attempt = <A>(
     try: run,
     catch: (cause) => {
       const reason = cause instanceof RangeError ? "TooLarge" : reasons[SystemError.codeOf(cause) ?? ""] ?? "Unknown"
-      return new StoreError({ operation, path, reason, detail: SystemError.ofFile(cause, root) })
+      return new StoreError({ operation, path, reason, detail: SystemError.explainFile(cause, root) })
     }
   }))
 

@@ -37,7 +37,7 @@ const codes: Partial<Record<TransportError["reason"], string>> = {
 }
 
 const withRemedy = (bind: Address) => ({ address, cause, reason }: TransportError): TransportError => {
-  const detail = SystemError.ofListener(codes[reason] ?? SystemError.codeOf(cause), bind)
+  const detail = SystemError.explainListen(codes[reason] ?? SystemError.codeOf(cause), bind)
   return new TransportError({ address, cause, reason, ...(detail !== undefined && { detail }) })
 }
 

@@ -51,5 +51,5 @@ export const save = (membership: Membership["Service"]): Effect.Effect<void, nev
   )
 
 /** Saves the member list periodically. */
-export const keep = (membership: Membership["Service"]): Effect.Effect<never, never, Store.Store> =>
+export const savePeriodically = (membership: Membership["Service"]): Effect.Effect<never, never, Store.Store> =>
   Effect.forever(Effect.andThen(Effect.sleep(saveInterval), save(membership)))

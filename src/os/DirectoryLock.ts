@@ -41,7 +41,7 @@ export class FolderLocked extends Schema.TaggedError<FolderLocked>()("FolderLock
 const addressFile = (folder: string): string => Path.join(folder, ".http")
 
 /** Records the holder's HTTP address, so that `FolderLocked` errors can include it. */
-export const tellAddress = (folder: string, http: string): Effect.Effect<void> =>
+export const recordAddress = (folder: string, http: string): Effect.Effect<void> =>
   Effect.ignore(Effect.tryPromise(() => Fs.writeFile(addressFile(folder), http, { mode: 0o600 })))
 
 const Holder = Schema.Struct({
@@ -165,7 +165,7 @@ const lockOrFail = Effect.fnUntraced(function*(folder: string): Effect.fn.Return
     new FolderLocked({ folder, pid, detail, ...(http === "" ? {} : { http }) })
   const taken = yield* Effect.tryPromise({
     try: () => take(folder),
-    catch: (cause) => refuse(SystemError.ofFile(cause, folder))
+    catch: (cause) => refuse(SystemError.explainFile(cause, folder))
   })
   if (taken === undefined) return yield* refuse("too many processes are trying to lock it")
   if ("number" in taken) {

@@ -53,7 +53,7 @@ export const variables = (env: Env): Env =>
   )
 
 /** Checks whether a service manager, container runtime or terminal would react to this process exiting. */
-export const isWatching = (env: Env, { isTerminal, pid, ppid }: {
+export const isSupervised = (env: Env, { isTerminal, pid, ppid }: {
   readonly pid: number
   readonly ppid: number
   readonly isTerminal: boolean
@@ -124,7 +124,7 @@ export const report = ({ say, watchdogMs }: Manager, service: Service): Effect.E
 const extendMs = 15_000
 
 /** Reports an upgrade in progress and pings the watchdog until interrupted. */
-export const reportChange = ({ say, watchdogMs = Infinity }: Manager, status: string): Effect.Effect<never> =>
+export const reportUpgrading = ({ say, watchdogMs = Infinity }: Manager, status: string): Effect.Effect<never> =>
   Effect.gen(function*() {
     say(`STATUS=${status}`)
     while (true) {
@@ -134,7 +134,7 @@ export const reportChange = ({ say, watchdogMs = Infinity }: Manager, status: st
   })
 
 /** Reports that the service is stopping, and keeps extending the stop timeout until interrupted. */
-export const reportEnd = ({ say, watchdogMs = Infinity }: Manager, status: string): Effect.Effect<never> =>
+export const reportStopping = ({ say, watchdogMs = Infinity }: Manager, status: string): Effect.Effect<never> =>
   Effect.gen(function*() {
     say("STOPPING=1")
     say(`STATUS=${status}`)

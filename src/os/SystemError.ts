@@ -37,13 +37,13 @@ const explainPermission = (cause: unknown, folder: string): string => {
       : "start it as that user or choose another path")
 }
 
-export const noFiles = "too many open files; raise the limit (ulimit -n, or LimitNOFILE= in the systemd unit)"
+export const tooManyOpenFiles = "too many open files; raise the limit (ulimit -n, or LimitNOFILE= in the systemd unit)"
 
 /** Explains why a user-supplied file cannot be read. `name` describes the file in the message. */
-export const ofReading = (cause: unknown, name: string, path: string): string =>
+export const explainRead = (cause: unknown, name: string, path: string): string =>
   codeOf(cause) === "ENOENT"
     ? `${name} ${path} does not exist`
-    : `${name} ${path} cannot be read: ${ofFile(cause, path)}`
+    : `${name} ${path} cannot be read: ${explainFile(cause, path)}`
 
 const explainMissing = (path: string): string | undefined => {
   const folder = Path.dirname(Path.resolve(path))
@@ -51,7 +51,7 @@ const explainMissing = (path: string): string | undefined => {
 }
 
 /** Explains a file system error at or under `path`. */
-export const ofFile = (cause: unknown, path: string): string => {
+export const explainFile = (cause: unknown, path: string): string => {
   switch (codeOf(cause)) {
     case "EACCES":
     case "EPERM":
@@ -65,7 +65,7 @@ export const ofFile = (cause: unknown, path: string): string => {
       return explainMissing(path) ?? textOf(cause)
     case "EMFILE":
     case "ENFILE":
-      return noFiles
+      return tooManyOpenFiles
     default:
       return textOf(cause)
   }
@@ -75,7 +75,7 @@ export const ofFile = (cause: unknown, path: string): string => {
 const firstUnprivilegedPort = 1024
 
 /** Explains a failure to listen, or returns undefined if there is nothing to add to the original error. */
-export const ofListener = (
+export const explainListen = (
   code: string | undefined,
   { host, port }: { readonly host: string; readonly port: number }
 ): string | undefined => {
@@ -85,7 +85,7 @@ export const ofListener = (
   if (code === "EADDRINUSE") {
     return `port ${port} is in use (${host}); stop the process that is using it or choose another port`
   }
-  if (code === "EMFILE" || code === "ENFILE") return noFiles
+  if (code === "EMFILE" || code === "ENFILE") return tooManyOpenFiles
   if (code !== "EACCES") return undefined
   const refused = `no permission to listen on port ${port} of ${host}`
   return port >= firstUnprivilegedPort ?

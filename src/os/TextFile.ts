@@ -19,7 +19,7 @@ export const decode = (bytes: Uint8Array): string | undefined => {
 }
 
 /** Synchronously reads a text file of up to 64 KiB. Returns undefined if it is missing, unreadable or too large. */
-export const readNow = (path: string): string | undefined => {
+export const readSync = (path: string): string | undefined => {
   try {
     const status = statSync(path)
     return status.isFile() && status.size <= maxSmallBytes ? decode(readFileSync(path)) : undefined

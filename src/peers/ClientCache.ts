@@ -15,15 +15,15 @@ const closeAfter = "1 second"
 
 export type Connection = Pick<Peers.Connection, "closed" | "isClosed">
 
-export interface Held<Client> {
+export interface CachedClient<Client> {
   readonly client: Client
   readonly connection: Connection
 }
 
 export interface ClientCache<Client> {
   /** Returns the cached client if its connection is still open. */
-  readonly find: (peer: Peers.Peer) => Held<Client> | undefined
-  readonly take: (peer: Peers.Peer) => Effect.Effect<Held<Client>, Peers.PeerUnavailable>
+  readonly find: (peer: Peers.Peer) => CachedClient<Client> | undefined
+  readonly take: (peer: Peers.Peer) => Effect.Effect<CachedClient<Client>, Peers.PeerUnavailable>
 }
 
 export const make = Effect.fnUntraced(function*<Client>(
@@ -31,13 +31,13 @@ export const make = Effect.fnUntraced(function*<Client>(
   clientOf: (peer: Peers.Peer) => Effect.Effect<Client, Peers.PeerUnavailable, Scope.Scope>
 ) {
   const scope = yield* Effect.scope
-  const all = new Map<BootId, Held<Client>>()
-  const find = ({ bootId }: Peers.Peer): Held<Client> | undefined => {
+  const all = new Map<BootId, CachedClient<Client>>()
+  const find = ({ bootId }: Peers.Peer): CachedClient<Client> | undefined => {
     const held = all.get(bootId)
     return held === undefined || held.connection.isClosed() ? undefined : held
   }
   const take = Effect.fnUntraced(function*(peer: Peers.Peer): Effect.fn.Return<
-    Held<Client>,
+    CachedClient<Client>,
     Peers.PeerUnavailable
   > {
     const holding = yield* Scope.fork(scope)

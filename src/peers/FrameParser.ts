@@ -33,8 +33,8 @@ const framed = (message: Message): Uint8Array | undefined => {
 }
 
 /** Converts a lookup frame to an Effect RPC message. */
-const toMessage = (frame: LookupFrames.Asked | LookupFrames.Answered): unknown =>
-  frame instanceof LookupFrames.Asked
+const toMessage = (frame: LookupFrames.RequestFrame | LookupFrames.ResponseFrame): unknown =>
+  frame instanceof LookupFrames.RequestFrame
     ? { _tag: "Request", id: frame.request, tag: LookupFrames.tag, payload: frame, headers: [] }
     : { _tag: "Exit", requestId: frame.request, exit: frame }
 

@@ -12,7 +12,7 @@ export const tag = "ClusterQuery"
 
 /** Asks which nodes have a warm instance of a function version. `live` is the requester's own entry count in the
  * table. */
-export interface LookUp {
+export interface Lookup {
   readonly version: string
   readonly live: number
 }
@@ -23,17 +23,17 @@ export interface Known {
 }
 
 /** A decoded request frame. */
-export class Asked {
+export class RequestFrame {
   readonly request: number
-  readonly lookUp: LookUp
+  readonly lookUp: Lookup
 
-  constructor(request: number, lookUp: LookUp) {
+  constructor(request: number, lookUp: Lookup) {
     this.request = request
     this.lookUp = lookUp
   }
 }
 
-export class Answered {
+export class ResponseFrame {
   readonly request: number
   readonly known: Known
 
@@ -102,7 +102,7 @@ const writeText = (bytes: Uint8Array, at: number, text: string): number | undefi
 const text = new TextDecoder()
 const readText = (bytes: Uint8Array, from: number, to: number): string => text.decode(bytes.subarray(from, to))
 
-export const encodeLookUp = (request: string | number, { live, version }: LookUp): Uint8Array | undefined => {
+export const encodeLookup = (request: string | number, { live, version }: Lookup): Uint8Array | undefined => {
   if (!isU32(request) || !isU32(live)) return undefined
   const bytes = begin(requestKind, 8 + version.length)
   if (bytes === undefined) return undefined
@@ -128,12 +128,12 @@ export const encodeKnown = (request: string | number, { nodes }: Known): Uint8Ar
 }
 
 /** Decodes the frame between two offsets. Returns undefined if it is malformed. */
-export const decode = (bytes: Uint8Array, from: number, to: number): Asked | Answered | undefined => {
+export const decode = (bytes: Uint8Array, from: number, to: number): RequestFrame | ResponseFrame | undefined => {
   const request = readU32(bytes, from + headBytes)
   let at = from + headBytes + 4
   if (bytes[from + 2] === requestKind) {
     if (at + 4 > to) return undefined
-    return new Asked(request, { version: readText(bytes, at + 4, to), live: readU32(bytes, at) })
+    return new RequestFrame(request, { version: readText(bytes, at + 4, to), live: readU32(bytes, at) })
   }
   if (at > to) return undefined
   const nodes: Array<Known["nodes"][number]> = []
@@ -144,5 +144,5 @@ export const decode = (bytes: Uint8Array, from: number, to: number): Asked | Ans
     nodes.push({ id: Member.id(readText(bytes, at + 1, end)), bootId: high * 2 ** 32 + readU32(bytes, end) })
     at = end + 6
   }
-  return new Answered(request, { _tag: "Known", nodes })
+  return new ResponseFrame(request, { _tag: "Known", nodes })
 }

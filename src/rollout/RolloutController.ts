@@ -32,7 +32,7 @@ export class RolloutRefused extends Schema.TaggedError<RolloutRefused>()("Rollou
 }
 
 /** A rollout and the call counts for its current stage. */
-export interface Seen {
+export interface RolloutStatus {
   readonly release: RolloutState.RolloutState
   readonly numbers: CanaryAnalysis.Numbers
 }
@@ -43,13 +43,16 @@ export class RolloutController extends Context.Service<RolloutController, {
   /** Starts a rollout of a deployed version and waits for the gateways to apply it. */
   readonly begin: (
     options: { readonly name: Manifest.FunctionName; readonly to: string; readonly plan: RolloutState.Plan }
-  ) => Effect.Effect<Seen, RolloutRefused | WriteError>
+  ) => Effect.Effect<RolloutStatus, RolloutRefused | WriteError>
   /** Executes an operator's command and waits for the gateways to apply it. */
-  readonly tell: (name: string, command: RolloutState.Command) => Effect.Effect<Seen, RolloutRefused | WriteError>
+  readonly tell: (
+    name: string,
+    command: RolloutState.Command
+  ) => Effect.Effect<RolloutStatus, RolloutRefused | WriteError>
   /** Ends the active rollout immediately, regardless of its verdict, and returns it. */
   readonly end: (name: string) => Effect.Effect<Option.Option<RolloutState.RolloutState>, WriteError>
   /** Returns a function's latest rollout. */
-  readonly read: (name: string) => Effect.Effect<Option.Option<Seen>>
+  readonly read: (name: string) => Effect.Effect<Option.Option<RolloutStatus>>
 }>()("shoal/rollout/RolloutController") {}
 
 type WriteError = Effect.Error<ReturnType<Catalog["Service"]["point"]>>
@@ -132,7 +135,7 @@ const make = Effect.gen(function*() {
       return true
     }))
 
-  const statusOf = (release: RolloutState.RolloutState): Effect.Effect<Seen> =>
+  const statusOf = (release: RolloutState.RolloutState): Effect.Effect<RolloutStatus> =>
     Effect.map(numbersOf(release), (numbers) => ({ release, numbers }))
 
   /** Reconciles immediately after a write. The master retries any step that fails here. */

@@ -53,7 +53,7 @@ export const layer = (
       Layer.provideMerge(manager),
       Layer.provide(connections),
       Layer.orDie, // the simulated port and disk cannot fail here
-      Layer.merge(Layer.succeed(Membership, NodeMetadata.guarded(membership)))
+      Layer.merge(Layer.succeed(Membership, NodeMetadata.protect(membership)))
     )
   }))
 

@@ -27,7 +27,7 @@ export interface Rejection {
   readonly detail: string
 }
 
-export interface Now {
+export interface CommandContext {
   readonly at: number
   /** Call counts for the current stage. */
   readonly numbers: CanaryAnalysis.Numbers
@@ -57,7 +57,7 @@ const maxEarlier = 16
 export const begin = (
   platform: UpgradeRecord.UpgradeRecord,
   program: Release.Release,
-  { at, master, plan, running, size }: Omit<Now, "numbers" | "canReturn">
+  { at, master, plan, running, size }: Omit<CommandContext, "numbers" | "canReturn">
 ): UpgradeRecord.UpgradeRecord => {
   const before = platform.upgrade
   const { found: _, ...rest } = platform
@@ -105,7 +105,7 @@ export const markFailed = (
 const reverse = (
   platform: UpgradeRecord.UpgradeRecord,
   upgrade: Upgrade.Upgrade,
-  { at, master, numbers }: Pick<Now, "at" | "master" | "numbers">,
+  { at, master, numbers }: Pick<CommandContext, "at" | "master" | "numbers">,
   failure?: string
 ) => {
   const { former, program, release, steps } = upgrade
@@ -139,7 +139,7 @@ const reverse = (
 export const fallBack = (
   platform: UpgradeRecord.UpgradeRecord,
   { name, version }: { readonly name: string; readonly version: string },
-  now: Pick<Now, "at" | "master">
+  now: Pick<CommandContext, "at" | "master">
 ): Result.Result<UpgradeRecord.UpgradeRecord, "settled" | "unknown"> => {
   const { upgrade } = platform
   if (upgrade === undefined) return Result.fail("unknown")
@@ -150,7 +150,11 @@ export const fallBack = (
   return Result.succeed(reverse(platform, upgrade, { ...now, numbers: CanaryAnalysis.none }, failure))
 }
 
-const apply = (platform: UpgradeRecord.UpgradeRecord, version: string | undefined, now: Now): CommandResult => {
+const apply = (
+  platform: UpgradeRecord.UpgradeRecord,
+  version: string | undefined,
+  now: CommandContext
+): CommandResult => {
   const { failed, found, upgrade } = platform
   if (isRunning(platform)) return reject("running", `an upgrade to ${upgrade?.program.version} is already in progress`)
   if (found === undefined) {
@@ -182,7 +186,7 @@ export const reopen = (upgrade: Upgrade.Upgrade, at: number): Upgrade.Upgrade =>
   }
 }
 
-const retry = (platform: UpgradeRecord.UpgradeRecord, now: Now): CommandResult => {
+const retry = (platform: UpgradeRecord.UpgradeRecord, now: CommandContext): CommandResult => {
   const { failed, found, upgrade } = platform
   if (upgrade !== undefined && RolloutState.isOver(upgrade.release) && (upgrade.left ?? 0) > 0) {
     const again = reopen(upgrade, now.at)
@@ -199,7 +203,7 @@ const retry = (platform: UpgradeRecord.UpgradeRecord, now: Now): CommandResult =
   return Result.succeed(begin(open, program, now))
 }
 
-const abort = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: Now): CommandResult => {
+const abort = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: CommandContext): CommandResult => {
   const { final, release } = upgrade
   if (release.phase === "returning" || release.verdict?.outcome === "returned") {
     return reject("decided", `the upgrade to ${release.to} was already aborted`)
@@ -215,7 +219,7 @@ const applyRolloutCommand = (
   platform: UpgradeRecord.UpgradeRecord,
   upgrade: Upgrade.Upgrade,
   command: RolloutState.Command,
-  { at, numbers }: Now
+  { at, numbers }: CommandContext
 ): CommandResult =>
   Result.mapBoth(RolloutState.applyCommand(upgrade.release, command, at, numbers), {
     onFailure: (detail) => ({ reason: "decided", detail }),
@@ -232,7 +236,11 @@ const applyRolloutCommand = (
     }
   })
 
-const finalize = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrade, now: Now): CommandResult => {
+const finalize = (
+  platform: UpgradeRecord.UpgradeRecord,
+  upgrade: Upgrade.Upgrade,
+  now: CommandContext
+): CommandResult => {
   if (isRunning(platform)) return reject("running", `the upgrade to ${upgrade.program.version} is still in progress`)
   return Result.succeed({
     ...platform,
@@ -241,7 +249,11 @@ const finalize = (platform: UpgradeRecord.UpgradeRecord, upgrade: Upgrade.Upgrad
 }
 
 /** Applies an operator's command, or returns the reason for rejecting it. */
-export const tell = (platform: UpgradeRecord.UpgradeRecord, command: Command, now: Now): CommandResult => {
+export const applyCommand = (
+  platform: UpgradeRecord.UpgradeRecord,
+  command: Command,
+  now: CommandContext
+): CommandResult => {
   const { upgrade } = platform
   if (command._tag === "apply") return apply(platform, command.version, now)
   if (command._tag === "retry") return retry(platform, now)

@@ -15,7 +15,7 @@ export interface Launch {
 }
 
 /** The status of a launch, as reported by the driver. */
-export interface Launched {
+export interface LaunchStatus {
   readonly id: string
   readonly state: "running" | "ended"
   /** The exit reason, including the node's last output. */
@@ -36,7 +36,7 @@ export class Infrastructure extends Context.Service<Infrastructure, {
   readonly successor: (name: string) => string
   readonly launch: (launch: Launch) => Effect.Effect<void, InfrastructureError>
   /** Lists the driver's launches, including those made by previous masters. */
-  readonly list: Effect.Effect<ReadonlyArray<Launched>, InfrastructureError>
+  readonly list: Effect.Effect<ReadonlyArray<LaunchStatus>, InfrastructureError>
   /** Stops a launched node gracefully. Succeeds if it has already exited. */
   readonly end: (id: string) => Effect.Effect<void, InfrastructureError>
 }>()("shoal/upgrade/Infrastructure") {}

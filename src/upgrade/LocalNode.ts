@@ -4,7 +4,7 @@ import type * as Effect from "effect/Effect"
 import type { Installed } from "./ReleaseSource.ts"
 import type * as Upgrade from "./Upgrade.ts"
 
-export interface Announced extends Upgrade.Step {
+export interface Announcement extends Upgrade.Step {
   /** The upgrade's target version. */
   readonly version: string
 }
@@ -29,7 +29,7 @@ export class LocalNode extends Context.Service<LocalNode, {
   /** Starts accepting calls on the address of the node being replaced, which keeps serving too. Idempotent. */
   readonly takeAddress: Effect.Effect<void>
   /** Broadcasts an upgrade step to all members as an event. */
-  readonly announce: (step: Announced) => Effect.Effect<void>
+  readonly announce: (step: Announcement) => Effect.Effect<void>
   /** Drains in-flight calls, leaves the cluster and exits. */
   readonly leave: Effect.Effect<void>
 }>()("shoal/upgrade/LocalNode") {}

@@ -54,7 +54,6 @@ const write = ({ at, platform }: PlanContext, upgrade: Upgrade.Upgrade, ...texts
   platform: { ...platform, upgrade: texts.reduce((all, text) => Upgrade.addStep(all, at, text), upgrade) }
 })
 
-
 const failureOf = (launch: Upgrade.Launch, view: PlanContext): string | undefined => {
   const { at, nodes } = view
   const { name, replaces, state, version } = launch
@@ -331,7 +330,7 @@ export const recordSourceError = (
 export const recordRelease = (
   platform: UpgradeRecord.UpgradeRecord,
   program: Release | undefined,
-  now: Omit<Commands.Now, "numbers" | "canReturn"> & { readonly announce: boolean }
+  now: Omit<Commands.CommandContext, "numbers" | "canReturn"> & { readonly announce: boolean }
 ): UpgradeRecord.UpgradeRecord | undefined => {
   const { failed, found: before, problem, upgrade } = platform
   const isGiven = failed.some(({ digest }) => digest === program?.digest)

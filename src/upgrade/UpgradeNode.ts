@@ -57,7 +57,7 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
       const platform = yield* store.read
       const found = yield* wanted(command, platform)
       const nodes = yield* store.nodes
-      const now: Commands.Now = {
+      const now: Commands.CommandContext = {
         at: yield* Clock.currentTimeMillis,
         numbers: yield* store.numbersOf(platform),
         canReturn: platform.upgrade === undefined || (yield* store.answers(platform.upgrade.release.from)),
@@ -68,7 +68,7 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
       }
       const after = yield* store.update((platform) =>
         Result.mapError(
-          Commands.tell(found === undefined ? platform : { ...platform, found }, command, now),
+          Commands.applyCommand(found === undefined ? platform : { ...platform, found }, command, now),
           (refused) => new UpgradeRefused(refused)
         )
       ).pipe(

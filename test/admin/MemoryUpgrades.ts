@@ -37,7 +37,7 @@ export const make = (): {
   const tell = (command: Commands.Command) => {
     at += minutes
     const plan = { shares: [1000], holdMs: minutes, calls: 100, byHand: false, deadlineMs: 60 * minutes }
-    const after = Commands.tell(platform, command, {
+    const after = Commands.applyCommand(platform, command, {
       at,
       numbers,
       canReturn: true,

@@ -41,7 +41,7 @@ export const start = async () => {
   }
   const release = (request: Http.IncomingMessage, body: Uint8Array) => {
     const asked = { method: request.method ?? "", path: request.url ?? "", query: "", body, callId: "1" }
-    return (asked.method === "GET" ? AdminReleases.read(upgrades) : AdminReleases.tell(upgrades, body)).pipe(
+    return (asked.method === "GET" ? AdminReleases.read(upgrades) : AdminReleases.runCommand(upgrades, body)).pipe(
       Effect.catchTag("UpgradeRefused", AdminError.ofUpgrade),
       Effect.catchTag("Refusal", (refusal) => AdminError.reply(asked, refusal))
     )

@@ -4,9 +4,9 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Bundler from "../../src/bundler/Bundler.ts"
 import * as AssetIndex from "../../src/functions/AssetIndex.ts"
-import * as Folder from "./Folder.ts"
+import * as Project from "./Project.ts"
 
-const pathsOf = (bundled: Bundler.Bundled) => Folder.indexOf(bundled).files.map(({ path }) => path).sort()
+const pathsOf = (bundled: Bundler.Bundled) => Project.indexOf(bundled).files.map(({ path }) => path).sort()
 
 const site = {
   "package.json": "{}",
@@ -32,7 +32,7 @@ export const footer = () => readFileSync(\`\${__dirname}/footer #1.txt\`, "utf8"
 describe("AssetCollector", () => {
   it.live("includes exactly the files that the function reads, at the expected paths", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of(site)
+      const folder = yield* Project.of(site)
       const bundled = yield* Bundler.bundle(Path.join(folder, "functions/site.ts"))
       assert.isTrue(bundled.isNeeded)
       assert.deepStrictEqual(pathsOf(bundled), [
@@ -43,12 +43,12 @@ describe("AssetCollector", () => {
         "lib/footer #1.txt"
       ])
       Fs.rmSync(folder, { recursive: true })
-      assert.deepStrictEqual(yield* Folder.run(bundled), ["page", "home", 2, "footer"])
+      assert.deepStrictEqual(yield* Project.run(bundled), ["page", "home", 2, "footer"])
     }).pipe(Effect.scoped))
 
   it.live("omits files that only unused package code reads", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "used.ts": `import { Small } from "dep"\nexport default () => Small.value\n`,
         "node_modules/dep/package.json": `{ "main": "index.js", "type": "module", "sideEffects": false }`,
         "node_modules/dep/index.js": `export * as Small from "./small.js"\nexport * as Large from "./large.js"\n`,
@@ -74,7 +74,7 @@ describe("AssetCollector", () => {
       const [a, b, c] = yield* Effect.forEach(
         ["page", "page", "other"],
         (page) =>
-          Effect.flatMap(Folder.of(files(page)), (folder) => Bundler.bundle(Path.join(folder, "functions/site.ts")))
+          Effect.flatMap(Project.of(files(page)), (folder) => Bundler.bundle(Path.join(folder, "functions/site.ts")))
       )
       const digests = (bundled: Bundler.Bundled | undefined) => [...bundled?.parcel?.parts.keys() ?? []]
       assert.lengthOf(digests(a), 2)
@@ -85,7 +85,7 @@ describe("AssetCollector", () => {
 
   it.live("lets packages find their own files: by __dirname, by createRequire, by require.resolve", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "index.js":
           `import { style } from "old"\nimport { version } from "new"\nexport default async () => [style, version, await import("old/later.js").then((m) => m.default)]\n`,
         "node_modules/old/package.json": `{ "name": "old", "version": "1.0.0" }`,
@@ -108,12 +108,12 @@ export const { version } = require("../package.json")
       })
       const bundled = yield* Bundler.bundle(folder)
       assert.isFalse(bundled.isNeeded, "only packages ask for files")
-      assert.deepStrictEqual(yield* Folder.run(bundled), ["p {}", "2.0.0", true])
+      assert.deepStrictEqual(yield* Project.run(bundled), ["p {}", "2.0.0", true])
     }).pipe(Effect.scoped))
 
   it.live("includes companion files of compiled packages and default paths", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "index.js": `import read from "compiled"\nexport default () => [read(), read.data()]\n`,
         "node_modules/compiled/package.json": `{ "main": "dist/index.js" }`,
         "node_modules/compiled/dist/index.js": `const fs = require("fs")
@@ -129,7 +129,7 @@ module.exports.data = () => fs.readFileSync(path.join(folder, "a.dat"), "utf8")
         "node_modules/compiled/data/a.dat": "data"
       })
       const bundled = yield* Bundler.bundle(folder)
-      assert.deepStrictEqual(yield* Folder.run(bundled), ["wasm", "data"])
+      assert.deepStrictEqual(yield* Project.run(bundled), ["wasm", "data"])
       assert.lengthOf(pathsOf(bundled), 3)
     }).pipe(Effect.scoped))
 
@@ -151,20 +151,20 @@ module.exports.data = () => fs.readFileSync(path.join(folder, "a.dat"), "utf8")
         "node_modules/plain/package.json": `{ "dependencies": { "dep": "1" } }`,
         "node_modules/plain/index.js": `module.exports = require("dep") + "plain"`
       }
-      const folder = yield* Folder.of(files)
+      const folder = yield* Project.of(files)
       const bundled = yield* Bundler.bundle(folder)
       assert.isTrue(bundled.isNeeded)
-      assert.deepStrictEqual(Folder.indexOf(bundled).platforms, ["darwin-arm64"])
+      assert.deepStrictEqual(Project.indexOf(bundled).platforms, ["darwin-arm64"])
       assert.notInclude(pathsOf(bundled), "node_modules/plain/index.js")
-      assert.deepStrictEqual(yield* Folder.run(bundled), ["inner addon.node", "outer plain"])
+      assert.deepStrictEqual(yield* Project.run(bundled), ["inner addon.node", "outer plain"])
       const both = yield* Bundler.bundle(folder, { external: ["plain"] })
       assert.include(pathsOf(both), "node_modules/plain/index.js")
-      assert.deepStrictEqual(yield* Folder.run(both), ["inner addon.node", "outer plain"])
+      assert.deepStrictEqual(yield* Project.run(both), ["inner addon.node", "outer plain"])
     }).pipe(Effect.scoped))
 
   it.live("does not restrict platforms for an optional native accelerator", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "index.js": `import sockets from "sockets"\nexport default () => sockets\n`,
         "node_modules/sockets/package.json": "{}",
         "node_modules/sockets/index.js": `try { module.exports = require("fast") } catch { module.exports = "slow" }`,
@@ -177,14 +177,14 @@ module.exports.data = () => fs.readFileSync(path.join(folder, "a.dat"), "utf8")
       })
       const bundled = yield* Bundler.bundle(folder)
       assert.isFalse(bundled.isNeeded)
-      assert.isUndefined(Folder.indexOf(bundled).platforms)
-      assert.strictEqual(yield* Folder.run(bundled), "mac.node")
+      assert.isUndefined(Project.indexOf(bundled).platforms)
+      assert.strictEqual(yield* Project.run(bundled), "mac.node")
     }).pipe(Effect.scoped))
 
   it.live("includes standalone add-ons for every platform and resolves them at runtime", () =>
     Effect.gen(function*() {
       const head = (hex: string) => Buffer.concat([Buffer.from(hex, "hex"), Buffer.alloc(100)])
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "index.js": `const load = {
   mac: () => require("./native/mac.node"),
   win: () => require("./native/win.node")
@@ -200,14 +200,14 @@ export default () => { try { return load.mac() } catch (error) { return error.me
         ])
       })
       const bundled = yield* Bundler.bundle(folder)
-      assert.deepStrictEqual(Folder.indexOf(bundled).platforms, ["darwin-arm64", "win32-x64"])
+      assert.deepStrictEqual(Project.indexOf(bundled).platforms, ["darwin-arm64", "win32-x64"])
       assert.deepStrictEqual(pathsOf(bundled), ["native/mac.node", "native/win.node", "shoal-function.mjs"])
-      assert.match(String(yield* Folder.run(bundled)), /shoal-laid-out-.*native.mac\.node/)
+      assert.match(String(yield* Project.run(bundled)), /shoal-laid-out-.*native.mac\.node/)
     }).pipe(Effect.scoped))
 
   it.live("rejects assets over the size limit and names the offending file", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "index.js": `export default () => new URL("./data", import.meta.url)`,
         "data/a": "a"
       })
@@ -221,10 +221,10 @@ export default () => { try { return load.mac() } catch (error) { return error.me
 
   it.live("reports symlinks that are broken, circular or point outside the project", () =>
     Effect.gen(function*() {
-      const outside = yield* Folder.of({ "secret.txt": "secret" })
+      const outside = yield* Project.of({ "secret.txt": "secret" })
       const error = (link: string, target: string) =>
         Effect.gen(function*() {
-          const folder = yield* Folder.of({
+          const folder = yield* Project.of({
             "package.json": "{}",
             "index.js": `export default () => new URL("./data", import.meta.url)`,
             "data/file.txt": ""

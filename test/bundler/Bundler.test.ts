@@ -6,7 +6,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import { pathToFileURL } from "node:url"
 import * as Bundler from "../../src/bundler/Bundler.ts"
-import * as Folder from "./Folder.ts"
+import * as Project from "./Project.ts"
 
 /** Imports through a file, because `require` needs a real path. */
 const importOf = async (code: Uint8Array) => {
@@ -34,7 +34,7 @@ export default { fetch: (request: Request): string => greet(basename(request.url
 describe("Bundler", () => {
   it.live("bundles TypeScript and its imports into a runnable module", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of(hello)
+      const folder = yield* Project.of(hello)
       const { code } = yield* Bundler.bundle(Path.join(folder, "hello.ts"))
       const module = yield* load(code)
       assert.strictEqual(module.default.fetch({ url: "http://x/ann" }), "hello ann")
@@ -43,9 +43,9 @@ describe("Bundler", () => {
   it.live("produces output that depends on the sources but not their location", () =>
     Effect.gen(function*() {
       const [a, b, c] = yield* Effect.all([
-        Folder.of(hello),
-        Folder.of(hello),
-        Folder.of({
+        Project.of(hello),
+        Project.of(hello),
+        Project.of({
           ...hello,
           "lib/greet.ts": `export const greet = (name: string): string => \`bye \${name}\`\n`
         })
@@ -61,7 +61,7 @@ describe("Bundler", () => {
 
   it.live("bundles a directory through its index or main file, including packages", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "one/index.js": `import { n } from "dep"\nexport default () => n\n`,
         "one/node_modules/dep/package.json": `{ "name": "dep", "main": "dep.cjs", "scripts": { "install": "exit 1" } }`,
         "one/node_modules/dep/dep.cjs": `exports.n = 41\n`,
@@ -78,7 +78,7 @@ describe("Bundler", () => {
 
   it.live("reports the location and cause of an error", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "syntax.ts": `export const a = 1\nexport default function( { return 1 }\n`,
         "file.ts": `import "./nope.ts"\nexport default () => 1\n`,
         "package.ts": `\nimport x from "no-such-package"\nexport default () => x\n`,
@@ -101,7 +101,7 @@ describe("Bundler", () => {
 
   it.live("supports dynamic imports of local and built-in modules", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "first.ts":
           `export default async () => [(await import("./later.ts")).value, (await import("node:path")).sep]\n`,
         "later.ts": `export const value: number = 42\n`
@@ -114,7 +114,7 @@ describe("Bundler", () => {
 
   it.live("warns about missing optional packages and skips external ones", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "knexlike.js": `const drivers = require("drivers")\nmodule.exports = () => drivers.kind\n`,
         "node_modules/drivers/index.js": `exports.open = () => require("absent-driver")
 try { exports.fast = require("absent-accelerator") } catch { exports.kind = "slow" }
@@ -144,7 +144,7 @@ exports.types = () => require("./dialect.js")
 
   it.live("imports files as text, WebAssembly or bytes, honoring import attributes", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "all.ts": `import add from "./add.wasm"
 import page from "./page.html"
 import query from "./query.sql"
@@ -193,7 +193,7 @@ export default async () => {
 
   it.live("reports a file that does not match its import type", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "latin.ts": `import text from "./latin.txt"\nexport default () => text\n`,
         "latin.txt": Uint8Array.of(0x63, 0x61, 0x66, 0xe9),
         "wasm.ts": `import module from "./no.wasm"\nexport default () => module\n`,
@@ -220,7 +220,7 @@ export default async () => {
     Effect.gen(function*() {
       const entry = (name: string) => `export default () => "${name}"\n`
       const manifest = (fields: object) => `\ufeff${JSON.stringify(fields)}`
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "bare/package.json": manifest({ main: "dist/server" }),
         "bare/dist/server.js": entry("bare"),
         "folder/package.json": manifest({ main: "./lib/" }),
@@ -265,7 +265,7 @@ export default async () => {
 
   it.live("emits a source map with relative paths", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "src/entry.ts": `import { fail } from "../lib/fail.ts"\nimport dep from "dep"\nexport default [fail, dep]\n`,
         "lib/fail.ts":
           `interface Gone {\n  a: 1\n}\n\nexport const fail = (): never => { const x = 1; throw new Error("own") }\n`,
@@ -290,7 +290,7 @@ export default async () => {
 
   it.live("lists every input file", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "entry.ts": `import { one } from "./lib/one.ts"\nimport dep from "dep"\nimport data from "./data.json"\n` +
           `export default () => new Response(one + dep + data)\n`,
         "lib/one.ts": `export const one = "1"\n`,

@@ -4,14 +4,14 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Bundler from "../../src/bundler/Bundler.ts"
 import * as AssetIndex from "../../src/functions/AssetIndex.ts"
-import * as Folder from "./Folder.ts"
+import * as Project from "./Project.ts"
 
-const pathsOf = (bundled: Bundler.Bundled) => Folder.indexOf(bundled).files.map(({ path }) => path).sort()
+const pathsOf = (bundled: Bundler.Bundled) => Project.indexOf(bundled).files.map(({ path }) => path).sort()
 
 describe("RuntimeReferences", () => {
   it.live("includes only the files referenced relative to the working directory", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "package.json": "{}",
         "src/app.js": `import fs, { readFileSync } from "node:fs"
 import { readFile } from "node:fs/promises"
@@ -55,12 +55,12 @@ exports.serveStatic = (root) => (name) => {
         "src/shoal-function.mjs",
         "texts/a.txt"
       ])
-      assert.deepStrictEqual(yield* Folder.run(bundled), ["data", "settings", "a", "index", false, "A=a", true])
+      assert.deepStrictEqual(yield* Project.run(bundled), ["data", "settings", "a", "index", false, "A=a", true])
     }).pipe(Effect.scoped))
 
   it.live("ignores paths outside the project", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "own/package.json": "{}",
         "own/app.js": `export default () => ["./data.txt", "../other/a.txt"]`,
         "own/data.txt": "data",
@@ -72,7 +72,7 @@ exports.serveStatic = (root) => (name) => {
 
   it.live("skips guessed paths that are too large or link outside the project", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "package.json": "{}",
         "index.js": `export default () => ["./uploads", "links/", "./small.txt"]`,
         "small.txt": "",
@@ -88,7 +88,7 @@ exports.serveStatic = (root) => (name) => {
 
   it.live("includes view engines, transports, drivers and external packages", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "index.js": `import web from "web"
 import orm from "orm"
 web.set("view engine", "engine")
@@ -112,12 +112,12 @@ exports.render = (name) => exports.load(settings["view engine"]) + exports.load(
       })
       const bundled = yield* Bundler.bundle(folder, { external: ["told"] })
       assert.notInclude(pathsOf(bundled).join(), "unused")
-      assert.deepStrictEqual(yield* Folder.run(bundled), ["engine other ", "transport ", "driver ", "told "])
+      assert.deepStrictEqual(yield* Project.run(bundled), ["engine other ", "transport ", "driver ", "told "])
     }).pipe(Effect.scoped))
 
   it.live("includes a module's own directory if it is used as a whole", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "index.js": `import assets from "assets"
 import { readFileSync } from "node:fs"
 const serve = { static: (root) => (name) => readFileSync(root + "/" + name, "utf8") }
@@ -128,6 +128,6 @@ export default () => [readFileSync(assets() + "/style.css", "utf8"), serve.stati
         "node_modules/assets/index.js": `module.exports = () => require("path").resolve(__dirname)`,
         "node_modules/assets/style.css": "p {}"
       })
-      assert.deepStrictEqual(yield* Folder.run(yield* Bundler.bundle(folder)), ["p {}", "page"])
+      assert.deepStrictEqual(yield* Project.run(yield* Bundler.bundle(folder)), ["p {}", "page"])
     }).pipe(Effect.scoped))
 })

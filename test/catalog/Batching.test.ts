@@ -18,17 +18,17 @@ describe("Batching", () => {
   it.effect("sorts groups by name without blocking other fibers", () =>
     Effect.gen(function*() {
       const groups = [many.slice(0, 1), [], many.slice(1, 2000), many.slice(2000, 2001), many.slice(2001)]
-      const { turns, value } = yield* turnsDuring(Batching.sorted(groups))
+      const { turns, value } = yield* turnsDuring(Batching.sortByName(groups))
       assert.deepStrictEqual(value, [...many].sort((a, b) => a.name < b.name ? -1 : 1))
       assert.isAtLeast(turns, groups.length)
-      assert.deepStrictEqual(yield* Batching.sorted([]), [])
+      assert.deepStrictEqual(yield* Batching.sortByName([]), [])
     }))
 
   it.effect("encodes a large JSON array without blocking other fibers", () =>
     Effect.gen(function*() {
       const encode = (some: ReadonlyArray<unknown>) => Effect.succeed(JSON.stringify(some))
       for (const items of [[], many.slice(0, 1), many]) {
-        const { turns, value } = yield* turnsDuring(Batching.jsonArray(items, encode))
+        const { turns, value } = yield* turnsDuring(Batching.encodeJsonArray(items, encode))
         assert.deepStrictEqual<unknown>(JSON.parse(new TextDecoder().decode(value)), items)
         assert.isAtLeast(turns, Math.floor(items.length / 600))
       }

@@ -2,13 +2,13 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
 import * as MasterCatchUp from "../../src/catalog/MasterCatchUp.ts"
-import type { Heard } from "../../src/cluster/HandoverParts.ts"
+import type { AnnounceOutcome } from "../../src/cluster/HandoverParts.ts"
 import type { Reign } from "../../src/cluster/state/Reign.ts"
 import type { MemberId } from "../../src/swim/Member.ts"
 
 const self = { id: "a" as MemberId, bootId: 1 }
 const others = ["b", "c", "d", "e", "f"]
-const same: Heard = { _tag: "Obeys", mark: "same" }
+const same: AnnounceOutcome = { _tag: "Obeys", mark: "same" }
 
 const reignOf = (given: Partial<Reign> = {}): Reign => ({
   ...self,
@@ -39,7 +39,7 @@ const started = Effect.fnUntraced(function*(reign: Reign, silent: ReadonlyArray<
   })
   yield* Effect.forkScoped(Effect.andThen(gathering.complete(reign), Effect.sync(() => done.push("complete"))))
   yield* Effect.forkScoped(Effect.andThen(gathering.ready(reign), Effect.sync(() => done.push("ready"))))
-  const hear = (id: string, heard: Heard) =>
+  const hear = (id: string, heard: AnnounceOutcome) =>
     Effect.andThen(gathering.heard({ id: id as MemberId, bootId: 1 }, reign, heard), TestClock.adjust(1))
   yield* TestClock.adjust(1)
   return { done, pulled, hear, gathering, obeyed }

@@ -2,11 +2,11 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Path from "node:path"
 import * as FunctionSettings from "../../src/cli/FunctionSettings.ts"
-import * as Folder from "../bundler/Folder.ts"
+import * as Project from "../bundler/Project.ts"
 
 const settingsOf = (text: string | Uint8Array, more: Record<string, string> = {}) =>
   Effect.flatMap(
-    Folder.of({ "thumb/function.json": text, "thumb/index.ts": "", ...more }),
+    Project.of({ "thumb/function.json": text, "thumb/index.ts": "", ...more }),
     (folder) => Effect.map(FunctionSettings.read(Path.join(folder, "thumb")), (settings) => ({ folder, settings }))
   ).pipe(Effect.scoped)
 
@@ -46,7 +46,7 @@ describe("FunctionSettings", () => {
 
   it.live("applies to a directory and its index file, but not to other files", () =>
     Effect.gen(function*() {
-      const folder = yield* Folder.of({
+      const folder = yield* Project.of({
         "thumb/function.json": `{ "name": "other" }`,
         "thumb/index.ts": "",
         "thumb/a.ts": ""

@@ -22,7 +22,7 @@ const partOf = (given: Partial<HandoverParts.Part>): HandoverParts.Part => ({
 describe("HandoverParts", () => {
   it.effect("distinguishes an unreachable member from one that has not accepted the reign", () =>
     Effect.gen(function*() {
-      const told: Array<HandoverParts.Heard> = []
+      const told: Array<HandoverParts.AnnounceOutcome> = []
       const part = partOf({ heard: (_from, _reign, heard) => Effect.sync(() => void told.push(heard)) })
       const parts = new Map([[part.name, part]])
       for (const answer of [{ marks: { catalog: "y" } }, { marks: { other: "y" } }, {}, undefined]) {

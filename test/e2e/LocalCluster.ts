@@ -7,7 +7,7 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { bundled } from "../tools/Command.ts"
-import { isStarved, patience, waitUntil } from "../tools/Waiting.ts"
+import { hangTimeoutMs, isStarved, waitUntil } from "../tools/Waiting.ts"
 
 export { waitUntil }
 
@@ -97,7 +97,7 @@ export const request = (
       method: options.method ?? "GET",
       headers: options.headers ?? {},
       ...(options.agent === undefined ? {} : { agent: options.agent }),
-      timeout: options.timeoutMs ?? patience
+      timeout: options.timeoutMs ?? hangTimeoutMs
     }, (response) => {
       let body = ""
       response.setEncoding("utf8")
@@ -134,7 +134,7 @@ export const shoal = async (
     let stderr = ""
     child.stdout.setEncoding("utf8").on("data", (text: string) => (stdout += text))
     child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr += text))
-    const timer = setTimeout(() => child.kill("SIGKILL"), patience)
+    const timer = setTimeout(() => child.kill("SIGKILL"), hangTimeoutMs)
     child.once("close", (code) => {
       clearTimeout(timer)
       resolve({ code, stdout, stderr })

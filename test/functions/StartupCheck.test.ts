@@ -11,7 +11,7 @@ import * as Catalog from "../../src/catalog/Catalog.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
 import * as Link from "../../src/functions/protocol/Link.ts"
-import { NotStarted, type Starter, Trials } from "../../src/functions/StartupCheck.ts"
+import { NotStarted, type Starter, StartupChecks } from "../../src/functions/StartupCheck.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 
 const manifest: Manifest.Manifest = {
@@ -25,14 +25,14 @@ const manifest: Manifest.Manifest = {
 }
 
 /** Sets up a gateway that responds with `outcome`, or never responds if it is omitted. */
-const setup = (outcome?: Link.Tried) => {
+const setup = (outcome?: Link.StartupResult) => {
   const { control, gateway } = Link.pair()
-  const trials = new Trials(control)
+  const trials = new StartupChecks(control)
   const told: Array<Link.ToGateway> = []
   gateway.onMessage((message) => {
     told.push(message)
     if (message._tag === "Try" && outcome !== undefined) {
-      queueMicrotask(() => trials.tried({ _tag: "Tried", trial: message.trial, outcome }))
+      queueMicrotask(() => trials.complete({ _tag: "Tried", trial: message.trial, outcome }))
     }
   })
   return { trials, told }
@@ -42,7 +42,7 @@ describe("StartupCheck", () => {
   it.effect("publishes a version after it starts and notifies the gateway", () =>
     Effect.gen(function*() {
       const { told, trials } = setup({ _tag: "Started", tookMs: 7 })
-      const tookMs = yield* trials.during(1, (starter) => starter(manifest, Effect.succeed))
+      const tookMs = yield* trials.runRequest(1, (starter) => starter(manifest, Effect.succeed))
       assert.strictEqual(tookMs, 7)
       assert.deepStrictEqual(told, [
         { _tag: "Try", trial: 1, manifest },
@@ -55,7 +55,7 @@ describe("StartupCheck", () => {
       const outcome = { _tag: "NotStarted", reason: "crashed", message: "no", lines: ["a"], tookMs: 3 } as const
       const { told, trials } = setup(outcome)
       const error = yield* Effect.flip(
-        trials.during(1, (starter) => starter(manifest, () => Effect.die("it was published")))
+        trials.runRequest(1, (starter) => starter(manifest, () => Effect.die("it was published")))
       )
       assert.deepInclude(error, { reason: "crashed", detail: "no", lines: ["a"], tookMs: 3 })
       assert.deepStrictEqual(told.at(-1), { _tag: "TryEnd", trial: 1, live: false })
@@ -64,7 +64,7 @@ describe("StartupCheck", () => {
   it.effect("releases the instance when publishing fails", () =>
     Effect.gen(function*() {
       const { told, trials } = setup({ _tag: "Started", tookMs: 7 })
-      yield* Effect.flip(trials.during(1, (starter) => starter(manifest, () => Effect.fail("too few copies"))))
+      yield* Effect.flip(trials.runRequest(1, (starter) => starter(manifest, () => Effect.fail("too few copies"))))
       assert.deepStrictEqual(told.at(-1), { _tag: "TryEnd", trial: 1, live: false })
     }))
 
@@ -72,7 +72,7 @@ describe("StartupCheck", () => {
     Effect.gen(function*() {
       const { told, trials } = setup()
       const waiting = yield* Effect.forkChild(
-        trials.during(5, (starter) => starter(manifest, () => Effect.die("it was published"))),
+        trials.runRequest(5, (starter) => starter(manifest, () => Effect.die("it was published"))),
         { startImmediately: true }
       )
       trials.gone(4)
@@ -84,7 +84,7 @@ describe("StartupCheck", () => {
       const done = yield* Deferred.make<string>()
       const second = setup({ _tag: "Started", tookMs: 7 })
       const publishing = yield* Effect.forkChild(
-        second.trials.during(6, (starter) =>
+        second.trials.runRequest(6, (starter) =>
           starter(manifest, () => Effect.andThen(Deferred.succeed(begun, undefined), Deferred.await(done)))),
         { startImmediately: true }
       )
@@ -98,7 +98,7 @@ describe("StartupCheck", () => {
     Effect.gen(function*() {
       const { trials } = setup()
       const waiting = yield* Effect.forkChild(
-        Effect.flip(trials.during(1, (starter) => starter(manifest, Effect.succeed))),
+        Effect.flip(trials.runRequest(1, (starter) => starter(manifest, Effect.succeed))),
         { startImmediately: true }
       )
       yield* TestClock.adjust("18 seconds")

@@ -68,7 +68,7 @@ const lateTurns = 3
 const streamOf = (onEnd: (body: string) => void): Mux.MuxStream => {
   const chunks: Array<Uint8Array> = []
   return {
-    ...Mux.silent(),
+    ...Mux.makeNullStream(),
     write: (chunk) => chunks.push(chunk) > 0,
     end: () => onEnd(Buffer.concat(chunks).toString("latin1"))
   }

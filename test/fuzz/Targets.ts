@@ -246,7 +246,7 @@ const calls: Target = {
       const id = Prng.below(random, 100)
       const node = { id: Member.id(`n${id}`), bootId: 1 + Prng.below(random, 2 ** 31) }
       const short = [
-        LookupFrames.encodeLookUp(id, { version: "a".repeat(id), live: id }),
+        LookupFrames.encodeLookup(id, { version: "a".repeat(id), live: id }),
         LookupFrames.encodeKnown(id, { _tag: "Known", nodes: [node] })
       ][Prng.below(random, 3)]
       const message = { _tag: "Request", id, tag: "Other", payload: new Uint8Array(id), headers: [] }

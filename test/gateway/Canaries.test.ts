@@ -37,7 +37,7 @@ const start = async (options: Partial<Parameters<typeof Nodes.start>[0]> = {}) =
   }
   /** Waits for the call and error counts of the baseline and the canary. */
   const counted = async (calls: number) => {
-    const all = new CallHistogram.Tallies()
+    const all = new CallHistogram.Histograms()
     let read = 0
     const sums = () => {
       const { seen } = nodes.first.control

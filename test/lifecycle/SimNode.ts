@@ -17,7 +17,7 @@ import * as NodeKeyring from "../../src/cluster/keys/NodeKeyring.ts"
 import * as NodeMetadata from "../../src/cluster/NodeMetadata.ts"
 import * as NodeMeta from "../../src/cluster/state/NodeMeta.ts"
 import type { Store } from "../../src/cluster/Store.ts"
-import { Tallies } from "../../src/functions/protocol/CallHistogram.ts"
+import { Histograms } from "../../src/functions/protocol/CallHistogram.ts"
 import * as ClusterKey from "../../src/membership/ClusterKey.ts"
 import { Keyring } from "../../src/membership/Keyring.ts"
 import * as Membership from "../../src/membership/Membership.ts"
@@ -89,7 +89,7 @@ const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seed
     Layer.provideMerge(Layer.mergeAll(
       Membership.layer({ name, label, bind: `${ip}:7946`, join, bootId, restore: saved?.bytes, metadata }),
       Peers.layer(self),
-      Layer.succeed(FigureBook, new Tallies())
+      Layer.succeed(FigureBook, new Histograms())
     )),
     Layer.provide([
       PeerServer.layer({ self, bind: { host: ip, port: 7947 } }),
@@ -115,8 +115,7 @@ const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Opti
       leave,
       installed: { program: Release.installed(image.version), entry: "shoal.js" },
       isReady: Effect.sync(() => gateway.isReady),
-      setEligible: (eligible) =>
-        Effect.orDie(member.updateMetadata((meta) => NodeMetadata.changed(meta, { eligible }))),
+      setEligible: (eligible) => Effect.orDie(member.updateMetadata((meta) => NodeMetadata.update(meta, { eligible }))),
       announce: () => Effect.void,
       takeAddress,
       settle: () => Effect.as(takeAddress, true)
@@ -146,7 +145,7 @@ export const run = Effect.fnUntraced(function*(options: Options) {
   const member = Context.get(services, Membership.Membership)
   const context = Context.merge(yield* Effect.context<Store>(), services)
   yield* Effect.forkScoped(link.serve(gateway.port))
-  yield* Effect.forkScoped(SavedMembers.keep(member))
+  yield* Effect.forkScoped(SavedMembers.savePeriodically(member))
   options.onListening((request) => Effect.provideContext(gateway.handle(request), context))
 
   yield* Effect.raceFirst(Deferred.await(options.shutdown), member.conflict)

@@ -12,7 +12,7 @@ import type * as Config from "../../src/membership/Config.ts"
 import * as Membership from "../../src/membership/Membership.ts"
 import * as Transport from "../../src/membership/Transport.ts"
 import * as NodeTransport from "../../src/node/NodeTransport.ts"
-import { patience } from "../tools/Waiting.ts"
+import { hangTimeoutMs } from "../tools/Waiting.ts"
 
 const member = Effect.fnUntraced(function*(
   name: string,
@@ -30,7 +30,7 @@ const sees = (membership: Membership.Membership["Service"], ...expected: Readonl
     Stream.mapEffect(() => membership.members),
     Stream.takeUntil((members) => members.map(({ id, status }) => `${id}:${status}`).sort().join() === expected.join()),
     Stream.runDrain,
-    Effect.timeout(patience)
+    Effect.timeout(hangTimeoutMs)
   )
 
 describe("Membership on real loopback sockets", () => {
@@ -48,7 +48,7 @@ describe("Membership on real loopback sockets", () => {
           change._tag === "ItemChanged" || change._tag === "Snapshot" && change.items.length > 0
         ),
         Stream.runDrain,
-        Effect.timeout(patience)
+        Effect.timeout(hangTimeoutMs)
       )
       yield* c.leave
       for (const one of [a, b]) yield* sees(one, "a:alive", "b:alive", "c:left")
@@ -67,7 +67,7 @@ describe("Membership on real loopback sockets", () => {
       yield* Effect.repeat(a.statistics, {
         until: ({ datagramsOut }) => datagramsOut >= 8,
         schedule: Schedule.spaced("20 millis")
-      }).pipe(Effect.timeout(patience))
+      }).pipe(Effect.timeout(hangTimeoutMs))
       const { datagramsUnsent } = yield* a.statistics
       assert.deepStrictEqual(datagramsUnsent, {})
       assert.deepStrictEqual((yield* a.health).routes, [])
@@ -117,7 +117,7 @@ describe("Membership on real loopback sockets", () => {
       }
       const expected = `7 ${Transport.formatAddress(near.address)}`
       assert.deepStrictEqual(heard, [expected, expected])
-    }).pipe(Effect.scoped, Effect.timeout(patience), Effect.provide(NodeTransport.layer)))
+    }).pipe(Effect.scoped, Effect.timeout(hangTimeoutMs), Effect.provide(NodeTransport.layer)))
 
   // Draining before a timeout relies on an event loop turn delivering the datagrams buffered in the kernel.
   it.live("receives all buffered datagrams before a turn comes up empty", () =>
@@ -160,7 +160,7 @@ describe("Membership on real loopback sockets", () => {
       }))
       yield* Effect.callback<void>((resume) => void server.close(() => resume(Effect.void)))
       assert.deepStrictEqual(seen, ["ended"])
-    }).pipe(Effect.timeout(patience), Effect.scoped, Effect.provide(NodeTransport.layer)))
+    }).pipe(Effect.timeout(hangTimeoutMs), Effect.scoped, Effect.provide(NodeTransport.layer)))
 
   for (const [how, leave] of [["ended", "end"], ["broken", "resetAndDestroy"]] as const) {
     it.live(`reports that a connection is ${how} before its reader finds out`, () =>
@@ -184,7 +184,7 @@ describe("Membership on real loopback sockets", () => {
           assert.deepStrictEqual(seen, ["end"])
         }))
         yield* Effect.callback<void>((resume) => void server.close(() => resume(Effect.void)))
-      }).pipe(Effect.timeout(patience), Effect.scoped, Effect.provide(NodeTransport.layer)))
+      }).pipe(Effect.timeout(hangTimeoutMs), Effect.scoped, Effect.provide(NodeTransport.layer)))
   }
 
   // The kernel still delivers buffered data after a write fails. A destroyed stream would then throw an uncaught
@@ -209,7 +209,7 @@ describe("Membership on real loopback sockets", () => {
       }))
       assert.strictEqual(error.reason._tag, "SocketReadError")
       yield* Effect.callback<void>((resume) => void server.close(() => resume(Effect.void)))
-    }).pipe(Effect.timeout(patience), Effect.scoped, Effect.provide(NodeTransport.layer)))
+    }).pipe(Effect.timeout(hangTimeoutMs), Effect.scoped, Effect.provide(NodeTransport.layer)))
 
   it.live("delays the disconnect for an unhurried reader", () =>
     Effect.gen(function*() {
@@ -233,5 +233,5 @@ describe("Membership on real loopback sockets", () => {
       for (const one of clients) one.end()
       yield* Effect.repeat(Effect.yieldNow, { until: () => seen.length === clients.length })
       assert.deepStrictEqual(seen, ["other", "unhurried"])
-    }).pipe(Effect.scoped, Effect.timeout(patience), Effect.provide(NodeTransport.layer)))
+    }).pipe(Effect.scoped, Effect.timeout(hangTimeoutMs), Effect.provide(NodeTransport.layer)))
 })

@@ -9,7 +9,7 @@ import { NoCopy, NotFound } from "../../src/catalog/CatalogRpc.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
 import type { ClusterView } from "../../src/cluster/state/ClusterView.ts"
 import * as Manifest from "../../src/functions/Manifest.ts"
-import { Tallies } from "../../src/functions/protocol/CallHistogram.ts"
+import { Histograms } from "../../src/functions/protocol/CallHistogram.ts"
 import * as Link from "../../src/functions/protocol/Link.ts"
 import * as LinkServer from "../../src/node/LinkServer.ts"
 import type { BootId, MemberId } from "../../src/swim/Member.ts"
@@ -43,7 +43,7 @@ const setup = Effect.gen(function*() {
   const tell = (what: string) => (version: string) => Effect.sync(() => void told.push(`${what} ${version}`))
   const views = yield* SubscriptionRef.make<ClusterView>(view)
   const functions = yield* SubscriptionRef.make<Link.Functions>({ functions: [listed], removed: [], whole: true })
-  const tallies = new Tallies()
+  const tallies = new Histograms()
   const slow = yield* Deferred.make<void>()
   const layer = LinkServer.layer.pipe(Layer.provide([
     Layer.succeed(FigureBook, tallies),

@@ -103,7 +103,7 @@ describe("NodeStore on disk", () => {
       assert.include(error.message, `in use by process ${process.pid}`)
       const other = yield* useStore(dir, () =>
         Effect.andThen(
-          DirectoryLock.tellAddress(dir, "127.0.0.1:80"),
+          DirectoryLock.recordAddress(dir, "127.0.0.1:80"),
           Effect.flip(useStore(dir, () => Effect.void))
         ))
       assert.include(other.message, "`shoal status --server http://127.0.0.1:80`")

@@ -25,7 +25,9 @@ describe("SavedMembers", () => {
     const cluster = new Cluster()
     const node = cluster.start("n1", "10.0.0.1")
     const files = new Map<string, Uint8Array>()
-    cluster.world.fork(Effect.provideService(SavedMembers.keep(node.service), Store.Store, Store.makeMemory(files)))
+    cluster.world.fork(
+      Effect.provideService(SavedMembers.savePeriodically(node.service), Store.Store, Store.makeMemory(files))
+    )
     cluster.world.runFor(29_000)
     assert.strictEqual(files.size, 0)
     cluster.start("n2", "10.0.0.2", { join: ["10.0.0.1:7946"] })

@@ -19,14 +19,14 @@ describe("ServiceManager.isWatching", () => {
 
   it("detects systemd, containers and terminals", () => {
     for (const one of [{ pid: 1 }, { ppid: 1 }, { isTerminal: true }]) {
-      assert.isTrue(ServiceManager.isWatching({}, { ...own, ...one }))
+      assert.isTrue(ServiceManager.isSupervised({}, { ...own, ...one }))
     }
     for (const env of [{ NOTIFY_SOCKET: "/run/notify" }, { SYSTEMD_EXEC_PID: "500" }]) {
-      assert.isTrue(ServiceManager.isWatching(env, own))
+      assert.isTrue(ServiceManager.isSupervised(env, own))
     }
   })
 
   it("does not mistake a script's child process for a systemd service", () => {
-    assert.isFalse(ServiceManager.isWatching({ SYSTEMD_EXEC_PID: "400", INVOCATION_ID: "a" }, own))
+    assert.isFalse(ServiceManager.isSupervised({ SYSTEMD_EXEC_PID: "400", INVOCATION_ID: "a" }, own))
   })
 })

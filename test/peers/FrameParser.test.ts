@@ -27,8 +27,8 @@ type Pair = readonly [out: unknown, read: unknown]
 const lookUp = (id: number): Pair => {
   const asked = { version: String(id).padStart(64, "0"), live: id * 7919 }
   const request = { _tag: "Request", id, tag: "ClusterQuery", headers: [] }
-  const payload = new FrameParser.Framed(present(LookupFrames.encodeLookUp(id, asked)))
-  return [{ ...request, payload }, { ...request, payload: new LookupFrames.Asked(id, asked) }]
+  const payload = new FrameParser.Framed(present(LookupFrames.encodeLookup(id, asked)))
+  return [{ ...request, payload }, { ...request, payload: new LookupFrames.RequestFrame(id, asked) }]
 }
 
 const answer = (requestId: number): Pair => {
@@ -36,7 +36,7 @@ const answer = (requestId: number): Pair => {
   return [{ _tag: "Exit", requestId, exit }, {
     _tag: "Exit",
     requestId,
-    exit: new LookupFrames.Answered(requestId, known)
+    exit: new LookupFrames.ResponseFrame(requestId, known)
   }]
 }
 
@@ -70,7 +70,7 @@ describe("FrameParser", () => {
   it.effect("passes malformed frames to Effect's parser, which rejects them", () =>
     Effect.gen(function*() {
       for (
-        const frame of [LookupFrames.encodeLookUp(1, { version: "", live: 0 }), LookupFrames.encodeKnown(1, known)]
+        const frame of [LookupFrames.encodeLookup(1, { version: "", live: 0 }), LookupFrames.encodeKnown(1, known)]
       ) {
         const bytes = present(frame).slice(0, -1)
         bytes[0] = (bytes[0] ?? 0) - 1
@@ -87,11 +87,11 @@ describe("FrameParser", () => {
 
 describe("LookupFrames", () => {
   it("does not encode values that would not round-trip", () => {
-    assert.isUndefined(LookupFrames.encodeLookUp(1, { version: "fünf", live: 0 }))
-    assert.isUndefined(LookupFrames.encodeLookUp(1, { version: "f", live: 2 ** 32 }))
-    assert.isUndefined(LookupFrames.encodeLookUp("1", { version: "f", live: 0 }))
-    assert.isUndefined(LookupFrames.encodeLookUp(2 ** 32, { version: "f", live: 0 }))
-    assert.isUndefined(LookupFrames.encodeLookUp(1, { version: "f".repeat(LookupFrames.maxBytes), live: 0 }))
+    assert.isUndefined(LookupFrames.encodeLookup(1, { version: "fünf", live: 0 }))
+    assert.isUndefined(LookupFrames.encodeLookup(1, { version: "f", live: 2 ** 32 }))
+    assert.isUndefined(LookupFrames.encodeLookup("1", { version: "f", live: 0 }))
+    assert.isUndefined(LookupFrames.encodeLookup(2 ** 32, { version: "f", live: 0 }))
+    assert.isUndefined(LookupFrames.encodeLookup(1, { version: "f".repeat(LookupFrames.maxBytes), live: 0 }))
     assert.isUndefined(LookupFrames.encodeKnown(1, { _tag: "Known", nodes: [{ id: Member.id("é"), bootId: 1 }] }))
     const many = Array.from({ length: 3000 }, (_, i) => ({ id: Member.id(`n${i}`), bootId: i }))
     assert.isUndefined(LookupFrames.encodeKnown(1, { _tag: "Known", nodes: many }))

@@ -59,7 +59,7 @@ describe("examples/kubernetes", () => {
     assert.strictEqual(said.match(/ passed /g)?.length, 4, said)
     const { env, terminationGracePeriodSeconds } = await pod()
     const linger = Number.parseInt(env.find(({ name }) => name === "SHOAL_LINGER")?.value ?? "", 10)
-    const needed = (maxHandoverMs + Drain.goodbyeMs + Manifest.defaults.timeoutMs + Drain.answersMs) / 1000 + linger
+    const needed = (maxHandoverMs + Drain.announceMs + Manifest.defaults.timeoutMs + Drain.responsesMs) / 1000 + linger
     assert.strictEqual(terminationGracePeriodSeconds, needed + 5)
   })
 
@@ -68,7 +68,7 @@ describe("examples/kubernetes", () => {
     const own = JSON.parse(await python("-c", toJson, file)).find(({ kind }: { readonly kind: string }) =>
       kind === "Deployment"
     )
-    assert.isTrue(Objects.takesTurns(own))
+    assert.isTrue(Objects.hasTurnLabel(own))
     const installed = { version: "0.2.0", entry: "registry.example.org/shoal:1" }
     const entry = { id: "0".repeat(16), replaces: "a", name: "a.b", installed }
     const made = Objects.create(own, "registry.example.org/shoal:2", entry)

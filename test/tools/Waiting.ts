@@ -3,7 +3,7 @@ import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 
 /** A timeout so generous that only a hang reaches it. */
-export const patience = 180_000
+export const hangTimeoutMs = 180_000
 
 /** The polling delay, and how long it really takes on an idle machine. */
 const pauseMs = 20
@@ -17,7 +17,7 @@ export const waitUntil = async <A>(
   check: () => A | undefined | false | Promise<A | undefined | false>,
   within = Infinity
 ): Promise<A> => {
-  const end = performance.now() + patience
+  const end = performance.now() + hangTimeoutMs
   let last: unknown
   for (let looks = 0; looks * pauseTakes < within && performance.now() < end; looks++) {
     try {

@@ -1,13 +1,13 @@
 import { describe } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import { Infrastructure, InfrastructureError, type Launched } from "../../src/upgrade/Infrastructure.ts"
+import { Infrastructure, InfrastructureError, type LaunchStatus } from "../../src/upgrade/Infrastructure.ts"
 import type { Release } from "../../src/upgrade/Release.ts"
 import { complaint, suite } from "./InfrastructureSuite.ts"
 
 const program: Release = { version: "9.9.9", digest: `sha256:${"0".repeat(64)}`, location: "memory" }
 
-const all = new Map<string, Launched>()
+const all = new Map<string, LaunchStatus>()
 const starts: Array<string> = []
 
 const memory = Layer.sync(Infrastructure, () =>

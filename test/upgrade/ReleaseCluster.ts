@@ -13,7 +13,7 @@ import type * as RolloutState from "../../src/rollout/RolloutState.ts"
 import { Figures } from "../../src/telemetry/stats/CallStats.ts"
 import type * as Commands from "../../src/upgrade/Commands.ts"
 import { Infrastructure, InfrastructureError, type Launch } from "../../src/upgrade/Infrastructure.ts"
-import { type Announced, LocalNode } from "../../src/upgrade/LocalNode.ts"
+import { type Announcement, LocalNode } from "../../src/upgrade/LocalNode.ts"
 import * as Release from "../../src/upgrade/Release.ts"
 import { ReleaseSource, type SourceError } from "../../src/upgrade/ReleaseSource.ts"
 import * as UpgradeNode from "../../src/upgrade/UpgradeNode.ts"
@@ -40,7 +40,7 @@ export class ReleaseCluster {
   /** The nodes that are serving on their client address. */
   readonly serving = new Set<string>()
   readonly launches = new Map<string, Begun>()
-  readonly announced: Array<Announced> = []
+  readonly announced: Array<Announcement> = []
   /** The upgrade steps that were logged. */
   readonly logged: Array<unknown> = []
   readonly metrics: Metric.MetricRegistry = new Map()

@@ -83,7 +83,7 @@ describe("a cluster with a release source", () => {
       assert.strictEqual(cluster.launches.size, broken === "refused" ? 0 : 3)
       const { release } = toStatus(cluster.status("a"))
       assert.isNotNull(release)
-      assert.match(UpgradeText.standing(release), /rolled back, because [BC] failed: (SyntaxError|no room)/)
+      assert.match(UpgradeText.describeState(release), /rolled back, because [BC] failed: (SyntaxError|no room)/)
     })
   }
 

@@ -296,7 +296,7 @@ export class UpgradeTrial implements World {
     const { upgrade } = this.records[side] ?? UpgradeRecord.empty
     this.checks.isAsked = true
     this.write(side, (platform) =>
-      Commands.tell(platform, command, {
+      Commands.applyCommand(platform, command, {
         at: this.now,
         numbers: this.counts,
         canReturn: upgrade === undefined || this.answers(side, upgrade.release.from),

@@ -32,7 +32,7 @@ export const agent = Effect.fn("Agent.agent")(function*(flags: AgentFlags) {
     file,
     hostname,
     addressOn: Interfaces.find,
-    textOf: TextFile.readNow,
+    textOf: TextFile.readSync,
     home: "",
     version,
     keyed: keys.length > 0

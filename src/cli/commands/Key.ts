@@ -45,7 +45,7 @@ export const generate = Effect.fn("Key.generate")(function*(flags: {
       new CommandError({
         message: SystemError.codeOf(cause) === "EEXIST"
           ? `${out} already exists; choose another file name`
-          : `cannot write ${out}: ${SystemError.ofFile(cause, out)}`
+          : `cannot write ${out}: ${SystemError.explainFile(cause, out)}`
       })
   })
   yield* session.print(`wrote a ${bits}-bit key to ${out}, readable only by you\n`)
@@ -130,7 +130,7 @@ export const install = Effect.fn("Key.install")(function*(
   const text = flags.newKey ?? (yield* KeyOption.readText(flags.from ?? "", "--from"))
   const secret = ClusterKey.parse(text)
   if (Result.isFailure(secret)) return yield* new UsageError({ message: secret.failure })
-  const doubt = ClusterKey.doubt(secret.success)
+  const doubt = ClusterKey.checkEncoding(secret.success)
   if (doubt !== undefined) yield* printError(`shoal: warning: ${doubt}\n`)
   const body = yield* KeyToken.installBody(secret.success, flags, env)
   const id = yield* KeyToken.fingerprint(secret.success)

@@ -38,7 +38,7 @@ export const up = Effect.fn("Up.up")(function*(flags: UpFlags) {
     file,
     hostname,
     addressOn: Interfaces.find,
-    textOf: TextFile.readNow,
+    textOf: TextFile.readSync,
     home,
     version,
     keyed: keys.length > 0

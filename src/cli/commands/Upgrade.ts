@@ -67,11 +67,11 @@ const upgradeLines = (upgrade: Upgrade): ReadonlyArray<readonly [string, string]
   const { former, next } = verdict === null ? numbers : verdict.numbers
   const isCounted = former.calls + next.calls > 0
   return [
-    [isRunning ? "upgrade" : "last", UpgradeText.standing(upgrade)],
+    [isRunning ? "upgrade" : "last", UpgradeText.describeState(upgrade)],
     ...(isCounted
       ? [["canary", `${to}: ${formatCounts(next)}`], ["baseline", `${from}: ${formatCounts(former)}`]] as const
       : []),
-    ["next", UpgradeText.next(upgrade, Report.time)],
+    ["next", UpgradeText.describeNext(upgrade, Report.time)],
     ...choicesOf(upgrade).map((text) => ["", text] as const)
   ]
 }
@@ -140,7 +140,7 @@ const conclude = ({ release }: Status): Effect.Effect<void, CommandError> =>
     : Effect.fail(
       new CommandError({
         reason: release.verdict.outcome,
-        message: UpgradeText.standing(release),
+        message: UpgradeText.describeState(release),
         remedy: "Run `shoal upgrade status` for details, or `shoal upgrade retry` to try again."
       })
     )
@@ -167,7 +167,7 @@ const follow = Effect.fnUntraced(function*(server: URL, isJson: boolean, before:
         if (!seen.has(keyOf(step))) yield* session.print(`${stepLine(step, style)}\n`)
         seen.add(keyOf(step))
       }
-      const standing = `${UpgradeText.standing(release)}; next: ${UpgradeText.next(release, Report.time)}`
+      const standing = `${UpgradeText.describeState(release)}; next: ${UpgradeText.describeNext(release, Report.time)}`
       if (standing !== last) yield* session.print([standing, ...remedies(release)].map((line) => `${line}\n`).join(""))
       last = standing
     } else yield* session.print("no upgrade is in progress\n")

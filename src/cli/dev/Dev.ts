@@ -251,7 +251,7 @@ const checkPort = (port: number): Effect.Effect<string | undefined> =>
     const host = "127.0.0.1"
     const server = createServer()
     server.once("error", (error) => {
-      const why = SystemError.ofListener(SystemError.codeOf(error), { host, port })
+      const why = SystemError.explainListen(SystemError.codeOf(error), { host, port })
       resume(Effect.succeed(why ?? `${host}:${port} is in use`))
     })
     server.listen({ port, host }, () => server.close(() => resume(Effect.undefined)))

@@ -302,8 +302,8 @@ const renderUpgrade = (
   release: Schemas.Upgrade,
   { width = Number.POSITIVE_INFINITY }: Table.Style
 ): ReadonlyArray<string> => {
-  const next = UpgradeText.next(release, (at) => Report.time(at).slice(11))
-  return [`upgrade: ${UpgradeText.standing(release)}`, `next: ${next}`].flatMap((text) =>
+  const next = UpgradeText.describeNext(release, (at) => Report.time(at).slice(11))
+  return [`upgrade: ${UpgradeText.describeState(release)}`, `next: ${next}`].flatMap((text) =>
     Table.wrap(Table.clean(text), width)
   )
 }

@@ -21,7 +21,7 @@ import type * as ClusterView from "../state/ClusterView.ts"
 import * as KeyRpc from "./KeyRpc.ts"
 
 /** A member's keys, or the reason they could not be listed. */
-export interface Held {
+export interface MemberKeys {
   readonly node: string
   readonly keys: ReadonlyArray<KeyInfo>
   readonly problem: string | undefined
@@ -52,7 +52,7 @@ export class KeysUnready extends Schema.TaggedError<KeysUnready>()("KeysUnready"
 
 export class Keys extends Context.Service<Keys, {
   /** Lists the keys of every active member. Fails if this node has no keyring. */
-  readonly list: Effect.Effect<ReadonlyArray<Held>, KeyringError>
+  readonly list: Effect.Effect<ReadonlyArray<MemberKeys>, KeyringError>
   readonly apply: (step: Step) => Effect.Effect<ReadonlyArray<Outcome>, KeyringError | KeysUnready>
 }>()("shoal/cluster/keys/Keys") {}
 
@@ -62,7 +62,7 @@ const callTimeout = "3 seconds"
 const maxConcurrency = 16
 
 /** Describes the members whose keys make a step unsafe. */
-const findKeyProblems = (step: Step, held: ReadonlyArray<Held>): ReadonlyArray<string> => {
+const findKeyProblems = (step: Step, held: ReadonlyArray<MemberKeys>): ReadonlyArray<string> => {
   if (step._tag === "Install" || step.force) return []
   return held.flatMap(({ keys, node, problem }) => {
     if (problem !== undefined) return [`could not check ${node} (${problem})`]
@@ -126,7 +126,7 @@ const make = Effect.gen(function*() {
   const list = Effect.map(
     onMembers((mine) => mine.list, (client) => client.KeyList()),
     (all) =>
-      all.map(({ exit, node }): Held =>
+      all.map(({ exit, node }): MemberKeys =>
         exit._tag === "Success"
           ? { node, keys: exit.value, problem: undefined }
           : { node, keys: [], problem: failureOf(exit.cause) }

@@ -25,7 +25,7 @@ export class KeyringDamaged extends Schema.TaggedError<KeyringDamaged>()("Keyrin
 
 /** Warns about keys that were probably encoded by mistake. They stay valid, because a cluster may already use them. */
 export const check = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey.Secret>): Effect.fn.Return<void> {
-  for (const problem of given.map(ClusterKey.doubt)) {
+  for (const problem of given.map(ClusterKey.checkEncoding)) {
     if (problem === undefined) continue
     yield* Effect.annotateLogs(Effect.logWarning("the configured cluster key may be incorrectly encoded"), {
       problem

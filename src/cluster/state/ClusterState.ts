@@ -367,7 +367,7 @@ const toRun = ({ bootId, id }: Run): Run => ({ id, bootId })
 
 /** Resolves a lookup without changing state. Returns undefined if it needs a lease or a re-registration. `from` is
  * the remote caller. */
-export const glance = (
+export const tryLookup = (
   self: ClusterState,
   version: string,
   from?: { readonly run: Run; readonly live: number }
@@ -386,7 +386,7 @@ const askReplica = (self: ClusterState): Where => {
 }
 
 const where = (self: ClusterState, version: string, asker: Run, now: number): Where => {
-  const known = glance(self, version)
+  const known = tryLookup(self, version)
   if (known !== undefined) return known
   const homes = Rendezvous.order(version, Topology.keepers(self.topology), maxTargets)
   // This node acts as the home if all higher-ranked ones fail.

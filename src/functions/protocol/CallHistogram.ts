@@ -34,7 +34,7 @@ const bucketOf = (ms: number): number =>
 /** Returns a bucket's upper bound, rounded to three significant digits. */
 const boundOf = (at: number): number => Number((minMs * 2 ** (at * log2Growth)).toPrecision(3))
 
-export class Tallies {
+export class Histograms {
   readonly #all = new Map<string, Counted>()
 
   get size(): number {

@@ -105,7 +105,7 @@ export const readParts = (payload: Uint8Array): Parts | undefined => {
 }
 
 /** A fatal decoding error. */
-export type Broken = "frame-version" | "frame-type" | "frame-size"
+export type FrameError = "frame-version" | "frame-type" | "frame-size"
 
 /** An incremental frame decoder. It must not be reused after returning an error. */
 export class Decoder {
@@ -124,7 +124,7 @@ export class Decoder {
   }
 
   /** Consumes a chunk and calls `onFrame` for each complete frame. */
-  push(chunk: Uint8Array, onFrame: OnFrame): Broken | undefined {
+  push(chunk: Uint8Array, onFrame: OnFrame): FrameError | undefined {
     let offset = 0
     while (offset < chunk.length && !this.#stopped) {
       if (this.#payload !== undefined) {
@@ -168,7 +168,7 @@ export class Decoder {
     return take
   }
 
-  #read(bytes: Uint8Array, offset: number): Broken | undefined {
+  #read(bytes: Uint8Array, offset: number): FrameError | undefined {
     if (bytes[offset] !== Version) return "frame-version"
     const type = bytes[offset + 1] ?? 0
     if (!isType(type)) return "frame-type"

@@ -11,7 +11,7 @@ import type * as Executor from "./Executor.ts"
 export type Version = Manifest.Manifest
 
 /** Identifies a node that has a warm instance of a version. */
-export interface Warm {
+export interface NodeRef {
   readonly id: string
   readonly bootId: number
 }
@@ -78,7 +78,7 @@ export interface Functions {
 export type Lease = "granted" | "wait" | "none"
 
 /** The result of a startup check. `lines` holds the function's last log lines. */
-export type Tried =
+export type StartupResult =
   | { readonly _tag: "Started"; readonly tookMs: number }
   | {
     readonly _tag: "NotStarted"
@@ -123,7 +123,7 @@ export type ToControl =
   /** Acknowledges all catalog updates up to and including `piece`. */
   | { readonly _tag: "Follows"; readonly piece: number }
   /** The response to `Try`. */
-  | { readonly _tag: "Tried"; readonly trial: number; readonly outcome: Tried }
+  | { readonly _tag: "Tried"; readonly trial: number; readonly outcome: StartupResult }
   /** Statistics for client calls completed since the previous report. */
   | { readonly _tag: "Counted"; readonly tallies: ReadonlyArray<CallHistogram> }
   /** The gateway has stopped accepting calls and finished those in flight. */
@@ -142,7 +142,7 @@ export type ToGateway =
   }
   /** The whole catalog is sent in batches at startup, followed by incremental updates. */
   | { readonly _tag: "Catalog" } & Functions
-  | { readonly _tag: "Located"; readonly id: number; readonly nodes: ReadonlyArray<Warm>; readonly lease: Lease }
+  | { readonly _tag: "Located"; readonly id: number; readonly nodes: ReadonlyArray<NodeRef>; readonly lease: Lease }
   /** `manifest` is undefined if nothing matched. If `unavailable` is set, no node could be reached, so the function
    * may still exist. */
   | {

@@ -20,8 +20,8 @@ export const MaxStreams = 1024
 export type Role = "client" | "server"
 
 /** A protocol violation by the peer. */
-export type Broken =
-  | Frame.Broken
+export type ProtocolError =
+  | Frame.FrameError
   | "frame-parts"
   | "credit-exceeded"
   | "credit-overflow"
@@ -36,7 +36,7 @@ export interface Options {
   /** Called when the client opens a stream. Assign the stream's callbacks here. */
   readonly onOpen?: (stream: MuxStream, head: Uint8Array) => void
   /** Called after a protocol violation has failed all streams with `broken`. The owner should close the connection. */
-  readonly onBroken: (reason: Broken) => void
+  readonly onBroken: (reason: ProtocolError) => void
   /** Called when output is first buffered, so that the owner can schedule `flush`. `isWhole` means that the output
    * is a complete message. If omitted, output is flushed immediately, or at the end of the current `receive`. */
   readonly onPending?: (isWhole: boolean) => void
@@ -44,7 +44,7 @@ export interface Options {
 }
 
 /** A complete request or response as text. */
-export interface Said {
+export interface TextMessage {
   readonly head: string
   readonly trailer: string
   readonly data: string
@@ -58,7 +58,7 @@ export interface MuxStream {
   write(chunk: Uint8Array): boolean
   end(trailer?: Uint8Array): void
   /** Sends a complete response, in one frame if it is short. The client must run the same release. */
-  answer(reply: Said): void
+  answer(reply: TextMessage): void
   error(code: string, message: string): void
   cancel(): void
   /** Returns credit for data passed to `onData`. Without credit, the peer stalls after one window. */
@@ -76,7 +76,7 @@ export interface MuxStream {
 }
 
 /** Creates a stream that discards writes and never responds. */
-export const silent = (): MuxStream => ({
+export const makeNullStream = (): MuxStream => ({
   id: 0,
   finished: false,
   isWhole: false,
@@ -236,7 +236,7 @@ export class Mux {
   }
 
   /** Queues a complete message of at most `WholeChars` as one frame. */
-  sendWhole(id: number, { data, head, trailer }: Said): void {
+  sendWhole(id: number, { data, head, trailer }: TextMessage): void {
     if (this.#closed) return
     const text = head + trailer + data
     const start = this.#reserve(Frame.HeaderBytes + Frame.PartsBytes + text.length * 3)
@@ -281,7 +281,7 @@ export class Mux {
     this.#arenaStart = this.#arenaEnd
   }
 
-  #break(reason: Broken): void {
+  #break(reason: ProtocolError): void {
     if (this.#closed) return
     this.closeAll("broken", reason)
     this.#options.onBroken(reason)
@@ -409,7 +409,7 @@ class Stream implements MuxStream {
     if (this.#queue === undefined) this.#sendEnd()
   }
 
-  answer(reply: Said): void {
+  answer(reply: TextMessage): void {
     if (this.#finished || this.#ended) return
     if (!this.#headSent && reply.head.length + reply.trailer.length + reply.data.length <= WholeChars) {
       this.#mux.sendWhole(this.id, reply)
@@ -452,7 +452,7 @@ class Stream implements MuxStream {
   }
 
   /** Handles an incoming frame. */
-  accept(type: Frame.Type, payload: Uint8Array): Broken | undefined {
+  accept(type: Frame.Type, payload: Uint8Array): ProtocolError | undefined {
     switch (type) {
       case Frame.Head:
         if (this.#headReceived) return "stream-order"
@@ -512,7 +512,7 @@ class Stream implements MuxStream {
     this.onError?.(code, message)
   }
 
-  #credited(bytes: number): Broken | undefined {
+  #credited(bytes: number): ProtocolError | undefined {
     this.#credit += bytes
     if (this.#credit > Window) return "credit-overflow"
     this.#drain()

@@ -87,11 +87,11 @@ export const isIdempotent = (method: string): boolean =>
 export interface RoutingView {
   readonly local: () => Local
   /** Picks a peer that is known to be warm. */
-  readonly pick: (tried: ReadonlyArray<string>) => Link.Warm | undefined
+  readonly pick: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
   /** Picks any available peer, warm or not. */
-  readonly pickAny: (tried: ReadonlyArray<string>) => Link.Warm | undefined
+  readonly pickAny: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
   /** Picks a canary node, warm or not. */
-  readonly canary: (tried: ReadonlyArray<string>) => Link.Warm | undefined
+  readonly canary: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
 }
 
 export type Refusal = "busy" | "not-warm" | "draining" | "failing"
@@ -108,7 +108,7 @@ export type Action =
   /** Repeat the lookup shortly, because another node is starting the version. */
   | { readonly _tag: "Wait" }
   /** Send the call to a peer. `starts` allows a cold start there. */
-  | { readonly _tag: "Forward"; readonly node: Link.Warm; readonly starts: boolean }
+  | { readonly _tag: "Forward"; readonly node: Link.NodeRef; readonly starts: boolean }
   /** Return the call to its entry node for a retry. */
   | { readonly _tag: "Refuse"; readonly refusal: Refusal }
   | { readonly _tag: "Fail"; readonly reason: CallError.Reason }

@@ -54,7 +54,7 @@ export class Forwarder {
     if (canaries !== undefined) canaries.owed = before?.owed ?? 0
   }
 
-  #pickCanary(version: string, tried: ReadonlyArray<string>): Link.Warm | undefined {
+  #pickCanary(version: string, tried: ReadonlyArray<string>): Link.NodeRef | undefined {
     const { canaries } = this
     if (canaries === undefined) return undefined
     const { peers, routes } = this.#options
@@ -101,7 +101,7 @@ export class Forwarder {
     peers.open(node, head, (stream) => this.#onOpen(call, node, stream))
   }
 
-  #onOpen(call: Call, node: Link.Warm, stream: Mux.MuxStream | undefined): void {
+  #onOpen(call: Call, node: Link.NodeRef, stream: Mux.MuxStream | undefined): void {
     if (call.done || call.node !== node.id) {
       stream?.cancel()
       return
@@ -140,7 +140,7 @@ export class Forwarder {
     else this.#lifecycle.fail(call, "bad-reply")
   }
 
-  #onError(call: Call, node: Link.Warm, error: { readonly code: string; readonly message: string }): void {
+  #onError(call: Call, node: Link.NodeRef, error: { readonly code: string; readonly message: string }): void {
     if (call.done) return
     const outcome = Hop.readCode(error.code)
     switch (outcome._tag) {
@@ -161,7 +161,7 @@ export class Forwarder {
     }
   }
 
-  #onRefused(call: Call, node: Link.Warm, refusal: DispatchState.Refusal): void {
+  #onRefused(call: Call, node: Link.NodeRef, refusal: DispatchState.Refusal): void {
     if (refusal === "not-warm") RouteCache.forget(this.#options.routes, call.pool.manifest.version, node.id)
     const { replayable } = call
     this.#retry(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
@@ -179,7 +179,7 @@ export class Forwarder {
     })
   }
 
-  #onPeerLost(call: Call, { id: node }: Pick<Link.Warm, "id">, { isFault, sent }: {
+  #onPeerLost(call: Call, { id: node }: Pick<Link.NodeRef, "id">, { isFault, sent }: {
     readonly sent: boolean
     readonly isFault?: boolean
   }): void {

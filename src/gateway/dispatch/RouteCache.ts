@@ -9,7 +9,7 @@ import type * as Link from "../../functions/protocol/Link.ts"
 export const maxNodes = 64
 
 interface Route {
-  readonly nodes: Array<Link.Warm>
+  readonly nodes: Array<Link.NodeRef>
   /** When the entry was last refreshed. */
   at: number
   /** Round-robin cursor. */
@@ -31,7 +31,7 @@ export const make = (options: { readonly capacity: number; readonly freshMs: num
 export const size = (self: RouteCache): number => self.routes.size
 
 /** Replaces a version's nodes. An empty list deletes the entry. */
-export const set = (self: RouteCache, version: string, nodes: ReadonlyArray<Link.Warm>, now: number): void => {
+export const set = (self: RouteCache, version: string, nodes: ReadonlyArray<Link.NodeRef>, now: number): void => {
   self.routes.delete(version)
   if (nodes.length === 0) return
   if (self.routes.size >= self.capacity) {
@@ -59,20 +59,20 @@ export const isStale = (self: RouteCache, version: string, now: number): boolean
 }
 
 /** Returns the number of calls in flight to a node, or -1 if it is unavailable. */
-export type Load = (node: Link.Warm) => number
+export type Load = (node: Link.NodeRef) => number
 
 /** Picks the less loaded of the next two available nodes, skipping those in `tried`. */
 export const pick = (
   self: RouteCache,
   version: string,
   choice: { readonly load: Load; readonly tried: ReadonlyArray<string> }
-): Link.Warm | undefined => {
+): Link.NodeRef | undefined => {
   const route = self.routes.get(version)
   if (route === undefined) return undefined
   self.routes.delete(version)
   self.routes.set(version, route)
   const { nodes } = route
-  let found: Link.Warm | undefined
+  let found: Link.NodeRef | undefined
   let foundLoad = 0
   let usable = 0
   for (let step = 0; step < nodes.length && usable < 2; step++) {

@@ -81,7 +81,7 @@ export class StartupProbe {
     this.#running--
   }
 
-  async #try(manifest: Link.Version): Promise<Link.Tried> {
+  async #try(manifest: Link.Version): Promise<Link.StartupResult> {
     const { dispatcher } = this.#options
     if (dispatcher.draining) return refused("closed", "the node is shutting down")
     const pool = dispatcher.pool(manifest)
@@ -96,7 +96,7 @@ export class StartupProbe {
     this.#starts.set(manifest.version, ending)
     const hooks = { onLog, signal: ending.signal }
     const began = dispatcher.now()
-    const failed = (reason: Executor.StartReason, message: string): Link.Tried => {
+    const failed = (reason: Executor.StartReason, message: string): Link.StartupResult => {
       return { ...refused(reason, message), lines, tookMs: Math.round(dispatcher.now() - began) }
     }
     let started = await pool.warm(hooks)
@@ -115,7 +115,10 @@ export class StartupProbe {
 
 const retryableReasons: ReadonlySet<Executor.StartReason> = new Set(["host-crash", "stopped"])
 
-const refused = (reason: Executor.StartReason, message: string): Link.Tried & { readonly _tag: "NotStarted" } => ({
+const refused = (
+  reason: Executor.StartReason,
+  message: string
+): Link.StartupResult & { readonly _tag: "NotStarted" } => ({
   _tag: "NotStarted",
   reason,
   message,

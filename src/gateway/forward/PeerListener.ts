@@ -26,7 +26,7 @@ export interface Options {
   readonly versionOf: (version: string) => Link.Version | undefined
   readonly metrics: GatewayMetrics
   /** Called when a peer announces that it is leaving. Call `confirm` once no more calls are in transit to it. */
-  readonly onLeaving?: (from: Link.Warm, confirm: () => void) => void
+  readonly onLeaving?: (from: Link.NodeRef, confirm: () => void) => void
   /** Reports invalid input, at most once a minute per peer. */
   readonly onInvalid?: (reason: string, from: string) => void
 }
@@ -90,7 +90,7 @@ export class PeerListener {
     if (onInvalid !== undefined && this.#logThrottle.due(from, performance.now())) onInvalid(reason, from)
   }
 
-  #opened(stream: Mux.MuxStream, head: Uint8Array, from: Link.Warm): void {
+  #opened(stream: Mux.MuxStream, head: Uint8Array, from: Link.NodeRef): void {
     const { metrics, onLeaving, dispatcher, self, versionOf } = this.#options
     const request = Hop.decodeRequest(head)
     if (request === undefined) {

@@ -112,7 +112,7 @@ export class PeerPool {
   }
 
   /** Returns the number of calls in flight to a node, or -1 if it is unavailable. */
-  readonly load = (node: Link.Warm): number => {
+  readonly load = (node: Link.NodeRef): number => {
     const peer = this.#peers.get(node.id)
     if (peer === undefined || peer.member.bootId !== node.bootId || peer.member.data === undefined) return -1
     const { status } = peer.member
@@ -125,14 +125,14 @@ export class PeerPool {
   }
 
   /** Looks up a member's current boot ID. */
-  find(id: string): Link.Warm | undefined {
+  find(id: string): Link.NodeRef | undefined {
     const bootId = this.#peers.get(id)?.member.bootId
     return bootId === undefined ? undefined : { id, bootId }
   }
 
   /** Picks the least loaded available peer. */
-  pickAny(tried: ReadonlyArray<string>): Link.Warm | undefined {
-    let found: Link.Warm | undefined
+  pickAny(tried: ReadonlyArray<string>): Link.NodeRef | undefined {
+    let found: Link.NodeRef | undefined
     let least = Infinity
     for (const { member } of this.#peers.values()) {
       const load = tried.includes(member.id) ? -1 : this.load(member)
@@ -150,7 +150,7 @@ export class PeerPool {
 
   /** Opens a stream to a peer. `opened` runs immediately on a healthy connection, and otherwise once the peer
    * responds or proves unreachable. */
-  open(node: Link.Warm, head: Uint8Array, opened: Opened): void {
+  open(node: Link.NodeRef, head: Uint8Array, opened: Opened): void {
     const peer = this.#peers.get(node.id)
     if (peer === undefined || this.#closed) return opened(undefined)
     const idleForMs = this.#options.now() - peer.usedAt
@@ -170,7 +170,7 @@ export class PeerPool {
   }
 
   /** Stops sending calls to a leaving peer. `confirm` runs once it has received those already sent. */
-  leave({ bootId, id }: Link.Warm, confirm: () => void): void {
+  leave({ bootId, id }: Link.NodeRef, confirm: () => void): void {
     const peer = this.#peers.get(id)
     if (peer === undefined) return confirm()
     peer.leaving = bootId

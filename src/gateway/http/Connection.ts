@@ -8,7 +8,7 @@ import type * as Net from "node:net"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import * as Caller from "./Caller.ts"
-import type { Answer, ClientConnection, Exchange } from "./Exchange.ts"
+import type { ClientConnection, Exchange, ResponseSink } from "./Exchange.ts"
 
 /** Limits on draining an unread body to keep the connection alive. */
 export const restBytes = 1024 * 1024
@@ -66,9 +66,9 @@ export class Connection implements ClientConnection {
   /** The remote IP address. */
   readonly peer: string
   /** The most recent response, which may still be in progress. */
-  last: Answer | undefined
+  last: ResponseSink | undefined
   /** The exchange being handed from the fast path to `node:http`. */
-  moving: Exchange<Answer> | undefined
+  moving: Exchange<ResponseSink> | undefined
   readonly #options: Options
   /** True after a parse error, which makes the remaining input unusable. */
   broken = false
@@ -108,14 +108,14 @@ export class Connection implements ClientConnection {
     this.#options.socket.destroy()
   }
 
-  add(answer: Answer): void {
+  add(answer: ResponseSink): void {
     if (this.last !== undefined && !this.last.writableFinished) answer.behind = this.last
     this.last = answer
     this.#idleSince = Infinity
   }
 
   /** Drops references to a finished response so that it can be garbage collected. */
-  forget(answer: Answer): void {
+  forget(answer: ResponseSink): void {
     answer.behind = undefined
     if (this.last === answer && answer.req.complete) this.last = undefined
   }
@@ -137,7 +137,7 @@ export class Connection implements ClientConnection {
     else last.exchange?.abort(refusal.reason, refusal.message)
   }
 
-  #after(answer: Answer, then: () => void): void {
+  #after(answer: ResponseSink, then: () => void): void {
     if (answer.writableFinished) then()
     else answer.once("finish", then)
   }
@@ -164,7 +164,7 @@ export class Connection implements ClientConnection {
   }
 
   /** Discards the rest of the request body after an early response. Returns true if the connection must close. */
-  leave(response: Answer, length: number | undefined): boolean {
+  leave(response: ResponseSink, length: number | undefined): boolean {
     const { socket } = this.#options
     const closes = length === undefined || length > restBytes
     if (closes) this.#close()
@@ -210,7 +210,7 @@ export class Connection implements ClientConnection {
   }
 
   /** Sends bytes that a live client ignores but that trigger a reset if the client has disconnected. */
-  #probe(last: Answer, times: number): void {
+  #probe(last: ResponseSink, times: number): void {
     const { socket } = this.#options
     this.#probeTimer = setTimeout(() => {
       let current = last

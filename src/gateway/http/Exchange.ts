@@ -7,9 +7,9 @@ import * as CallError from "../dispatch/CallError.ts"
 
 /** A response that references its call, so that event handlers need no per-request closure. */
 export class Response extends NodeHttp.ServerResponse {
-  exchange: Exchange<Answer> | undefined
+  exchange: Exchange<ResponseSink> | undefined
   /** The preceding response on a pipelined connection. */
-  behind: Answer | undefined
+  behind: ResponseSink | undefined
   call: Call | undefined
   driver: Driver | undefined
 
@@ -39,11 +39,11 @@ export interface Request
 }
 
 /** A response written by either `node:http` or the fast path. */
-export interface Answer {
+export interface ResponseSink {
   readonly req: Request
   readonly socket: Net.Socket | null
-  exchange: Exchange<Answer> | undefined
-  behind: Answer | undefined
+  exchange: Exchange<ResponseSink> | undefined
+  behind: ResponseSink | undefined
   call: Call | undefined
   driver: Driver | undefined
   readonly headersSent: boolean
@@ -60,7 +60,7 @@ export interface Answer {
   end(chunk?: Uint8Array): unknown
   end(text: string, encoding: "latin1"): unknown
   destroy(): unknown
-  on(event: "close" | "drain", listener: (this: Answer) => void): unknown
+  on(event: "close" | "drain", listener: (this: ResponseSink) => void): unknown
   once(event: "close" | "finish", listener: () => void): unknown
 }
 
@@ -76,15 +76,15 @@ export interface State {
 /** The members of `Connection` that an exchange uses. */
 export interface ClientConnection {
   readonly peer: string
-  readonly last: Answer | undefined
+  readonly last: ResponseSink | undefined
   readonly broken: boolean
   readonly surplus: boolean
-  add(response: Answer): void
-  forget(response: Answer): void
-  leave(response: Answer, length: number | undefined): boolean
+  add(response: ResponseSink): void
+  forget(response: ResponseSink): void
+  leave(response: ResponseSink, length: number | undefined): boolean
 }
 
-export interface Options<A extends Answer> {
+export interface Options<A extends ResponseSink> {
   readonly connection: ClientConnection | undefined
   readonly request: Request
   readonly response: A
@@ -100,13 +100,13 @@ const absolute = /^https?:\/\/([^/?#]*)([^#]*)/i
 const none: ReadonlyArray<string> = []
 
 /** The `close` handler shared by all responses. */
-export function closed(this: Answer): void {
+export function closed(this: ResponseSink): void {
   const { call, driver, exchange } = this
   exchange?.connection?.forget(this)
   if (call !== undefined && !call.done) driver?.abandon(call)
 }
 
-export class Exchange<A extends Answer = Response> {
+export class Exchange<A extends ResponseSink = Response> {
   #request: Request
   #response: A
   readonly callId: string

@@ -69,13 +69,13 @@ const gatewayHeaders = new Set([
 ])
 
 /** A non-streaming response whose bytes are identical to those that `node:http` would write. */
-class Answer implements Exchange.Answer {
+class FastResponse implements Exchange.ResponseSink {
   readonly req: Request
   readonly socket: Net.Socket
   readonly shouldKeepAlive = true
   readonly chunkedEncoding = false
-  exchange: Exchange.Exchange<Exchange.Answer> | undefined
-  behind: Exchange.Answer | undefined
+  exchange: Exchange.Exchange<Exchange.ResponseSink> | undefined
+  behind: Exchange.ResponseSink | undefined
   call: Call | undefined
   driver: Exchange.Driver | undefined
   headersSent = false
@@ -180,7 +180,7 @@ export interface Options {
   readonly headMs: number
   /** Defaults to `FastParser.read`. */
   readonly read?: typeof FastParser.read | undefined
-  readonly accept: (request: Exchange.Request, answer: Exchange.Answer) => void
+  readonly accept: (request: Exchange.Request, answer: Exchange.ResponseSink) => void
 }
 
 const key = Symbol("lane")
@@ -193,7 +193,7 @@ class FastConnection {
   readonly #options: Options
   readonly #serve: () => void
   /** The response in progress. */
-  #answer: Answer | undefined
+  #answer: FastResponse | undefined
 
   constructor(socket: TaggedSocket, options: Options, serve: () => void) {
     this.#socket = socket
@@ -217,7 +217,7 @@ class FastConnection {
     const request = read(bytes.toString("latin1", 0, maxHead), bytes.length)
     if (request === undefined) return this.leave(bytes)
     if (socket.timeout !== 0) socket.setTimeout(0, onTimeout)
-    const answer = this.#answer = new Answer(this, new Request(socket, request, bytes))
+    const answer = this.#answer = new FastResponse(this, new Request(socket, request, bytes))
     accept(answer.req, answer)
   }
 

@@ -19,7 +19,7 @@ export interface Driver {
 
 export interface Options {
   readonly info: Call.CallInfo
-  readonly exchange: Exchange.Exchange<Exchange.Answer>
+  readonly exchange: Exchange.Exchange<Exchange.ResponseSink>
   readonly pool: Call.Pool
   readonly arrivedAt: number
   readonly self: string
@@ -44,12 +44,12 @@ const formatMs = (milliseconds: number): string => {
 }
 
 /** The `drain` handler shared by all responses. */
-function drained(this: Exchange.Answer): void {
+function drained(this: Exchange.ResponseSink): void {
   this.call?.drained()
 }
 
 export class HttpCall extends Call.Call {
-  readonly #exchange: Exchange.Exchange<Exchange.Answer>
+  readonly #exchange: Exchange.Exchange<Exchange.ResponseSink>
   readonly #driver: Driver
   readonly #self: string
   readonly #grants: Cors.Grants

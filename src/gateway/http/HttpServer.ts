@@ -28,7 +28,7 @@ export interface Options {
   readonly keepAliveMs: number | undefined
   readonly accept: (exchange: Exchange.Exchange) => void
   /** Receives calls from the fast path. Omit it to disable the fast path. */
-  readonly acceptCall?: ((exchange: Exchange.Exchange<Exchange.Answer>) => void) | undefined
+  readonly acceptCall?: ((exchange: Exchange.Exchange<Exchange.ResponseSink>) => void) | undefined
   /** Defaults to `FastParser.read`. */
   readonly read?: FastPath.Options["read"]
 }
@@ -65,7 +65,10 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
   let callIds = 0
   const keepAlive = `timeout=${Math.floor(Math.min(options.keepAliveMs ?? keepAliveMs, advertisedKeepAliveMs) / 1000)}`
   const newCallId = () => prefix + (++callIds).toString(36)
-  const exchangeOf = <A extends Exchange.Answer>(request: Exchange.Request, response: A): Exchange.Exchange<A> => {
+  const exchangeOf = <A extends Exchange.ResponseSink>(
+    request: Exchange.Request,
+    response: A
+  ): Exchange.Exchange<A> => {
     const sent = request.headers["x-call-id"]
     const callId = Headers.callId(typeof sent === "string" ? sent : undefined) ?? newCallId()
     const connection = Connection.of(request.socket)

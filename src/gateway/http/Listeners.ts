@@ -57,7 +57,7 @@ export const listen = (
       const reason = reasons[error.code ?? ""] ?? "failed"
       const what = fd !== undefined
         ? `the inherited socket is not a TCP socket (descriptor ${fd}, ${error.code})`
-        : SystemError.ofListener(error.code, { host, port }) ??
+        : SystemError.explainListen(error.code, { host, port }) ??
           `${error.message} (${host})`
       failed(new ListenError({ reason, listener, port, message: `the ${listener} listener: ${what}` }))
     }

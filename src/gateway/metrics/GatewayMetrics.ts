@@ -22,7 +22,7 @@ export class GatewayMetrics {
   readonly #rejected = new Map<string, number>()
   readonly #buckets = new Float64Array(bounds.length + 1)
   /** Per-function statistics for client calls since the last report. */
-  readonly functions = new CallHistogram.Tallies()
+  readonly functions = new CallHistogram.Histograms()
   #seconds = 0
   #count = 0
   #shortest = Infinity

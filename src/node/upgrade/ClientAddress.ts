@@ -30,5 +30,5 @@ export const take = Effect.fnUntraced(function*(descriptor: number, node: {
     try: () => gateway.takeAddress(descriptor),
     catch: (error) => new AddressNotTaken({ message: error instanceof Error ? error.message : String(error) })
   })
-  yield* member.updateMetadata((meta) => NodeMetadata.changed(meta, { http: formatAdvertised(address, reachable) }))
+  yield* member.updateMetadata((meta) => NodeMetadata.update(meta, { http: formatAdvertised(address, reachable) }))
 })

@@ -125,7 +125,7 @@ const makeLocalNode = (
     isReady: Effect.suspend(() => isReady(node.gateway.served())),
     setEligible: (eligible) =>
       Effect.orDie(
-        node.member.updateMetadata((meta) => NodeMetadata.changed(meta, { eligible }))
+        node.member.updateMetadata((meta) => NodeMetadata.update(meta, { eligible }))
       ),
     announce: (announced) =>
       Effect.ignore(Effect.timeoutOption(node.member.broadcast(step, announced), announceTimeout)),

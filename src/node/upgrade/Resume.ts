@@ -58,13 +58,13 @@ const execRelease = async (
   const key = config.keys?.[0]
   const isKept = socket !== undefined && await Reexec.hold(socket)()
   try {
-    return Reexec.become({
+    return Reexec.exec({
       entry,
       args,
       env: {
         ...env,
         [variable]: JSON.stringify({ ...program, counted: true }),
-        ...(isKept ? Reexec.told : {}),
+        ...(isKept ? Reexec.socketEnv : {}),
         ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) })
       }
     })

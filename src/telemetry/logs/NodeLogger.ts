@@ -58,7 +58,7 @@ export const provide = <A, E, R>(
   )
 
 /** Converts function output to a log line. */
-export const written = ({ at, callId, dropped, level, name, text, version }: Executor.Log): Line.Draft => ({
+export const fromFunctionLog = ({ at, callId, dropped, level, name, text, version }: Executor.Log): Line.Draft => ({
   at,
   level,
   function: name,

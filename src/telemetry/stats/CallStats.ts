@@ -71,7 +71,7 @@ const make = Effect.gen(function*() {
       const refreshing = yield* Effect.forkIn(turn.withPermits(1)(refresh), scope)
       yield* Effect.timeoutOption(Fiber.await(refreshing), maxWait)
     }
-    const all = new CallHistogram.Tallies()
+    const all = new CallHistogram.Histograms()
     for (const tally of local.read(names)) all.add(tally)
     for (const { tallies } of cache.values()) {
       for (const name of names) {

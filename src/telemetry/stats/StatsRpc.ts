@@ -6,13 +6,13 @@ import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
-import type { Tallies } from "../../functions/protocol/CallHistogram.ts"
+import type { Histograms } from "../../functions/protocol/CallHistogram.ts"
 
 /** The maximum number of functions per request. */
 export const maxNames = 1000
 
 /** Statistics for the calls that entered the cluster through this node. */
-export class FigureBook extends Context.Service<FigureBook, Tallies>()("shoal/telemetry/stats/FigureBook") {}
+export class FigureBook extends Context.Service<FigureBook, Histograms>()("shoal/telemetry/stats/FigureBook") {}
 
 const Tally = Schema.Struct({
   name: Schema.String,

@@ -9,11 +9,11 @@ import * as Path from "node:path"
 import process from "node:process"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
-import { Infrastructure, InfrastructureError, type Launch, type Launched } from "../Infrastructure.ts"
+import { Infrastructure, InfrastructureError, type Launch, type LaunchStatus } from "../Infrastructure.ts"
 import { attempt, refuse } from "./DriverError.ts"
 import * as LaunchEnv from "./LaunchEnv.ts"
 
-export interface Own extends LaunchEnv.Own {
+export interface Options extends LaunchEnv.Options {
   readonly command: string
 }
 
@@ -85,8 +85,8 @@ const run = async (
 }
 
 /** Parses the output of `list`, which has one line per node: `ID running` or `ID ended REASON`. */
-const parseList = (text: string, command: string): ReadonlyArray<Launched> =>
-  text.split("\n").map((line) => line.trim()).filter((line) => line !== "").map((line): Launched => {
+const parseList = (text: string, command: string): ReadonlyArray<LaunchStatus> =>
+  text.split("\n").map((line) => line.trim()).filter((line) => line !== "").map((line): LaunchStatus => {
     const [, id, state, detail] = /^([0-9a-f]{16}) (running|ended)(?: (.*))?$/.exec(line) ?? []
     if (id === undefined || (state !== "running" && state !== "ended")) {
       throw new InfrastructureError({
@@ -99,7 +99,7 @@ const parseList = (text: string, command: string): ReadonlyArray<Launched> =>
     return { id, state, ...(detail === undefined ? {} : { detail: lastLine(detail) }) }
   })
 
-const make = (own: Own): Infrastructure["Service"] => {
+const make = (own: Options): Infrastructure["Service"] => {
   const { command, config } = own
   const folder = Path.resolve(config.dataDir, ".launches")
   const invoke = (verb: Verb, variables: Readonly<Record<string, string>> = {}) =>
@@ -130,4 +130,4 @@ const make = (own: Own): Infrastructure["Service"] => {
   })
 }
 
-export const layer = (own: Own): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))
+export const layer = (own: Options): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))

@@ -10,7 +10,7 @@ import * as Fs from "node:fs/promises"
 import { hostname } from "node:os"
 import process from "node:process"
 import * as LocalToken from "../../config/LocalToken.ts"
-import { Infrastructure, InfrastructureError, type Launch, type Launched } from "../Infrastructure.ts"
+import { Infrastructure, InfrastructureError, type Launch, type LaunchStatus } from "../Infrastructure.ts"
 import * as RegistryLogin from "../sources/RegistryLogin.ts"
 import * as ContainerApi from "./ContainerApi.ts"
 import * as ContainerCopy from "./ContainerCopy.ts"
@@ -18,7 +18,7 @@ import * as DataSlots from "./DataSlots.ts"
 import { attempt } from "./DriverError.ts"
 import * as LaunchEnv from "./LaunchEnv.ts"
 
-export interface Own extends LaunchEnv.Own {
+export interface Options extends LaunchEnv.Options {
   /** The path to the engine's socket. */
   readonly socket: string
   /** The ID or name of this node's container. */
@@ -33,7 +33,7 @@ const maxExited = 8
 
 const nameOf = (id: string): string => `shoal-launch-${id}`
 
-const server = ({ socket }: Pick<Own, "socket">): ContainerApi.Server => ({
+const server = ({ socket }: Pick<Options, "socket">): ContainerApi.Server => ({
   name: `the container engine at ${socket}`,
   remedy: "mount its socket into the container, and give the node's user write access",
   options: { socketPath: socket, headers: { host: "localhost" } },
@@ -69,7 +69,7 @@ export const lastLogLine = (log: Uint8Array): string => {
   return (lines.at(-1) ?? "").replace(/\p{Cc}/gu, " ").trim().slice(0, 200)
 }
 
-const make = (own: Own): Infrastructure["Service"] => {
+const make = (own: Options): Infrastructure["Service"] => {
   const engine = server(own)
   const request = ContainerApi.make(engine)
   const get = <A>(path: string, schema: Schema.Codec<A, unknown>) =>
@@ -100,14 +100,14 @@ const make = (own: Own): Infrastructure["Service"] => {
   const inspect = ({ container, id }: { readonly container: string; readonly id: string }) =>
     Effect.gen(function*() {
       const { RestartCount = 0, State: state } = yield* get(`/containers/${container}/json`, State)
-      if (state.Status === "running" && RestartCount === 0) return { id, state: "running" } satisfies Launched
+      if (state.Status === "running" && RestartCount === 0) return { id, state: "running" } satisfies LaunchStatus
       const log = yield* request({
         method: "GET",
         path: `/containers/${container}/logs?stdout=true&stderr=true&tail=5`
       })
       const words = log.status === 200 ? lastLogLine(log.bytes) : ""
       const detail = [`exit ${state.ExitCode}`, state.Error ?? "", words].filter((text) => text !== "").join(": ")
-      return { id, state: "ended", detail } satisfies Launched
+      return { id, state: "ended", detail } satisfies LaunchStatus
     })
 
   const list = Effect.gen(function*() {
@@ -176,11 +176,11 @@ const make = (own: Own): Infrastructure["Service"] => {
   })
 }
 
-export const layer = (own: Own): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))
+export const layer = (own: Options): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))
 
 /** Stops this node through the engine, because simply exiting would trigger the container's restart policy. */
 export const end = (
-  own: Pick<Own, "container" | "patienceMs" | "socket">
+  own: Pick<Options, "container" | "patienceMs" | "socket">
 ): Effect.Effect<void, InfrastructureError> =>
   Effect.asVoid(
     ContainerApi.make(server(own))({

@@ -15,5 +15,5 @@ export const attempt = <A>(
 ): Effect.Effect<A, InfrastructureError> =>
   Effect.tryPromise({
     try: run,
-    catch: (cause) => isRefusal(cause) ? cause : refuse(SystemError.ofFile(cause, path))
+    catch: (cause) => isRefusal(cause) ? cause : refuse(SystemError.explainFile(cause, path))
   })

@@ -35,7 +35,7 @@ const failingLayer = (error: InfrastructureError): Layer.Layer<Infrastructure> =
 /** Returns undefined for the drivers that run local processes. */
 export const of = (
   kind: Releases["infrastructure"],
-  own: LaunchEnv.Own & { readonly patienceMs: number }
+  own: LaunchEnv.Options & { readonly patienceMs: number }
 ): External | undefined => {
   if (kind === "docker") {
     const docker = Effect.map(Docker.ownContainer, (container) => ({ ...own, container, socket: dockerSocket() }))
@@ -52,7 +52,7 @@ export const of = (
 
 /** Reads this node's launch information. A new pod queries the Kubernetes API, but a pod that has served before does
  * not need to. */
-export const launched = (
+export const readLaunchInfo = (
   env: typeof process.env,
   dataDir: string
 ): Effect.Effect<LaunchInfo.LaunchInfo | undefined, InfrastructureError> =>

@@ -12,7 +12,7 @@ import * as ClusterKey from "../../membership/ClusterKey.ts"
 import { formatAddress } from "../../membership/Transport.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import type { Address } from "../../swim/Member.ts"
-import { Infrastructure, type Launched as Found } from "../Infrastructure.ts"
+import { Infrastructure, type LaunchStatus as Found } from "../Infrastructure.ts"
 import * as Arguments from "./Arguments.ts"
 import { attempt, refuse } from "./DriverError.ts"
 import * as LaunchInfo from "./LaunchInfo.ts"
@@ -26,7 +26,7 @@ export interface Successor {
   next?: { readonly id: string; readonly begin: () => Promise<never> } | undefined
 }
 
-export interface Own {
+export interface Options {
   readonly config: NodeConfig
   readonly home: LaunchInfo.Home
   /** The bound gossip address. Its port is reused even if the configured port is 0. */
@@ -43,7 +43,7 @@ export interface Own {
 /** Number of past launches to keep. */
 const maxHistory = 16
 
-const begin = async (own: Own, entry: string, file: string, give: (() => Promise<boolean>) | undefined) => {
+const begin = async (own: Options, entry: string, file: string, give: (() => Promise<boolean>) | undefined) => {
   const { config, home, manager } = own
   const key = config.keys?.[0]
   const settings = {
@@ -52,20 +52,20 @@ const begin = async (own: Own, entry: string, file: string, give: (() => Promise
     bind: formatAddress(config.bind.port === 0 ? { ...config.bind, port: own.gossip.port } : config.bind)
   }
   const isKept = give !== undefined && await give()
-  return Reexec.become({
+  return Reexec.exec({
     entry,
     args: Arguments.replace(home.args, settings),
     env: {
       ...process.env,
       ...manager,
       [LaunchInfo.variable]: file,
-      ...isKept ? Reexec.told : {},
+      ...isKept ? Reexec.socketEnv : {},
       ...key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) }
     }
   })
 }
 
-const listIn = (root: string, { launch, successor }: Own): ReadonlyArray<Found> => {
+const listIn = (root: string, { launch, successor }: Options): ReadonlyArray<Found> => {
   const folders = Fs.existsSync(root) ? Fs.readdirSync(root) : []
   const all = folders.map((id) => ({ id, at: Fs.statSync(Path.join(root, id)).mtimeMs })).sort((a, b) => b.at - a.at)
   for (const { id } of all.slice(maxHistory)) Fs.rmSync(Path.join(root, id), { recursive: true, force: true })
@@ -76,7 +76,7 @@ const listIn = (root: string, { launch, successor }: Own): ReadonlyArray<Found> 
   )
 }
 
-export const layer = (own: Own): Layer.Layer<Infrastructure> =>
+export const layer = (own: Options): Layer.Layer<Infrastructure> =>
   Layer.sync(Infrastructure, () => {
     const { home, http, successor } = own
     const root = Path.resolve(own.config.dataDir, ".launches")

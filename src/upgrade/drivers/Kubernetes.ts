@@ -12,14 +12,14 @@ import * as Fs from "node:fs/promises"
 import { hostname } from "node:os"
 import * as Path from "node:path"
 import type process from "node:process"
-import { Infrastructure, InfrastructureError, type Launch, type Launched as Found } from "../Infrastructure.ts"
+import { Infrastructure, InfrastructureError, type Launch, type LaunchStatus as Found } from "../Infrastructure.ts"
 import * as ContainerApi from "./ContainerApi.ts"
 import { refuse } from "./DriverError.ts"
 import * as Objects from "./KubernetesObjects.ts"
 import * as LaunchEnv from "./LaunchEnv.ts"
 import type * as LaunchInfo from "./LaunchInfo.ts"
 
-export interface Place {
+export interface PodContext {
   readonly server: ContainerApi.Server
   readonly namespace: string
   /** The name of this node's pod. */
@@ -34,7 +34,7 @@ const terminationTimeout = "60 seconds"
 const folder = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 /** Reads the in-cluster API configuration from the pod's environment and service account. */
-export const loadInCluster = (env: typeof process.env): Effect.Effect<Place, InfrastructureError> =>
+export const loadInCluster = (env: typeof process.env): Effect.Effect<PodContext, InfrastructureError> =>
   Effect.tryPromise({
     try: async () => {
       const text = (name: string) => Fs.readFile(Path.join(folder, name), "utf8")
@@ -60,7 +60,7 @@ export const loadInCluster = (env: typeof process.env): Effect.Effect<Place, Inf
   })
 
 /** Validates responses without decoding them, so that unknown fields are preserved. */
-const client = ({ namespace, server }: Place) => {
+const client = ({ namespace, server }: PodContext) => {
   const request = ContainerApi.make(server)
   const pods = `/api/v1/namespaces/${namespace}/pods`
   const deployments = `/apis/apps/v1/namespaces/${namespace}/deployments`
@@ -105,7 +105,7 @@ class Changed extends Schema.TaggedError<Changed>()("Changed", {}) {}
 
 /** Checks the response to a write, mapping a 409 conflict to `Changed`. */
 const checkWrite =
-  ({ server }: Place) => (response: ContainerApi.Response): Effect.Effect<void, Changed | InfrastructureError> =>
+  ({ server }: PodContext) => (response: ContainerApi.Response): Effect.Effect<void, Changed | InfrastructureError> =>
     response.status === 409 ?
       Effect.fail(new Changed())
       : response.status >= 300 ?
@@ -128,7 +128,7 @@ const unknownContainer = ({ metadata }: Objects.Deployment): InfrastructureError
     `cannot tell which container of the Deployment ${metadata.name} runs Shoal: name it in the pod annotation ${Objects.containerAnnotation}`
   )
 
-const make = (own: LaunchEnv.Own, place: Place): Infrastructure["Service"] => {
+const make = (own: LaunchEnv.Options, place: PodContext): Infrastructure["Service"] => {
   const api = client(place)
   const done = checkWrite(place)
   const { self, shrink } = parts(place)
@@ -138,7 +138,7 @@ const make = (own: LaunchEnv.Own, place: Place): Infrastructure["Service"] => {
       const { deployment, pod } = yield* self
       const ownImage = Objects.imageOf(pod, deployment) ?? (yield* unknownContainer(deployment))
       const image = yield* LaunchEnv.imageOf({ installed }, ownImage, "--infrastructure kubernetes")
-      if (!Objects.takesTurns(deployment)) {
+      if (!Objects.hasTurnLabel(deployment)) {
         return yield* refuse(
           `the Deployment ${deployment.metadata.name} needs the label "turn" in its selector and its pods, as in examples/kubernetes/shoal.yaml`
         )
@@ -207,7 +207,7 @@ const make = (own: LaunchEnv.Own, place: Place): Infrastructure["Service"] => {
   }, lock)
 }
 
-const parts = (place: Place) => {
+const parts = (place: PodContext) => {
   const api = client(place)
   /** Fetches this node's pod and its Deployment. */
   const self = Effect.gen(function*() {
@@ -234,11 +234,11 @@ const parts = (place: Place) => {
   return { self, shrink }
 }
 
-export const layer = (own: LaunchEnv.Own, place: Place): Layer.Layer<Infrastructure> =>
+export const layer = (own: LaunchEnv.Options, place: PodContext): Layer.Layer<Infrastructure> =>
   Layer.sync(Infrastructure, () => make(own, place))
 
 /** Terminates this node's pod by scaling down, because Kubernetes would restart a node that simply exited. */
-export const end = (place: Place): Effect.Effect<never, InfrastructureError> => {
+export const end = (place: PodContext): Effect.Effect<never, InfrastructureError> => {
   const { self, shrink } = parts(place)
   const once = retryOnConflict(Effect.gen(function*() {
     const { deployment, pod } = yield* self
@@ -250,7 +250,7 @@ export const end = (place: Place): Effect.Effect<never, InfrastructureError> => 
 
 /** Claims the first unclaimed launch for this pod. Returns undefined if there is none, as when the pod replaces a
  * lost one. */
-export const claim = (place: Place): Effect.Effect<LaunchInfo.LaunchInfo | undefined, InfrastructureError> => {
+export const claim = (place: PodContext): Effect.Effect<LaunchInfo.LaunchInfo | undefined, InfrastructureError> => {
   const api = client(place)
   const { self } = parts(place)
   return retryOnConflict(Effect.gen(function*() {

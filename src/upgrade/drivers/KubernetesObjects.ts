@@ -111,7 +111,7 @@ export const deploymentOf = ({ metadata }: Pod): string | undefined => {
 const turn = "turn"
 
 /** Whether the selector and pod template have matching `turn` labels. */
-export const takesTurns = ({ spec }: Deployment): boolean =>
+export const hasTurnLabel = ({ spec }: Deployment): boolean =>
   spec.selector.matchLabels?.[turn] !== undefined &&
   spec.selector.matchLabels[turn] === spec.template.metadata.labels?.[turn]
 

@@ -11,7 +11,7 @@ import * as LaunchInfo from "./LaunchInfo.ts"
 import * as Processes from "./Processes.ts"
 
 /** The node that performs the launch. */
-export interface Own {
+export interface Options {
   readonly config: NodeConfig
   /** The release that the operator installed, as a path or an image reference. */
   readonly installed: LaunchInfo.Home["installed"]
@@ -21,7 +21,7 @@ export interface Own {
 }
 
 export const variables = (
-  { config, gossip, installed }: Own,
+  { config, gossip, installed }: Options,
   { id, name, replaces }: Pick<Launch, "id" | "name" | "replaces">
 ): Readonly<Record<string, string>> => {
   const launched: LaunchInfo.LaunchInfo = { id, replaces, installed }

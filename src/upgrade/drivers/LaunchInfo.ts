@@ -67,7 +67,7 @@ export const read = (given: string): LaunchInfo | undefined => {
 const exitReasonFile = "words"
 
 /** Saves this node's exit reason for the node that launched it. */
-export const tellEnd = (file: string | undefined, words: string): void => {
+export const saveExitReason = (file: string | undefined, words: string): void => {
   if (file === undefined || isText(file)) return
   try {
     Fs.writeFileSync(Path.join(Path.dirname(file), exitReasonFile), words.slice(0, 2000))

@@ -15,7 +15,7 @@ import { formatAddress } from "../../membership/Transport.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as ProcessIdentity from "../../os/ProcessIdentity.ts"
 import type { Address } from "../../swim/Member.ts"
-import { Infrastructure, type Launch, type Launched as Found } from "../Infrastructure.ts"
+import { Infrastructure, type Launch, type LaunchStatus as Found } from "../Infrastructure.ts"
 import * as Arguments from "./Arguments.ts"
 import * as DataSlots from "./DataSlots.ts"
 import { attempt, refuse } from "./DriverError.ts"
@@ -24,7 +24,7 @@ import * as Ports from "./Ports.ts"
 import * as Preflight from "./Preflight.ts"
 
 /** The node that performs the launch. */
-export interface Own {
+export interface Options {
   readonly config: NodeConfig
   readonly home: LaunchInfo.Home
   readonly gossip: Address
@@ -42,7 +42,7 @@ const maxNameBytes = 63
 export const successor = (name: string): string =>
   name.endsWith(suffix) ? name.slice(0, -suffix.length) : `${name}${suffix}`
 
-const nextSlot = ({ config, home }: Own): string => DataSlots.other(home.dataDir, config.dataDir)
+const nextSlot = ({ config, home }: Options): string => DataSlots.other(home.dataDir, config.dataDir)
 
 /** The wrapper script's exit code when the PID file already exists. */
 const alreadyStarted = 75
@@ -58,9 +58,9 @@ const maxHistory = 16
 
 const pollMs = 50
 
-export const layer = (own: Own): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))
+export const layer = (own: Options): Layer.Layer<Infrastructure> => Layer.sync(Infrastructure, () => make(own))
 
-const make = (own: Own): Infrastructure["Service"] => {
+const make = (own: Options): Infrastructure["Service"] => {
   const root = Path.resolve(own.config.dataDir, ".launches")
   const children: Children = new Map()
   return Infrastructure.of({
@@ -83,7 +83,7 @@ const make = (own: Own): Infrastructure["Service"] => {
 type Children = Map<string, Promise<unknown>>
 
 const start = async (
-  own: Own,
+  own: Options,
   folder: string,
   launch: Launch,
   onStarted: (ended: Promise<unknown>) => void
@@ -110,7 +110,7 @@ const start = async (
 }
 
 /** Returns the flags that differ from the original command line. */
-const settingsOf = async (own: Own, name: string): Promise<Readonly<Record<string, string>>> => {
+const settingsOf = async (own: Options, name: string): Promise<Readonly<Record<string, string>>> => {
   const { config: { advertise, bind, data, http, rpc }, home } = own
   const settings = { name, "data-dir": nextSlot(own), http: formatAddress({ ...http, port: 0 }) }
   // 0.2.0 does not pass on the configured ports, but it uses them exactly for nodes with the original name.
@@ -131,7 +131,7 @@ const settingsOf = async (own: Own, name: string): Promise<Readonly<Record<strin
 }
 
 /** Drops npm's marker variable, which would make the replacement exit together with its parent. */
-const environment = ({ config }: Own, file: string) => {
+const environment = ({ config }: Options, file: string) => {
   const { npm_lifecycle_event: _, ...env } = process.env
   const key = config.keys?.[0]
   return { ...env, [LaunchInfo.variable]: file, ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) }) }
@@ -139,7 +139,7 @@ const environment = ({ config }: Own, file: string) => {
 
 /** Spawns the replacement. Resolves once its exit has been recorded. */
 const spawnNode = (
-  own: Own,
+  own: Options,
   { args, entry, file, folder, http }: {
     readonly folder: string
     readonly entry: string

@@ -20,7 +20,7 @@ const kept = 0
 const variable = "SHOAL_SOCKET"
 
 /** The environment that tells the new release where to find the socket. */
-export const told = { [variable]: String(kept) }
+export const socketEnv = { [variable]: String(kept) }
 
 /** Returns the descriptor of the socket inherited across the exec, and unsets its variable. */
 export const take = (env: typeof process.env): number | undefined => {
@@ -81,7 +81,7 @@ export const hold = (descriptor: number, tried = 0): () => Promise<boolean> => {
 }
 
 /** Executes the new release. Throws if `execve` is unavailable or fails. */
-export const become = ({ args, entry, env }: Next): never => {
+export const exec = ({ args, entry, env }: Next): never => {
   if (process.execve === undefined) throw new Error("this platform does not support restarting in place")
   return process.execve(process.execPath, [process.execPath, ...process.execArgv, entry, ...args], env)
 }

@@ -24,7 +24,7 @@ const packageFolders = ["", "package", "node_modules/shoal"]
 const unreadable = (path: string) => (cause: unknown): SourceError =>
   new SourceError({
     reason: SystemError.codeOf(cause) === "ENOENT" ? "not-found" : "unreachable",
-    message: `${SystemError.ofReading(cause, "the release source", path)}: specify an existing directory or .tgz file`
+    message: `${SystemError.explainRead(cause, "the release source", path)}: specify an existing directory or .tgz file`
   })
 
 const attempt = <A>(path: string, run: () => Promise<A>): Effect.Effect<A, SourceError> =>

@@ -24,7 +24,7 @@ const attempt = <A>(folder: string, run: () => Promise<A>): Effect.Effect<A, Sou
     catch: (cause) =>
       new SourceError({
         reason: "unsupported",
-        message: `the release could not be installed: ${SystemError.ofFile(cause, folder)}`
+        message: `the release could not be installed: ${SystemError.explainFile(cause, folder)}`
       })
   })
 

@@ -21,7 +21,7 @@ const answer = ({ body, method, url }: Asked) => {
   events.shift()?.()
   return (asked.method === "GET"
     ? AdminReleases.read(memory.upgrades)
-    : AdminReleases.tell(memory.upgrades, body)).pipe(
+    : AdminReleases.runCommand(memory.upgrades, body)).pipe(
       Effect.catchTag("UpgradeRefused", AdminError.ofUpgrade),
       Effect.catchTag("Refusal", (refusal) => AdminError.reply(asked, refusal))
     )

@@ -44,8 +44,8 @@ describe("NodeMeta", () => {
   it("keeps the level when the metadata is rewritten", () => {
     const bytes = NodeMeta.encode({ ...meta, level: 7 }) ?? assert.fail()
     const rewritten = [
-      NodeMetadata.beside(bytes, json({ 1: 1, data: "x", level: "debug", tags: { a: "b" } })),
-      NodeMetadata.changed(bytes, { eligible: false, http: "h:1" }),
+      NodeMetadata.merge(bytes, json({ 1: 1, data: "x", level: "debug", tags: { a: "b" } })),
+      NodeMetadata.update(bytes, { eligible: false, http: "h:1" }),
       PeerMeta.write(bytes, { tags: {} }) ?? assert.fail(),
       PeerMeta.write(bytes, { rpc: "h:2", serves: { a: "b" } }) ?? assert.fail()
     ]

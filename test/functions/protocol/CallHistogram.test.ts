@@ -1,7 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as CallHistogram from "../../../src/functions/protocol/CallHistogram.ts"
 
-const sumOf = (tallies: CallHistogram.Tallies, name: string): CallHistogram.Sum | undefined =>
+const sumOf = (tallies: CallHistogram.Histograms, name: string): CallHistogram.Sum | undefined =>
   tallies.read([name]).map(CallHistogram.sum)[0]
 
 const near = (actual: number | null | undefined, expected: number): void => {
@@ -11,7 +11,7 @@ const near = (actual: number | null | undefined, expected: number): void => {
 
 describe("CallHistogram", () => {
   it("reports the call count, p50 and p99", () => {
-    const tallies = new CallHistogram.Tallies()
+    const tallies = new CallHistogram.Histograms()
     for (let call = 1; call <= 1000; call++) tallies.count("a", call <= 980 ? 4 : 900, call % 100 === 0)
     const sum = sumOf(tallies, "a")
     assert.deepInclude(sum, { total: 1000, errors: 10 })
@@ -21,7 +21,11 @@ describe("CallHistogram", () => {
   })
 
   it("merges to the same result wherever calls were counted", () => {
-    const [whole, ...parts] = [new CallHistogram.Tallies(), new CallHistogram.Tallies(), new CallHistogram.Tallies()]
+    const [whole, ...parts] = [
+      new CallHistogram.Histograms(),
+      new CallHistogram.Histograms(),
+      new CallHistogram.Histograms()
+    ]
     let seed = 7
     for (let call = 0; call < 2000; call++) {
       seed = seed * 48_271 % 2_147_483_647
@@ -29,13 +33,13 @@ describe("CallHistogram", () => {
       whole.count(name, ms, isError)
       parts[seed % 2]?.count(name, ms, isError)
     }
-    const all = new CallHistogram.Tallies()
+    const all = new CallHistogram.Histograms()
     for (const part of parts) for (const tally of part.read()) all.add(structuredClone(tally))
     for (const name of ["f0", "f1", "f2"]) assert.deepStrictEqual(sumOf(all, name), sumOf(whole, name))
   })
 
   it("evicts the least recently called function when full", () => {
-    const tallies = new CallHistogram.Tallies()
+    const tallies = new CallHistogram.Histograms()
     const one = (name: string): CallHistogram.CallHistogram => ({ name, errors: 0, first: 0, counts: [1] })
     for (let at = 0; at < CallHistogram.maxFunctions; at++) tallies.add(one(`f${at}`))
     tallies.add(one("f0"))
@@ -46,7 +50,7 @@ describe("CallHistogram", () => {
   })
 
   it("clamps out-of-range buckets from other nodes", () => {
-    const tallies = new CallHistogram.Tallies()
+    const tallies = new CallHistogram.Histograms()
     tallies.add({ name: "a", errors: 0, first: -5, counts: [1, 1] })
     tallies.add({ name: "a", errors: 0, first: 1e9, counts: Array.from({ length: 5000 }, () => 1) })
     assert.isAtMost(tallies.read()[0]?.counts.length ?? 0, 80)

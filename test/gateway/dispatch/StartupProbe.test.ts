@@ -8,10 +8,14 @@ const hello = Fakes.manifestOf("hello")
 const other = Fakes.manifestOf("other")
 const handler: Fakes.Handler = (_head, stream) => Fakes.reply(stream, "x")
 
-const outcomes = (node: Nodes.Node): ReadonlyArray<Link.Tried> =>
+const outcomes = (node: Nodes.Node): ReadonlyArray<Link.StartupResult> =>
   node.control.seen.flatMap((message) => message._tag === "Tried" ? [message.outcome] : [])
 
-const tried = async (node: Nodes.Node, trial: number, manifest: Link.Version): Promise<Link.Tried | undefined> => {
+const tried = async (
+  node: Nodes.Node,
+  trial: number,
+  manifest: Link.Version
+): Promise<Link.StartupResult | undefined> => {
   const before = outcomes(node).length
   node.control.port.post({ _tag: "Try", trial, manifest })
   await Nodes.until(() => outcomes(node).length > before)

@@ -16,7 +16,7 @@ const meta: NodeMeta.NodeMeta = {
 /** Creates a node whose metadata also includes application data. */
 const make = (host: string) => {
   const program = new TextEncoder().encode(JSON.stringify({ shop: 1, tags: meta.tags }))
-  let announced = NodeMetadata.beside(NodeMeta.encode(meta) ?? assert.fail(), program)
+  let announced = NodeMetadata.merge(NodeMeta.encode(meta) ?? assert.fail(), program)
   return {
     reachable: "10.0.0.1",
     gateway: {

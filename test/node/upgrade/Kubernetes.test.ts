@@ -33,7 +33,7 @@ const deployment = {
 const claims: Array<{ readonly id: string; readonly name?: string | undefined; readonly pod: string }> = []
 let server: KubernetesServer.Server | undefined
 
-const placeOf = (pod: string): Kubernetes.Place => ({
+const placeOf = (pod: string): Kubernetes.PodContext => ({
   namespace: "test",
   pod,
   server: {

@@ -288,7 +288,7 @@ export class ControlCluster {
         .pipe(Effect.provideContext(guarded))
       Doors.stamps(Context.get(above, CatalogNode.CatalogNode).ledger, mutant)
       const membership = Context.get(below, Membership.Membership)
-      yield* Effect.provideContext(SavedMembers.keep(membership), base).pipe(Effect.forkScoped)
+      yield* Effect.provideContext(SavedMembers.savePeriodically(membership), base).pipe(Effect.forkScoped)
       process.services = {
         membership,
         actor,

@@ -28,7 +28,7 @@ const started = Effect.gen(function*() {
   const manifest = bytesOf({ schemaVersion: 2, config, layers: [layer] })
   const digest = Packed.digestOf(manifest)
   const state = { tags: ["v1", "1.9.0", "2.0.0-rc.1", "latest", "1.10.0", "1.2.0"], manifest, archive, heads: true }
-  const registry = ({ headers, method, url }: Server.Asked): Server.Answer => {
+  const registry = ({ headers, method, url }: Server.ReceivedRequest): Server.Answer => {
     const { pathname, searchParams } = new URL(url, server.origin)
     if (pathname === "/v2/team/shoal/tags/list") {
       const from = Number(searchParams.get("from") ?? 0)

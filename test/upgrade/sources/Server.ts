@@ -4,7 +4,7 @@ import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import { Readable } from "node:stream"
 
-export interface Asked {
+export interface ReceivedRequest {
   readonly method: string
   readonly url: string
   readonly headers: Http.IncomingHttpHeaders
@@ -35,9 +35,9 @@ export const endless = (): Readable => {
 export interface Server {
   readonly origin: string
   readonly host: string
-  readonly asked: Array<Asked>
+  readonly asked: Array<ReceivedRequest>
   /** Return undefined to leave the request hanging. */
-  answer: (asked: Asked) => Answer | undefined
+  answer: (asked: ReceivedRequest) => Answer | undefined
 }
 
 export const make = Effect.acquireRelease(

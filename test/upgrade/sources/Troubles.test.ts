@@ -34,7 +34,7 @@ const started = (kind: keyof typeof kinds) =>
       "/v2/shoal/tags/list?n=1000": { body: JSON.stringify({ tags: ["1.1.0"] }) },
       "/v2/shoal/manifests/1.1.0": { headers: { "docker-content-digest": digest } }
     }
-    const healthy = ({ url }: Server.Asked): Server.Answer => pages[url] ?? { status: 404 }
+    const healthy = ({ url }: Server.ReceivedRequest): Server.Answer => pages[url] ?? { status: 404 }
     server.answer = healthy
     const environment = { npm_config_registry: server.origin, npm_config_userconfig: root, DOCKER_CONFIG: root }
     const source = yield* Sources.of(kinds[kind](server.host), root, { environment })

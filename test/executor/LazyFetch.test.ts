@@ -130,7 +130,7 @@ const requests = (asked: {
 }) => {
   const { headers = [], method, parts, url } = asked
   const length: ReadonlyArray<readonly [string, string]> = parts === undefined ? [] : [["content-length", "9"]]
-  const stream = Mux.silent()
+  const stream = Mux.makeNullStream()
   const call = new Call(stream, {
     callId: "c",
     method,
@@ -205,7 +205,7 @@ describe("LazyRequest", () => {
 
   it("fails body reads when the call is aborted", async () => {
     for (const read of ["text", "json", "bytes", "arrayBuffer", "blob"] as const) {
-      const stream = Mux.silent()
+      const stream = Mux.makeNullStream()
       const head = { callId: "c", method: "POST", url: "/", headers: [], timeoutMs: 60_000, depth: 0 }
       const request = LazyRequest.make(new Call(stream, head))
       const { signal } = request
