@@ -58,6 +58,7 @@ try {
   const stop = load(cluster)
   await sleep(folder === undefined ? 62_000 : 12_000)
   await page.click("hello")
+  await page.shows("Versions")
   await page.run("document.querySelector('[name=path]').value = '/?name=Ada'")
   await page.click("Call", "form button")
   await page.shows("Hello, Ada")
