@@ -13,6 +13,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { NoMaster } from "../cluster/ClusterError.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as Member from "../swim/Member.ts"
@@ -26,7 +27,7 @@ import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, type NoCopy, NotDurable, type NotErased, NotFound, type Put, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Erasure from "./Erasure.ts"
-import type { FeatureUnavailable } from "./FeatureGate.ts"
+import { check as checkFeature, type FeatureUnavailable } from "./FeatureGate.ts"
 import type * as Kind from "./Kind.ts"
 import type { Redundancy } from "./Redundancy.ts"
 
@@ -338,13 +339,25 @@ const update = Effect.fnUntraced(function*<A, E>(
   return yield* new NotDurable({ name, copies: 0, needed: 1, detail: "too many concurrent updates; try again" })
 })
 
+/** Fills in the defaults. Older nodes would drop the optional limits, so those are stored only once all nodes know them. */
+const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["limits"]) {
+  const { minInstances = 0, ...limits } = Manifest.withDefaults(given)
+  const gate = checkFeature({ view: yield* node.peers.view, state: node.ledger.state }, FeatureLevel.v1, "minInstances")
+  if (gate._tag === "Failure") return minInstances === 0 ? limits : yield* new Invalid({ detail: gate.failure.message })
+  return {
+    ...limits,
+    ...(minInstances === 0 ? {} : { minInstances }),
+    ...(given?.instances === Manifest.defaults.instances ? { maxInstances: given.instances } : {})
+  }
+})
+
 const stage = Effect.fnUntraced(function*(
   node: CatalogNode["Service"],
   cluster: ClusterManager["Service"],
   { alias = Manifest.live, bundle, env = {}, limits, name }: Deployment
 ) {
   const self = (yield* node.peers.view).self
-  const input = yield* decodeInput({ name, alias, env, limits: Manifest.withDefaults(limits) }).pipe(
+  const input = yield* decodeInput({ name, alias, env, limits: yield* resolveLimits(node, limits) }).pipe(
     Effect.mapError((error) => new Invalid({ detail: error.message }))
   )
   if (bundle.length === 0 || bundle.length > Manifest.maxBundleBytes) {

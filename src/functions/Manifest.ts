@@ -43,7 +43,7 @@ export const maxBundleBytes = 16 * 1024 * 1024
 /** Maximum value of `timeoutMs` (one hour). */
 export const longestCallMs = 3_600_000
 
-/** A function's resource limits. They apply per node. */
+/** A function's resource limits. All but `minInstances` apply per node. */
 export const Limits = Schema.Struct({
   /** Maximum time from a call's arrival to the end of its response, in milliseconds. */
   timeoutMs: Schema.Finite.check(between(10, longestCallMs, "milliseconds")),
@@ -51,12 +51,16 @@ export const Limits = Schema.Struct({
   memoryMb: Schema.Finite.check(between(16, 16_384, "MiB")),
   /** Maximum concurrent calls per instance. */
   concurrency: Schema.Finite.check(between(1, 10_000, "calls")),
-  /** Maximum instances per node. */
+  /** Maximum instances per node. The default value grows with the core count unless `maxInstances` is set. */
   instances: Schema.Finite.check(between(1, 256, "instances")),
   /** Maximum request body size, in bytes. */
   bodyBytes: Schema.Finite.check(between(0, 1024 * 1024 * 1024, "bytes")),
   /** How long an idle instance is kept, in milliseconds. */
-  idleMs: Schema.Finite.check(between(1_000, 86_400_000, "milliseconds"))
+  idleMs: Schema.Finite.check(between(1_000, 86_400_000, "milliseconds")),
+  /** Instances to keep running across the cluster, even when idle. */
+  minInstances: Schema.optionalKey(Schema.Finite.check(between(0, 10_000, "instances"))),
+  /** Set when a deploy explicitly requests the default number of `instances`, to make that number a hard limit. */
+  maxInstances: Schema.optionalKey(Schema.Finite.check(between(1, 256, "instances")))
 })
 export type Limits = typeof Limits.Type
 
@@ -77,7 +81,8 @@ export const PartialLimits = Schema.Struct({
   concurrency: Schema.optionalKey(Limits.fields.concurrency),
   instances: Schema.optionalKey(Limits.fields.instances),
   bodyBytes: Schema.optionalKey(Limits.fields.bodyBytes),
-  idleMs: Schema.optionalKey(Limits.fields.idleMs)
+  idleMs: Schema.optionalKey(Limits.fields.idleMs),
+  minInstances: Limits.fields.minInstances
 })
 export type PartialLimits = typeof PartialLimits.Type
 
