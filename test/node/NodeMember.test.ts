@@ -93,7 +93,7 @@ describe("NodeMember", () => {
       assert.notInclude(misspelled, keys[0].slice(4, 20))
       assert.match(
         yield* problem({ tags: { note: "x".repeat(600) } }),
-        /setting "tags": the tags are too long: .* 512 fit/
+        /setting "tags": the tags are too long.*\b512\b/
       )
       assert.match(yield* problem({ bind: "127.0.0.1" }), /setting "bind": the port is missing/)
       assert.match(yield* problem({ join: ["http://a"] }), /setting "join": .*URL/)

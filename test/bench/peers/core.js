@@ -41,7 +41,7 @@ class Machine {
     const { overhead: packetOverhead, sizeOf } = this.wire
     this.swim = Swim.make({ self: identity(0), params: Params.lan, seed: 1, now: 0, sizeOf, packetOverhead })
     this.learn()
-    if (Core.living(this.swim) !== size + 1) throw new Error("members are missing")
+    if (Core.clusterSize(this.swim) !== size + 1) throw new Error("members are missing")
   }
 
   ping() {
