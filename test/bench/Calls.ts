@@ -1,4 +1,5 @@
-/** Calls per second and latency of a warm function, here and one hop away, beside a bare `node:http` handler. */
+/** Measures the throughput and latency of a warm function, locally and one hop away, against a bare `node:http`
+ * handler. */
 import { spawn } from "node:child_process"
 import * as Path from "node:path"
 import { LocalCluster, type Node, shoal, waitUntil } from "../e2e/LocalCluster.ts"

@@ -1,4 +1,4 @@
-/** The command with the host application of `HostMain` around the node. */
+/** The entry point that runs a node inside the `HostMain` application. */
 import * as Path from "node:path"
 import type { StartOptions } from "../e2e/LocalCluster.ts"
 import { bundled } from "../tools/Command.ts"

@@ -1,7 +1,7 @@
-/** The control plane of real nodes on loopback: how fast a registration is visible at every replica, how many a master
- * takes, and what a table of 100,000 functions costs: memory, look-ups, the snapshot for a new replica.
+/** Benchmarks the control plane on loopback: registration latency and throughput, and the memory, lookup and
+ * snapshot costs of a table with 100,000 functions.
  *
- * Eight processes: the master, its three replicas, two that can take a replica's place, and two that only register. */
+ * Runs eight processes: the master, three replicas, two standby nodes and two writers. */
 import { type ChildProcess, fork } from "node:child_process"
 import { mkdtempSync, rmSync } from "node:fs"
 import * as Os from "node:os"
@@ -17,12 +17,13 @@ const pace = 1000
 const paced = 5000
 const alone = 100
 const warm = 500
-/** Look-ups in a series, series, how many of these come before anything counts, and milliseconds between two. */
+/** Lookups per batch, the number of batches, the number of warm-up batches, and the pause between batches in
+ * milliseconds. */
 const lookups = 500
 const rounds = 30
 const compiling = 6
 const pause = 100
-/** Series after those: the same in a node that has looked up for a while. */
+/** Additional batches that measure a fully warmed-up node. */
 const later = 30
 const snapshots = 10
 
@@ -31,7 +32,7 @@ class Peer {
   readonly process: ChildProcess
   gossip = ""
 
-  /** `folder` takes what a killed process leaves behind. */
+  /** `folder` collects the files that a killed process leaves behind. */
   constructor(name: string, folder: string) {
     this.name = name
     this.process = fork(Path.join(import.meta.dirname, "ControlMain.ts"), {
@@ -41,7 +42,7 @@ class Peer {
     })
   }
 
-  /** One order at a time. */
+  /** Only one request may be pending at a time. */
   ask<Tag extends Answer["_tag"]>(tag: Tag, order: Order): Promise<Extract<Answer, { readonly _tag: Tag }>> {
     return new Promise((resolve, reject) => {
       const ended = () => reject(new Error(`${this.name} ended`))
@@ -78,7 +79,7 @@ class Peers {
     await ended
   }
 
-  /** Waits until everybody sees everybody; who has which role then. */
+  /** Waits for membership to converge and returns the nodes by role. */
   async settled(): Promise<{ readonly master: Peer; readonly replicas: Array<Peer>; readonly workers: Array<Peer> }> {
     for (let tries = 0; tries < 600; tries++) {
       const states = await Promise.all(this.all.map((peer) => peer.ask("State", { _tag: "State" })))
@@ -97,7 +98,7 @@ class Peers {
   }
 }
 
-/** Registers at `writer`; for each registration, how long until the last of `replicas` counted it. */
+/** Registers routes on `writer` and measures how long each takes to reach all `replicas`. */
 const visible = async (
   writer: Peer,
   replicas: ReadonlyArray<Peer>,
@@ -116,8 +117,8 @@ const visible = async (
   return { took, seconds: (last - (at[0] ?? Number.NaN)) / 1000 }
 }
 
-/** Look-ups in a table of this process, averaged over a thousand at a time: of texts that came just now, as from the network,
- * and of the same texts again, as from a gateway that keeps them. */
+/** Measures in-process lookups, averaged over batches of 1,000. Uses both fresh strings, as received from the
+ * network, and reused strings, as cached by a gateway. */
 const inMemory = (): ReadonlyArray<Row> => {
   const textOf = (i: number): string => Buffer.from(`e${String(i).padStart(63, "0")}`).toString()
   const self = RoutingTable.make()
@@ -141,10 +142,9 @@ const inMemory = (): ReadonlyArray<Row> => {
   return [row("control.look-up-in-memory", "µs", again), row("control.look-up-in-memory-of-a-new-text", "µs", first)]
 }
 
-/** Look-ups of a worker, and the bare thing beside them: a few bytes there and back on a TCP connection between two of the
- * same processes. Either takes several times as long when the two sit on different processors and one of these sleeps, and
- * they stay where they are for a while: hence many short series in turn instead of a long one. What a node does all day is compiled
- * after some 15,000 look-ups: those that come later have a row of their own. */
+/** Compares a worker's lookups with a bare TCP round trip. Both are several times slower when the processes run on
+ * different cores and one core sleeps, so they alternate in short batches. V8 finishes optimizing after about
+ * 15,000 lookups, so later batches are reported separately. */
 const lookingUp = async ({ master, reader }: Cast, each: number): Promise<ReadonlyArray<Row>> => {
   const versions = (round: number) =>
     Array.from({ length: lookups }, (_, i) => {
@@ -172,8 +172,8 @@ const lookingUp = async ({ master, reader }: Cast, each: number): Promise<Readon
   ]
 }
 
-/** Kills replica after replica; how long the next one takes from its role to its whole table, and for how long the master
- * stands still at most meanwhile. The role comes seconds after the kill, when gossip holds the former one for dead. */
+/** Kills replicas one at a time. Measures how long each successor takes to load the table after gaining the role,
+ * and the master's longest stall during that time. */
 const takeOver = async (peers: Peers, rounds: number, progress: (line: string) => void) => {
   const took: Array<number> = []
   const stood: Array<number> = []
@@ -202,7 +202,7 @@ const takeOver = async (peers: Peers, rounds: number, progress: (line: string) =
   return { took, stood, own }
 }
 
-/** The roles of the eight, once they agree. */
+/** Returns each node's role once the cluster has converged. */
 const casting = async (peers: Peers) => {
   for (const name of ["c1", "c2", "c3", "c4", "c5", "c6"]) await peers.add(name, true)
   const writers = [await peers.add("w1", false), await peers.add("w2", false)]
@@ -217,7 +217,7 @@ const casting = async (peers: Peers) => {
 }
 type Cast = Awaited<ReturnType<typeof casting>>
 
-/** How long one registration takes to every replica: alone, and among others. */
+/** Measures how long a registration takes to reach every replica, with and without load. */
 const visibility = async ({ first, replicas }: Cast, progress: (line: string) => void): Promise<ReadonlyArray<Row>> => {
   const calm = await visible(first, replicas, { prefix: "b", count: alone, perSecond: 10, before: warm })
   progress("registered one by one")
@@ -228,7 +228,7 @@ const visibility = async ({ first, replicas }: Cast, progress: (line: string) =>
   return [one, row(`control.register-to-visible-${pace}-per-second`, "ms", loaded.took, control)]
 }
 
-/** Both writers register until the table is full, as fast as they can. */
+/** Fills the table from both writers as fast as possible. */
 const fill = async ({ first, master, replica, replicas, second }: Cast, before: number) => {
   const { heapBytes } = await replica.ask("State", { _tag: "State", collect: true })
   const each = (table - before) / 2
@@ -240,7 +240,7 @@ const fill = async ({ first, master, replica, replicas, second }: Cast, before: 
   return { each, rate: 2 * each / seconds, grown }
 }
 
-/** `part`: `visibility`, `look-ups` or `snapshots` alone, all of them after the registrations that they need. */
+/** `part` selects `visibility`, `look-ups` or `snapshots`. The registrations that it depends on always run. */
 export const run = async (
   progress: (line: string) => void,
   { part, runs = snapshots }: { readonly runs?: number; readonly part?: string }
@@ -251,7 +251,7 @@ export const run = async (
   try {
     const cast = await casting(peers)
     progress(`${cast.replicas.length} replicas`)
-    await visible(cast.first, cast.replicas, { prefix: "a", count: warm, perSecond: pace, before: 0 }) // the first ones compile
+    await visible(cast.first, cast.replicas, { prefix: "a", count: warm, perSecond: pace, before: 0 }) // JIT warm-up
     if (wants("visibility")) rows.push(...await visibility(cast, progress))
     const { each, grown, rate } = await fill(cast, wants("visibility") ? warm + alone + paced : warm)
     progress(`registered ${rate.toFixed(0)} a second`)

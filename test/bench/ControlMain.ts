@@ -1,7 +1,5 @@
-/** One node of the benchmark of the control plane, in a process of its own: does what the parent asks and answers with
- * times (milliseconds since the epoch, with fractions).
- *
- * Boundary: the real node; measures only what cannot be seen from outside. */
+/** A real node for the control plane benchmark. Runs the parent's commands and reports times as fractional Unix
+ * milliseconds. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -22,24 +20,24 @@ export interface Settings {
 
 export type Order =
   | { readonly _tag: "Start"; readonly settings: Settings }
-  /** `perSecond` 0: as fast as they are taken. */
+  /** A `perSecond` of 0 disables rate limiting. */
   | { readonly _tag: "Register"; readonly prefix: string; readonly count: number; readonly perSecond: number }
-  /** Looks every so many milliseconds; each look costs the node as much as some registrations. */
+  /** Polls at intervals of `every` milliseconds. Each poll costs as much as several registrations. */
   | { readonly _tag: "Watch"; readonly until: number; readonly every: number }
   | { readonly _tag: "Become"; readonly role: string; readonly routes: number }
   | { readonly _tag: "Look"; readonly versions: ReadonlyArray<string> }
-  /** Sends back whatever arrives on a bare connection. */
+  /** Starts a TCP echo server. */
   | { readonly _tag: "Listen" }
-  /** Sends a few bytes there and waits for them, so many times. */
+  /** Makes `count` round trips to the echo server. */
   | { readonly _tag: "Echo"; readonly port: number; readonly count: number }
   | { readonly _tag: "State"; readonly collect?: boolean }
-  /** Since it was last asked; the first time begins to watch. */
+  /** Reports stalls since the previous request. The first request starts monitoring. */
   | { readonly _tag: "Stall" }
 
 export type Answer =
   | { readonly _tag: "Started"; readonly gossip: string }
   | { readonly _tag: "Registered"; readonly at: ReadonlyArray<number> }
-  /** How many routes counted from when on. */
+  /** The route count over time. */
   | { readonly _tag: "Watched"; readonly seen: ReadonlyArray<readonly [at: number, routes: number]> }
   | { readonly _tag: "Became"; readonly role: number; readonly routes: number }
   | { readonly _tag: "Looked"; readonly took: ReadonlyArray<number> }
@@ -50,7 +48,7 @@ export type Answer =
     readonly master: string | undefined
     readonly alive: number
     readonly routes: number
-    /** after a collection, if it was asked for */
+    /** Measured after garbage collection, if requested. */
     readonly heapBytes: number
   }
   | { readonly _tag: "Stalled"; readonly stalls: ReadonlyArray<Stalls.Stall> }
@@ -95,7 +93,6 @@ const start = ({ dataDir, eligible, join, name }: Settings): Promise<Answer> =>
 
 const routes = (self: ClusterManager["Service"]): Promise<number> => Effect.runPromise(self.routes)
 
-/** Polls about every so many milliseconds until `done`. */
 const poll = async (done: () => Promise<boolean>, every = 1): Promise<void> => {
   while (!await done()) await sleep(every)
 }
@@ -122,7 +119,7 @@ const echo = async (port: number, count: number): Promise<Answer> => {
   return { _tag: "Looked", took }
 }
 
-/** Registrations made in one go when they are made as fast as possible; then the node has its turn. */
+/** How many unthrottled registrations to make before yielding to the event loop. */
 const burst = 500
 
 const obey = async (order: Order): Promise<Answer> => {

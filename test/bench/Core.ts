@@ -1,4 +1,4 @@
-/** The protocol machine alone: what one member spends on the packets it gets and sends, beside copying their bytes. */
+/** Measures the state machine's cost per packet, compared with copying the packet's bytes. */
 import process from "node:process"
 import * as Gossip from "../../src/swim/Gossip.ts"
 import * as Member from "../../src/swim/Member.ts"
@@ -31,7 +31,7 @@ const alive = (index: number, incarnation: number): Message.Alive => ({
   meta: new Uint8Array(32)
 })
 
-/** A machine that knows so many others. */
+/** Creates a state machine with a populated member table. */
 const among = (nodes: number): Swim.Swim => {
   const { _tag: _, incarnation: __, ...self } = alive(0, 0)
   const swim = Swim.make({
@@ -53,7 +53,7 @@ const among = (nodes: number): Swim.Swim => {
   return swim
 }
 
-/** As many fresh updates as fit into one datagram, encoded. */
+/** Encodes as many new updates as fit in one datagram. */
 const fullPacket = (nodes: number, incarnation: number): Uint8Array => {
   const messages: Array<Message.Message> = []
   let size = packet.overhead
@@ -65,7 +65,7 @@ const fullPacket = (nodes: number, incarnation: number): Uint8Array => {
   }
 }
 
-/** Microseconds of each call. */
+/** Returns the duration of each call in microseconds. */
 const times = (count: number, work: (i: number) => void): Array<number> => {
   const samples: Array<number> = []
   for (let i = 0; i < count; i++) {
@@ -114,7 +114,7 @@ const codec = (control: Row["control"]): Array<Row> => {
   const decoded = times(rounds, (i) => void packet.decode(encoded[i] ?? new Uint8Array(0), []))
   const fresh = Array.from({ length: rounds }, (_, i) => Array.from({ length: 10 }, (_, k) => alive(k, i)))
   const encodedTimes = times(rounds, (i) => void packet.encode(fresh[i] ?? []))
-  // An update is encoded once and passed on many times.
+  // An update is encoded once and gossiped many times.
   const again = times(rounds, (i) => void packet.encode(fresh[i] ?? []))
   return [
     row("wire.decode.fullPacket", "us", decoded, control),

@@ -1,5 +1,5 @@
-/** The executor alone, without gateway and HTTP: calls to a warm instance over its worker's socket, and starts, beside
- * a bare `node:http` handler in a process of its own, called by the same process in the same run. */
+/** Benchmarks instance starts and warm calls without the gateway. The control is a bare `node:http` handler in a
+ * separate process. */
 import { spawn } from "node:child_process"
 import * as Path from "node:path"
 import * as ExecutorPool from "../../src/executor/ExecutorPool.ts"
@@ -35,7 +35,7 @@ const spec = (memoryMb: number): Executor.StartSpec => ({
 
 const headers = [["host", "127.0.0.1:8080"], ["connection", "keep-alive"], ["accept", "*/*"]] as const
 
-/** One call, its reply read as a gateway reads it. */
+/** Makes one call and reads the response as a gateway would. */
 const once = (instance: Executor.Instance): Promise<void> =>
   new Promise((resolve, reject) => {
     const stream = instance.call({ callId: "bench", method: "GET", url: "/", headers, timeoutMs: 30_000, depth: 0 })
@@ -89,7 +89,7 @@ const warmCalls = async (pool: ExecutorPool.ExecutorPool, progress: (line: strin
   }
 }
 
-/** Milliseconds until an instance is ready, and until its first answer after that. */
+/** Measures the time until an instance is ready, and from then to its first response, in milliseconds. */
 const measureStarts = async (
   pool: ExecutorPool.ExecutorPool,
   memoryMb: number,
@@ -119,7 +119,7 @@ export const run = async (progress: (line: string) => void): Promise<ReadonlyArr
     progress(`${starts} prewarmed starts`)
     const prewarmed = await measureStarts(pool, 128, "prewarmed")
     progress(`${starts} cold starts`)
-    // More memory than spares have: such a function cannot take one.
+    // Requesting more memory than a spare worker has forces a cold start.
     const cold = await measureStarts(pool, 256, "cold")
     const control = { name: "cold start", p50: median(cold.ready) }
     return [

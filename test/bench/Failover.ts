@@ -1,8 +1,8 @@
-/** From `kill -9` or `SIGSTOP` of the master to the next master, to the first registration that it takes from another node, and
- * to the next deploy that is acknowledged, N = 10, while warm functions are called through the other nodes.
+/** Kills or suspends the master of ten nodes under load. Measures the time to a new master, its first remote
+ * registration and the first acknowledged deploy.
  *
- * The write is asked for right after the signal; the control is the same deploy with the master in place. The called functions are
- * those that are not warm on the master: none of their calls may fail or start anything. */
+ * The write is sent right after the signal, and the control is the same deploy without a failover. The load targets
+ * functions that are not warm on the master, so no call may fail or cause a cold start. */
 import { setTimeout as sleep } from "node:timers/promises"
 import { ended, LocalCluster, type Node, waitUntil } from "../e2e/LocalCluster.ts"
 import { hostBundled } from "./Command.ts"
@@ -11,12 +11,12 @@ import { takenAway } from "./TakenAway.ts"
 
 const size = 10
 const rounds = 125
-/** The first write is a deploy in one round of so many, a registration in the others. */
+/** Every nth round measures a deploy. The others measure a registration. */
 const deployEvery = 5
 const names = Array.from({ length: 10 }, (_, i) => `f${i}`)
 const writerPauseMs = 2
 const callPauseMs = 10
-/** A node that has just started still starts its executors. */
+/** Gives a new node time to start its executors. */
 const restMs = 1000
 
 const bundle = Buffer.from("export default () => new Response('ok')").toString("base64")
@@ -30,7 +30,7 @@ const deployOf = (service: string, value: string) => ({
 
 const write = (node: Node, service: string, value: string) => node.call(path, deployOf(service, value))
 
-/** Asks for a write again and again; the time at which one was acknowledged. */
+/** Retries a write and returns the time at which it was acknowledged. */
 const firstWrite = async (node: Node, value: string): Promise<number> => {
   while ((await write(node, "written", value)).status !== 200) await sleep(writerPauseMs)
   return performance.now()
@@ -72,7 +72,7 @@ const caller = (nodes: ReadonlyArray<Node>, services: ReadonlyArray<string>, cal
   }
 }
 
-/** Which of them said this first after `since`, and when; milliseconds since the epoch. */
+/** Finds the first node to log the message after `since`. Times are in Unix milliseconds. */
 const said = (
   nodes: ReadonlyArray<Node>,
   message: string,
@@ -87,7 +87,7 @@ const said = (
     return found.sort((a, b) => a.at - b.at)[0]
   })
 
-/** Has a node register something, or deregister it again. */
+/** Toggles a route registration on the node. */
 const register = (node: Node): void => node.kill("SIGUSR2")
 
 const warmElsewhere = (cluster: LocalCluster, master: Node): Promise<Array<string>> =>
@@ -95,7 +95,7 @@ const warmElsewhere = (cluster: LocalCluster, master: Node): Promise<Array<strin
     const others = cluster.alive.filter((node) => node !== master)
     const [other] = others
     if (other === undefined) return false
-    // a function starts where it is called first; then everybody gets to know where that is
+    // A function starts on the node that first calls it, and the other nodes then learn the route.
     for (const [i, name] of names.entries()) await others[i % others.length]?.call(`/function/${name}`)
     for (const node of others) await Promise.all(names.map((name) => node.call(`/function/${name}`)))
     const listed = await other.json<ReadonlyArray<Listed>>(path)
@@ -116,7 +116,7 @@ export const run = async (
   const cluster = await LocalCluster.start(size, await hostBundled())
   const rows: Array<Row> = []
   try {
-    // a deploy starts the function where it is asked for; none of these is master at first
+    // A deploy starts the function on the receiving node, so skip the initial master.
     const [, ...deploying] = cluster.alive
     for (const [i, name] of names.entries()) {
       const node = deploying[i % deploying.length]
@@ -134,24 +134,24 @@ export const run = async (
         const master = cluster.node(await cluster.settled(size))
         await sleep(restMs)
         const others = cluster.alive.filter((node) => node !== master)
-        // one of the two may become the next master, and is no other node then
+        // Use two nodes, because one of them may become the master.
         const registering = [0, 1].flatMap((i) => others[(round + i) % others.length] ?? [])
         const [writer] = registering
         if (writer === undefined) throw new Error("no node to write through")
         const stop = caller(others, await warmElsewhere(cluster, master), calls)
         const calm = performance.now()
         idle.push(await firstWrite(writer, `calm ${signal} ${round}`) - calm)
-        // the others hear of it
+        // Let the change reach the other nodes.
         await sleep(restMs)
         const before = await takenAway()
         const at = Date.now()
         const from = performance.now()
         master.kill(signal)
-        // one of the two writes in each round, for each would be in the way of the other
+        // Measure one kind of write per round so that they do not interfere.
         const deploys = round % deployEvery === deployEvery - 1
         if (!deploys) {
           for (const node of registering) register(node)
-          await sleep(restMs) // to look into the logs is work as well
+          await sleep(restMs) // Reading the logs now would take CPU from the failover.
           registrations.push((await said(others, "accepted the first registration of its reign", at)).at - at)
         } else samples.push(await firstWrite(writer, `${signal} ${round}`) - from)
         await sleep(100)

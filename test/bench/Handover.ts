@@ -1,14 +1,13 @@
-/** How long a write waits because the master is handed over, N = 5: deploys one after the other through one node, while the
- * master moves again and again; the control is the same without a handover.
+/** Measures how long handovers delay sequential deploys in a five-node cluster. The control runs without handovers.
  *
- * A write counts to a handover when it overlaps it. Refused writes are told apart: there must be none. */
+ * A write is attributed to any handover that it overlaps. No write may be rejected. */
 import { LocalCluster, type Node } from "../e2e/LocalCluster.ts"
 import { bundled } from "../tools/Command.ts"
 import { type Row, row } from "./Row.ts"
 
 const allRounds = 200
 const pauseMs = 1
-/** All see all before the executors of all nodes run: until then every processor is at work on the start. */
+/** Executors keep the CPU busy starting up for a while after membership converges. */
 const startMs = 4000
 
 const bundle = Buffer.from("export default () => new Response('ok')").toString("base64")
@@ -26,7 +25,7 @@ const post = (node: Node, path: string, body: unknown) =>
     headers: { "content-type": "application/json" }
   })
 
-/** Writes to the catalog without end: the same few functions, each time with another variable. */
+/** Redeploys a few functions continuously, changing an environment variable each time. */
 const writer = (node: Node) => {
   const writes: Array<Write> = []
   let stopped = false

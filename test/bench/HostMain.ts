@@ -1,6 +1,4 @@
-/** The command with a host application around the node: on every SIGUSR2 it registers something, or deregisters it again.
- *
- * Boundary: the real node, through its layer. */
+/** Runs a real node inside an application that toggles a route registration on each SIGUSR2. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

@@ -1,6 +1,6 @@
-/** What a node costs that has nothing to do, among five: the share of a core that each takes. The control is release 0.1.0.
+/** Measures each node's CPU usage in an idle five-node cluster. The control is release 0.1.0.
  *
- * In its first minute V8 still compiles what is called often and gives back the memory of the start; `--part settled` waits for its end. */
+ * V8 is still compiling and releasing memory during the first minute. `--part settled` skips that period. */
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
@@ -10,12 +10,12 @@ import { entries, type Node, start } from "./Many.ts"
 import { median, type Row, row } from "./Row.ts"
 
 const size = 5
-/** Until then nodes start their executors and get to know each other. */
+/** Time for the nodes to start their executors and discover each other. */
 const settleMs = 15_000
 const settledMs = 60_000
 const measuredMs = 15_000
 
-/** Percent of a core, for each node. */
+/** Returns each node's CPU usage as a percentage of one core. */
 const measure = async (entry: string, restMs: number): Promise<ReadonlyArray<number>> => {
   const folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-idle-"))
   const nodes: Array<Node> = []

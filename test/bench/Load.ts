@@ -1,10 +1,10 @@
-/** A closed-loop HTTP load from this process: a fixed number of calls in flight on kept connections. */
+/** A closed-loop HTTP load generator that keeps a fixed number of calls in flight on keep-alive connections. */
 import * as Http from "node:http"
 
 export interface Result {
-  /** calls per second in each slice of the run */
+  /** Calls per second in each interval. */
   readonly rates: ReadonlyArray<number>
-  /** milliseconds of each call */
+  /** The duration of each call in milliseconds. */
   readonly latencies: ReadonlyArray<number>
   readonly failures: number
 }
@@ -22,7 +22,7 @@ const once = (url: URL, agent: Http.Agent): Promise<number> =>
     call.once("error", () => resolve(0))
   })
 
-/** Calls the urls in turn for `millis`, after a tenth of it to warm up. */
+/** Calls the URLs round-robin for `millis`, after warming up for a tenth of that time. */
 export const load = async (
   urls: ReadonlyArray<string>,
   options: { readonly inFlight: number; readonly millis: number; readonly slices?: number }

@@ -1,8 +1,7 @@
-/** Very many functions: what a restart costs, and how soon a node that joins knows them all. The control is release 0.1.0.
+/** Measures restarts and joins with a large catalog. The control is release 0.1.0.
  *
- * `--part restart` leaves out the node that joins; `SHOAL_MANY` sets the number of functions. Each function has a
- * bundle of its own. Processor time is that of all threads of the node, its executor among them, until the node has known
- * all functions for some seconds. */
+ * `--part restart` skips the join, and `SHOAL_MANY` sets the number of functions. Each function has its own bundle.
+ * CPU time covers all threads, including the executor's, until a few seconds after the catalog has loaded. */
 import { execFileSync, spawn } from "node:child_process"
 import * as Crypto from "node:crypto"
 import * as Fs from "node:fs"
@@ -19,7 +18,7 @@ import { median, type Row, row } from "./Row.ts"
 const size = Number(process.env["SHOAL_MANY"] ?? 14_000)
 const settleMs = 5000
 const pollMs = 200
-/** A newcomer of release 0.1.0 needs many minutes. */
+/** A joining 0.1.0 node would take many minutes to finish. */
 const patienceMs = 20_000
 const release = Path.resolve(import.meta.dirname, "../compat/shoal-0.1.0.tgz")
 
@@ -27,7 +26,7 @@ const sha256 = (text: string): string => Crypto.createHash("sha256").update(text
 
 const nameOf = (i: number): string => `function-${i}`
 
-/** Writes functions as every release has them on its disk. */
+/** Writes functions in the disk format that all releases read. */
 const fill = (folder: string): void => {
   for (const each of ["records", "bundles"]) Fs.mkdirSync(Path.join(folder, each), { recursive: true })
   for (let i = 0; i < size; i++) {
@@ -54,7 +53,7 @@ export interface Node {
   readonly kill: () => Promise<void>
 }
 
-/** Both releases say where a node listens, each with an event of its own. */
+/** Starts a node. The two releases report their addresses in different events. */
 export const start = async (entry: string, dataDir: string, join: ReadonlyArray<string>): Promise<Node> => {
   const listening = ["--bind", "--http", "--rpc", "--data"].flatMap((flag) => [flag, "127.0.0.1:0"])
   const args = ["up", "--json", "--name", Path.basename(dataDir), "--data-dir", dataDir, ...listening]
@@ -84,7 +83,7 @@ const known = async ({ http }: Node): Promise<number> => {
   return response.ok ? (await response.json() as { readonly functions: number }).functions : 0
 }
 
-/** How many functions the node knows, and after which time, when it knows all or `patienceMs` are over. */
+/** Waits for the catalog to load, up to `patienceMs`. Returns the function count and elapsed time. */
 const learning = async (node: Node, began: number) => {
   while (true) {
     const functions = await known(node)
@@ -136,7 +135,7 @@ const measure = async (entry: string, part: string | undefined): Promise<Partial
   }
 }
 
-/** The commands of release 0.1.0, unpacked into `folder`, and of this version. */
+/** Returns the entry points of release 0.1.0, unpacked into `folder`, and of this version. */
 export const entries = async (folder: string): Promise<ReadonlyArray<string>> => {
   execFileSync("tar", ["xzf", release, "-C", folder])
   return [Path.join(folder, "package/cli/main.js"), await bundled()]

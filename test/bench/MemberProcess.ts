@@ -1,6 +1,4 @@
-/** A process that hosts members for the membership benchmark and tells its parent what they see, with times.
- *
- * Boundary: does what the parent says over the channel; measures nothing itself. */
+/** Hosts members for the membership benchmark. Runs the parent's commands and reports timestamped events. */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -24,9 +22,9 @@ export type Order =
     readonly _tag: "Start"
     readonly names: ReadonlyArray<string>
     readonly join: ReadonlyArray<string>
-    /** members of the whole cluster */
+    /** The cluster size. */
     readonly total: number
-    /** with a cluster key */
+    /** Whether to use a cluster key. */
     readonly keyed?: boolean
   }
   | { readonly _tag: "Leave"; readonly name: string }
@@ -106,7 +104,7 @@ const listen = (name: string, membership: Membership.Membership["Service"]) => {
     }))
 }
 
-/** Sockets and the key of the cluster. */
+/** Sockets encrypted with the cluster key. */
 const sealed = Effect.gen(function*() {
   const given = [Result.getOrThrow(ClusterKey.make(new Uint8Array(32).fill(7)))]
   const made = yield* Keyring.make({ given, saved: undefined, save: () => Effect.void })

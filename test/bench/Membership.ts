@@ -1,7 +1,7 @@
-/** Members on real loopback sockets, lan preset: joins, leaves, kills, a burst of broadcasts, and what idling costs.
+/** Benchmarks joins, leaves, crashes, broadcast bursts and idle traffic over loopback with the lan profile.
  *
- * 30 members in five processes that are already warm, and one more process for each member that is killed. All figures
- * are from the order to the last member that saw it. `--runs N` repeats each (default 10; kills are slow). */
+ * Runs 30 members in five warmed-up processes, plus one process for each member to be killed. Times run from the
+ * command until the last member observes it. `--runs N` sets the repetitions (default 10). */
 import { type ChildProcess, fork } from "node:child_process"
 import * as Dgram from "node:dgram"
 import * as Path from "node:path"
@@ -28,7 +28,7 @@ class Host {
   }
 }
 
-/** All processes and everything that their members have told. */
+/** The processes and the events that their members have reported. */
 class Cluster {
   readonly hosts: Array<Host> = []
   readonly news: Array<News> = []
@@ -54,7 +54,7 @@ class Cluster {
     return new Host(child)
   }
 
-  /** Waits until `ready` finds what it looks for in the news. */
+  /** Waits until `find` returns a value. */
   async until<A>(what: string, find: () => A | undefined, millis = 60_000): Promise<A> {
     const deadline = performance.now() + millis
     while (true) {
@@ -89,7 +89,7 @@ class Cluster {
     return first.size >= count ? [...first.values()] : undefined
   }
 
-  /** A fresh cluster: one member, then all others at once through it. Returns how long until all see all. */
+  /** Starts a seed, joins all other members at once, and returns the time to convergence. */
   async form(total: number, keyed = false): Promise<number> {
     const round = ++this.round
     this.news.length = 0
@@ -141,7 +141,7 @@ const joins = async (cluster: Cluster, total: number, runs: number, say: (line: 
   return samples
 }
 
-/** One member after the other says goodbye and is replaced by nobody; a new cluster when a third has gone. */
+/** Makes members leave one at a time, and starts a new cluster once a third have left. */
 const leaves = async (cluster: Cluster, total: number, runs: number, say: (line: string) => void) => {
   const samples: Array<number> = []
   let failures = 0
@@ -215,7 +215,7 @@ const bursts = async (cluster: Cluster, total: number, runs: number, say: (line:
   return samples
 }
 
-/** Packets and bytes per member and second, after everything has settled. */
+/** Measures steady-state packets and bytes per member per second. */
 const idle = async (cluster: Cluster, total: number, keyed: boolean, say: (line: string) => void) => {
   await cluster.form(total, keyed)
   await sleep(15_000)
@@ -241,7 +241,7 @@ const idle = async (cluster: Cluster, total: number, keyed: boolean, say: (line:
   return { packets, bytes }
 }
 
-/** The bare thing: a datagram there and back between two sockets of this process. */
+/** Measures a bare UDP round trip within this process. */
 const control = async (): Promise<Row> => {
   const [a, b] = [Dgram.createSocket("udp4"), Dgram.createSocket("udp4")]
   await Promise.all([a, b].map((socket) => new Promise<void>((resolve) => socket.bind(0, "127.0.0.1", resolve))))
@@ -261,9 +261,9 @@ const control = async (): Promise<Row> => {
 }
 
 export interface Options {
-  /** How often each thing is done. */
+  /** Repetitions of each measurement. */
   readonly runs?: number
-  /** Only one of join, leave, burst, idle, kill-10, kill-30. */
+  /** Selects one of join, leave, burst, idle, kill-10 or kill-30. */
   readonly part?: string
 }
 
@@ -278,7 +278,7 @@ export const run = async (
   const cluster = await Cluster.start()
   try {
     const rows = [bare]
-    await joins(cluster, 10, 2, () => {}) // the first joins compile
+    await joins(cluster, 10, 2, () => {}) // JIT warm-up
     await cluster.dissolve()
     if (wanted("join")) {
       const samples = await joins(cluster, 30, runs, progress)

@@ -1,6 +1,7 @@
-/** What one full gossip packet costs: encoding, decoding, handling at 100 to 10,000 members; and memory per member.
+/** Measures memory per member, and the cost of encoding, decoding and handling a full packet with 100 to 10,000
+ * members.
  *
- * A packet is a ping and as much news as fits into 1,400 bytes, all known already, all fresh, or mixed as it is while news spreads. */
+ * Each packet holds a ping and as many updates as fit in 1,400 bytes. */
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
 import * as Core from "../../src/swim/Core.ts"
@@ -50,7 +51,7 @@ const machine = (size: number, wire: Packet.Packet): Swim.Swim => {
   return swim
 }
 
-/** A ping and news about random members until nothing more fits. */
+/** Fills a packet with a ping and updates about random members. */
 const full = (
   random: Prng.Prng,
   size: number,
@@ -77,15 +78,15 @@ const full = (
 
 const micros = (begun: number): number => (performance.now() - begun) * 1000
 
-/** What a packet tells: nothing new, only news, or what it does while news spreads, when each piece arrives as often as every
- * member sends it and is new once. */
+/** Whether a packet's updates are all known, all new, or mixed as they are during dissemination, when each arrives
+ * several times. */
 const kinds = ["known", "spreading", "fresh"] as const
 type Kind = typeof kinds[number]
 
 /** Decoding and handling, with the timers that come due every ten milliseconds of virtual time. */
 const handle = (size: number, kind: Kind): Array<number> => {
   const wire = Packet.make(Codec.binary)
-  const sender = Packet.make(Codec.binary) // another process, with what it remembers
+  const sender = Packet.make(Codec.binary) // The sender has its own cache.
   const swim = machine(size, wire)
   const random = Prng.make(7)
   const incarnations = new Map<number, number>()
@@ -101,7 +102,7 @@ const handle = (size: number, kind: Kind): Array<number> => {
   const out: Array<Swim.Output> = []
   for (let i = 0; i < warmup + packets; i++) {
     const { bytes, from } = full(random, size, sender, news)
-    const now = i / 4 // four packets a millisecond
+    const now = i / 4 // Four packets per millisecond.
     const begun = performance.now()
     const messages: Array<Message.Message> = []
     if (wire.decode(bytes, messages) !== undefined) throw new Error("a packet was refused")
@@ -117,7 +118,7 @@ const handle = (size: number, kind: Kind): Array<number> => {
   return samples
 }
 
-/** Bytes that one more member costs a table of ten thousand. */
+/** Returns the bytes per member in a table of 10,000. */
 const memory = (): number => {
   setFlagsFromString("--expose-gc")
   const collect = runInNewContext("gc") as () => void
@@ -131,7 +132,7 @@ const memory = (): number => {
   const wire = Packet.make(Codec.binary)
   const before = used()
   const swim = machine(size, wire)
-  Core.clusterSize(swim) // keeps it
+  Core.clusterSize(swim) // Keep the table reachable.
   const after = used()
   if (Core.clusterSize(swim) !== size) throw new Error("members are missing")
   return (after - before) / size
@@ -153,7 +154,7 @@ const codec = (which: Codec.Codec): { readonly bytes: number; readonly parts: nu
   const { bytes, messages } = full(random, 1000, sizes, (index) => alive(index, index % 5))
   const copy = row(`packets.bare-copy-of-1400-bytes`, "µs", timed(packets, () => void bytes.slice()))
   const control = { name: copy.name, p50: copy.p50 }
-  // A new object per message: nothing is taken from the cache.
+  // Use a new object per message to bypass the cache.
   const encode = timed(packets, () => void Packet.make(which).encode(messages))
   const cached = timed(packets, () => void sizes.encode(messages))
   const decode = timed(packets, () => void sizes.decode(bytes, []))
@@ -170,7 +171,7 @@ const codec = (which: Codec.Codec): { readonly bytes: number; readonly parts: nu
 }
 
 export const run = async (progress: (line: string) => void): Promise<ReadonlyArray<Row>> => {
-  // First, before anything else has left something to collect.
+  // Measure memory before the other benchmarks create garbage.
   const rows = [row("packets.memory-per-member", "B", [memory()])]
   progress(`${rows[0]?.p50} B of memory per member`)
   for (const which of [Codec.binary, Codec.json]) {

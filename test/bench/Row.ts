@@ -1,4 +1,4 @@
-/** One line of a benchmark's result, and how it is computed from samples. */
+/** Summarizes samples as one row of benchmark results. */
 import * as Os from "node:os"
 import { quantile } from "../../src/testing/simulator/Statistics.ts"
 
@@ -10,7 +10,7 @@ export interface Row {
   readonly p95: number
   readonly p99: number
   readonly max: number
-  /** the same measurement of something bare in the same run: its name and its median */
+  /** The name and median of the control from the same run. */
   readonly control: { readonly name: string; readonly p50: number } | null
   readonly machine: string
 }
@@ -23,7 +23,7 @@ const rounded = (value: number): number => Number(value.toPrecision(4))
 
 export const median = (samples: ReadonlyArray<number>): number => quantile(samples.toSorted((a, b) => a - b), 0.5)
 
-/** For rates the "high" percentiles are the low rates: `p99` is the rate that 99 % of the samples reach. */
+/** Percentiles are inverted for rates: `p99` is the rate that 99% of samples reach. */
 export const row = (
   name: string,
   unit: string,

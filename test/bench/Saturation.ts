@@ -1,9 +1,8 @@
-/** The control plane while the data plane is saturated: calls without a pause through every gateway, and a function in
- * an endless loop for every core, N = 5. How late gossip's acknowledgements come, and whether anybody is suspected or the
- * reign changes. One minute; `--runs N` takes N minutes.
+/** Saturates five nodes with calls and one infinite loop per core. Measures gossip latency, suspicions and master
+ * changes for one minute, or N minutes with `--runs N`.
  *
- * Times are those of the nodes' own histograms: each sample counts as the upper bound of its bucket. The control is the
- * same cluster at rest. */
+ * Latencies come from the nodes' histograms and are rounded up to the bucket's bound. The control is the same
+ * cluster when idle. */
 import * as Os from "node:os"
 import { setTimeout as sleep } from "node:timers/promises"
 import { LocalCluster, type Node } from "../e2e/LocalCluster.ts"
@@ -19,7 +18,7 @@ const code = {
 }
 
 interface Reading {
-  /** how many acknowledgements came within how many milliseconds, beyond the next smaller bound */
+  /** Noncumulative acknowledgment counts, keyed by bucket bound in milliseconds. */
   readonly acks: ReadonlyMap<number, number>
   readonly suspicions: number
   readonly reigns: number
@@ -52,7 +51,7 @@ const between = (before: Reading, after: Reading): Array<number> =>
     Array.from({ length: count - (before.acks.get(bound) ?? 0) }, () => bound)
   )
 
-/** Keeps a call to the endless loop under way until told otherwise. */
+/** Keeps one call to the infinite loop running until stopped. */
 const spin = (node: Node) => {
   let stopped = false
   const running = (async () => {
@@ -91,7 +90,7 @@ export const run = async (
     let failures = 0
     const urls = nodes.map(({ http }) => `${http}/function/hello`)
     for (let minute = 0; minute < (options.runs ?? 1); minute++) {
-      const result = await load(urls, { inFlight, millis: 54_000 }) // and a tenth to warm up
+      const result = await load(urls, { inFlight, millis: 54_000 }) // Warm-up adds 10%.
       rates.push(...result.rates)
       failures += result.failures
       const now = await read(nodes)

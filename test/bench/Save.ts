@@ -1,7 +1,6 @@
-/** From saving a function to the first answer by the new code: `shoal dev` with three nodes.
+/** Measures the time from saving a function to its first updated response, using `shoal dev` with three nodes.
  *
- * The control is the least that could do it: a Node process that watches one file, evaluates it anew, and answers. Each save
- * is paired with one of the control. */
+ * Each save is paired with one for the control, a minimal server that reloads a single file. */
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs/promises"
 import * as Os from "node:os"
@@ -23,7 +22,7 @@ fs.watch(process.argv[1], load)
 const server = http.createServer((request, response) => response.end(String(answer)))
 server.listen(0, "127.0.0.1", () => console.log("http://127.0.0.1:" + server.address().port + "/"))`
 
-/** A program, and the first match in what it prints. */
+/** Starts a program and waits for its output to match. */
 const start = async (args: ReadonlyArray<string>, wanted: RegExp) => {
   const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] })
   const ended = new Promise<void>((resolve) => child.once("close", () => resolve()))
@@ -45,7 +44,7 @@ const start = async (args: ReadonlyArray<string>, wanted: RegExp) => {
 
 let saves = 0
 
-/** Saves the file and asks until the answer is the new one. */
+/** Saves the file and polls until the response changes. */
 const save = async (file: string, url: string, codeOf: (text: string) => string): Promise<number> => {
   const text = `version ${++saves}`
   await Fs.writeFile(file, codeOf(text))

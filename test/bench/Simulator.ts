@@ -1,6 +1,5 @@
-/** The membership simulator: member-seconds of virtual time per second of processor time, idle and while a member's
- * crash is found out, and the memory of many members in one process. The control is the same run without the network:
- * machines that are only woken. */
+/** Measures the simulator's memory and its speed in member-seconds per CPU second, both when idle and while
+ * detecting a crash. The control runs the same timers without a network. */
 import * as Result from "effect/Result"
 import process from "node:process"
 import * as Plan from "../../src/testing/simulator/Plan.ts"
@@ -17,7 +16,7 @@ const plan = (nodes: number, loss: number): Plan.Plan => {
   return scenario.plan({ seed: 1, nodes, network: { loss } })
 }
 
-/** Processor time of this process in ms: other work on the machine does not count. */
+/** Returns this process's CPU time in milliseconds. */
 const cpu = (): number => {
   const { system, user } = process.cpuUsage()
   return (system + user) / 1000
@@ -28,7 +27,7 @@ const make = (nodes: number, loss: number): Simulation => {
   return new Simulation({ plan: made, params: Result.getOrThrow(Plan.params(made)) })
 }
 
-/** Member-seconds per second of a calm cluster, slice by slice. */
+/** Samples the simulation speed for an idle cluster. */
 const idle = (nodes: number, seconds: number, loss: number): Array<number> => {
   const sim = make(nodes, loss)
   sim.run(2000)
@@ -56,7 +55,7 @@ const memory = (nodes: number): number => {
 }
 
 export const run = async (progress: (line: string) => void): Promise<ReadonlyArray<Row>> => {
-  // First, before anything else has left memory to use again.
+  // Measure memory before the other benchmarks grow the heap.
   progress("memory, N = 4000")
   const rows: Array<Row> = [row("simulator.memory.entry", "B", [memory(4000)])]
   const unit = "member-s/s"

@@ -1,25 +1,23 @@
-/** When the event loop of this process stood still, for how long, and for how much of that it did not have a processor.
+/** Detects event loop stalls with a 1 ms timer.
  *
- * A timer that should ring every millisecond is late when the loop computes, and just as late when the machine gives the
- * thread no processor. Linux counts the second for every thread (`schedstat`), so that the two can be told apart: what is left
- * when it is taken away is the program's own, its collections of garbage and page faults included.
- * Boundary: elsewhere than on Linux nothing is taken away. */
+ * On Linux, subtracting the time spent waiting for a CPU (`schedstat`) leaves the delay caused by the program
+ * itself, including garbage collection and page faults. Other systems report the full delay. */
 import * as Fs from "node:fs"
 
 export interface Stall {
-  /** when it ended, milliseconds since the epoch */
+  /** When the stall ended, in Unix milliseconds. */
   readonly at: number
-  /** milliseconds between two turns of the loop */
+  /** The time between two event loop iterations. */
   readonly stoodMs: number
-  /** the same without the time in which the thread was ready and had no processor */
+  /** `stoodMs` minus the time spent waiting for a CPU. */
   readonly ownMs: number
 }
 
-/** Shorter ones are not worth a word, and only so many are kept. */
+/** The shortest stall to record, and the maximum number to keep. */
 const least = 2
 const capacity = 100_000
 
-/** Milliseconds for which this thread has waited for a processor so far. */
+/** Tracks how long this thread has waited for a CPU, in milliseconds. */
 const waiting = (): () => number => {
   const file = "/proc/thread-self/schedstat"
   if (!Fs.existsSync(file)) return () => 0
@@ -28,7 +26,7 @@ const waiting = (): () => number => {
   return () => Number(bytes.toString("latin1", 0, Fs.readSync(opened, bytes, 0, bytes.length, 0)).split(" ")[1]) / 1e6
 }
 
-/** Watches from now on; the result gives what there was since it was last asked. */
+/** Starts monitoring. The returned function reports the stalls since its previous call. */
 export const watch = (): () => ReadonlyArray<Stall> => {
   const waited = waiting()
   let found: Array<Stall> = []

@@ -1,7 +1,7 @@
-/** From nothing to five nodes with four functions: `shoal dev` until it says that it is ready, as `npm start` runs it.
+/** Measures how long `npm start` takes to bring up five nodes with four functions.
  *
- * `cold` is the first start on a clone: no bundle of the entry and no compiled code is kept. The control is a Node process
- * that does nothing. */
+ * `cold` runs without a cached bundle or compile cache, as in a fresh clone. The control is an empty Node.js
+ * process. */
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs/promises"
 import * as Os from "node:os"

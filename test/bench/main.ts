@@ -1,7 +1,7 @@
-/** Runs the benchmarks and prints their rows: `npm run bench [-- --only NAME,...] [--json]`. `--runs N` and `--part NAME` are
- * for those that know them.
+/** Runs the benchmarks: `npm run bench [-- --only NAME,...] [--json]`. Some also accept `--runs N` and `--part
+ * NAME`.
  *
- * Each benchmark measures its bare control in the same run, since absolute times of a shared machine say little. */
+ * Each measures a control in the same run, because absolute times are unreliable on a shared machine. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { parseArgs } from "node:util"

@@ -1,8 +1,8 @@
-/** Follows a page of the documentation as its reader does: writes its programs into files, runs its commands in order in one shell, and
- * compares what they print with what the page shows.
+/** Tests a documentation page by saving its programs, running its commands in one shell and checking their output.
  *
- * A block of TypeScript is a program and begins with the name of its file. A block `sh` is run; the block `text` behind it is its output,
- * in which `...` stands for anything within a line, and a line of it for any lines. Lines of several processes may come in any order. */
+ * Each TypeScript block starts with its file name. A `text` block holds the expected output of the preceding `sh`
+ * block. `...` matches any text within a line, or any number of lines when it stands alone. Lines may appear in any
+ * order. */
 import * as Assert from "node:assert/strict"
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs"
@@ -11,7 +11,7 @@ import process from "node:process"
 
 interface Command {
   readonly text: string
-  /** Patterns of lines; undefined when the page shows no output. */
+  /** Expected line patterns, or undefined if the page shows no output. */
   readonly output: string | undefined
 }
 
@@ -54,7 +54,7 @@ export const compare = (shown: string, printed: string): void => {
 
 const marker = "==== output of command"
 
-/** A network without other programs on its ports, where the system lets us have one. */
+/** Uses a private network namespace, where permitted, to avoid port conflicts. */
 const alone = ["unshare", "--user", "--map-root-user", "--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]
 
 const spawned = (command: ReadonlyArray<string>, folder: string, env: NodeJS.ProcessEnv = process.env) =>
@@ -65,7 +65,7 @@ const spawned = (command: ReadonlyArray<string>, folder: string, env: NodeJS.Pro
     for (const stream of [child.stdout, child.stderr]) {
       stream.setEncoding("utf8").on("data", (text: string) => (output += text))
     }
-    const limit = setTimeout(() => process.kill(-(child.pid ?? process.pid), "SIGKILL"), hangs) // with all that it started
+    const limit = setTimeout(() => process.kill(-(child.pid ?? process.pid), "SIGKILL"), hangs) // Includes its children.
     const end = (code: number | null) => {
       clearTimeout(limit)
       resolve({ code, output })
@@ -74,11 +74,11 @@ const spawned = (command: ReadonlyArray<string>, folder: string, env: NodeJS.Pro
     child.once("close", end)
   })
 
-/** Longer than a page takes on the busiest machine. */
+/** A timeout generous enough for a heavily loaded machine. */
 const hangs = 600_000
 
-/** The pauses of the page give programs the time to start. A busy machine takes much longer for that, so here a pause begins when each of
- * them has its socket, and is longer. */
+/** Overrides `sleep` for busy machines: it waits for every program to open its socket, then sleeps longer than
+ * requested. */
 const patience = `sleep() {
   if [ -r /proc/net/udp ]; then
     until [ $(grep -c : /proc/net/udp) -ge $(jobs -rp | wc -l) ]; do command sleep 0.2; done
@@ -88,13 +88,13 @@ const patience = `sleep() {
 
 interface Options {
   readonly folder: string
-  /** Where commands are found first. */
+  /** Directories to prepend to `PATH`. */
   readonly path: ReadonlyArray<string>
-  /** Runs what installs packages, which needs the real network; the page begins with it. */
+  /** Runs the page's initial install command, which needs network access. */
   readonly install: (command: string) => Promise<void>
 }
 
-/** Runs the page in the folder of a project. */
+/** Runs the page in a project directory. */
 export const follow = async ({ commands: all, programs }: Page, { folder, install, path }: Options): Promise<void> => {
   const [installing, commands] = [all.slice(0, 1), all.slice(1)]
   for (const { text } of installing) await install(text)

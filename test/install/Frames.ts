@@ -1,5 +1,5 @@
-/** Whether nodes that run on two versions of Effect understand each other: they speak the binary serialization when they know
- * it by one name, and then its frames must be read on both sides. */
+/** Checks that nodes on different Effect versions interoperate. If they negotiate the binary serialization, each
+ * must be able to decode the other's frames. */
 import type * as Effect from "effect/Effect"
 import type * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as Assert from "node:assert/strict"
@@ -21,7 +21,7 @@ const messages: ReadonlyArray<unknown> = [
   { _tag: "Eof" }
 ]
 
-/** How a project's own Effect writes and reads messages, and what its nodes call that. */
+/** Loads a project's serialization and the names that its nodes advertise. */
 const sideOf = async (project: Project) => {
   const { provide, runSync } = await project.import("effect/Effect") as typeof Effect
   const library = await project.import("effect/rpc/RpcSerialization") as typeof RpcSerialization

@@ -1,5 +1,5 @@
-/** A cluster of what was installed: five nodes of the command with a function, and a member and a node embedded in a program of
- * each project, the nodes bundled as applications are. */
+/** Tests a cluster built from the installed package: five CLI nodes, plus an embedded member and a bundled node from
+ * each project. */
 import * as Assert from "node:assert/strict"
 import { waitUntil } from "../tools/Waiting.ts"
 import type { Project, Running } from "./Project.ts"
@@ -26,10 +26,10 @@ const alive = async (server: string): Promise<ReadonlyArray<Member>> => {
   return members.filter(({ status }) => status === "alive")
 }
 
-/** How a program that was started with Effect's `runMain` ends after a signal. */
+/** The exit code of Effect's `runMain` after a signal. */
 const interrupted = 130
 
-/** What `shoal dev --json` says when all nodes take calls. */
+/** Waits for `shoal dev --json` to report that all nodes are ready. */
 const ready = async (dev: Running): Promise<ReadonlyArray<string>> => {
   const line = await waitUntil("five nodes", () => {
     if (dev.process.exitCode !== null) throw new Error(dev.output)
@@ -61,11 +61,11 @@ export const use = async ({ newest, oldest, test }: Options): Promise<void> => {
     Assert.match(await text(`${servers[0]}/ui`), /^200 <!doctype html>/)
     seed = (await alive(servers[0] ?? ""))[0]?.address ?? ""
   })
-  await test("a bundler takes a program with a node", async () => {
+  await test("a program that embeds a node can be bundled", async () => {
     await newest.run("esbuild", ["node.ts", "--bundle", "--platform=node", "--format=esm", "--outfile=out/node.js"])
     await oldest.run("rolldown", ["node.ts", "--platform", "node", "--dir", "out"])
   })
-  await test("embedded members and bundled nodes on both Effects join them, and call each other's functions", async () => {
+  await test("embedded members and bundled nodes on both Effect versions join and call each other's functions", async () => {
     const programs = [newest, oldest].map((project) => {
       start(project, "node", ["member.ts", seed])
       return start(project, "node", ["out/node.js", seed])
@@ -77,7 +77,7 @@ export const use = async ({ newest, oldest, test }: Options): Promise<void> => {
       Assert.equal(await text(`${server}/function/hello`), "200 Hello, world!\n")
     }
   })
-  await test("all of them end when they are asked to", async () => {
+  await test("all processes shut down on request", async () => {
     const [dev, ...codes] = await Promise.all(running.map((one) => one.stop()))
     const said = running.map(({ output }) => output.slice(-500)).join("\n")
     Assert.equal(dev, 0, said)

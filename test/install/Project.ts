@@ -1,6 +1,6 @@
-/** A user's project in a folder of its own: its packages, the programs of the package's README, and what runs in it.
+/** A user project for installing the package and running its README examples.
  *
- * Commands find what the project has installed first, Node among it, then the Node that runs this. */
+ * Commands prefer the project's own binaries, including Node.js, over the test runner's. */
 import { type ChildProcess, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import { createRequire } from "node:module"
@@ -8,11 +8,11 @@ import * as Path from "node:path"
 import process from "node:process"
 import { pathToFileURL } from "node:url"
 
-/** Longer than any command here takes on the busiest machine. */
+/** A timeout generous enough for a heavily loaded machine. */
 const hangs = 900_000
 
 const modes = [
-  // with all declarations that it leads to, of shoal and of Effect
+  // Also checks the declaration files of Shoal and Effect.
   { name: "nodenext", module: "nodenext", moduleResolution: "nodenext", skipLibCheck: false },
   { name: "bundler", module: "esnext", moduleResolution: "bundler", skipLibCheck: true }
 ]
@@ -54,9 +54,9 @@ export class Project {
   start(command: string, args: ReadonlyArray<string>): Running {
     const places = [Path.join(this.folder, "node_modules/.bin"), Path.dirname(process.execPath), process.env["PATH"]]
     const env: Record<string, string | undefined> = { ...process.env, PATH: places.join(Path.delimiter) }
-    // an outer npm tells its scripts what an inner one would take for its own
+    // Keep the outer npm's settings from leaking into the nested npm.
     for (const name of Object.keys(env)) if (/^npm_(?!config_cache$)/i.test(name)) delete env[name]
-    // from release 12 on npm refuses git URLs unless told otherwise
+    // npm 12 and later reject Git URLs by default.
     return new Running(
       spawn(command, args, {
         cwd: this.folder,
@@ -66,7 +66,7 @@ export class Project {
     )
   }
 
-  /** The output of a command that must end well. */
+  /** Returns a command's output, or throws if it fails. */
   async run(command: string, args: ReadonlyArray<string>): Promise<string> {
     const running = this.start(command, args)
     const limit = setTimeout(() => running.process.kill("SIGKILL"), hangs)
@@ -76,7 +76,7 @@ export class Project {
     return running.output
   }
 
-  /** Installs `source` into it, beside the Effect that `lockedBy` has in its lockfile. */
+  /** Installs `source` with the Effect version pinned by the lockfile in `lockedBy`. */
   async install(source: string, lockedBy: string): Promise<void> {
     Fs.mkdirSync(this.folder)
     for (const name of ["package.json", "package-lock.json"]) {
@@ -85,7 +85,7 @@ export class Project {
     await this.run("npm", ["install", "--prefer-offline", "--no-audit", "--no-fund", source])
   }
 
-  /** The programs of a page: what begins with `// name.ts`. Names of members become this project's own. */
+  /** Saves the code blocks that start with `// name.ts`, making member names unique to this project. */
   writePrograms(page: string): void {
     for (
       const [, text = "", file = ""] of Fs.readFileSync(page, "utf8").matchAll(/```ts\n(\/\/ (\w+\.ts)\n.*?)```/gs)
@@ -112,12 +112,12 @@ export class Project {
     }
   }
 
-  /** A module as this project's programs import it. */
+  /** Imports a module, resolving it from this project. */
   import(specifier: string): Promise<unknown> {
     return import(pathToFileURL(createRequire(Path.join(this.folder, "program.js")).resolve(specifier)).href)
   }
 
-  /** A module inside the installed package, by its place below the library. */
+  /** Imports an internal module by its path within the installed library. */
   importOwn(file: string): Promise<unknown> {
     const folder = Path.join(this.folder, "node_modules/shoal")
     const manifest: { readonly exports: { readonly ".": { readonly default: string } } } = JSON.parse(

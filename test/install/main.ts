@@ -1,9 +1,9 @@
-/** Installs the package as users do, into projects outside of this checkout, and uses it there: `node test/install/main.ts
- * [FOLDER TO KEEP THEM IN]`.
+/** Installs and tests the package in projects outside this checkout: `node test/install/main.ts [DIRECTORY TO
+ * KEEP]`.
  *
- * Two projects, each with an Effect pinned by a lockfile of its own: `oldest` gets the built package and runs on the oldest
- * Node, `newest` gets the git URL. Both compile the programs of the package's README and bundle and run them, and their nodes
- * are one cluster. The last line is `N passed, N failed`. */
+ * `oldest` installs the tarball on the oldest supported Node.js, and `newest` installs from the Git URL. Each pins
+ * its own Effect version. Both compile, bundle and run the README examples, and their nodes form one cluster. The
+ * last line of output is `N passed, N failed`. */
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
@@ -26,7 +26,7 @@ else Fs.mkdirSync(folder)
 
 const counts = { passed: 0, failed: 0, skipped: 0 }
 
-/** One test; undefined when it failed. */
+/** Runs one test and returns undefined if it fails. */
 const test = async <A>(name: string, run: () => Promise<A>): Promise<A | undefined> => {
   const began = performance.now()
   try {
@@ -76,7 +76,7 @@ const installGlobally = async (packed: string): Promise<void> => {
   expectVersion(await place.run("global/bin/shoal", ["--version"]))
 }
 
-/** An empty project, in which a reader follows the page on embedding. */
+/** Runs the library tutorial in an empty project. */
 const followPage = async (packed: string): Promise<void> => {
   const project = new Project(Path.join(folder, "embedding"))
   await project.install(packed, Path.join(import.meta.dirname, "embedding"))
@@ -90,27 +90,27 @@ const followPage = async (packed: string): Promise<void> => {
 }
 
 const prepareOldest = async () => {
-  const packed = await test("the package is built, and small", pack)
+  const packed = await test("the package builds within its size limit", pack)
   if (packed === undefined) return undefined
-  await test("the programs of docs/library/tutorial.md print what it shows, in an empty project", () =>
-    followPage(packed))
-  const project = await test("it installs beside the oldest Effect, on the oldest Node", () =>
+  await test("the library tutorial produces the documented output in an empty project", () => followPage(packed))
+  const project = await test("it installs with the oldest supported Effect and Node.js", () =>
     install("oldest", packed))
   await test("it installs globally", () => installGlobally(packed))
-  if (project !== undefined) await test("programs compile beside the oldest Effect", () => compile(project))
+  if (project !== undefined) await test("programs compile with the oldest Effect", () => compile(project))
   return project
 }
 
 const prepareNewest = async () => {
-  const project = await test("the git URL installs beside the newest Effect", () =>
+  const project = await test("the Git URL installs with the newest Effect", () =>
     install("newest", `git+file://${root}`))
-  if (project !== undefined) await test("programs compile beside the newest Effect", () => compile(project))
+  if (project !== undefined) await test("programs compile with the newest Effect", () => compile(project))
   return project
 }
 
 const [oldest, newest] = await Promise.all([prepareOldest(), prepareNewest()])
 if (oldest !== undefined && newest !== undefined) {
-  await test("nodes with both Effects read each other's frames, or choose JSON", () => Frames.compare(oldest, newest))
+  await test("nodes on different Effect versions share a binary format or use JSON", () =>
+    Frames.compare(oldest, newest))
   await InstalledCluster.use({ oldest, newest, test })
 }
 console.log(Summary.render(counts))

@@ -1,7 +1,5 @@
-/** Packages that people use, each doing its job once as a deployed function.
- *
- * Boundary: `run.sh` has installed them. What a function asks for over the network is served, or
- * refused, by this test. */
+/** Smoke-tests popular packages as deployed functions. `run.sh` installs them, and their network requests stay
+ * local. */
 import * as Fs from "node:fs"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
@@ -12,7 +10,7 @@ import { LocalCluster, shoal } from "../e2e/LocalCluster.ts"
 const folder = Path.resolve(import.meta.dirname, "../../node_modules/.cache/packages/functions")
 const names = Fs.readdirSync(folder).map((file) => Path.parse(file).name).sort()
 
-/** Answers as a store of objects does. */
+/** A mock object store. */
 const store = Http.createServer((request, response) => response.end(`object ${request.url?.split("?")[0]}`))
 const closed = Http.createServer()
 
@@ -62,13 +60,13 @@ describe("packages", () => {
       params: [7]
     }))
 
-  it("express answers by its routes", async () =>
+  it("express routes a request", async () =>
     assert.deepStrictEqual(JSON.parse(await call("express")), { hello: "ann" }))
 
-  it("fastify answers by its schema", async () =>
+  it("fastify responds according to its schema", async () =>
     assert.deepStrictEqual(JSON.parse(await call("fastify")), { ok: true }))
 
-  it("hono answers by its routes", async () =>
+  it("hono routes a request", async () =>
     assert.deepStrictEqual(JSON.parse(await call("hono", {}, "/items/7")), { id: "7" }))
 
   it("jsdom parses a page and applies its style sheet", async () =>
@@ -80,16 +78,16 @@ describe("packages", () => {
   it("knex builds a query", async () =>
     assert.strictEqual(await call("knex"), `select "name" from "users" where "id" = 1`))
 
-  it("koa answers", async () => assert.deepStrictEqual(JSON.parse(await call("koa")), { path: "/koa" }))
+  it("koa serves a request", async () => assert.deepStrictEqual(JSON.parse(await call("koa")), { path: "/koa" }))
 
-  it("pg finds no server and says so", async () =>
+  it("pg reports a failed connection", async () =>
     assert.deepStrictEqual(JSON.parse(await call("pg")), ["ECONNREFUSED", `"a""b"`]))
 
-  it("the client of S3 gets an object", async () => assert.strictEqual(await call("s3"), "object /bucket/a/key"))
+  it("the S3 client gets an object", async () => assert.strictEqual(await call("s3"), "object /bucket/a/key"))
 
   it("sharp resizes an image", async () => assert.deepStrictEqual(JSON.parse(await call("sharp")), ["webp", 10, 5]))
 
-  it("yoga answers a query", async () => {
+  it("yoga resolves a query", async () => {
     const body = JSON.stringify({ query: `{ hello(name: "ann") }` })
     assert.deepStrictEqual(JSON.parse(await call("yoga", { method: "POST", body })), { data: { hello: "hello ann" } })
   })

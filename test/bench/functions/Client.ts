@@ -1,5 +1,5 @@
-/** Calls over kept connections, written and read by hand: a client that takes little of the processors it shares with the
- * servers it measures. It understands only the answers that the contestants give. */
+/** A minimal keep-alive HTTP client that leaves most of the CPU to the servers under test. It parses only the
+ * responses they send. */
 import * as Net from "node:net"
 
 export interface Target {
@@ -8,14 +8,14 @@ export interface Target {
 }
 
 export interface Connection {
-  /** One request; resolves when its answer is complete. Rejects when the answer is none that was expected. */
+  /** Sends one request and waits for the full response. Rejects if the response is unexpected. */
   readonly call: () => Promise<void>
   readonly close: () => void
 }
 
 const ok = "HTTP/1.1 200"
 
-/** Where an answer that begins here ends; 0 when there is more to come. */
+/** Returns the response's end offset, or 0 if it is incomplete. */
 const endOf = (text: string): number => {
   const head = text.indexOf("\r\n\r\n")
   if (head === -1) return 0

@@ -1,4 +1,4 @@
-/** What is measured side by side: servers that answer the same requests, each a process with a folder of its own. */
+/** Runs each server under comparison in its own process and directory. */
 import { type ChildProcess, spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -9,17 +9,17 @@ import * as ProcessTree from "./ProcessTree.ts"
 
 export interface Contestant {
   readonly name: string
-  /** The command of Shoal as one file; undefined for a bare server. */
+  /** The bundled Shoal CLI, or undefined for a bare server. */
   readonly main: string | undefined
 }
 
 export interface Server extends Target {
   readonly name: string
   readonly pid: number
-  /** Milliseconds from the start of its process to the first answer of the function. */
+  /** The time from process start to the function's first response. */
   readonly startMs: number
   readonly stop: () => Promise<void>
-  /** Ends it in good order. */
+  /** Shuts the server down gracefully. */
   readonly leave: () => Promise<void>
 }
 
@@ -66,7 +66,7 @@ const argumentsOf = (folder: string, port: number): ReadonlyArray<string> => [
   "warn"
 ]
 
-/** Starts it in `folder`, where it finds the function again after its first start. */
+/** Starts the server in `folder`, which keeps the deployed function across restarts. */
 export const start = async ({ main, name }: Contestant, folder: string, port: number): Promise<Server> => {
   const home = Path.join(folder, "home")
   const isFirst = !Fs.existsSync(home)
@@ -84,12 +84,12 @@ export const start = async ({ main, name }: Contestant, folder: string, port: nu
   if (pid === undefined) throw new Error(`${name} could not be started`)
   const exited = new Promise((resolve) => child.once("exit", resolve))
   const stop = async (): Promise<void> => {
-    // To leave in good order takes seconds.
+    // A graceful shutdown would take seconds.
     for (const each of ProcessTree.pids(pid)) {
       try {
         process.kill(each, "SIGKILL")
       } catch {
-        // It has ended.
+        // The process has already exited.
       }
     }
     await exited

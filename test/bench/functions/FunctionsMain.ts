@@ -1,8 +1,8 @@
-/** Functions beside a bare `node:http` server and release 0.1.0: `npm run bench:functions [-- --only NAME,NAME]`.
+/** Compares function calls with a bare `node:http` server and release 0.1.0: `npm run bench:functions [-- --only
+ * NAME,NAME]`.
  *
- * All contestants run at the same time and are loaded one after the other, in an order that changes with each round; ratios
- * are those within a round, so that what else the machine does meets all alike. Processor time is that of all threads of
- * a server, counted by Linux. */
+ * All servers stay running and take turns under load, in a different order each round. Ratios are computed within a
+ * round so that background noise affects them equally. CPU time covers all of a server's threads. */
 import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Net from "node:net"
@@ -18,9 +18,9 @@ import * as ProcessTree from "./ProcessTree.ts"
 
 const root = Path.resolve(import.meta.dirname, "../../..")
 const release = Path.join(root, "test/compat/shoal-0.1.0.tgz")
-/** Between two calls when one call at a time is measured. */
+/** The pause between sequential calls. */
 const gapMs = 4
-/** V8 looks for memory to give back 30 seconds after the start, and for some seconds more. */
+/** V8 spends a few seconds releasing memory about 30 seconds after startup. */
 const settleMs = 45_000
 
 const { values } = parseArgs({
@@ -28,11 +28,11 @@ const { values } = parseArgs({
     only: { type: "string", default: "calls,posts,single,idle,start" },
     rounds: { type: "string", default: "7" },
     seconds: { type: "string", default: "2" },
-    /** Seconds of load before the first round: compilers are busy for the first ten thousands of calls. */
+    /** Seconds of warm-up load. JIT compilation takes tens of thousands of calls. */
     warm: { type: "string", default: "3" },
-    /** `NAME=FILE`: another build of the command. */
+    /** Another CLI build to compare, as `NAME=FILE`. */
     beside: { type: "string", multiple: true, default: [] },
-    /** Measures `dist` as it is. */
+    /** Uses `dist` without rebuilding it. */
     built: { type: "boolean", default: false }
   }
 })
@@ -44,7 +44,7 @@ const note = (line: string): void => void process.stderr.write(`${line}\n`)
 interface Sample {
   readonly name: string
   readonly unit: string
-  /** By contestant, one for each round. */
+  /** One value per round, keyed by server. */
   readonly values: Map<string, Array<number>>
 }
 const samples = new Map<string, Sample>()
@@ -56,7 +56,7 @@ const add = (name: string, unit: string, contestant: string, value: number): voi
 
 const body = JSON.stringify({ id: 42, name: "hello", tags: ["a", "b", "c"], pad: "x".repeat(960) })
 
-/** Keeps so many calls in flight and counts them. */
+/** Keeps `inFlight` calls running and counts completions. */
 const load = async (server: Client.Target, inFlight: number, sent: string | undefined, millis: number) => {
   const connections = await Promise.all(Array.from({ length: inFlight }, () => Client.connect(server, sent)))
   const end = performance.now() + millis
@@ -84,7 +84,7 @@ const measureLoad = async (
   add(`${what.name}, processor time`, "µs", server.name, used / calls)
 }
 
-/** One call at a time, to all of them in turn, with pauses. */
+/** Calls each server in turn, pausing between calls. */
 const measureSingle = async (servers: ReadonlyArray<Contestant.Server>): Promise<void> => {
   const connections = await Promise.all(servers.map((server) => Client.connect(server)))
   const took = servers.map((): Array<number> => [])
@@ -102,7 +102,7 @@ const measureSingle = async (servers: ReadonlyArray<Contestant.Server>): Promise
   for (const { close } of connections) close()
 }
 
-/** All at rest, at the same time. */
+/** Measures all idle servers over the same period. */
 const measureIdle = async (servers: ReadonlyArray<Contestant.Server>): Promise<void> => {
   await sleep(settleMs)
   for (let round = 0; round < rounds; round++) {
@@ -163,7 +163,7 @@ const warmAndLoaded = async (servers: ReadonlyArray<Contestant.Server>): Promise
 const starts = async (all: ReadonlyArray<Contestant.Contestant>, folder: string): Promise<void> => {
   const start = async (each: Contestant.Contestant): Promise<Contestant.Server> =>
     Contestant.start(each, Path.join(folder, `of-${each.name}`), await freePort())
-  // A node that ends by itself leaves compiled code for the next start.
+  // A graceful shutdown saves the compile cache for the next start.
   for (const each of all) await (await start(each)).leave()
   for (let round = 0; round < rounds; round++) {
     note(`start ${round + 1} of ${rounds}`)

@@ -1,11 +1,11 @@
-/** Processor time and memory of a process with all it has started, as Linux counts them. */
+/** Reads the CPU time and memory usage of a process tree on Linux. */
 import * as Fs from "node:fs"
 
 const read = (path: string): string => {
   try {
     return Fs.readFileSync(path, "utf8")
   } catch {
-    return "" // it has ended
+    return "" // The process has exited.
   }
 }
 
@@ -17,13 +17,13 @@ const list = (path: string): ReadonlyArray<string> => {
   }
 }
 
-/** The fields of `/proc/PID/stat` behind the name of the program. */
+/** Returns the fields of `/proc/PID/stat` that follow the program name. */
 const statOf = (pid: number | string): ReadonlyArray<string> => {
   const text = read(`/proc/${pid}/stat`)
   return text.slice(text.lastIndexOf(")") + 2).split(" ")
 }
 
-/** The process and its children, with theirs. */
+/** Lists a process and all its descendants. */
 export const pids = (root: number): ReadonlyArray<number> => {
   const parents = list("/proc").filter((name) => /^\d+$/.test(name)).map((
     name
@@ -35,7 +35,7 @@ export const pids = (root: number): ReadonlyArray<number> => {
   return found
 }
 
-/** Microseconds its living threads have run. */
+/** Returns the CPU time of live threads in microseconds. */
 export const threadTime = (root: number): number => {
   let nanos = 0
   for (const pid of pids(root)) {
@@ -46,14 +46,14 @@ export const threadTime = (root: number): number => {
   return nanos / 1000
 }
 
-/** Milliseconds it has run, with threads that have ended; the system counts them in steps of 10. */
+/** Returns the CPU time in milliseconds, including exited threads, with 10 ms resolution. */
 export const processTime = (root: number): number => {
   let ticks = 0
   for (const pid of pids(root)) for (const field of statOf(pid).slice(11, 15)) ticks += Number(field)
   return ticks * 10
 }
 
-/** Megabytes; a page that several processes have counts once in all of them. */
+/** Returns memory usage in megabytes, counting shared pages once. */
 export const memory = (root: number): number =>
   pids(root).reduce(
     (sum, pid) => sum + Number(/^Pss:\s+(\d+)/m.exec(read(`/proc/${pid}/smaps_rollup`))?.[1] ?? 0) / 1024,

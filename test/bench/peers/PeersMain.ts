@@ -1,8 +1,8 @@
-/** Membership beside memberlist and foca: `npm run bench:peers [-- --rounds N]`.
+/** Compares membership with memberlist and foca: `npm run bench:peers [-- --rounds N]`.
  *
- * Each library is a program that prints figures; the programs run in turn, in as many rounds. All members say the same: name,
- * address, 30 bytes of metadata, a run where the library has one. Rates are per second of processor time of one process
- * without sockets and timers. memberlist is built with Go and foca with Rust; what is not there is left out. */
+ * Each round runs one program per library. Members carry a name, an address, 30 bytes of metadata and, where
+ * supported, a boot ID. Rates are per CPU second, without sockets or timers. A library is skipped if its toolchain
+ * (Go or Rust) is missing. */
 import { execFileSync, spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
@@ -23,7 +23,7 @@ const here = import.meta.dirname
 const patienceMs = 200_000
 const note = (line: string): void => void process.stderr.write(`${line}\n`)
 
-/** Whether the program was built; otherwise says why not. */
+/** Returns whether the build succeeded, and prints the reason if it did not. */
 const build = (name: string, tool: string, options: { readonly args: ReadonlyArray<string>; readonly cwd: string }) => {
   const { error, status, stderr } = spawnSync(tool, options.args, { cwd: options.cwd, encoding: "utf8" })
   if (error === undefined && status === 0) return true
@@ -40,7 +40,7 @@ const contestants = (folder: string): ReadonlyArray<Contestant> => {
   if (build("memberlist", "go", { args: ["build", "-mod=readonly", "-o", memberlist, "."], cwd })) {
     found.push({ name: "memberlist", core: [memberlist, "core"], sockets: [memberlist, "sockets"] })
   }
-  // cargo writes beside its manifest
+  // Cargo writes files next to its manifest.
   const foca = Path.join(folder, "foca")
   Fs.cpSync(Path.join(here, "foca"), foca, { recursive: true })
   if (build("foca", "cargo", { args: ["build", "--quiet", "--release", "--target-dir", folder], cwd: foca })) {
@@ -49,7 +49,7 @@ const contestants = (folder: string): ReadonlyArray<Contestant> => {
   return found
 }
 
-/** By row, then by contestant, a value of each round. */
+/** One value per round, keyed by row and then by library. */
 const measured = new Map<string, Map<string, Array<number>>>()
 
 const measure = (name: string, [command = "", ...args]: ReadonlyArray<string>, env = process.env): void => {
@@ -75,7 +75,7 @@ const print = (names: ReadonlyArray<string>): void => {
     `| | ${names.join(" | ")} | Shoal, of memberlist |\n|---|${names.map(() => "---|").join("")}---|\n`
   )
   for (const [row, values] of measured) {
-    // the heap is too small to tell
+    // These heaps are too small to measure reliably.
     if (/^memory 10{2,3}$/.test(row)) continue
     const [own, other] = [values.get("Shoal"), values.get("memberlist")]
     const ratio = own === undefined || other === undefined ? "" : short(median(own) / median(other))
@@ -88,7 +88,7 @@ try {
   const all = contestants(folder)
   for (let round = 1; round <= rounds; round++) {
     note(`round ${round} of ${rounds}`)
-    // The collector of Go takes more processor time when it has several threads.
+    // Go's garbage collector uses more CPU time with multiple threads.
     for (const { core, name } of all) measure(name, core, { ...process.env, GOMAXPROCS: "1" })
     for (const { name, sockets } of all) if (sockets !== undefined) measure(name, sockets)
   }
