@@ -8,16 +8,17 @@ const MaxBatch = 256
 
 export class CallBatcher {
   readonly #queue: Array<() => void> = []
-  readonly #between: () => void
+  readonly #afterBatch: (started: number, queued: number) => void
   #scheduled = false
   #started = 0
   #ran = 0
+  #total = 0
   #batch = MaxBatch
   #average = 0
 
-  /** `between` runs between batches. */
-  constructor(between: () => void) {
-    this.#between = between
+  /** `afterBatch` receives the number of calls started so far and the number still queued. */
+  constructor(afterBatch: (started: number, queued: number) => void) {
+    this.#afterBatch = afterBatch
   }
 
   add(job: () => void): void {
@@ -43,11 +44,12 @@ export class CallBatcher {
       this.#average = this.#average * 0.75 + (now - this.#started) / this.#ran * 0.25
       this.#batch = Math.max(1, Math.min(MaxBatch, Math.floor(TurnMs / Math.max(this.#average, 0.001))))
     }
+    this.#total += this.#ran
+    this.#afterBatch(this.#total, this.#queue.length)
     if (this.#queue.length === 0) {
       this.#scheduled = false
       return
     }
-    this.#between()
     this.#started = now
     this.#ran = 0
     // Let the event loop poll for I/O before the next batch.

@@ -44,6 +44,7 @@ export class ExecutorWorker {
   readonly retired: Promise<Executor.ExitReason>
   /** Set as soon as the worker starts terminating. */
   reason: Executor.ExitReason | undefined
+  onLoad: ((payload: Uint8Array) => void) | undefined
   readonly #socket: Net.Socket
   readonly #resolve: (reason: Executor.ExitReason) => void
   readonly #retire: (reason: Executor.ExitReason) => void
@@ -68,6 +69,7 @@ export class ExecutorWorker {
       maxStreams: 4096,
       write: outgoing.write,
       onPending: outgoing.onPending,
+      onLoad: (payload) => this.onLoad?.(payload),
       onBroken: (broken) => this.kill({ kind: "crashed", message: `it violated the worker protocol: ${broken}` })
     })
     socket.on("data", (chunk) => typeof chunk === "string" ? undefined : this.mux.receive(chunk))

@@ -6,6 +6,10 @@ import * as Mux from "../functions/protocol/Mux.ts"
 import * as CallText from "./CallText.ts"
 import * as Control from "./Control.ts"
 import type * as ExecutorHost from "./ExecutorHost.ts"
+import * as LoadMeter from "./LoadMeter.ts"
+
+/** A worker that has not reported for this long is either idle or blocked. */
+const SilentMs = 60
 
 let instances = 0
 
@@ -19,6 +23,10 @@ export class ExecutorInstance implements Executor.Instance {
   readonly #spec: Executor.StartSpec
   readonly #pings = new Set<() => void>()
   #initMs = 0
+  #sent = 0
+  #report: LoadMeter.Report = { started: 0, costMs: 0, utilization: 0 }
+  #reportedAt = 0
+  onLoad: (() => void) | undefined
 
   constructor(made: {
     readonly worker: ExecutorHost.ExecutorWorker
@@ -32,6 +40,11 @@ export class ExecutorInstance implements Executor.Instance {
     this.exited = made.worker.retired
     this.#worker = made.worker
     this.#spec = made.spec
+    made.worker.onLoad = (payload) => {
+      this.#report = LoadMeter.decode(payload)
+      this.#reportedAt = performance.now()
+      this.onLoad?.()
+    }
     void made.worker.exited.then(() => this.#pings.forEach((failed) => failed()))
   }
 
@@ -41,6 +54,18 @@ export class ExecutorInstance implements Executor.Instance {
 
   get inflight(): number {
     return this.#worker.mux.inflight
+  }
+
+  get backlog(): number {
+    return Math.min(this.inflight, (this.#sent - this.#report.started) >>> 0)
+  }
+
+  get costMs(): number {
+    return this.#report.costMs
+  }
+
+  get utilization(): number {
+    return performance.now() - this.#reportedAt < SilentMs ? this.#report.utilization : Math.min(1, this.backlog)
   }
 
   /** Loads the bundle. Rejects with `StartError`. */
@@ -76,7 +101,10 @@ export class ExecutorInstance implements Executor.Instance {
 
   call(head: Executor.CallHead): Mux.MuxStream {
     const stream = this.#worker.mux.open(CallText.encode(head), head.hasBody === false)
-    if (stream !== undefined) return stream
+    if (stream !== undefined) {
+      this.#sent++
+      return stream
+    }
     const { reason } = this.#worker
     return reason === undefined
       ? failedStream("capacity", "too many calls, or the request headers are too large")

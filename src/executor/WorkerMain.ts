@@ -9,6 +9,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { pathToFileURL } from "node:url"
 import { parentPort, workerData } from "node:worker_threads"
+import * as Frame from "../functions/protocol/Frame.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
 import * as IdleHeap from "../os/IdleHeap.ts"
 import * as AbortSignals from "./AbortSignals.ts"
@@ -24,6 +25,7 @@ import * as HandlerDetection from "./HandlerDetection.ts"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LazyResponse from "./LazyResponse.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
+import { LoadMeter } from "./LoadMeter.ts"
 import * as LogCapture from "./LogCapture.ts"
 import * as StackTraces from "./StackTraces.ts"
 import * as Uncaught from "./Uncaught.ts"
@@ -107,11 +109,21 @@ const lowerPriority = (nice: number): void => {
 
 const serve = (socket: Net.Socket): void => {
   const outgoing = new WriteBuffer(socket, () => mux)
-  const batcher = new CallBatcher.CallBatcher(() => mux.flush())
+  let meter: LoadMeter | undefined
+  const batcher = new CallBatcher.CallBatcher((started, queued) => {
+    // A response implies that its call started, but calls that are waiting for I/O must be reported.
+    const report = meter?.report(started, mux.inflight > queued)
+    if (report !== undefined) mux.send(Frame.Load, 0, report)
+    mux.flush()
+  })
   const onOpen = (stream: Mux.MuxStream, head: Uint8Array): void => {
     const text = decode(head)
     if (text === Control.isIdle) return stream.end(Buffer.from(Call.hasBackgroundWork() ? "" : Control.idle))
-    if (handler !== undefined) return Handler.call(handler, stream, CallText.decode(text), batcher)
+    if (handler !== undefined) {
+      meter ??= new LoadMeter()
+      if (mux.inflight === 1) meter.resume()
+      return Handler.call(handler, stream, CallText.decode(text), batcher)
+    }
     if (starting !== undefined) return stream.error("not-ready", "the instance is not started")
     starting = stream
     void start(stream, JSON.parse(text), () => mux.flush())

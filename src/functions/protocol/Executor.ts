@@ -102,6 +102,14 @@ export interface Instance {
   /** How long the instance took to start. */
   readonly initMs: number
   readonly inflight: number
+  /** Calls that are waiting for the event loop or blocking it, as opposed to waiting for I/O. */
+  readonly backlog?: number
+  /** Recent event loop time per call, or 0 if unknown. */
+  readonly costMs?: number
+  /** Recent event loop utilization, from 0 to 1. */
+  readonly utilization?: number
+  /** Called when the instance reports its load. */
+  onLoad?: (() => void) | undefined
   /** Never throws. If the instance has exited, the stream reports that through `onError`. */
   call(head: CallHead): Mux.MuxStream
   /** Checks that the instance's event loop is responsive. Resolves to false on exit or timeout. Calls sent after an

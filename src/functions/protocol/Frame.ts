@@ -25,6 +25,8 @@ export const Pong = 8
 /** Head, data and end in a single frame. Used only between a gateway and its own workers, which run the same
  * release. */
 export const Whole = 9
+/** A worker's load report to its gateway. It belongs to no stream. */
+export const Load = 10
 
 export type Type =
   | typeof Head
@@ -36,6 +38,7 @@ export type Type =
   | typeof Ping
   | typeof Pong
   | typeof Whole
+  | typeof Load
 
 /** Receives a frame. `payload` is a view into the input unless the frame spanned several chunks. */
 export type OnFrame = (type: Type, stream: number, payload: Uint8Array) => void
@@ -179,4 +182,4 @@ export class Decoder {
   }
 }
 
-const isType = (type: number): type is Type => type >= Head && type <= Whole
+const isType = (type: number): type is Type => type >= Head && type <= Load

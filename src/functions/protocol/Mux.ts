@@ -40,6 +40,8 @@ export interface Options {
   /** Called when output is first buffered, so that the owner can schedule `flush`. `isWhole` means that the output
    * is a complete message. If omitted, output is flushed immediately, or at the end of the current `receive`. */
   readonly onPending?: (isWhole: boolean) => void
+  /** Receives `Load` frames. If omitted, they are a protocol violation. */
+  readonly onLoad?: (payload: Uint8Array) => void
   readonly maxStreams?: number
 }
 
@@ -291,6 +293,7 @@ export class Mux {
     if (this.#closed) return
     if (type === Frame.Ping) return this.#pinged(payload)
     if (type === Frame.Pong) return this.#pong(Frame.readU32(payload, 0))
+    if (type === Frame.Load) return this.#options.onLoad ? this.#options.onLoad(payload) : this.#break("frame-type")
     const stream = this.#streams.get(id)
     if (stream !== undefined) {
       const broken = stream.accept(type, payload)

@@ -9,6 +9,7 @@ import type * as CallError from "./CallError.ts"
 import type { Canaries } from "./Canaries.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { InstancePool } from "./InstancePool.ts"
+import type * as ScalingPolicy from "./ScalingPolicy.ts"
 import type { Slot } from "./Slot.ts"
 
 export type Pool = InstancePool<Call>
@@ -71,6 +72,8 @@ export abstract class Call {
   offered = false
   /** The peer that the call was forwarded to. */
   node: string | undefined
+  /** That peer's load, which includes this call. */
+  report: ScalingPolicy.Report | undefined
   isOnCanary = false
   #owed = 0
 
@@ -100,6 +103,8 @@ export abstract class Call {
     this.body?.detach()
     this.upstream = undefined
     this.node = undefined
+    if (this.report !== undefined) this.report.inflight--
+    this.report = undefined
     if (stream !== undefined) clearCallbacks(stream)
   }
 

@@ -1,8 +1,9 @@
 /** The state machine that decides where a call runs. `Dispatcher` carries out its actions. PURE.
  *
- * A call prefers a warm local instance, then a peer from the route cache. Otherwise a lookup decides whether to
- * forward it, start the version locally, or wait for another node's start. A node at capacity asks a peer to start
- * the version. Peers never forward a call again, so only a bug can reach the hop limit.
+ * A call prefers a warm local instance, unless a peer is clearly less loaded, and then a peer from the route cache.
+ * Otherwise a lookup decides whether to forward it, start the version locally, or wait for another node's start. A
+ * node at capacity asks a peer to start the version. Peers never forward a call again, so only a bug can reach the
+ * hop limit.
  *
  * A call is retried only if its body can be replayed and it is either idempotent or known not to have started.
  *
@@ -29,11 +30,12 @@ export const replayBytes = 64 * 1024
  * - `starting`: an instance will be able to take it shortly.
  * - `grow`: all instances are busy, but another may be started.
  * - `full`: all instances are busy, and no more may be started.
+ * - `overloaded`: the queue has been too long for a while, so new calls are shed.
  * - `stuck`: no more may be started, and those with spare concurrency are blocked.
  * - `none`: there is no instance.
  * - `failing`: the version recently failed to start.
  * - `unable`: the node cannot start any function right now. */
-export type Local = "ready" | "starting" | "grow" | "full" | "stuck" | "none" | "failing" | "unable"
+export type Local = "ready" | "starting" | "grow" | "full" | "overloaded" | "stuck" | "none" | "failing" | "unable"
 
 export interface DispatchState {
   /** True if the call came directly from a client rather than from a peer. */
@@ -57,6 +59,8 @@ export interface DispatchState {
   awaiting: boolean
   /** True once a peer has been asked to start the version because this node cannot. */
   delegated: boolean
+  /** True once the call has been sent to a less loaded peer, which happens at most once. */
+  offloaded: boolean
 }
 
 export const make = (options: {
@@ -76,7 +80,8 @@ export const make = (options: {
   losses: 0,
   missed: false,
   awaiting: false,
-  delegated: false
+  delegated: false,
+  offloaded: false
 })
 
 export const isIdempotent = (method: string): boolean =>
@@ -86,6 +91,10 @@ export const isIdempotent = (method: string): boolean =>
 /** The state machine's view of local capacity and peers. */
 export interface RoutingView {
   readonly local: () => Local
+  /** Whether a call that no node can take may wait in the local queue. */
+  readonly canQueue?: () => boolean
+  /** Picks a peer that would complete the call sooner than the local instances. */
+  readonly offload?: () => Link.NodeRef | undefined
   /** Picks a peer that is known to be warm. */
   readonly pick: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
   /** Picks any available peer, warm or not. */
@@ -182,6 +191,7 @@ const acceptFromPeer = (self: DispatchState, local: Local, draining: boolean): A
     case "starting":
     case "grow":
       return draining ? refusals.draining : join
+    case "overloaded":
     case "full":
     case "stuck":
       return draining ? refusals.draining : refusals.busy
@@ -204,10 +214,21 @@ const forwardToCanary = (self: DispatchState, routing: RoutingView): Action | un
   return { _tag: "Forward", node, starts: true }
 }
 
+export const mayOffload = (self: DispatchState): boolean => self.entry && self.forwards === 0 && self.losses === 0
+
+/** Sends a call that could have run locally to a less loaded peer. */
+export const offload = (self: DispatchState, node: Link.NodeRef): Action & { readonly _tag: "Forward" } => {
+  self.forwards++
+  self.offloaded = true
+  return { _tag: "Forward", node, starts: false }
+}
+
 /** Routes a client's call, preferring a local instance to a warm peer. */
 const place = (self: DispatchState, routing: RoutingView): Action => {
   const canary = self.wantsCanary ? forwardToCanary(self, routing) : undefined
   if (canary !== undefined) return canary
+  const peer = mayOffload(self) ? routing.offload?.() : undefined
+  if (peer !== undefined) return offload(self, peer)
   const local = routing.local()
   const here = runHere(local)
   if (here !== undefined) return here
@@ -233,7 +254,7 @@ const delegate = (self: DispatchState, routing: RoutingView): Action => {
 const fallBack = (self: DispatchState, local: Local, routing: RoutingView): Action => {
   switch (local) {
     case "full":
-      return fail("concurrency")
+      return routing.canQueue?.() === true ? join : fail("concurrency")
     case "stuck":
       return join
     case "unable":
@@ -250,6 +271,8 @@ const runHere = (local: Local): Action | undefined => {
     case "starting":
     case "grow":
       return join
+    case "overloaded":
+      return fail("concurrency")
     case "failing":
       return fail("start-failed")
     default:
@@ -285,7 +308,7 @@ const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView)
 
 const onRefused = (self: DispatchState, event: Event & { readonly _tag: "Refused" }, routing: RoutingView): Action => {
   if (!event.replayable) return fail("no-capacity")
-  if (self.wantsCanary) {
+  if (self.wantsCanary || (self.offloaded && event.refusal === "failing")) {
     self.tried.push(event.node)
     return place(self, routing)
   }

@@ -22,6 +22,8 @@ export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
 
 /** A longer gap between sweeps means that our own event loop stalled, so ping responses may be waiting unread. */
 const lateMs = 120
+/** Queued calls move only to peers that can start them within about this time. */
+const shortQueueMs = 40
 
 export class Dispatcher implements CallLifecycle {
   readonly now: () => number
@@ -49,7 +51,7 @@ export class Dispatcher implements CallLifecycle {
   pool(manifest: Link.Version): Pool {
     const known = this.pools.get(manifest.version)
     if (known !== undefined) return known
-    const pool = new InstancePool<Call>(manifest, this.local, this.forwarder.makePickers(manifest.version))
+    const pool = new InstancePool<Call>(manifest, this.local, this.forwarder.makePeers(manifest.version))
     pool.usedAt = this.now()
     this.pools.set(manifest.version, pool)
     return pool
@@ -64,6 +66,7 @@ export class Dispatcher implements CallLifecycle {
 
   begin(call: Call): void {
     this.calls.add(call)
+    if (call.info.entry) call.pool.balancer.calledAt = call.arrivedAt
     this.#options.tracing?.arrived(call)
     this.step(call, DispatchState.begin(this.draining))
     // Runs last so that it adds no latency to the call.
@@ -118,7 +121,31 @@ export class Dispatcher implements CallLifecycle {
     })
     for (const [version, pool] of this.pools) {
       pool.sweep(now, late)
+      if (pool.policy.isHot) this.#rebalance(pool, now)
+      if (!this.draining && !pool.retired) pool.balancer.sweep(now)
+      if (pool.queue.size > 0) this.#shed(pool, now)
       if (pool.isIdle && (pool.retired || now - pool.usedAt > pool.manifest.limits.idleMs)) this.pools.delete(version)
+    }
+  }
+
+  /** Moves queued calls to peers with short queues, such as those that have just started the version. */
+  #rebalance(pool: Pool, now: number): void {
+    this.#lookup.discover(pool, now)
+    for (const call of pool.queue) {
+      if (pool.queue.size <= pool.slots.length) return
+      if (!DispatchState.mayOffload(call.dispatchState)) continue
+      const node = pool.balancer.offload(shortQueueMs + 2 * pool.load.costMs)
+      if (node === undefined) return
+      this.release(call)
+      this.forwarder.forward(call, DispatchState.offload(call.dispatchState, node), now)
+    }
+  }
+
+  /** Rejects calls that have waited too long for instances at their concurrency limit. */
+  #shed(pool: Pool, now: number): void {
+    for (const call of pool.findExpired(now)) {
+      if (call.info.entry) this.fail(call, "concurrency")
+      else this.#refuse(call, "busy")
     }
   }
 

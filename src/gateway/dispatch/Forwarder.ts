@@ -11,6 +11,7 @@ import * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as Canaries from "./Canaries.ts"
 import type * as DispatchState from "./DispatchState.ts"
+import type { Peers } from "./InstancePool.ts"
 import * as RouteCache from "./RouteCache.ts"
 
 export interface Options {
@@ -35,12 +36,15 @@ export class Forwarder {
     this.#load = options.peers.load
   }
 
-  /** Creates the functions with which `DispatchState` picks peers for a version. */
-  makePickers(version: string): Omit<DispatchState.RoutingView, "local"> {
-    const { peers, routes } = this.#options
+  /** Creates a version's view of the peers. */
+  makePeers(version: string): Peers {
+    const { now, peers, routes, self } = this.#options
     return {
-      pick: (tried) => RouteCache.pick(routes, version, { load: this.#load, tried }),
-      pickAny: (tried) => peers.pickAny(tried),
+      now,
+      peers,
+      routes,
+      self,
+      load: (node) => this.#load(node),
       canary: (tried) => this.#pickCanary(version, tried)
     }
   }
@@ -76,6 +80,8 @@ export class Forwarder {
     const { metrics, peers, self } = this.#options
     const { version } = call.pool.manifest
     call.node = node.id
+    call.report = call.pool.balancer.report(node.id)
+    call.report.inflight++
     call.isOnCanary = call.info.canaries?.nodes.has(node.id) === true
     call.startedAt = call.placedAt = now
     call.offered = call.body?.large === true
@@ -162,6 +168,7 @@ export class Forwarder {
   }
 
   #onRefused(call: Call, node: Link.NodeRef, refusal: DispatchState.Refusal): void {
+    if (refusal !== "busy" && call.report !== undefined) call.report.load = undefined
     if (refusal === "not-warm") RouteCache.forget(this.#options.routes, call.pool.manifest.version, node.id)
     const { replayable } = call
     this.#retry(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")

@@ -1,13 +1,16 @@
 /** Manages the local instances of one function version and the calls queued for them.
  *
- * A new instance starts only when the queue exceeds the capacity of those already starting. An instance with a
- * blocked event loop receives no new calls, and another is started if it stays blocked.
+ * Calls wait here rather than inside a busy instance, so they can still go to another instance or node. A new
+ * instance starts when `ScalingPolicy` asks for one, or when the others are blocked or at their concurrency limit.
  *
  * Invariants: M5 (the queue and instances are bounded), F1 (every queued call is run or returned to the owner). */
+import { availableParallelism } from "node:os"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
+import { Balancer, type Options as BalancerOptions } from "./Balancer.ts"
 import type * as DispatchState from "./DispatchState.ts"
+import * as ScalingPolicy from "./ScalingPolicy.ts"
 import { Slot } from "./Slot.ts"
 
 /** Lease renewal interval during a start. */
@@ -18,12 +21,16 @@ const idleWithinMs = 100
 /** Delay before repeating the idle check on a busy instance. */
 const workMs = 1000
 const maxBackoffMs = 5000
+const cores = availableParallelism()
+
+export type Peers = BalancerOptions & Pick<DispatchState.RoutingView, "canary">
 
 /** Lets a deploy observe and cancel a start. */
 export type StartHooks = Pick<Executor.StartSpec, "onLog" | "signal">
 
-/** The fields in which the pool records a cold start on the call that caused it. */
 interface QueuedCall {
+  readonly placedAt: number
+  /** Set on the call that caused a cold start. */
   start: Executor.Instance["start"] | "warm"
   initMs: number
 }
@@ -36,8 +43,8 @@ export interface Owner<Call> {
   /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
   readonly bundle: (manifest: Link.Version) => Promise<string>
-  /** Evicts the longest-idle instance of any function. Resolves to false if none is idle. */
-  readonly makeRoom: () => Promise<boolean>
+  /** Evicts the longest-idle instance of any function. A version's first instance may displace a busy one. */
+  readonly makeRoom: (isFirst: boolean) => Promise<boolean>
   /** Resolves to true if the bundle was corrupt and has been restored. */
   readonly repair: (manifest: Link.Version) => Promise<boolean>
   readonly post: (message: Exclude<Link.ToControl, { readonly id: number }>) => void
@@ -46,6 +53,8 @@ export interface Owner<Call> {
   readonly stuck: (slot: Slot) => void
   /** Called when a start fails because the node is at capacity. */
   readonly onCapacityError: (error: Executor.StartError) => void
+  /** Called when the pool starts shedding calls. */
+  readonly onOverload: (manifest: Link.Version) => void
   /** Called for each queued call when no instance could be started. */
   readonly onStartFailed: (call: Call, error: Executor.StartError) => void
   readonly log: (level: "info" | "warn" | "error", message: string, fields: Readonly<Record<string, unknown>>) => void
@@ -54,6 +63,10 @@ export interface Owner<Call> {
 export class InstancePool<Call extends QueuedCall> {
   readonly manifest: Link.Version
   readonly routing: DispatchState.RoutingView
+  readonly policy: ScalingPolicy.ScalingPolicy
+  readonly balancer: Balancer
+  /** The most instances that load alone can start. */
+  readonly scaleLimit: number
   readonly slots: Array<Slot> = []
   readonly queue = new Set<Call>()
   readonly heads = new ResponseHeadCache()
@@ -68,7 +81,18 @@ export class InstancePool<Call extends QueuedCall> {
   usedAt = 0
   /** Idle instances are kept until this time because the version is being deployed. */
   heldUntil = 0
+  /** The number of instances to keep running even when idle. */
+  minimum = 0
+  /** The recent mean time that calls spent in the queue. */
+  queueMs = 0
+  /** When a background lookup last searched for warm peers. */
+  discoveredAt = -Infinity
   readonly #owner: Owner<Call>
+  readonly #limit: number
+  #costMs = 0
+  /** True if the instances spend most of their time running code rather than waiting for I/O. */
+  #isCpuBound = false
+  #crashedAt = -Infinity
   #starting = 0
   #newest: Promise<Executor.Instance | Executor.StartError> | undefined
   #failures = 0
@@ -76,15 +100,49 @@ export class InstancePool<Call extends QueuedCall> {
   /** When the backoff after a capacity error ends. */
   #fullUntil = 0
 
-  constructor(manifest: Link.Version, owner: Owner<Call>, others: Omit<DispatchState.RoutingView, "local">) {
+  constructor(manifest: Link.Version, owner: Owner<Call>, peers: Peers) {
     this.manifest = manifest
     this.#owner = owner
-    this.routing = { local: () => this.local(), ...others }
+    const { instances } = manifest.limits
+    this.scaleLimit = "autoScale" in manifest ? cores : instances
+    this.#limit = Math.max(instances, this.scaleLimit)
+    this.policy = ScalingPolicy.make(owner.now())
+    this.balancer = new Balancer(this, peers)
+    this.routing = {
+      local: () => this.local(),
+      canQueue: () => this.#canQueue(),
+      offload: () => this.balancer.offload(),
+      pick: (tried) => this.balancer.pick(tried),
+      pickAny: (tried) => peers.peers.pickAny(tried),
+      canary: peers.canary
+    }
+  }
+
+  get load(): ScalingPolicy.Load & { readonly queueMs: number } {
+    const { policy: { isSaturated: saturated, utilization }, queue, queueMs, slots } = this
+    let calls = queue.size
+    // One more instance would take many I/O-bound calls at once, so they count as one.
+    let waiting = this.#isCapped ? Math.ceil(calls / this.manifest.limits.concurrency) : calls
+    for (const { inflight, instance } of slots) {
+      calls += inflight
+      waiting += Math.max(0, (instance.backlog ?? 0) - 1)
+    }
+    return { instances: slots.length, calls, waiting, costMs: this.#costMs, utilization, saturated, queueMs }
+  }
+
+  /** Whether calls are queued only because of the concurrency limit. */
+  get #isCapped(): boolean {
+    return this.queue.size > 0 && !this.#isCpuBound && this.#starting === 0 && this.slots.length > 0
+      && this.slots.every(({ inflight }) => inflight >= this.manifest.limits.concurrency)
+  }
+
+  get #floor(): number {
+    return this.retired ? 0 : this.minimum
   }
 
   get isIdle(): boolean {
     return this.slots.length === 0 && this.#starting === 0 && this.queue.size === 0 && this.locating === undefined
-      && this.waiting.length === 0
+      && this.waiting.length === 0 && this.#floor === 0
   }
 
   /** Whether a start, a queued call or a health check is pending. */
@@ -94,12 +152,15 @@ export class InstancePool<Call extends QueuedCall> {
   }
 
   local(): DispatchState.Local {
-    const { concurrency, instances } = this.manifest.limits
+    const { concurrency } = this.manifest.limits
     if (this.queue.size === 0 && this.place() !== undefined) return "ready"
+    if (this.policy.isOverloaded && ScalingPolicy.sheds(this.policy, this.load)) return "overloaded"
     if (this.queue.size < this.#countPendingCapacity()) return "starting"
-    if (this.slots.length + this.#starting >= instances) {
+    if (this.slots.length + this.#starting >= this.#limit) {
       const behind = this.slots.reduce((sum, slot) => slot.stuck ? sum + concurrency - slot.inflight : sum, 0)
-      return this.queue.size < behind ? "stuck" : "full"
+      if (this.queue.size < behind) return "stuck"
+      // A hot pool has already compared itself with its peers, so trying each of them would be wasted work.
+      return this.policy.isHot && this.#isCpuBound && this.#canQueue() ? "starting" : "full"
     }
     const now = this.#owner.now()
     const failing = this.#failedUntil > now
@@ -114,11 +175,31 @@ export class InstancePool<Call extends QueuedCall> {
   place(): Slot | undefined {
     const { concurrency } = this.manifest.limits
     let best: Slot | undefined
+    let least = Infinity
     for (const slot of this.slots) {
-      if (slot.inflight >= concurrency || (best !== undefined && slot.inflight >= best.inflight)) continue
-      if (slot.pingedAt === 0 || slot.takes(this.#owner.now())) best = slot
+      const { backlog = 0, costMs = 0 } = slot.instance
+      const load = backlog + slot.inflight / concurrency
+      if (slot.inflight >= concurrency || slot.surplus || load >= least) continue
+      if (backlog >= ScalingPolicy.backlogLimit(costMs || this.#costMs)) continue
+      if (slot.pingedAt !== 0 && !slot.takes(this.#owner.now())) continue
+      best = slot
+      least = load
     }
     return best
+  }
+
+  /** Whether the queue has room and is moving fast enough to take a call beyond the concurrency limit. */
+  #canQueue(): boolean {
+    const [oldest] = this.queue
+    if (oldest === undefined) return true
+    return this.queue.size < ScalingPolicy.maxQueue
+      && this.#owner.now() - oldest.placedAt < ScalingPolicy.queueTargetMs(this.#costMs) / (this.#isCpuBound ? 1 : 2)
+  }
+
+  /** Returns the calls that have waited too long for instances at their concurrency limit. */
+  findExpired(now: number): ReadonlyArray<Call> {
+    if (!this.#isCapped) return []
+    return [...this.queue].filter(({ placedAt }) => now - placedAt > ScalingPolicy.queueTargetMs(this.#costMs))
   }
 
   /** Queues a call and starts another instance if needed. */
@@ -134,12 +215,64 @@ export class InstancePool<Call extends QueuedCall> {
     return this.#starting > 0 && this.#newest !== undefined ? this.#newest : this.#start(hooks)
   }
 
-  /** Counts the calls that could soon run on instances that are starting or have a ping pending. */
+  /** Starts instances until there are `count`, as far as limits and backoff allow without evicting any. */
+  async warmTo(count: number): Promise<void> {
+    const starts = [Promise.resolve(this.#newest)]
+    const missing = this.#canStart() ? Math.min(count, this.#limit) - this.slots.length - this.#starting : 0
+    if (missing <= 0 && this.slots.length >= count) return
+    for (let i = 0; i < missing; i++) starts.push(this.#start(undefined, false))
+    await Promise.all(starts)
+  }
+
+  #canStart(): boolean {
+    const { executor, isExecutorDown, now } = this.#owner
+    return !executor.isFull && !isExecutorDown && Math.max(this.#failedUntil, this.#fullUntil) <= now()
+  }
+
+  /** Stops sending calls to up to `count` instances, and returns them. Each stops once it is idle. */
+  shrink(count: number): ReadonlyArray<Slot> {
+    const active = this.slots.filter(({ surplus }) => !surplus).sort((a, b) => b.inflight - a.inflight)
+    const extra = active.slice(Math.max(1, this.#floor, active.length - count))
+    for (const slot of extra) slot.surplus = true
+    return extra
+  }
+
+  /** Samples the instances and applies the policy's decision. */
+  #scale(now: number): void {
+    const count = this.slots.length
+    let [busy, used, cost, measured] = [0, 0, 0, 0]
+    for (const { inflight, instance: { costMs = 0, utilization = 0 } } of this.slots) {
+      busy += utilization
+      used += Math.max(utilization, inflight / this.manifest.limits.concurrency)
+      cost += costMs
+      if (costMs > 0) measured++
+    }
+    if (measured > 0) this.#costMs = cost / measured
+    this.#isCpuBound = busy > count / 2
+    if (used === 0) this.queueMs /= 2
+    const { isOverloaded } = this.policy
+    const change = ScalingPolicy.observe(this.policy, {
+      ...this.load,
+      now,
+      starting: this.#starting,
+      limit: this.#canStart() ? this.scaleLimit : count,
+      utilization: used / Math.max(1, count),
+      isCapped: this.#isCapped
+    })
+    if (this.policy.isOverloaded && !isOverloaded) this.#owner.onOverload(this.manifest)
+    // A function that crashes under load would only crash more instances.
+    if (now - this.#crashedAt < maxBackoffMs) this.policy.isSaturated = false
+    else if (change > 0) void this.warmTo(count + change)
+    if (change < 0 && this.heldUntil <= now) this.shrink(-change)
+    if (count + this.#starting < this.#floor && now - this.#crashedAt >= workMs) void this.warmTo(this.#floor)
+  }
+
+  /** Counts the calls that could soon run on instances that are starting or briefly busy. */
   #countPendingCapacity(): number {
     const { concurrency } = this.manifest.limits
     let places = this.#starting * concurrency
     for (const slot of this.slots) {
-      if (slot.pingedAt !== 0 && !slot.stuck) places += Math.max(0, concurrency - slot.inflight)
+      if (!slot.stuck && !slot.surplus) places += Math.max(0, concurrency - slot.inflight)
     }
     return places
   }
@@ -147,7 +280,7 @@ export class InstancePool<Call extends QueuedCall> {
   /** Whether the queue needs another instance and the limit allows one. */
   #needsInstance(): boolean {
     const places = this.slots.length + this.#starting
-    return this.queue.size > 0 && places < this.manifest.limits.instances &&
+    return this.queue.size > 0 && places < this.#limit &&
       this.queue.size > this.#countPendingCapacity()
   }
 
@@ -157,9 +290,12 @@ export class InstancePool<Call extends QueuedCall> {
     if (this.queue.size > 0) this.#drainQueue()
   }
 
-  /** Stops idle instances and detects blocked ones. `late` means that our own event loop stalled. */
+  /** Scales the pool and detects blocked instances. `late` means that our own event loop stalled. */
   sweep(now: number, late: boolean): void {
+    this.#scale(now)
+    let spare = this.slots.filter(({ workingUntil }) => workingUntil !== Infinity).length - this.#floor
     for (const slot of this.slots.slice()) {
+      if (this.queue.size > 0 && (slot.instance.backlog ?? 0) > 0 && slot.isQuiet(now)) void this.ping(slot, now)
       if (late) slot.resetPingTimeout(now)
       if (slot.checkAt <= now) {
         slot.checkAt = Infinity
@@ -178,11 +314,21 @@ export class InstancePool<Call extends QueuedCall> {
         this.#owner.stuck(slot)
       }
       const idle = slot.inflight === 0 && this.queue.size === 0 && this.heldUntil <= now && slot.workingUntil <= now
-      if (idle && (this.retired || now - slot.idleSince >= this.manifest.limits.idleMs)) {
+      if (slot.surplus) this.#sweepSurplus(slot, now)
+      else if (idle && (this.retired || now - slot.idleSince >= this.manifest.limits.idleMs) && spare-- > 0) {
         void this.stopIfIdle(slot, "idle")
       }
     }
+    if (this.queue.size > 0) this.#drainQueue()
     if (this.#needsInstance() && this.#failedUntil <= now && this.#fullUntil <= now) void this.#start()
+  }
+
+  #sweepSurplus(slot: Slot, now: number): void {
+    if (slot.inflight === 0 && slot.workingUntil <= now) void this.stopIfIdle(slot, "no longer needed")
+    else if (this.queue.size > 0 && now - slot.idleSince > workMs) {
+      // A long call or background task is keeping the instance alive, so put it back to work.
+      slot.surplus = false
+    }
   }
 
   /** Marks an instance to be killed unless it responds to a ping. */
@@ -210,7 +356,7 @@ export class InstancePool<Call extends QueuedCall> {
   /** Returns the longest-idle instance that may be evicted. */
   findEvictable(): Slot | undefined {
     // Never evict an instance during its startup check.
-    if (this.queue.size > 0 || this.heldUntil === Infinity) return undefined
+    if (this.queue.size > 0 || this.heldUntil === Infinity || this.slots.length <= this.#floor) return undefined
     const now = this.#owner.now()
     let best: Slot | undefined
     for (const slot of this.slots) {
@@ -251,6 +397,7 @@ export class InstancePool<Call extends QueuedCall> {
     const at = this.slots.indexOf(slot)
     if (at === -1) return
     this.slots.splice(at, 1)
+    if (!slot.surplus) { for (const other of this.slots) other.surplus = false }
     if (this.slots.length === 0) this.#owner.post({ _tag: "Stopped", version: this.manifest.version })
   }
 
@@ -263,16 +410,16 @@ export class InstancePool<Call extends QueuedCall> {
     }
   }
 
-  #start(hooks?: StartHooks): Promise<Executor.Instance | Executor.StartError> {
+  #start(hooks?: StartHooks, evicts = true): Promise<Executor.Instance | Executor.StartError> {
     this.#starting++
-    return this.#newest = this.#begin(hooks)
+    return this.#newest = this.#begin(hooks, evicts)
   }
 
-  async #begin(hooks: StartHooks | undefined): Promise<Executor.Instance | Executor.StartError> {
+  async #begin(hooks: StartHooks | undefined, evicts: boolean): Promise<Executor.Instance | Executor.StartError> {
     const { version } = this.manifest
     const renewing = setInterval(() => this.#owner.post({ _tag: "LeaseRenew", version }), renewMs)
     try {
-      const instance = await this.#loadAndStart(hooks)
+      const instance = await this.#loadAndStart(hooks, evicts)
       this.#onStarted(instance)
       return instance
     } catch (cause) {
@@ -286,11 +433,12 @@ export class InstancePool<Call extends QueuedCall> {
   }
 
   /** Fetches the bundle and starts an instance. Retries once if the bundle was corrupt and could be repaired. */
-  async #loadAndStart(hooks: StartHooks | undefined): Promise<Executor.Instance> {
+  async #loadAndStart(hooks: StartHooks | undefined, evicts: boolean): Promise<Executor.Instance> {
     const { limits, name, version } = this.manifest
     const env = { ...this.#owner.env, ...this.manifest.env }
     const bundlePath = await this.#owner.bundle(this.manifest)
-    const start = () => this.#startOrEvict({ version, name, bundlePath, env, limits, ...hooks })
+    const spec = { version, name, bundlePath, env, limits, ...hooks }
+    const start = () => evicts ? this.#startOrEvict(spec) : this.#owner.executor.start(spec)
     try {
       return await start()
     } catch (error) {
@@ -308,7 +456,7 @@ export class InstancePool<Call extends QueuedCall> {
         return await executor.start(spec)
       } catch (error) {
         // Keep trying, because a concurrent start may take the freed capacity.
-        if (!isCapacity(error) || !executor.isFull || !await makeRoom()) throw error
+        if (!isCapacity(error) || !executor.isFull || !await makeRoom(this.slots.length === 0)) throw error
       }
     }
   }
@@ -318,6 +466,7 @@ export class InstancePool<Call extends QueuedCall> {
     this.#failures = 0
     const slot = new Slot(instance, this.#owner.now())
     this.slots.push(slot)
+    instance.onLoad = () => this.#drainQueue()
     void instance.exited.then((reason) => this.#onExit(slot, reason))
     this.#owner.post({ _tag: "Started", version: this.manifest.version })
     // Only the first queued call reports the cold start. The others count as warm.
@@ -333,6 +482,7 @@ export class InstancePool<Call extends QueuedCall> {
     slot.ended = reason
     this.#remove(slot)
     if (reason.kind !== "stopped") {
+      this.#crashedAt = this.#owner.now()
       this.#owner.log("warn", "instance exited unexpectedly", { ...this.#fields(slot), ...reason })
     }
     this.#refill()

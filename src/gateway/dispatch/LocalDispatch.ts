@@ -25,6 +25,8 @@ export interface Options {
 
 /** How long to wait after a stream error for the instance's exit reason. */
 const exitReasonMs = 200
+/** How long a cold start waits for another function to give up an instance. */
+const reclaimMs = 2000
 
 export class LocalDispatch implements Owner<Call> {
   readonly executor: Executor.Executor
@@ -57,6 +59,7 @@ export class LocalDispatch implements Owner<Call> {
     call.isOnCanary = call.info.canaries?.isHere === true
     call.accept()
     call.startedAt = now
+    call.pool.queueMs += (Math.max(0, now - call.placedAt - call.initMs) - call.pool.queueMs) / 16
     this.#options.tracing?.runs(call)
     const { base, callId, client, depth, headers, method, origin, url } = call.info
     const timeoutMs = Math.max(1, Math.ceil(call.deadline - now))
@@ -153,16 +156,34 @@ export class LocalDispatch implements Owner<Call> {
     this.#lifecycle.fail(call, "start-failed", { message })
   }
 
-  readonly makeRoom = async (): Promise<boolean> => {
+  readonly makeRoom = async (isFirst: boolean): Promise<boolean> => {
     while (true) {
       let found: { readonly pool: Pool; readonly slot: Slot } | undefined
       for (const pool of this.#lifecycle.pools.values()) {
         const slot = pool.findEvictable()
         if (slot !== undefined && (found === undefined || slot.idleSince < found.slot.idleSince)) found = { pool, slot }
       }
-      if (found === undefined) return false
+      if (found === undefined) return isFirst && this.#reclaim()
       if (await found.pool.stopIfIdle(found.slot, "evicted to make room for another function")) return true
     }
+  }
+
+  /** Takes an instance from the function that has scaled up the most, so that it cannot lock others out. */
+  async #reclaim(): Promise<boolean> {
+    const hot = [...this.#lifecycle.pools.values()].filter(({ policy }) => policy.isHot)
+    const [largest] = hot.sort((a, b) => b.slots.length - a.slots.length)
+    const [slot] = largest?.shrink(1) ?? []
+    if (slot === undefined) return false
+    return new Promise((done) => {
+      setTimeout(done, reclaimMs, false).unref()
+      void slot.instance.exited.then(() => setImmediate(done, true))
+    })
+  }
+
+  onOverload({ name }: Link.Version): void {
+    if (!this.#logThrottle.due(`overload ${name}`, this.now())) return
+    const remedy = "add a node, or raise --instances if the nodes have idle cores"
+    this.log("warn", "function is overloaded; rejecting excess calls", { function: name, remedy })
   }
 
   onCapacityError({ message }: Executor.StartError): void {

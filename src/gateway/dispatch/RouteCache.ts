@@ -41,6 +41,13 @@ export const set = (self: RouteCache, version: string, nodes: ReadonlyArray<Link
   self.routes.set(version, { nodes: nodes.slice(0, maxNodes), at: now, turn: 0 })
 }
 
+export const nodes = (self: RouteCache, version: string): ReadonlyArray<Link.NodeRef> =>
+  self.routes.get(version)?.nodes ?? []
+
+/** Adds a node that has just started the version. */
+export const add = (self: RouteCache, version: string, node: Link.NodeRef, now: number): void =>
+  set(self, version, [node, ...nodes(self, version).filter(({ id }) => id !== node.id)], now)
+
 /** Removes a node that turned out to be cold. */
 export const forget = (self: RouteCache, version: string, id: string): void => {
   const route = self.routes.get(version)
@@ -58,7 +65,7 @@ export const isStale = (self: RouteCache, version: string, now: number): boolean
   return true
 }
 
-/** Returns the number of calls in flight to a node, or -1 if it is unavailable. */
+/** Returns a measure of a node's load, or -1 if it is unavailable. */
 export type Load = (node: Link.NodeRef) => number
 
 /** Picks the less loaded of the next two available nodes, skipping those in `tried`. */

@@ -65,6 +65,14 @@ export class RouteLookup {
     if (RouteCache.isStale(this.#options.routes, version, now) && pool.locating === undefined) this.#refresh(pool)
   }
 
+  /** Looks for warm peers in the background, for a busy version that has only run locally. */
+  discover(pool: Pool, now: number): void {
+    const { routes } = this.#options
+    if (now - pool.discoveredAt < routes.freshMs || RouteCache.nodes(routes, pool.manifest.version).length > 0) return
+    pool.discoveredAt = now
+    this.#refresh(pool)
+  }
+
   #refresh(pool: Pool): void {
     const { version } = pool.manifest
     this.#request(pool, false, (lease) => {

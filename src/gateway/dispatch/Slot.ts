@@ -29,6 +29,8 @@ export class Slot {
   /** True if a call timed out, so the instance must answer a ping or be killed. */
   doomed = false
   stuck = false
+  /** True if the instance gets no new calls, so that it can be stopped. */
+  surplus = false
   /** True once the blocked event loop has been logged. */
   noted = false
   /** True if the instance is being killed for not responding. */

@@ -3,6 +3,7 @@
  * Decoders validate every field and return undefined for invalid input. The function's response head is embedded
  * verbatim, so only the entry node parses it. */
 import * as Bytes from "../../wire/Bytes.ts"
+import type { Load } from "../dispatch/ScalingPolicy.ts"
 import type * as Headers from "../http/Headers.ts"
 
 export interface Request {
@@ -127,8 +128,8 @@ const readReplyHead = (read: unknown): ReplyHead | undefined => {
 }
 
 /** Wraps an instance's raw response head with execution details. The next encode may overwrite the result. */
-export const encodeReply = (told: ExecutionInfo, replyHead: Uint8Array): Uint8Array => {
-  const start = write(`{"told":${JSON.stringify(told)},"reply":`, 0)
+export const encodeReply = (told: ExecutionInfo, replyHead: Uint8Array, load?: Load): Uint8Array => {
+  const start = write(`{"told":${JSON.stringify(told)},${load === undefined ? "" : encodeLoad(load)}"reply":`, 0)
   const end = start + replyHead.length
   if (scratch.length <= end) {
     const larger = new Uint8Array(end + 1)
@@ -140,9 +141,21 @@ export const encodeReply = (told: ExecutionInfo, replyHead: Uint8Array): Uint8Ar
   return written(end + 1)
 }
 
+/** Uses integers because they convert to text much faster. Nodes before 0.3.0 neither send nor read this field. */
+const encodeLoad = ({ calls, costMs, instances, saturated, utilization, waiting }: Load): string => {
+  const [micros, percent] = [Math.round(costMs * 1000), Math.round(utilization * 100)]
+  return `"load":[${instances},${calls},${waiting},${micros},${percent},${Number(saturated)}],`
+}
+
+const readLoad = (value: unknown): Load | undefined => {
+  if (!Array.isArray(value) || value.length < 6 || !value.every(isCount)) return undefined
+  const [instances = 0, calls = 0, waiting = 0, micros = 0, percent = 0, saturated] = value
+  return { instances, calls, waiting, costMs: micros / 1000, utilization: percent / 100, saturated: saturated === 1 }
+}
+
 export const decodeReply = (
   bytes: Uint8Array
-): { readonly told: ExecutionInfo; readonly head: ReplyHead } | undefined => {
+): { readonly told: ExecutionInfo; readonly head: ReplyHead; readonly load?: Load } | undefined => {
   const read = parse(bytes)
   const told = read?.["told"]
   const head = readReplyHead(read?.["reply"])
@@ -150,7 +163,9 @@ export const decodeReply = (
   const { exec, init, node, queue, start } = told
   if (start !== "warm" && start !== "prewarmed" && start !== "cold") return undefined
   if (!isText(node, 256) || !isCount(queue) || !isCount(init) || !isCount(exec)) return undefined
-  return { told: { start, node, queue, init, exec }, head }
+  const execution: ExecutionInfo = { start, node, queue, init, exec }
+  const load = readLoad(read?.["load"])
+  return load === undefined ? { told: execution, head } : { told: execution, head, load }
 }
 
 /** A control message announcing that the sender is leaving. The receiver ends the stream once no more calls are in
@@ -159,13 +174,14 @@ export const leaving = encoder.encode("{\"leaving\":true}")
 
 export const isLeaving = (bytes: Uint8Array): boolean => parse(bytes)?.["leaving"] === true
 
-/** A control message asking a peer to pre-warm a version. The stream ends when the start finishes. Older nodes
- * respond with an error. */
-export const encodePrewarm = (version: string): Uint8Array => encoder.encode(JSON.stringify({ warm: version }))
+/** A control message asking a peer to pre-warm a version. The stream ends when the start finishes. 0.2.0 nodes
+ * ignore `count` and start one instance, and 0.1.0 nodes respond with an error. */
+export const encodePrewarm = (version: string, count?: number): Uint8Array =>
+  encoder.encode(JSON.stringify({ warm: version, count }))
 
-export const decodePrewarm = (bytes: Uint8Array): string | undefined => {
-  const version = parse(bytes)?.["warm"]
-  return isText(version, 128) ? version : undefined
+export const decodePrewarm = (bytes: Uint8Array): { readonly version: string; readonly count: number } | undefined => {
+  const { count, warm } = parse(bytes) ?? {}
+  return isText(warm, 128) ? { version: warm, count: isCount(count) ? count : 1 } : undefined
 }
 
 /** Tells the sender of a large call to send its body. */

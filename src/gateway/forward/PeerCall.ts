@@ -48,7 +48,7 @@ export class PeerCall extends Call {
   }
 
   localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
-    const head = Hop.encodeReply(execution, raw)
+    const head = Hop.encodeReply(execution, raw, this.pool.load)
     if (this.#large) this.#stream.write(Hop.prefixed(head))
     else this.#stream.head(head)
     return true

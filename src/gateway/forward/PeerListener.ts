@@ -77,11 +77,13 @@ export class PeerListener {
   }
 
   /** Pre-warms a version, unless that would evict another instance. */
-  async #warm(version: string): Promise<void> {
+  async #warm(stream: Mux.MuxStream, version: string, count: number): Promise<void> {
     const { dispatcher, versionOf } = this.#options
     const manifest = versionOf(version)
-    if (manifest === undefined || dispatcher.draining || dispatcher.local.executor.isFull) return
-    await dispatcher.pool(manifest).warm({})
+    const pool = manifest === undefined || dispatcher.draining ? undefined : dispatcher.pool(manifest)
+    await pool?.warmTo(count)
+    if (pool !== undefined && pool.slots.length > 0) stream.end()
+    else stream.error(Hop.refusedCode("not-warm"), "")
   }
 
   #refused(kind: string, reason: string, from: string): void {
@@ -96,7 +98,7 @@ export class PeerListener {
     if (request === undefined) {
       if (onLeaving !== undefined && Hop.isLeaving(head)) return onLeaving(from, () => stream.end())
       const warm = Hop.decodePrewarm(head)
-      if (warm !== undefined) return void this.#warm(warm).then(() => stream.end())
+      if (warm !== undefined) return void this.#warm(stream, warm.version, warm.count)
       metrics.reject("call-head")
       return stream.error(Hop.failedCode("bad-request"), "")
     }

@@ -17,7 +17,7 @@ import * as PeerLiveness from "./PeerLiveness.ts"
 
 export const maxWaiting = 1024
 /** A load penalty that makes suspect or slow peers the last choice. */
-const suspectLoad = 1e6
+export const suspectLoad = 1e6
 /** A local event loop stall counts as at most this much peer silence. */
 const pauseMs = 30
 
@@ -83,6 +83,10 @@ export class PeerPool {
     let open = 0
     for (const peer of this.#peers.values()) if (peer.connection?.ready === true) open++
     return open
+  }
+
+  get members(): ReadonlyArray<Link.NodeRef> {
+    return Array.from(this.#peers.values(), ({ member }) => member)
   }
 
   /** Applies a new member list. */

@@ -104,6 +104,7 @@ export class HttpCall extends Call.Call {
   remoteHead(raw: Uint8Array): boolean {
     const reply = Hop.decodeReply(raw)
     if (reply !== undefined) this.start = reply.told.start
+    if (reply?.load !== undefined && this.report !== undefined) this.pool.balancer.record(this.report, reply.load)
     return this.#take(reply && ResponseHeadCache.of(reply.head), reply?.told)
   }
 

@@ -1,0 +1,60 @@
+/** Measures a worker's event loop time and encodes it for the gateway. It runs between batches of calls, so an idle
+ * worker does no work.
+ *
+ * A report is three big-endian u32 values: calls started, microseconds per call, and utilization in thousandths. */
+import * as Frame from "../functions/protocol/Frame.ts"
+
+const SampleMs = 25
+/** The weight that earlier samples keep at each new one. */
+const Decay = 0.7
+
+export interface Report {
+  /** The number of calls started so far, modulo 2^32. */
+  readonly started: number
+  readonly costMs: number
+  readonly utilization: number
+}
+
+export const decode = (bytes: Uint8Array): Report => ({
+  started: Frame.readU32(bytes, 0),
+  costMs: Frame.readU32(bytes, 4) / 1000,
+  utilization: Math.min(1, Frame.readU32(bytes, 8) / 1000)
+})
+
+export class LoadMeter {
+  readonly #bytes = new Uint8Array(12)
+  #at = performance.now()
+  #active = performance.eventLoopUtilization().active
+  #started = 0
+  #busyMs = 0
+  #calls = 0
+
+  /** Call this when a call reaches an idle worker, so that background work during a pause is not charged to it. */
+  resume(): void {
+    if (performance.now() - this.#at > 10 * SampleMs) this.#active = performance.eventLoopUtilization().active
+  }
+
+  /** Returns a report if a sample is due or `isNeeded` is set. The next report overwrites it. */
+  report(started: number, isNeeded: boolean): Uint8Array | undefined {
+    const now = performance.now()
+    if (now - this.#at >= SampleMs && started > this.#started) this.#sample(started, now)
+    else if (!isNeeded) return undefined
+    Frame.writeU32(this.#bytes, 0, started)
+    return this.#bytes
+  }
+
+  #sample(started: number, now: number): void {
+    const { active } = performance.eventLoopUtilization()
+    const busyMs = Math.max(0, active - this.#active)
+    // The first call pays for lazy initialization, so it is not representative.
+    if (started > 1) {
+      this.#busyMs = this.#busyMs * Decay + busyMs
+      this.#calls = this.#calls * Decay + started - this.#started
+      Frame.writeU32(this.#bytes, 4, Math.ceil(this.#busyMs / this.#calls * 1000))
+    }
+    Frame.writeU32(this.#bytes, 8, busyMs / (now - this.#at) * 1000)
+    this.#at = now
+    this.#active = active
+    this.#started = started
+  }
+}

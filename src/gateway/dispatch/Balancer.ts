@@ -1,0 +1,147 @@
+/** Balances one version's calls across nodes, and starts it on more nodes when those that run it are saturated.
+ *
+ * Peers report their load in response heads, so balancing adds no messages. `ScalingPolicy` makes the decisions.
+ *
+ * Invariants: M5 (one scale-out at a time, and reports and attempts expire). */
+import type * as Link from "../../functions/protocol/Link.ts"
+import * as Hop from "../forward/Hop.ts"
+import { type PeerPool, suspectLoad } from "../forward/PeerPool.ts"
+import * as RouteCache from "./RouteCache.ts"
+import * as ScalingPolicy from "./ScalingPolicy.ts"
+
+/** How long new nodes get to take effect before more are added. */
+const settleMs = 200
+/** How long to wait for a node to start the version, and before asking the same node again. */
+const attemptMs = 10_000
+
+export interface Options {
+  readonly self: string
+  readonly peers: PeerPool
+  readonly routes: RouteCache.RouteCache
+  readonly now: () => number
+  readonly load: RouteCache.Load
+}
+
+/** The version's pool on this node. */
+interface LocalPool {
+  readonly manifest: Link.Version
+  readonly load: ScalingPolicy.Load
+  readonly policy: ScalingPolicy.ScalingPolicy
+  readonly scaleLimit: number
+  readonly warmTo: (count: number) => Promise<void>
+}
+
+export class Balancer {
+  readonly reports = new Map<string, ScalingPolicy.Report>()
+  /** When a client last called the version through this node. Only such nodes scale it out. */
+  calledAt = -Infinity
+  readonly #options: Options
+  readonly #pool: LocalPool
+  /** When each node was asked to start the version. */
+  readonly #attempts = new Map<string, number>()
+  #latest: ScalingPolicy.Load | undefined
+  #picked: Link.NodeRef | undefined
+  #pausedUntil = 0
+
+  constructor(pool: LocalPool, options: Options) {
+    this.#pool = pool
+    this.#options = options
+  }
+
+  report(id: string): ScalingPolicy.Report {
+    let report = this.reports.get(id)
+    if (report === undefined) this.reports.set(id, report = { load: undefined, at: 0, inflight: 0, others: 0 })
+    return report
+  }
+
+  record(report: ScalingPolicy.Report, load: ScalingPolicy.Load): void {
+    report.load = this.#latest = load
+    report.at = this.#options.now()
+    report.others = Math.max(0, load.calls - report.inflight)
+  }
+
+  /** Picks the faster of two warm peers. */
+  pick(tried: ReadonlyArray<string>): Link.NodeRef | undefined {
+    const last = this.#picked
+    // After a scale-out, concentrate light traffic on one peer so that the others can go idle.
+    if (last !== undefined && this.#pausedUntil > 0 && tried.length === 0 && this.#isLight(last)) return last
+    const { routes } = this.#options
+    return this.#picked = RouteCache.pick(routes, this.#pool.manifest.version, { load: this.#responseMs, tried })
+  }
+
+  /** Picks a peer that would complete a call sooner than this node, and within `withinMs`. */
+  offload(withinMs = suspectLoad): Link.NodeRef | undefined {
+    if (!this.#pool.policy.isHot) return undefined
+    const { load, manifest: { version } } = this.#pool
+    if (load.calls < load.instances) return undefined
+    const node = RouteCache.pick(this.#options.routes, version, { load: this.#responseMs, tried: [] })
+    const ms = node === undefined ? Infinity : this.#responseMs(node)
+    return ms < withinMs && ScalingPolicy.prefersPeer(load, ms) ? node : undefined
+  }
+
+  /** Drops expired state, and adds nodes if the warm ones are saturated. */
+  sweep(now: number): void {
+    for (const [id, at] of this.#attempts) if (now - at > attemptMs) this.#attempts.delete(id)
+    let isSaturated = this.#pool.policy.isSaturated
+    for (const [id, { at, inflight, load }] of this.reports) {
+      if (inflight === 0 && now - at > attemptMs) this.reports.delete(id)
+      isSaturated ||= load?.saturated === true
+    }
+    if (isSaturated && now >= this.#pausedUntil && now - this.calledAt < attemptMs) void this.#scaleOut(now)
+  }
+
+  #isLight(node: Link.NodeRef): boolean {
+    const { inflight, load } = this.report(node.id)
+    if (load === undefined || load.utilization > 0.5 || inflight > load.instances) return false
+    const ms = this.#responseMs(node)
+    return ms >= 0 && ms < suspectLoad
+  }
+
+  #estimate(node: Link.NodeRef): ScalingPolicy.Load {
+    return ScalingPolicy.estimate(this.report(node.id), this.#latest ?? this.#pool.load, this.#options.now())
+  }
+
+  readonly #responseMs: RouteCache.Load = (node) => {
+    const load = this.#options.load(node)
+    // The connection's load, which includes other functions, breaks ties.
+    return load < 0 || load >= suspectLoad ? load : ScalingPolicy.responseMs(this.#estimate(node)) + load / 1000
+  }
+
+  async #scaleOut(now: number): Promise<void> {
+    const { load, peers, routes, self } = this.#options
+    const { load: local, manifest: { version }, scaleLimit } = this.#pool
+    const warm = RouteCache.nodes(routes, version).filter((node) => load(node) >= 0)
+    const loads = warm.map((node) => this.#estimate(node))
+    if (local.instances > 0) loads.push(local)
+    const count = Math.min(ScalingPolicy.nodesToAdd(loads, scaleLimit), RouteCache.maxNodes - warm.length)
+    if (count <= 0) return
+    const cold = peers.members.filter((node) => load(node) >= 0 && load(node) < suspectLoad).map(({ id }) => id)
+    if (local.instances === 0) cold.push(self)
+    const chosen = cold.filter((id) => !this.#attempts.has(id) && !warm.some((node) => node.id === id))
+      .sort((a, b) => ScalingPolicy.rank(version, b) - ScalingPolicy.rank(version, a))
+      .slice(0, count)
+    this.#pausedUntil = now + attemptMs
+    const started = await Promise.all(chosen.map((id) => this.#start(id, now)))
+    // Slow down after a failure, because the version may fail on every node.
+    this.#pausedUntil = this.#options.now() + (started.includes(false) ? 10 * settleMs : settleMs)
+  }
+
+  #start(id: string, now: number): Promise<boolean> {
+    const { peers, routes } = this.#options
+    const { version } = this.#pool.manifest
+    this.#attempts.set(id, now)
+    const node = peers.find(id)
+    if (node === undefined) return this.#pool.warmTo(1).then(() => this.#pool.load.instances > 0)
+    return new Promise((done) =>
+      peers.open(node, Hop.encodePrewarm(version), (stream) => {
+        if (stream === undefined) return done(false)
+        stream.onError = stream.onCancel = () => done(false)
+        stream.onEnd = () => {
+          RouteCache.add(routes, version, node, this.#options.now())
+          done(true)
+        }
+        stream.end()
+      })
+    )
+  }
+}

@@ -1,0 +1,192 @@
+/** Decides when a function version gains or loses instances, which node runs a call, and when to shed load. PURE.
+ *
+ * A pool grows only when its instances are busy and calls are waiting for them. Neither signal is enough alone: one
+ * sequential client keeps an instance busy, and a burst queues briefly on an idle one. Thresholds are relative to
+ * the cost of a call, so they hold for any call duration.
+ *
+ * Invariants: M5 (each step is bounded, and no step is taken while an instance is starting). */
+import { hash } from "../../swim/TextHash.ts"
+
+/** A pool may grow above this utilization. */
+const highUtilization = 0.7
+/** A pool shrinks only as far as keeps its utilization below this. The gap prevents oscillation. */
+const lowUtilization = 0.5
+const shrinkAfterMs = 15_000
+/** Cheaper calls are limited by the gateway, so more instances would not help. */
+const minCostMs = 0.2
+/** Capacity grows by at most this multiple of itself per step. */
+const maxGrowth = 3
+const maxNewNodes = 8
+/** How long a queue may stay over its target before new calls are shed. */
+const burstMs = 1000
+/** Load reports older than this are ignored. */
+const staleMs = 1000
+/** How many calls may queue for instances that are at their concurrency limit. */
+export const maxQueue = 512
+
+/** The load of one version on one node. */
+export interface Load {
+  readonly instances: number
+  /** Running and queued calls. */
+  readonly calls: number
+  /** Calls waiting for an instance. */
+  readonly waiting: number
+  /** Event loop time per call, or 0 if unknown. */
+  readonly costMs: number
+  /** The instances' mean utilization, from 0 to 1. */
+  readonly utilization: number
+  /** True if the version needs more instances than the node may run. */
+  readonly saturated: boolean
+}
+
+export interface Sample extends Omit<Load, "calls" | "saturated"> {
+  readonly now: number
+  readonly starting: number
+  /** The most instances that the node can run. */
+  readonly limit: number
+  /** True if calls are waiting because of the concurrency limit rather than for an event loop. */
+  readonly isCapped?: boolean
+}
+
+export interface ScalingPolicy {
+  at: number
+  /** Smoothed utilization. */
+  utilization: number
+  /** Total queueing delay since `busySince`. */
+  delayMs: number
+  busySince: number
+  /** When the pool last needed more capacity. */
+  pressedAt: number
+  /** The number of busy instances, averaged over about a second, and its peak since `peakSince`. */
+  demand: number
+  peak: number
+  peakSince: number
+  /** When the queue was last short. */
+  shortAt: number
+  /** True while calls should be balanced across nodes. */
+  isHot: boolean
+  isSaturated: boolean
+  isOverloaded: boolean
+}
+
+export const make = (now: number): ScalingPolicy => ({
+  at: now,
+  utilization: 0,
+  delayMs: 0,
+  busySince: now,
+  pressedAt: -Infinity,
+  demand: 0,
+  peak: 0,
+  peakSince: now,
+  shortAt: now,
+  isHot: false,
+  isSaturated: false,
+  isOverloaded: false
+})
+
+const clamp = (value: number, min: number, max: number): number => Math.max(min, Math.min(max, value))
+
+/** The longest that a call should wait under sustained load. */
+export const queueTargetMs = (costMs: number): number => Math.max(500, 10 * costMs)
+
+/** How many unstarted calls an instance may hold: enough to keep it busy, while the rest can still go elsewhere. */
+export const backlogLimit = (costMs: number): number =>
+  costMs === 0 ? 8 : costMs >= 25 ? 1 : Math.max(2, Math.ceil(6 / costMs))
+
+type Queue = Pick<Load, "costMs" | "instances" | "waiting">
+
+/** The expected wait as a multiple of the target. */
+const queueRatio = ({ costMs, instances, waiting }: Queue): number =>
+  waiting * costMs / Math.max(1, instances) / queueTargetMs(costMs)
+
+/** Whether to reject a new call. */
+export const sheds = (self: ScalingPolicy, queue: Queue): boolean => self.isOverloaded && queueRatio(queue) >= 1
+
+/** Records a sample. Returns the number of instances to start or, if negative, to stop. */
+export const observe = (self: ScalingPolicy, sample: Sample): number => {
+  const { instances, limit, now, starting, utilization, waiting } = sample
+  // One busy sample says little about a long gap before it.
+  const elapsed = utilization > self.utilization ? Math.min(50, now - self.at) : now - self.at
+  self.at = now
+  self.utilization += (utilization - self.utilization) * (1 - Math.exp(-elapsed / 60))
+  self.demand += (utilization * instances - self.demand) * (1 - Math.exp(-elapsed / 1000))
+  if (starting > 0 || queueRatio(sample) < (self.isOverloaded ? 0.5 : 1)) self.shortAt = now
+  self.isOverloaded = now - self.shortAt >= burstMs
+  if (!isPressed(self, sample, elapsed)) {
+    if (now - self.pressedAt > 250) self.isSaturated = false
+    if (now - self.pressedAt > 2000 && self.demand < lowUtilization) self.isHot = false
+    return shrink(self, sample)
+  }
+  self.delayMs = 0
+  self.busySince = self.pressedAt = self.peakSince = now
+  self.isHot = true
+  const wanted = Math.min(Math.ceil(waiting), maxGrowth * instances)
+  self.isSaturated = instances + wanted > limit
+  return starting > 0 ? 0 : clamp(limit - instances, 0, wanted)
+}
+
+/** Accumulates queueing delay while the instances are busy, and returns true once chance cannot explain it. */
+const isPressed = (self: ScalingPolicy, { costMs, isCapped, now, waiting }: Sample, elapsed: number): boolean => {
+  if (self.utilization < highUtilization || (costMs < minCostMs && isCapped !== true)) {
+    self.delayMs = 0
+    self.busySince = now
+    return false
+  }
+  self.delayMs += waiting * elapsed
+  // Cheap calls look expensive until their code is optimized, so watch them for longer.
+  const sustainMs = costMs < 1 && isCapped !== true ? 1000 : 60
+  return waiting > 0 && self.delayMs >= clamp(50 * costMs, 300, 5000) && now - self.busySince >= sustainMs
+}
+
+/** Removes the instances that a whole period's peak demand did not need. The idle timeout stops the last one. */
+const shrink = (self: ScalingPolicy, { instances, now, starting }: Sample): number => {
+  self.peak = Math.max(self.peak, self.demand)
+  if (starting > 0) self.peakSince = now
+  if (now - self.peakSince < shrinkAfterMs) return 0
+  const needed = Math.max(1, Math.ceil(self.peak / lowUtilization))
+  self.peak = 0
+  self.peakSince = now
+  return Math.min(0, needed - instances)
+}
+
+/** Estimates how long a node would take to complete one more call. */
+export const responseMs = ({ calls, costMs, instances }: Pick<Load, "calls" | "costMs" | "instances">): number =>
+  Math.max(minCostMs, costMs) * Math.max(1, (calls + 1) / Math.max(1, instances))
+
+/** Whether a peer is enough faster than this node to pay for the hop. */
+export const prefersPeer = (local: Load, peerMs: number): boolean =>
+  local.calls >= local.instances && peerMs * 1.2 + minCostMs < responseMs(local)
+
+/** What a gateway knows about one version on one peer. */
+export interface Report {
+  load: Load | undefined
+  at: number
+  /** Calls that this gateway has in flight to the peer. */
+  inflight: number
+  /** Calls that the peer had from other sources when it reported. */
+  others: number
+}
+
+/** Estimates a peer's current load. A peer with no recent report is assumed to perform like `typical`. */
+export const estimate = ({ at, inflight, load, others }: Report, typical: Load, now: number): Load => {
+  if (load === undefined || now - at > staleMs + 2 * typical.costMs) {
+    return { ...typical, calls: inflight, waiting: Math.max(0, inflight - typical.instances), saturated: false }
+  }
+  const costMs = load.costMs || typical.costMs
+  // Discount other calls as the report ages, or a peer that was once busy would never be tried again.
+  const drained = (now - at) * load.instances / Math.max(minCostMs, costMs) / 4
+  return { ...load, costMs, calls: inflight + Math.max(0, others - drained) }
+}
+
+/** Returns how many more nodes should run a version, given its warm nodes and the instance limit per node. */
+export const nodesToAdd = (loads: ReadonlyArray<Load>, limit: number): number => {
+  if (!loads.some(({ saturated }) => saturated)) return 0
+  let excess = 0
+  for (const { calls, instances, saturated, waiting } of loads) {
+    excess += waiting - Math.max(0, instances - calls) - (saturated ? 0 : Math.max(0, limit - instances))
+  }
+  return clamp(Math.ceil(excess / limit), 0, Math.min(maxNewNodes, maxGrowth * loads.length))
+}
+
+/** Orders the nodes that a version spreads to, highest first. Gateways that scale out at once pick the same nodes. */
+export const rank = (version: string, node: string): number => hash(`${node} ${version}`)
