@@ -21,6 +21,8 @@ const idleWithinMs = 100
 /** Delay before repeating the idle check on a busy instance. */
 const workMs = 1000
 const maxBackoffMs = 5000
+/** Mirrors `Manifest.defaults`, which is too slow to load in this thread. */
+const defaultInstances = 4
 const cores = availableParallelism()
 
 export type Peers = BalancerOptions & Pick<DispatchState.RoutingView, "canary">
@@ -65,6 +67,8 @@ export class InstancePool<Call extends QueuedCall> {
   readonly routing: DispatchState.RoutingView
   readonly policy: ScalingPolicy.ScalingPolicy
   readonly balancer: Balancer
+  /** The most instances that may run. */
+  readonly limit: number
   /** The most instances that load alone can start. */
   readonly scaleLimit: number
   readonly slots: Array<Slot> = []
@@ -88,7 +92,6 @@ export class InstancePool<Call extends QueuedCall> {
   /** When a background lookup last searched for warm peers. */
   discoveredAt = -Infinity
   readonly #owner: Owner<Call>
-  readonly #limit: number
   #costMs = 0
   /** True if the instances spend most of their time running code rather than waiting for I/O. */
   #isCpuBound = false
@@ -103,9 +106,9 @@ export class InstancePool<Call extends QueuedCall> {
   constructor(manifest: Link.Version, owner: Owner<Call>, peers: Peers) {
     this.manifest = manifest
     this.#owner = owner
-    const { instances } = manifest.limits
-    this.scaleLimit = "autoScale" in manifest ? cores : instances
-    this.#limit = Math.max(instances, this.scaleLimit)
+    const { instances, maxInstances } = manifest.limits
+    this.scaleLimit = maxInstances ?? (instances === defaultInstances ? cores : instances)
+    this.limit = maxInstances ?? Math.max(instances, this.scaleLimit)
     this.policy = ScalingPolicy.make(owner.now())
     this.balancer = new Balancer(this, peers)
     this.routing = {
@@ -156,7 +159,7 @@ export class InstancePool<Call extends QueuedCall> {
     if (this.queue.size === 0 && this.place() !== undefined) return "ready"
     if (this.policy.isOverloaded && ScalingPolicy.sheds(this.policy, this.load)) return "overloaded"
     if (this.queue.size < this.#countPendingCapacity()) return "starting"
-    if (this.slots.length + this.#starting >= this.#limit) {
+    if (this.slots.length + this.#starting >= this.limit) {
       const behind = this.slots.reduce((sum, slot) => slot.stuck ? sum + concurrency - slot.inflight : sum, 0)
       if (this.queue.size < behind) return "stuck"
       // A hot pool has already compared itself with its peers, so trying each of them would be wasted work.
@@ -218,7 +221,7 @@ export class InstancePool<Call extends QueuedCall> {
   /** Starts instances until there are `count`, as far as limits and backoff allow without evicting any. */
   async warmTo(count: number): Promise<void> {
     const starts = [Promise.resolve(this.#newest)]
-    const missing = this.#canStart() ? Math.min(count, this.#limit) - this.slots.length - this.#starting : 0
+    const missing = this.#canStart() ? Math.min(count, this.limit) - this.slots.length - this.#starting : 0
     if (missing <= 0 && this.slots.length >= count) return
     for (let i = 0; i < missing; i++) starts.push(this.#start(undefined, false))
     await Promise.all(starts)
@@ -280,7 +283,7 @@ export class InstancePool<Call extends QueuedCall> {
   /** Whether the queue needs another instance and the limit allows one. */
   #needsInstance(): boolean {
     const places = this.slots.length + this.#starting
-    return this.queue.size > 0 && places < this.#limit &&
+    return this.queue.size > 0 && places < this.limit &&
       this.queue.size > this.#countPendingCapacity()
   }
 

@@ -26,7 +26,7 @@ describe("Hop", () => {
   it("round-trips heads", () => {
     assert.deepStrictEqual(Hop.decodeRequest(Hop.encodeRequest(request)), request)
     assert.deepInclude(Hop.decodeRequest(bytes(older)), older)
-    const head = { status: 201, headers: [["x", "y"]] }
+    const head: Hop.ReplyHead = { status: 201, headers: [["x", "y"]] }
     assert.deepStrictEqual(Hop.decodeReply(Hop.encodeReply(told, bytes(head))), { told, head })
   })
 
