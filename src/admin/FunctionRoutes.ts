@@ -8,6 +8,7 @@ import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as ProcessVariables from "../functions/ProcessVariables.ts"
 import type { NotStarted } from "../functions/StartupCheck.ts"
+import type { Placer } from "../placement/Placer.ts"
 import type * as RolloutController from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import type { Figures } from "../telemetry/stats/CallStats.ts"
@@ -23,6 +24,7 @@ export interface Options {
   /** Strips TypeScript types from a module, or fails with the syntax error. */
   readonly strip?: (source: Uint8Array) => Effect.Effect<Uint8Array, string>
   readonly rollouts?: RolloutController.RolloutController["Service"]
+  readonly placer?: Placer["Service"]
   readonly figures?: Figures["Service"]
 }
 
@@ -57,7 +59,7 @@ const deploy = Effect.fnUntraced(function*({ body, starter }: RouteRequest, opti
   const example = `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
   const payload = yield* decodeBody(DeployBody, body, example)
   const { bundle: sent, env, limits, service, typescript = false } = payload
-  const warnings = ProcessVariables.warnings(env ?? {})
+  const { placer } = options
   const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent
   const rollout = yield* prepareRollout(payload, options)
   const alias = rollout === undefined ? payload.alias : RolloutRecord.alias
@@ -69,14 +71,21 @@ const deploy = Effect.fnUntraced(function*({ body, starter }: RouteRequest, opti
       const nodes = members.filter((member) => member.status === "alive").map((member): string => member.id).sort()
       const begun = rollout === undefined ? {} : yield* rollout.begin(manifest)
       const deployed: Schemas.Deployed = { name: manifest.name, version: manifest.version, nodes, ...more, ...begun }
+      const warnings = [...ProcessVariables.warnings(env ?? {}), ...(placer ? yield* placer.warnings(manifest) : [])]
+      if (payload.node !== undefined && payload.node !== more.started?.node) {
+        warnings.push(`node ${payload.node.slice(0, 100)} is unknown or unavailable, so another node was used`)
+      }
       return yield* json(200, warnings.length === 0 ? deployed : { ...deployed, warnings })
     }
   )
   if (starter === undefined) return yield* respond(yield* catalog.deploy(deployment), {})
   const staged = yield* catalog.stage(deployment)
-  return yield* starter(
+  const goesLive = (alias ?? Manifest.live) === Manifest.live
+  const start = placer?.spread(starter, { node: payload.node, goesLive }) ?? starter
+  return yield* start(
     staged.manifest,
-    (tookMs) => Effect.flatMap(staged.publish, (manifest) => respond(manifest, { started: { node: self, tookMs } }))
+    (tookMs, node = self) =>
+      Effect.flatMap(staged.publish, (manifest) => respond(manifest, { started: { node, tookMs } }))
   ).pipe(
     Effect.catchTag("NotStarted", (error) => rejectFailedStart(error, alias ?? Manifest.live))
   )
@@ -93,17 +102,17 @@ const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<
 /** Fails with a retryable 503 if the node could not run the startup check, and with 422 if the function failed it. */
 const rejectFailedStart = Effect.fnUntraced(function*(error: NotStarted, alias: string) {
   const { detail, lines, manifest: { name, version }, reason: cause, tookMs } = error
-  const { self } = yield* (yield* ClusterManager).view
+  const node = error.node ?? (yield* (yield* ClusterManager).view).self
   const record = Option.getOrUndefined(yield* (yield* Catalog).describe(name))
   const serving = record === undefined ? undefined : CatalogState.current(record, alias)?.version
-  const more = { name, version, node: self, cause, tookMs, serving: serving ?? null }
+  const more = { name, version, node, cause, tookMs, serving: serving ?? null }
   if (cause === "capacity" || cause === "closed") {
     return yield* new AdminError.AdminError({
       status: 503,
       component: "executor",
       reason: cause === "capacity" ? "no-capacity" : "draining",
       retryable: true,
-      detail: `${self} cannot check whether ${name} starts: ${detail}`,
+      detail: `${node} cannot check whether ${name} starts: ${detail}`,
       more
     })
   }
@@ -147,11 +156,11 @@ const remove = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
 })
 
 export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
-  const { figures, rollouts } = options
+  const { figures, placer, rollouts } = options
   return {
     "functions.list": ({ query }) => Listings.functions(query, figures),
-    "functions.describe": ({ params }) => Listings.describe(params.name),
-    "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name),
+    "functions.describe": ({ params }) => Listings.describe(params.name, placer),
+    "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name, placer),
     "functions.deploy": (request) => deploy(request, options),
     "functions.update": (request) => deploy(request, options),
     "functions.remove": ({ body }) => remove(body),
@@ -162,7 +171,12 @@ export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
     "functions.changeRollout": rollouts &&
       (({ body, params }) => RolloutRoutes.runCommand(rollouts, params.name, body)),
     "functions.rollback": ({ body, params: { name }, starter }) =>
-      RolloutRoutes.rollback({ name, body, starter, rollouts }).pipe(
+      RolloutRoutes.rollback({
+        name,
+        body,
+        starter: starter && (placer?.spread(starter, { goesLive: true }) ?? starter),
+        rollouts
+      }).pipe(
         Effect.catchTag("NotStarted", (error) => rejectFailedStart(error, Manifest.live))
       )
   }

@@ -9,6 +9,7 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as ClusterView from "../cluster/state/ClusterView.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import type { Placer } from "../placement/Placer.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import type { Figures } from "../telemetry/stats/CallStats.ts"
@@ -115,7 +116,7 @@ export const functions = Effect.fnUntraced(function*(query: string, figures: Sta
   return yield* paginate(query, records, ({ name }) => name, reply)
 })
 
-export const describe = Effect.fnUntraced(function*(name: string) {
+export const describe = Effect.fnUntraced(function*(name: string, placer: Placer["Service"] | undefined) {
   const catalog = yield* Catalog
   const resolved = yield* Effect.result(catalog.resolve(name, undefined))
   const found = yield* catalog.describe(name)
@@ -124,8 +125,13 @@ export const describe = Effect.fnUntraced(function*(name: string) {
   }
   const record = found.value
   const known = yield* readRuntimeState
+  const load = placer &&
+    (yield* placer.survey).flatMap(({ id, pools }) =>
+      pools.filter((pool) => pool.name === name).map(({ isActive: _, name: __, ...pool }) => ({ node: id, ...pool }))
+    )
   const described: Schemas.Described = {
     ...toListed(record, known),
+    ...(load && { load }),
     versions: record.versions.map(({ manifest }) => ({
       version: manifest.version,
       bundle: manifest.bundle,

@@ -127,6 +127,17 @@ export type Listed = typeof Listed.Type
 /** A function with its versions and alias history. */
 export const Described = Struct({
   ...Listed.fields,
+  /** The current load by node and version. Omits nodes that did not respond or predate 0.3.0. */
+  load: optionalKey(Array(Struct({
+    node: String,
+    version: String,
+    instances: Finite,
+    inflight: Finite,
+    queued: Finite,
+    /** Recent utilization, from 0 to 1. */
+    utilization: Finite,
+    queueMs: Finite
+  }))),
   versions: Array(Struct({
     version: String,
     bundle: String,
@@ -258,6 +269,8 @@ export const Deploy = Struct({
   env: optionalKey(Manifest.Environment),
   limits: optionalKey(Manifest.PartialLimits),
   alias: optionalKey(Manifest.Alias),
+  /** The node to run the startup check on. Defaults to the one with the most headroom. */
+  node: optionalKey(String),
   rollout: optionalKey(Steps)
 })
 

@@ -18,7 +18,7 @@ import * as CatalogPeers from "./CatalogPeers.ts"
 import { Invalid, NotDurable } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Changes from "./Changes.ts"
-import { FeatureUnavailable } from "./FeatureGate.ts"
+import { check as checkFeature, FeatureUnavailable } from "./FeatureGate.ts"
 import * as Snapshot from "./Snapshot.ts"
 
 type Node = CatalogNode["Service"]
@@ -61,7 +61,7 @@ const bundlesOf = (versions: ReadonlyArray<Manifest.Manifest>): ReadonlyArray<st
   ...new Set(versions.map(({ bundle }) => bundle))
 ]
 
-/** A restore stores nothing in a new format, so only running nodes have to support it. */
+/** A restore itself needs no new stored format, so only running nodes have to support it. */
 const checkSupport = Effect.fnUntraced(function*({ peers }: Node) {
   const running = (yield* peers.view).members.filter(({ status }) => status !== "dead")
   const nodes = FeatureLevel.lagging(running, FeatureLevel.v1)
@@ -193,6 +193,10 @@ const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
   yield* checkSupport(node)
   for (const manifest of options.snapshot.versions) {
     const { createdAt: _, version, ...draft } = manifest
+    if ((draft.limits.minInstances ?? draft.limits.maxInstances) !== undefined) {
+      const current = { view: yield* peers.view, state: node.ledger.state }
+      yield* Effect.fromResult(checkFeature(current, FeatureLevel.v1, `restoring the instance limits of ${name}`))
+    }
     if ((yield* writer.manifest(draft)).version === version) continue
     return yield* new Invalid({ detail: `${name}@${version.slice(0, 12)} does not match its version ID` })
   }

@@ -88,6 +88,32 @@ export const functions = (list: ReadonlyArray<Function>, style: Table.Style): st
     style
   )
 
+export const Load = pick(Schemas.Described, "name", "version", "warm", "limits", "load")
+
+/** Shows a function's instances and load on each node. */
+export const load = ({ limits, load = [], name, version, warm }: typeof Load.Type, style: Table.Style): string => {
+  const rows = [
+    ...load.map((pool) => [
+      pool.node,
+      shortVersion(pool.version),
+      `${pool.instances}`,
+      `${Math.round(pool.utilization * 100)}%`,
+      `${pool.inflight}`,
+      `${pool.queued}`,
+      `${pool.queueMs.toFixed(1)} ms`
+    ]),
+    ...warm.filter((id) => !load.some(({ node }) => node === id))
+      .map((id) => [id, shortVersion(version ?? "-"), "-", "-", "-", "-", "-"])
+  ]
+  const table = rows.length === 0
+    ? `${Table.clean(name)} has no running instances; the next call will start one`
+    : Table.render(["NODE", "VERSION", "INSTANCES", "LOAD", "IN FLIGHT", "QUEUED", "QUEUE TIME"], rows, style)
+  const running = load.reduce((sum, pool) => pool.version === version ? sum + pool.instances : sum, 0)
+  return running >= (limits.minInstances ?? 0)
+    ? table
+    : `${table}\n${running} of at least ${limits.minInstances} instances are running; if this persists, check \`shoal logs\``
+}
+
 export const shortVersion = (version: string): string => version.slice(0, 12)
 
 /** Formats a timestamp as `2026-01-31 12:00:00Z`. */

@@ -1,4 +1,4 @@
-/** The detail panel for the selected function, with Call, Log and Versions tabs. */
+/** The detail panel for the selected function, with Call, Log, Versions and Load tabs. */
 import type * as Schemas from "../admin/Schemas.ts"
 import * as CallForm from "./CallForm.ts"
 import * as Client from "./Client.ts"
@@ -9,21 +9,17 @@ import { changed, state, type Tab } from "./State.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 
-const tabs: ReadonlyArray<readonly [Tab, string]> = [["call", "Call"], ["log", "Log"], ["versions", "Versions"]]
-
-const describe = async (name: string): Promise<void> => {
-  const { value } = await Client.fetchJson<Schemas.Described>(`system/functions/${name}`)
-  if (state.chosen !== name) return
-  state.described = value
-  changed()
-}
+const tabs: ReadonlyArray<readonly [Tab, string]> = [["call", "Call"], ["log", "Log"], ["versions", "Versions"], [
+  "load",
+  "Load"
+]]
 
 const show = (tab: Tab): void => {
   state.tab = tab
   const { chosen } = state
   if (tab === "log" && chosen !== undefined) Log.follow(chosen)
   else Log.stop()
-  if (tab === "versions" && chosen !== undefined) describe(chosen).catch(() => {}) // Polling reports connection errors.
+  if (tab === "versions" || tab === "load") void Polling.describe()
   changed()
 }
 
@@ -46,7 +42,7 @@ const rollBack = async (name: string, version: string): Promise<void> => {
   } catch (error) {
     Toasts.show({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] }, id)
   }
-  await Promise.all([Polling.refresh(), describe(name).catch(() => {})])
+  await Promise.all([Polling.refresh(), Polling.describe()])
 }
 
 /** Allows time for the node's startup check. */
@@ -62,7 +58,7 @@ const sendAction = async (name: string, action: "promote" | "abort"): Promise<vo
   } catch (error) {
     Toasts.show({ kind: "bad", title: error instanceof Error ? error.message : String(error), lines: [] })
   }
-  await Promise.all([Polling.refresh(), describe(name).catch(() => {})])
+  await Promise.all([Polling.refresh(), Polling.describe()])
 }
 
 /** Renders a version's traffic status and available actions. */
@@ -103,6 +99,30 @@ const versions = (one: Schemas.Listed): Element => {
   )
 }
 
+const load = (): Element => {
+  if (state.described === undefined) return h("p", { class: "quiet" }, "Loading …")
+  const pools = state.described.load ?? []
+  return pools.length === 0 ? h("p", { class: "quiet" }, "No node reports a running instance.") : h(
+    "ol",
+    { class: "versions" },
+    ...pools.map(({ inflight, instances, node, queued, queueMs, utilization, version }) =>
+      h(
+        "li",
+        { key: `${node} ${version}` },
+        h("em", {}, node),
+        h("code", {}, version.slice(0, 12)),
+        ...[
+          `${instances} ${instances === 1 ? "instance" : "instances"}`,
+          `${Math.round(utilization * 100)}% load`,
+          `${inflight} in flight`,
+          `${queued} queued`,
+          `${queueMs.toFixed(1)} ms queue time`
+        ].map((text) => h("span", {}, text))
+      )
+    )
+  )
+}
+
 /** Switches tabs with the arrow keys, following the ARIA tabs pattern. */
 const move = (event: KeyboardEvent): void => {
   const step = event.key === "ArrowRight" ? 1 : event.key === "ArrowLeft" ? tabs.length - 1 : 0
@@ -135,6 +155,12 @@ export const view = (one: Schemas.Listed): Element =>
     h(
       "div",
       { key: state.tab, id: "shown", role: "tabpanel", "aria-labelledby": `tab-${state.tab}` },
-      state.tab === "call" ? CallForm.view(one) : state.tab === "log" ? Log.view() : versions(one)
+      state.tab === "call"
+        ? CallForm.view(one)
+        : state.tab === "log"
+        ? Log.view()
+        : state.tab === "load"
+        ? load()
+        : versions(one)
     )
   )

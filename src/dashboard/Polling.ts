@@ -63,6 +63,16 @@ const onError = (error: unknown): void => {
   else state.trouble = message
 }
 
+/** Fetches the selected function's details. Connection errors are left for `refresh` to report. */
+export const describe = async (): Promise<void> => {
+  const { chosen } = state
+  if (chosen === undefined) return
+  const response = await Client.fetchJson<Schemas.Described>(`system/functions/${chosen}`).catch(() => undefined)
+  if (response === undefined || state.chosen !== chosen) return
+  state.described = response.value
+  changed()
+}
+
 /** Polls immediately and schedules the next poll. */
 export const refresh = async (): Promise<void> => {
   if (isPolling || state.phase === "locked" || document.hidden) return
@@ -73,6 +83,7 @@ export const refresh = async (): Promise<void> => {
     updateRates(state.cluster, cluster)
     Object.assign(state, { cluster, phase: "open", trouble: undefined, refusal: undefined })
     failures = 0
+    if (state.tab === "load") await describe()
   } catch (error) {
     failures++
     onError(error)

@@ -22,7 +22,7 @@ export interface Notice {
   readonly lines: ReadonlyArray<string>
 }
 
-export type Tab = "call" | "log" | "versions"
+export type Tab = "call" | "log" | "versions" | "load"
 
 export const state = {
   /** Stays `locked` until the user enters a token. */

@@ -1,6 +1,6 @@
 /** Checks that a version starts before it goes live.
  *
- * The local gateway starts an instance, which stays warm if the deploy succeeds. A client disconnect cancels the
+ * A gateway starts an instance, which stays warm if the deploy succeeds. A client disconnect cancels the
  * check, but never a deploy that is already being published.
  *
  * Invariants: M5 (each check belongs to an admin request, and those are bounded). */
@@ -21,13 +21,17 @@ export class NotStarted extends Schema.TaggedError<NotStarted>()("NotStarted", {
   detail: Schema.String,
   /** The function's last log lines, oldest first. */
   lines: Schema.Array(Schema.String),
-  tookMs: Schema.Finite
+  tookMs: Schema.Finite,
+  /** Set if the check ran on another node. */
+  node: Schema.optional(Schema.String)
 }) {}
 
-/** Starts the version, then calls `publish` with the startup time to make it live. */
+/** Starts the version, then calls `publish` with the startup time to make it live. With `remote`, the check runs
+ * locally only if that node cannot run it. */
 export type Starter = <A, E, R>(
   manifest: Manifest.Manifest,
-  publish: (tookMs: number) => Effect.Effect<A, E, R>
+  publish: (tookMs: number, node?: string) => Effect.Effect<A, E, R>,
+  remote?: { readonly node: string; readonly check: Effect.Effect<Link.StartupResult | undefined> }
 ) => Effect.Effect<A, E | NotStarted, R>
 
 /** Longer than the executor's own startup timeout. */
@@ -68,26 +72,43 @@ export class StartupChecks {
     return Effect.suspend(() => {
       const gone = Deferred.makeUnsafe<Link.StartupResult>()
       this.clients.set(question, gone)
-      const starter: Starter = (manifest, publish) => this.start(manifest, gone, publish)
+      const starter: Starter = (manifest, publish, remote) => {
+        const local = this.start({ manifest }, Deferred.await(gone), (result) => conclude(manifest, result, publish))
+        return remote === undefined ? local : Effect.flatMap(
+          Effect.raceFirst(remote.check, Deferred.await(gone)),
+          (result) =>
+            result === undefined || (result !== abandoned && isNodeFault(result))
+              ? local
+              : conclude(manifest, result, publish, remote.node)
+        )
+      }
       return Effect.ensuring(request(starter), Effect.sync(() => this.clients.delete(question)))
     })
   }
 
+  /** Starts a version and leaves up to `instances` of it warm. */
+  warm(manifest: Manifest.Manifest, instances: number): Effect.Effect<Link.StartupResult> {
+    return this.start(
+      { manifest, instances },
+      Effect.never,
+      (result): Effect.Effect<Link.StartupResult, Link.StartupResult> =>
+        result._tag === "Started" ? Effect.succeed(result) : Effect.fail(result)
+    ).pipe(Effect.catch(Effect.succeed))
+  }
+
   private start<A, E, R>(
-    manifest: Manifest.Manifest,
-    gone: Deferred.Deferred<Link.StartupResult>,
-    publish: (tookMs: number) => Effect.Effect<A, E, R>
-  ): Effect.Effect<A, E | NotStarted, R> {
+    request: { readonly manifest: Manifest.Manifest; readonly instances?: number },
+    canceled: Effect.Effect<Link.StartupResult>,
+    use: (result: Link.StartupResult) => Effect.Effect<A, E, R>
+  ): Effect.Effect<A, E, R> {
     return Effect.suspend(() => {
       const trial = ++this.last
       const outcome = Deferred.makeUnsafe<Link.StartupResult>()
       this.open.set(trial, outcome)
-      this.port.post({ _tag: "Try", trial, manifest })
-      return Effect.raceFirst(Deferred.await(outcome), Deferred.await(gone)).pipe(
+      this.port.post({ _tag: "Try", trial, ...request })
+      return Effect.raceFirst(Deferred.await(outcome), canceled).pipe(
         Effect.timeoutOrElse({ duration: timeout, orElse: () => Effect.succeed(timedOut) }),
-        Effect.flatMap((tried): Effect.Effect<A, E | NotStarted, R> =>
-          tried._tag === "Started" ? publish(tried.tookMs) : notStarted(manifest, tried)
-        ),
+        Effect.flatMap(use),
         Effect.onExit((exit) =>
           Effect.sync(() => {
             this.open.delete(trial)
@@ -99,15 +120,27 @@ export class StartupChecks {
   }
 }
 
-const abandoned: Link.StartupResult = {
+/** The result of a check that could not run. */
+export const unavailable = (message: string): Link.StartupResult => ({
   _tag: "NotStarted",
   reason: "closed",
-  message: "the client disconnected",
+  message,
   lines: [],
   tookMs: 0
-}
+})
 
-const notStarted = (
+const abandoned = unavailable("the client disconnected")
+
+const isNodeFault = (result: Link.StartupResult): boolean =>
+  result._tag === "NotStarted" && ["capacity", "closed", "stopped"].includes(result.reason)
+
+const conclude = <A, E, R>(
   manifest: Manifest.Manifest,
-  { lines, message, reason, tookMs }: Extract<Link.StartupResult, { readonly _tag: "NotStarted" }>
-) => new NotStarted({ manifest, reason, detail: message, lines, tookMs })
+  result: Link.StartupResult,
+  publish: (tookMs: number, node?: string) => Effect.Effect<A, E, R>,
+  node?: string
+): Effect.Effect<A, E | NotStarted, R> => {
+  if (result._tag === "Started") return publish(result.tookMs, node)
+  const { lines, message, reason, tookMs } = result
+  return Effect.fail(new NotStarted({ manifest, reason, detail: message, lines, tookMs, node }))
+}

@@ -27,6 +27,8 @@ export interface Reader {
 export interface Receiver {
   readonly view: (view: Link.ToGateway & { readonly _tag: "View" }) => void
   readonly catalog: (change: Link.Functions) => void
+  readonly measure: () => Link.NodeLoad
+  readonly reserve: (reserved: Link.NodeLoad["reserved"]) => void
   readonly draining: () => void
   readonly trial: (message: Link.ToGateway & { readonly _tag: "Try" | "TryEnd" }) => void
 }
@@ -51,6 +53,10 @@ export class ControlLink {
           return receiver.catalog(message)
         case "Draining":
           return receiver.draining()
+        case "Measure":
+          return this.post({ _tag: "Measured", load: receiver.measure() })
+        case "Reserve":
+          return receiver.reserve(message.reserved)
         case "Try":
         case "TryEnd":
           return receiver.trial(message)

@@ -10,6 +10,7 @@ import * as Tcp from "../os/Tcp.ts"
 import * as Hello from "../peers/Hello.ts"
 import { ControlLink, type Receiver } from "./ControlLink.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
+import { Capacity, measurePools } from "./dispatch/Capacity.ts"
 import { Dispatcher } from "./dispatch/Dispatcher.ts"
 import * as FunctionIndex from "./dispatch/FunctionIndex.ts"
 import { Prewarm } from "./dispatch/Prewarm.ts"
@@ -259,12 +260,15 @@ interface ControlState {
 const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts): Receiver => {
   const isKnown = (version: string) => router.directory.versions.has(version)
   const startupProbe = new StartupProbe({ dispatcher, link, isKnown })
+  const capacity = new Capacity(dispatcher, router.directory)
   const updateCanaries = () => {
     peers.pingsIdlePeers = known.canaries?.share === Canaries.whole
     dispatcher.forwarder.updateCanaries(known.canaries, known.members)
     prewarm.follow()
   }
   return {
+    measure: () => capacity.measure(),
+    reserve: (reserved) => capacity.reserve(reserved),
     trial: (message) => message._tag === "Try" ? void startupProbe.begin(message) : startupProbe.end(message),
     view: (view) => {
       known.view = true
@@ -275,6 +279,7 @@ const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts
     },
     catalog: (change) => {
       FunctionIndex.update(router.directory, change)
+      capacity.reserve()
       const isDivided = known.canaries !== undefined || change.canaries !== undefined
       known.canaries = change.canaries
       if (isDivided) updateCanaries()
@@ -343,6 +348,7 @@ const gauges = (
     inflight: of.dispatcher.calls.size,
     queued,
     instances,
+    pools: measurePools(of.dispatcher),
     spares: of.executor.spares,
     routes: RouteCache.size(of.routes),
     peers: of.peers.connections,

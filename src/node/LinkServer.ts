@@ -19,6 +19,7 @@ import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import { StartupChecks } from "../functions/StartupCheck.ts"
+import * as LocalGateway from "../placement/LocalGateway.ts"
 import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
 import { ResponseStreams } from "./ResponseStreams.ts"
 
@@ -62,6 +63,7 @@ interface Services {
   readonly catalog: Catalog["Service"]
   readonly administration: AdminHandler["Service"]
   readonly figures: FigureBook["Service"]
+  readonly gateway: LocalGateway.Connection
   readonly trials: StartupChecks
   readonly bodies: ResponseStreams
 }
@@ -110,7 +112,7 @@ const handleAdmin = (
   )
 
 const handleNotification = (
-  { bodies, catalog, cluster, figures, trials }: Services,
+  { bodies, catalog, cluster, figures, gateway, trials }: Services,
   notification: Notification
 ): Effect.Effect<void> => {
   switch (notification._tag) {
@@ -126,6 +128,8 @@ const handleNotification = (
       return catalog.taken(notification.piece)
     case "Tried":
       return Effect.sync(() => trials.complete(notification))
+    case "Measured":
+      return Effect.sync(() => gateway.onLoad(notification.load))
     case "Taken":
       return Effect.sync(() => bodies.acknowledge(notification))
     case "Gone":
@@ -146,7 +150,7 @@ interface Shared extends Omit<Services, "trials" | "bodies"> {
 }
 
 const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort) {
-  const { catalog, cluster } = shared
+  const { catalog, cluster, gateway } = shared
   const services = { ...shared, trials: new StartupChecks(port), bodies: new ResponseStreams(port, shared.leaving) }
   const notifications = yield* Queue.dropping<Notification>(maxNotifications)
   const requests = yield* FiberSet.make<void>()
@@ -176,9 +180,14 @@ const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort
       fork(Effect.ensuring(reply(message), closed))
     } else fork(drop(message))
   })
+  gateway.link = { port, checks: services.trials }
   return yield* Effect.raceAllFirst([
     Stream.runForEach(cluster.views, (view) => Effect.sync(() => port.post(toView(view)))),
-    Stream.runForEach(catalog.changes, (change) => Effect.sync(() => port.post({ _tag: "Catalog", ...change }))),
+    Stream.runForEach(catalog.changes, (change) =>
+      Effect.sync(() => {
+        port.post({ _tag: "Catalog", ...change })
+        gateway.onCatalog(change)
+      })),
     Effect.forever(
       Effect.flatMap(
         Queue.takeAll(notifications),
@@ -195,6 +204,7 @@ const make = Effect.gen(function*() {
     catalog: yield* Catalog,
     administration: yield* AdminHandler,
     figures: yield* FigureBook,
+    gateway: yield* LocalGateway.current,
     leaving: Deferred.await(leaving)
   }
   const ports = new Set<Link.ControlPort>()

@@ -22,6 +22,7 @@ import * as Membership from "../membership/Membership.ts"
 import { formatAddress, Transport } from "../membership/Transport.ts"
 import * as PeerNetwork from "../peers/PeerNetwork.ts"
 import * as PeerServer from "../peers/PeerServer.ts"
+import * as Placer from "../placement/Placer.ts"
 import * as RolloutController from "../rollout/RolloutController.ts"
 import * as Member from "../swim/Member.ts"
 import * as LogStore from "../telemetry/logs/LogStore.ts"
@@ -80,6 +81,7 @@ const assemble = (boot: NodeLayers.Boot) => {
   const cluster = NodeLayers.membership(boot).pipe(
     andThen(NodeLayers.election(boot)),
     andThen(NodeLayers.catalog),
+    andThen(Placer.layer),
     andThen(NodeLayers.telemetry(boot)),
     andThen(Layer.mergeAll(NodeRpc.layer, PeerNetwork.layerNode, Keys.layer))
   )
@@ -103,6 +105,7 @@ const makeService = Effect.fnUntraced(function*({ config, leaveRequested, onLeav
   const member = yield* Membership.Membership
   const { retire } = yield* ClusterManager.ClusterManager
   const { handOver } = yield* Catalog.Catalog
+  const placer = yield* Placer.Placer
   const link = yield* LinkServer.LinkServer
   const background = yield* NodeLayers.Background
   const lingerMs = Math.min(config.lingerMs ?? defaultLingerMs, maxLingerMs)
@@ -110,7 +113,7 @@ const makeService = Effect.fnUntraced(function*({ config, leaveRequested, onLeav
     yield* Effect.sync(() => onLeaving?.())
     yield* Effect.annotateLogs(Effect.logInfo("leaving the cluster"), { lingerMs })
     yield* Effect.provideService(SavedMembers.save(member), Store, store)
-    yield* Effect.all([retire, handOver], { concurrency: 2 })
+    yield* Effect.all([retire, handOver, placer.handOver], { concurrency: 3 })
     yield* link.drain
     yield* member.leave
     yield* Effect.promise(() => gateway.drain(lingerMs))

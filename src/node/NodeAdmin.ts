@@ -12,6 +12,7 @@ import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import { Keys } from "../cluster/keys/Keys.ts"
 import { Membership } from "../membership/Membership.ts"
 import type { Peers } from "../peers/Peers.ts"
+import { Placer } from "../placement/Placer.ts"
 import { Logs } from "../telemetry/logs/Logs.ts"
 import { Figures } from "../telemetry/stats/CallStats.ts"
 import * as Machine from "./Machine.ts"
@@ -21,7 +22,7 @@ export interface Options extends Pick<Admin.Options, "leave" | "reigns" | "rollo
   readonly requiresToken?: boolean | undefined
 }
 
-export type Services = Catalog | ClusterManager | Figures | Keys | Logs | Membership | Peers | Scope.Scope
+export type Services = Catalog | ClusterManager | Figures | Keys | Logs | Membership | Peers | Placer | Scope.Scope
 
 export const make = Effect.fnUntraced(function*(
   { dataDir, requiresToken, ...options }: Options
@@ -33,6 +34,7 @@ export const make = Effect.fnUntraced(function*(
     keys,
     membership,
     doctor: (yield* Doctor.make({ keys, membership, requiresToken, probes: Machine.probes(dataDir) })).checkup,
+    placer: yield* Placer,
     logs: yield* Logs,
     figures: yield* Figures
   })

@@ -13,12 +13,13 @@ import * as KeyRpc from "../cluster/keys/KeyRpc.ts"
 import { Store } from "../cluster/Store.ts"
 import * as Peers from "../peers/Peers.ts"
 import * as PeerServer from "../peers/PeerServer.ts"
+import * as PlacementRpc from "../placement/PlacementRpc.ts"
 import * as LogRpc from "../telemetry/logs/LogRpc.ts"
 import * as StatsRpc from "../telemetry/stats/StatsRpc.ts"
 import * as Machine from "./Machine.ts"
 
 export const group = ClusterRpc.merge(CatalogRpc).merge(KeyRpc.KeyRpc).merge(LogRpc.LogRpc).merge(StatsRpc.StatsRpc)
-  .merge(ClockRpc.ClockRpc).merge(ProbeRpc.ProbeRpc)
+  .merge(ClockRpc.ClockRpc).merge(ProbeRpc.ProbeRpc).merge(PlacementRpc.PlacementRpc)
 
 export const layer = Layer.effectDiscard(Effect.gen(function*() {
   const { sockets } = yield* PeerServer.PeerServer
@@ -33,6 +34,7 @@ export const layer = Layer.effectDiscard(Effect.gen(function*() {
           KeyRpc.layer,
           LogRpc.layer,
           StatsRpc.layer,
+          PlacementRpc.layer,
           ProbeRpc.layer(Effect.map(machine, ({ disk }) => disk?.free ?? null)),
           ClockRpc.layer
         ]),

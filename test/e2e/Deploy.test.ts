@@ -19,11 +19,11 @@ const write = async (name: string, text: string): Promise<string> => {
   return Path.join(folder, name)
 }
 
-const deploy = async (name: string, text: string, node = "n2") =>
-  shoal(["deploy", await write(name, text), "--server", cluster.node(node).http])
+const deploy = async (name: string, text: string) =>
+  shoal(["deploy", await write(name, text), "--server", cluster.node("n2").http])
 
 describe("a deploy", () => {
-  it("starts the version once on the receiving node, so that the first call is warm from any node", async () => {
+  it("starts the version once, so that the first call is warm from any node", async () => {
     const run = await deploy("warm.ts", `export default () => new Response("one")`)
     assert.match(run.stdout, /^deployed warm \(\w+, \d+ bytes\), started on n2 in /, run.stderr)
     for (const name of ["n1", "n3", "n2"]) {
@@ -33,12 +33,13 @@ describe("a deploy", () => {
   })
 
   it("reports a startup error with its location and keeps the previous version", async () => {
-    await deploy("settings.ts", `export default () => new Response("good")`)
+    const { stdout } = await deploy("settings.ts", `export default () => new Response("good")`)
+    const host = /started on (n[13]) /.exec(stdout)?.[1]
     await write("read.ts", `interface Shape {\n  a: 1\n}\nexport const read: Shape = JSON.parse("{")\n`)
     const next = `import { read } from "./read.ts"\nexport default () => new Response(String(read.a))`
-    const failed = await deploy("settings.ts", next, "n3")
+    const failed = await deploy("settings.ts", next)
     assert.strictEqual(failed.code, 1)
-    assert.match(failed.stderr, /settings failed to start on n3: SyntaxError: .*JSON/)
+    assert.match(failed.stderr, new RegExp(`settings failed to start on ${host}: SyntaxError: .*JSON`))
     assert.match(failed.stderr, /at read\.ts:4:\d+\n.*export const read: Shape = JSON\.parse/)
     assert.match(failed.stderr, /Version \w+ is still serving/)
     for (const node of cluster.alive) assert.strictEqual((await node.call("/function/settings")).body, "good")
@@ -49,16 +50,19 @@ describe("a deploy", () => {
   })
 
   it("has no effect if the client disconnects while the function loads", async () => {
-    const node = cluster.node("n1")
+    const node = cluster.node("n2")
     const path = await write("hangs.ts", `console.log("begins to load")\nawait new Promise(() => {})\nexport default 1`)
     const client = spawn(process.execPath, [await bundled(), "deploy", path, "--server", node.http], {
       stdio: "ignore"
     })
-    await waitUntil("it loads", async () => node.stderr.includes("begins to load"))
+    const host = await waitUntil(
+      "it loads",
+      async () => cluster.alive.find(({ stderr }) => stderr.includes("begins to load")) ?? false
+    )
     client.kill("SIGINT")
     await waitUntil(
       "its start is given up",
-      async () => /could not start an instance.*reason=stopped/.test(node.stderr)
+      async () => /could not start an instance.*reason=stopped/.test(host.stderr)
     )
     assert.strictEqual((await request(`${node.http}/system/functions/hangs`)).status, 404)
   })

@@ -15,7 +15,7 @@ export default (request) => {
 const deploy = async (node: Node, service: string): Promise<void> => {
   const answer = await node.call("/system/functions", {
     method: "POST",
-    body: JSON.stringify({ service, bundle: Buffer.from(source).toString("base64") }),
+    body: JSON.stringify({ service, node: node.name, bundle: Buffer.from(source).toString("base64") }),
     headers: { "content-type": "application/json" }
   })
   assert.strictEqual(answer.status, 200, answer.body)

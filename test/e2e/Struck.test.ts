@@ -77,7 +77,7 @@ describe("a node that is stopped", () => {
     const bundle = Buffer.from(sourceOf(ledger)).toString("base64")
     const answer = await victim.call("/system/functions", {
       method: "POST",
-      body: JSON.stringify({ service, bundle }),
+      body: JSON.stringify({ service, node: victim.name, bundle }),
       headers: { "content-type": "application/json" }
     })
     assert.strictEqual(answer.status, 200, answer.body)

@@ -112,7 +112,14 @@ const linkOf = (): ControlLink => {
     control.post({ _tag: "Resolved", id: message.id, manifest: undefined, unavailable: false })
   })
   const link = new ControlLink(gateway)
-  link.receive({ view: () => {}, catalog: () => {}, draining: () => {}, trial: () => {} })
+  link.receive({
+    view: () => {},
+    catalog: () => {},
+    measure: () => Fakes.idleLoad,
+    reserve: () => {},
+    draining: () => {},
+    trial: () => {}
+  })
   return link
 }
 

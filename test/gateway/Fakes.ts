@@ -158,6 +158,17 @@ export const manifestOf = (name: string, limits: Manifest.PartialLimits = {}): L
   createdAt: 1
 })
 
+export const idleLoad: Link.NodeLoad = {
+  spareCores: 2,
+  freeMb: 16_384,
+  totalMb: 16_384,
+  instances: 0,
+  maxInstances: 64,
+  isFull: false,
+  reserved: [],
+  pools: []
+}
+
 export const functionOf = (manifest: Link.Version): Link.Function => ({
   name: manifest.name,
   aliases: { live: manifest.version, canary: manifest.version },
@@ -271,6 +282,7 @@ export class FakeControl {
       case "Counted":
       case "Drained":
       case "Follows":
+      case "Measured":
       case "Tried":
       case "Gone":
         return

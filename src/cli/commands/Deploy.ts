@@ -37,6 +37,7 @@ export interface DeployFlags extends Flags, Rollout.StepFlags {
   readonly concurrency: string | undefined
   readonly instances: string | undefined
   readonly external: ReadonlyArray<string>
+  readonly minInstances?: string | undefined
   readonly body?: string | undefined
   readonly idle?: string | undefined
   readonly envFile?: ReadonlyArray<string>
@@ -305,6 +306,13 @@ const parseLimits = (flags: DeployFlags): Effect.Effect<Record<string, number>, 
         })
       }
       yield* set(flag, limit, Duration.toMillis(duration.value))
+    }
+    if (flags.minInstances !== undefined) {
+      yield* set(
+        "min-instances",
+        "minInstances",
+        /^\d{1,9}$/.test(flags.minInstances) ? Number(flags.minInstances) : -1
+      )
     }
     if (flags.body !== undefined) {
       const text = /^\d+$/.test(flags.body) ? `${flags.body}B` : flags.body

@@ -50,4 +50,7 @@ const makeCommand = <A, I>(
 
 export const members = makeCommand("/system/members", Report.Members, Report.members)
 export const status = makeCommand("/system/status", Report.Status, Report.status)
-export const functions = makeCommand("/system/functions", Report.Functions, Report.functions)
+export const functions = (flags: Flags & { readonly name?: string | undefined }) =>
+  flags.name === undefined
+    ? makeCommand("/system/functions", Report.Functions, Report.functions)(flags)
+    : makeCommand(`/system/functions/${encodeURIComponent(flags.name)}`, Report.Load, Report.load)(flags)

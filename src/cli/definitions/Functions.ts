@@ -4,9 +4,9 @@ import { client, loadAndRun, runClient, suggestNames } from "./Shared.ts"
 
 export const functions = Command.make(
   "functions",
-  client,
+  { name: optionalArgument("name", "Function whose instances and load to show"), ...client },
   (flags) => runClient(flags, () => import("../commands/Inspect.ts"), (_) => _.functions(flags))
-).pipe(Command.withDescription("List the deployed functions"))
+).pipe(Command.withDescription("List the deployed functions, or show one function's load"))
 
 export const deploy = Command.make("deploy", {
   paths: Argument.String("path").pipe(
@@ -28,7 +28,18 @@ export const deploy = Command.make("deploy", {
     description: "Concurrent calls per instance",
     default: "100"
   }),
-  instances: text({ flag: "instances", metavar: "N", description: "Instances per node", default: "4" }),
+  instances: text({
+    flag: "instances",
+    metavar: "N",
+    description: "Maximum instances per node",
+    default: "based on the core count"
+  }),
+  minInstances: text({
+    flag: "min-instances",
+    metavar: "N",
+    description: "Instances to keep warm across the cluster",
+    default: "0"
+  }),
   body: text({
     flag: "body",
     metavar: "SIZE",

@@ -88,6 +88,35 @@ export type StartupResult =
     readonly tookMs: number
   }
 
+/** The load on one version's instances on one node. */
+export interface PoolLoad {
+  readonly name: string
+  readonly version: string
+  readonly instances: number
+  readonly inflight: number
+  readonly queued: number
+  /** Recent utilization, from 0 to 1. */
+  readonly utilization: number
+  /** How long recent calls waited for an instance. */
+  readonly queueMs: number
+  /** Whether the instances are reserved or were called recently. */
+  readonly isActive: boolean
+}
+
+/** A node's headroom and the versions that it runs. */
+export interface NodeLoad {
+  readonly spareCores: number
+  readonly freeMb: number
+  readonly totalMb: number
+  readonly instances: number
+  readonly maxInstances: number
+  /** True if the node cannot add an instance. */
+  readonly isFull: boolean
+  /** The node's share of each function's `minInstances`. */
+  readonly reserved: ReadonlyArray<readonly [name: string, count: number]>
+  readonly pools: ReadonlyArray<PoolLoad>
+}
+
 export type ToControl =
   /** Looks up where a version is warm and, if `lease` is set, requests a start lease. The response is `Located`. */
   | { readonly _tag: "Locate"; readonly id: number; readonly version: string; readonly lease: boolean }
@@ -124,6 +153,8 @@ export type ToControl =
   | { readonly _tag: "Follows"; readonly piece: number }
   /** The response to `Try`. */
   | { readonly _tag: "Tried"; readonly trial: number; readonly outcome: StartupResult }
+  /** The response to `Measure`. */
+  | { readonly _tag: "Measured"; readonly load: NodeLoad }
   /** Statistics for client calls completed since the previous report. */
   | { readonly _tag: "Counted"; readonly tallies: ReadonlyArray<CallHistogram> }
   /** The gateway has stopped accepting calls and finished those in flight. */
@@ -171,9 +202,13 @@ export type ToGateway =
   /** `whole` is false if the response was truncated. */
   | { readonly _tag: "AdminEnd"; readonly id: number; readonly whole: boolean }
   /** Starts a version for a startup check and keeps the instance until `TryEnd`. The response is `Tried`. */
-  | { readonly _tag: "Try"; readonly trial: number; readonly manifest: Version }
+  | { readonly _tag: "Try"; readonly trial: number; readonly manifest: Version; readonly instances?: number }
   /** Ends a startup check. The instance stays warm if the version went live. */
   | { readonly _tag: "TryEnd"; readonly trial: number; readonly live: boolean }
+  /** Requests the node's load. The response is `Measured`. */
+  | { readonly _tag: "Measure" }
+  /** Replaces the node's reservations. */
+  | { readonly _tag: "Reserve"; readonly reserved: NodeLoad["reserved"] }
   /** The node is leaving: fail `/readyz`, close connections after their responses, and finish in-flight calls. */
   | { readonly _tag: "Draining" }
 

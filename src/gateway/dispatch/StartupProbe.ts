@@ -41,10 +41,11 @@ export class StartupProbe {
     this.#options = options
   }
 
-  async begin({ manifest, trial }: Of<"Try">): Promise<void> {
+  async begin({ instances = 1, manifest, trial }: Of<"Try">): Promise<void> {
     this.#open.set(trial, manifest.version)
     if (!await this.#acquire(trial)) return
     const outcome = await this.#try(manifest).finally(() => this.#release())
+    if (outcome._tag === "Started" && instances > 1) await this.#options.dispatcher.pool(manifest).warmTo(instances)
     this.#options.link.post({ _tag: "Tried", trial, outcome })
   }
 

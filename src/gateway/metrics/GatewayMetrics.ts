@@ -1,7 +1,8 @@
 /** Collects gateway metrics and renders them in the Prometheus text format. Updates do not allocate, and all labels
- * come from fixed sets. */
+ * come from fixed sets or running instances. */
 
 import * as CallHistogram from "../../functions/protocol/CallHistogram.ts"
+import type { PoolLoad } from "../../functions/protocol/Link.ts"
 
 const bounds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30]
 
@@ -14,6 +15,7 @@ export interface Gauges {
   readonly routes: number
   readonly peers: number
   readonly clients: number
+  readonly pools?: ReadonlyArray<PoolLoad>
 }
 
 export class GatewayMetrics {
@@ -102,7 +104,8 @@ export class GatewayMetrics {
       gauge("shoal_gateway_instances", "Function instances on this node", gauges.instances),
       gauge("shoal_gateway_spares", "Pre-warmed workers available for new instances", gauges.spares),
       gauge("shoal_gateway_routes", "Versions in the route cache", gauges.routes),
-      gauge("shoal_gateway_peers", "Data connections to other nodes", gauges.peers)
+      gauge("shoal_gateway_peers", "Data connections to other nodes", gauges.peers),
+      ...poolGauges(gauges.pools ?? [])
     ]
   }
 
@@ -141,12 +144,33 @@ const counter = (name: string, help: string, value: number | ReadonlyArray<Value
   values: valuesOf(value)
 })
 
-const gauge = (name: string, help: string, value: number): Family => ({
+const gauge = (name: string, help: string, value: number | ReadonlyArray<Value>): Family => ({
   type: "gauge",
   name,
   help,
   values: valuesOf(value)
 })
+
+const poolGauges = (pools: ReadonlyArray<PoolLoad>): ReadonlyArray<Family> => {
+  const each = (combine: (value: number, pool: PoolLoad) => number): ReadonlyArray<Value> => {
+    const values = new Map<string, number>()
+    for (const pool of pools) values.set(pool.name, combine(values.get(pool.name) ?? 0, pool))
+    return Array.from(values, ([name, value]) => ({ labels: { function: name }, value }))
+  }
+  return [
+    gauge("shoal_function_instances", "Instances on this node, by function", each((sum, pool) => sum + pool.instances)),
+    gauge(
+      "shoal_function_utilization_ratio",
+      "Recent utilization of each function's busiest version",
+      each((max, pool) => Math.max(max, pool.utilization))
+    ),
+    gauge(
+      "shoal_function_queue_seconds",
+      "Recent queue time of each function's busiest version",
+      each((max, pool) => Math.max(max, pool.queueMs / 1000))
+    )
+  ]
+}
 
 const labelsOf = (labels: Value["labels"]): string => {
   const pairs = Object.entries(labels).map(([key, value]) => `${key}="${value}"`)

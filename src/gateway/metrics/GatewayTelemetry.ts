@@ -13,6 +13,8 @@ import type { Telemetry } from "./Telemetry.ts"
 
 /** How often metrics are sampled. */
 const sampleMs = 1000
+/** Series stay registered after their function is removed, so per-function series stop being added at this count. */
+const maxSeries = 4096
 /** Limits how long the final flush can delay shutdown. */
 const flushTimeout = "1 second"
 
@@ -77,7 +79,7 @@ const makeRegistrar = (read: () => ReadonlyArray<Family>): () => void => {
       }
       for (const { labels } of family.values) {
         const key = JSON.stringify(labels)
-        if (known.has(name + key)) continue
+        if (known.has(name + key) || ("function" in labels && known.size >= maxSeries)) continue
         known.add(name + key)
         const options = { description, attributes: labels }
         if (family.type === "gauge") {

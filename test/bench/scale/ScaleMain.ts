@@ -7,6 +7,8 @@ import * as Path from "node:path"
 import process from "node:process"
 import { parseArgs } from "node:util"
 import { machine } from "../Row.ts"
+import * as ClusterModel from "./ClusterModel.ts"
+import * as Placement from "./Placement.ts"
 import { Servers } from "./Servers.ts"
 import { closedLoop, openLoop, type Result } from "./Traffic.ts"
 
@@ -103,6 +105,20 @@ const benchmarks: Readonly<Record<string, (servers: Servers) => Promise<void>>> 
   },
   serial: async (servers) => {
     print("--concurrency 1", compare(await closedLoop(await fourNodes(servers, { concurrency: 1 }), 32), 800))
+  },
+  spread: async () => {
+    const counts = await Placement.spread()
+    print("40 functions on four nodes", `${counts.join(", ")}; at most ${Math.max(...counts) / 10} times the mean`)
+  },
+  simulated: async () => {
+    for (const size of [16, 32, 64, 256]) {
+      const { coldPercent, messagesPerNode, reversals } = ClusterModel.run(size, 1)
+      const routing = `${Math.round(messagesPerNode)} routing requests/s per node`
+      print(
+        `Simulated, ${size} nodes`,
+        `${(100 - coldPercent).toFixed(3)}% warm; ${reversals} scale-ins reversed; ${routing}`
+      )
+    }
   },
   io: async (servers) => {
     print("I/O-bound, 50 ms", compare(await closedLoop(await fourNodes(servers, { work: "/wait/50" }), 64), 1280))

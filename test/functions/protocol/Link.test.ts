@@ -1,6 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Manifest from "../../../src/functions/Manifest.ts"
 import * as Link from "../../../src/functions/protocol/Link.ts"
+import { idleLoad } from "../../gateway/Fakes.ts"
 
 const manifest: Link.Version = {
   name: Manifest.FunctionName.make("hello"),
@@ -15,6 +16,7 @@ const body = new Uint8Array([1, 2, 3])
 
 /** One sample per message type. The compiler checks that none is missing. */
 const toControl: { readonly [Tag in Link.ToControl["_tag"]]: Link.ToControl & { readonly _tag: Tag } } = {
+  Measured: { _tag: "Measured", load: idleLoad },
   Locate: { _tag: "Locate", id: 1, version: "v", lease: true },
   Resolve: { _tag: "Resolve", id: 2, name: "hello", ref: undefined },
   Bundle: { _tag: "Bundle", id: 3, digest: "b" },
@@ -36,6 +38,8 @@ const toControl: { readonly [Tag in Link.ToControl["_tag"]]: Link.ToControl & { 
   Drained: { _tag: "Drained" }
 }
 const toGateway: { readonly [Tag in Link.ToGateway["_tag"]]: Link.ToGateway & { readonly _tag: Tag } } = {
+  Measure: { _tag: "Measure" },
+  Reserve: { _tag: "Reserve", reserved: [["hello", 1]] },
   View: {
     _tag: "View",
     self: "a",

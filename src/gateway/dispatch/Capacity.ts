@@ -1,0 +1,69 @@
+/** The gateway's side of placement: measures the node's load and holds its share of each function's `minInstances`. */
+import * as Os from "node:os"
+import process from "node:process"
+import type * as Link from "../../functions/protocol/Link.ts"
+import * as OpenFiles from "../../os/OpenFiles.ts"
+import * as ConnectionLimit from "../http/ConnectionLimit.ts"
+import type { Dispatcher } from "./Dispatcher.ts"
+import * as FunctionIndex from "./FunctionIndex.ts"
+
+/** A version counts as active for this long after a call. */
+const activeMs = 5000
+const mebibyte = 1024 * 1024
+
+/** Returns the load of every version that has an instance. */
+export const measurePools = ({ now, pools }: Dispatcher): ReadonlyArray<Link.PoolLoad> =>
+  [...pools.values()].filter(({ slots }) => slots.length > 0).map((pool) => {
+    const { load: { queueMs, utilization }, manifest: { name, version }, queue, slots, usedAt } = pool
+    const inflight = slots.reduce((sum, slot) => sum + slot.inflight, 0)
+    // Creating a pool also sets `usedAt`, but to a time before its instances started.
+    const wasCalled = now() - usedAt < activeMs && slots.some(({ idleSince }) => idleSince <= usedAt)
+    const isActive = inflight > 0 || wasCalled || pool.minimum > 0
+    return { name, version, instances: slots.length, inflight, queued: queue.size, utilization, queueMs, isActive }
+  })
+
+export class Capacity {
+  readonly #dispatcher: Dispatcher
+  readonly #index: FunctionIndex.FunctionIndex
+  #reserved: Link.NodeLoad["reserved"] = []
+  #maxInstances: number | undefined
+  #hostCores: number | undefined
+
+  constructor(dispatcher: Dispatcher, index: FunctionIndex.FunctionIndex) {
+    this.#dispatcher = dispatcher
+    this.#index = index
+  }
+
+  /** `availableParallelism`, `availableMemory` and `constrainedMemory` all respect container limits. */
+  measure(): Link.NodeLoad {
+    const { draining, local } = this.#dispatcher
+    const pools = measurePools(this.#dispatcher)
+    const cores = Os.availableParallelism()
+    const busy = pools.reduce((sum, pool) => sum + pool.instances * pool.utilization, 0)
+    this.#hostCores ??= Os.cpus().length || cores
+    // Accounts for other programs when the host is oversubscribed.
+    const contention = Math.max(1, (Os.loadavg()[0] ?? 0) / this.#hostCores)
+    return {
+      spareCores: Math.max(cores / 10, cores - busy) / contention,
+      freeMb: Math.min(Os.freemem(), process.availableMemory()) / mebibyte,
+      totalMb: Math.min(Os.totalmem(), process.constrainedMemory() || Infinity) / mebibyte,
+      instances: pools.reduce((sum, pool) => sum + pool.instances, 0),
+      maxInstances: this.#maxInstances ??= ConnectionLimit.instances(OpenFiles.limit()),
+      isFull: draining || local.executor.isFull || local.isExecutorDown,
+      reserved: this.#reserved,
+      pools
+    }
+  }
+
+  /** Applies reservations to the live versions. Call this without arguments when the catalog changes. */
+  reserve(reserved: Link.NodeLoad["reserved"] = this.#reserved): void {
+    if (reserved.length === 0 && this.#reserved.length === 0) return
+    for (const pool of this.#dispatcher.pools.values()) pool.minimum = 0
+    this.#reserved = reserved.filter(([name, count]) => {
+      const live = FunctionIndex.resolve(this.#index, name, undefined)
+      if (live?.limits.minInstances === undefined) return false
+      this.#dispatcher.pool(live).minimum = Math.min(count, live.limits.minInstances, live.limits.instances)
+      return true
+    })
+  }
+}

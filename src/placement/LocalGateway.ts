@@ -1,0 +1,61 @@
+/** Gives placement access to this node's gateway. `LinkServer` connects it and relays the gateway's messages. */
+import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Latch from "effect/Latch"
+import * as Manifest from "../functions/Manifest.ts"
+import type * as Link from "../functions/protocol/Link.ts"
+import { type StartupChecks, unavailable } from "../functions/StartupCheck.ts"
+
+export class Connection {
+  /** Undefined until the gateway is connected, and again once the node starts leaving. */
+  link: { readonly port: Link.ControlPort; readonly checks: StartupChecks } | undefined
+  /** The live versions that set `minInstances`, by function name. */
+  readonly minimums = new Map<string, Link.Version>()
+  readonly hasMinimums = Latch.makeUnsafe()
+  isUpgrading = false
+  #report = Deferred.makeUnsafe<Link.NodeLoad | null>()
+
+  /** The node's current load, or null if it accepts no instances. Callers must apply a timeout. */
+  readonly load: Effect.Effect<Link.NodeLoad | null> = Effect.suspend(() => {
+    if (this.link === undefined) return Effect.succeed(null)
+    const report = this.#report
+    this.link.port.post({ _tag: "Measure" })
+    return Deferred.await(report)
+  })
+
+  onLoad(load: Link.NodeLoad): void {
+    const report = this.#report
+    this.#report = Deferred.makeUnsafe()
+    Deferred.doneUnsafe(report, Exit.succeed(load))
+  }
+
+  onCatalog({ canaries, functions, removed }: Link.Functions): void {
+    this.isUpgrading = canaries !== undefined
+    for (const name of removed) this.minimums.delete(name)
+    for (const { aliases, manifests, name } of functions) {
+      const live = manifests.find(({ version }) => version === aliases[Manifest.live])
+      if (live?.limits.minInstances === undefined) this.minimums.delete(name)
+      else this.minimums.set(name, live)
+    }
+    if (this.minimums.size > 0) this.hasMinimums.openUnsafe()
+    else this.hasMinimums.closeUnsafe()
+  }
+
+  start(manifest: Link.Version, instances: number): Effect.Effect<Link.StartupResult> {
+    return this.link?.checks.warm(manifest, instances) ?? Effect.succeed(unavailable("the node is not serving calls"))
+  }
+
+  reserve(reserved: Link.NodeLoad["reserved"]): Effect.Effect<void> {
+    return Effect.sync(() => this.link?.port.post({ _tag: "Reserve", reserved }))
+  }
+}
+
+export class LocalGateway extends Context.Service<LocalGateway, Connection>()("shoal/placement/LocalGateway") {}
+
+/** The node's connection, or a detached one on a node that was assembled without placement. */
+export const current: Effect.Effect<Connection> = Effect.map(
+  Effect.serviceOption(LocalGateway),
+  (found) => found._tag === "Some" ? found.value : new Connection()
+)

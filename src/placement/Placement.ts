@@ -1,0 +1,127 @@
+/** Decides which nodes run a function, based on their load reports. PURE.
+ *
+ * Nodes receive instances in proportion to their headroom: spare CPU or free memory, whichever is scarcer. */
+import type { NodeLoad, PoolLoad, Version } from "../functions/protocol/Link.ts"
+
+export interface Node extends NodeLoad {
+  readonly id: string
+}
+
+/** The amount of free memory that counts as much as one spare core. */
+const mbPerCore = 512
+/** Costs within this factor of each other are treated as equal. */
+const tolerance = 1.1
+
+const cost = (node: Node, { limits }: Version, added = 0): number =>
+  (node.instances + added + 1) / Math.max(0.01, Math.min(node.spareCores, node.freeMb / mbPerCore)) *
+  (node.freeMb < limits.memoryMb ? 1000 : 1)
+
+export const poolOf = (node: Node, version: string | undefined): PoolLoad | undefined =>
+  node.pools.find((pool) => pool.version === version)
+
+/** Picks the node with the most headroom per instance. `pending` counts starts that the reports do not show yet, and
+ * `preferred` wins a tie. */
+export const choose = (
+  nodes: ReadonlyArray<Node>,
+  manifest: Version,
+  pending: ReadonlyMap<string, number>,
+  preferred?: string
+): Node | undefined => {
+  let best: Node | undefined
+  let lowest = Infinity
+  for (const node of nodes) {
+    const value = cost(node, manifest, pending.get(node.id)) / (node.id === preferred ? tolerance : 1)
+    if (node.isFull || value >= lowest) continue
+    best = node
+    lowest = value
+  }
+  return best
+}
+
+export const increment = (counts: Map<string, number>, key: string, by = 1): void => {
+  const count = (counts.get(key) ?? 0) + by
+  if (count === 0) counts.delete(key)
+  else counts.set(key, count)
+}
+
+/** Finds a node to take over `count` instances, preferring one that does not run the version yet, and updates
+ * `pending`. Returns the total number of instances that the node should run. */
+export const replace = (
+  nodes: ReadonlyArray<Node>,
+  manifest: Version,
+  count: number,
+  pending: Map<string, number>
+): { readonly id: string; readonly instances: number } | undefined => {
+  const cold = nodes.filter((node) => poolOf(node, manifest.version) === undefined)
+  const node = choose(cold, manifest, pending) ?? choose(nodes, manifest, pending)
+  if (node === undefined) return undefined
+  increment(pending, node.id, count)
+  return { id: node.id, instances: count + (poolOf(node, manifest.version)?.instances ?? 0) }
+}
+
+export interface Reservations {
+  /** Instance counts by node and function name. */
+  readonly nodes: ReadonlyMap<string, ReadonlyMap<string, number>>
+  /** The number of instances that did not fit, by function name. */
+  readonly missing: ReadonlyMap<string, number>
+}
+
+interface Budget {
+  readonly node: Node
+  readonly before: ReadonlyMap<string, number>
+  readonly running: ReadonlyMap<string, number>
+  readonly counts: Map<string, number>
+  slots: number
+  memoryMb: number
+  added: number
+}
+
+/** Reserves one instance. Prefers distinct nodes, then existing reservations, then running instances, then headroom. */
+const reserveOne = (budgets: ReadonlyArray<Budget>, manifest: Version): boolean => {
+  const { limits, name, version } = manifest
+  let best: { budget: Budget; rank: number; value: number } | undefined
+  for (const budget of budgets) {
+    const count = budget.counts.get(name) ?? 0
+    const isRunning = count < (budget.running.get(version) ?? 0)
+    if (count >= limits.instances || budget.slots === 0 || budget.memoryMb < limits.memoryMb) continue
+    if (budget.node.isFull && !isRunning) continue
+    const isKept = count < (budget.before.get(name) ?? 0)
+    const rank = count * 3 + (isKept ? 0 : isRunning ? 1 : 2)
+    // Ignoring the load on existing reservations keeps them from moving as it changes.
+    const value = isKept ? 0 : cost(budget.node, manifest, budget.added)
+    if (best === undefined || (rank - best.rank || value - best.value) < 0) best = { budget, rank, value }
+  }
+  if (best === undefined) return false
+  const { budget } = best
+  if ((budget.counts.get(name) ?? 0) >= (budget.running.get(version) ?? 0)) budget.added++
+  increment(budget.counts, name)
+  budget.slots--
+  budget.memoryMb -= limits.memoryMb
+  return true
+}
+
+/** Assigns each version's `minInstances` to nodes. Versions take turns, so a large minimum cannot crowd out the rest. */
+export const reserve = (nodes: ReadonlyArray<Node>, manifests: ReadonlyArray<Version>): Reservations => {
+  const budgets = nodes.map((node): Budget => ({
+    node,
+    before: new Map(node.reserved),
+    running: new Map(node.pools.map((pool) => [pool.version, pool.instances])),
+    counts: new Map(),
+    // Leave half of each node for other functions.
+    slots: Math.floor(node.maxInstances / 2),
+    memoryMb: node.totalMb / 2,
+    added: 0
+  }))
+  const missing = new Map<string, number>()
+  let open = manifests.toSorted((a, b) => a.name < b.name ? -1 : 1)
+  for (let placed = 0; open.length > 0; placed++) {
+    open = open.filter((manifest) => {
+      const remaining = (manifest.limits.minInstances ?? 0) - placed
+      if (remaining <= 0) return false
+      if (reserveOne(budgets, manifest)) return true
+      missing.set(manifest.name, remaining)
+      return false
+    })
+  }
+  return { nodes: new Map(budgets.map(({ counts, node }) => [node.id, counts])), missing }
+}

@@ -1,0 +1,190 @@
+/** Carries out `Placement` decisions: starts deploys on the best node, pre-warms replacement instances and, on the
+ * master, maintains `minInstances`.
+ *
+ * Load is fetched for each decision and never cached. Nodes that are slow to respond or predate 0.3.0 are skipped.
+ * Invariants: M5 (every request has a timeout). */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as PeerAddress from "../cluster/PeerAddress.ts"
+import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import type * as Link from "../functions/protocol/Link.ts"
+import type { Starter } from "../functions/StartupCheck.ts"
+import * as Peers from "../peers/Peers.ts"
+import { Connection, LocalGateway } from "./LocalGateway.ts"
+import * as Placement from "./Placement.ts"
+import { PlacementRpc } from "./PlacementRpc.ts"
+
+export interface DeployOptions {
+  /** The node to start on if it is available. */
+  readonly node?: string | undefined
+  /** Whether the version is about to receive all of the function's traffic. */
+  readonly goesLive: boolean
+}
+
+export class Placer extends Context.Service<Placer, {
+  /** Fetches the load of every available node. */
+  readonly survey: Effect.Effect<ReadonlyArray<Placement.Node>>
+  /** Extends a starter to use the whole cluster. */
+  readonly spread: (starter: Starter, options: DeployOptions) => Starter
+  /** Warns if the version's `minInstances` does not fit. */
+  readonly warnings: (manifest: Link.Version) => Effect.Effect<ReadonlyArray<string>>
+  /** Stops accepting placements and pre-warms this node's active functions on other nodes. */
+  readonly handOver: Effect.Effect<void>
+}>()("shoal/placement/Placer") {}
+
+const loadMs = 500
+const startMs = 15_000
+/** The longest that pre-warming may delay a deploy or a leave. */
+const prewarmMs = 7000
+const reconcileMs = 2000
+const remedy = "add nodes, raise --instances, or lower --memory or --min-instances"
+
+const attempt = <A, E>(request: Effect.Effect<A, E>, withinMs: number): Effect.Effect<A | undefined> =>
+  Effect.matchCause(Effect.timeout(request, withinMs), { onSuccess: (value) => value, onFailure: () => undefined })
+
+const connect = Effect.gen(function*() {
+  const cluster = yield* ClusterManager
+  const gateway = yield* LocalGateway
+  const clients = yield* Peers.clientsOf(PlacementRpc)
+  const { self } = yield* cluster.view
+  type Client = Effect.Success<ReturnType<typeof clients>>
+  const call = <A, E>(id: string, withinMs: number, request: (client: Client) => Effect.Effect<A, E>) =>
+    Effect.flatMap(cluster.view, ({ members }): Effect.Effect<A | undefined> => {
+      const member = members.find((each) => each.id === id)
+      const peer = member && PeerAddress.peerOf(member)
+      if (peer === undefined) return Effect.undefined
+      return attempt(Effect.scoped(Effect.flatMap(clients(peer), request)), withinMs)
+    })
+  const load = (id: string): Effect.Effect<Link.NodeLoad | null | undefined> =>
+    id === self ? attempt(gateway.load, loadMs) : call(id, loadMs, (client) => client.PlacementLoad())
+  const survey: Effect.Effect<ReadonlyArray<Placement.Node>> = Effect.gen(function*() {
+    const { lost, members } = yield* cluster.view
+    const reports = yield* Effect.forEach(
+      members.filter(({ id, meta, status }) =>
+        status === "alive" && id !== lost && FeatureLevel.supports(meta, FeatureLevel.v1)
+      ),
+      ({ id }) => Effect.map(load(id), (report) => report ? [{ ...report, id }] : []),
+      { concurrency: "unbounded" }
+    )
+    return reports.flat()
+  })
+  return {
+    self,
+    cluster,
+    gateway,
+    catalog: yield* Catalog,
+    /** Deploys in progress, by node. */
+    pending: new Map<string, number>(),
+    load,
+    survey,
+    start: (id: string, manifest: Link.Version, instances: number): Effect.Effect<Link.StartupResult | undefined> =>
+      id === self
+        ? gateway.start(manifest, instances)
+        : call(id, startMs, (client) => client.PlacementStart({ manifest, instances, holder: self })),
+    reserve: (id: string, reserved: Link.NodeLoad["reserved"]): Effect.Effect<void> =>
+      id === self ? gateway.reserve(reserved) : call(id, loadMs, (client) => client.PlacementReserve({ reserved }))
+  }
+})
+
+type Parts = Effect.Success<typeof connect>
+
+/** Chooses the node for a startup check, and prepares to match the live version's active instances. */
+const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Version, options: DeployOptions) {
+  const { catalog, cluster, pending, self, start } = parts
+  const record = Option.getOrUndefined(yield* catalog.describe(manifest.name))
+  const live = record && CatalogState.current(record, Manifest.live)?.version
+  const releases = new Map((yield* cluster.view).members.map(({ id, meta }) => [String(id), meta?.release]))
+  const nodes = (yield* parts.survey).filter((node) => !node.isFull)
+  // Staying on this node's release keeps a deploy from shifting traffic during an upgrade.
+  const eligible = nodes.filter(({ id }) => releases.get(id) === releases.get(self))
+  const warm = eligible.filter((node) => Placement.poolOf(node, live) !== undefined)
+  const best = nodes.find(({ id }) => id === options.node) ??
+    Placement.choose(warm.length > 0 ? warm : eligible, manifest, pending, self)
+  const id = best === undefined || options.node === self ? self : best.id
+  Placement.increment(pending, id)
+  const prewarm = Effect.forEach(options.goesLive ? nodes : [], (node) => {
+    const pool = Placement.poolOf(node, live)
+    const isNeeded = pool?.isActive === true && (node.id !== id || pool.instances > 1)
+    return isNeeded ? Effect.asVoid(start(node.id, manifest, pool.instances)) : Effect.void
+  }, { concurrency: "unbounded" })
+  return { id, prewarm: attempt(prewarm, prewarmMs) }
+})
+
+const spread = (parts: Parts, starter: Starter, options: DeployOptions): Starter => (manifest, publish) =>
+  Effect.flatMap(planDeploy(parts, manifest, options), ({ id, prewarm }) =>
+    starter(
+      manifest,
+      (tookMs, node) => Effect.andThen(prewarm, () => publish(tookMs, node)),
+      id === parts.self ? undefined : { node: id, check: parts.start(id, manifest, 1) }
+    ).pipe(Effect.ensuring(Effect.sync(() => Placement.increment(parts.pending, id, -1)))))
+
+const handOver = Effect.fnUntraced(function*({ catalog, gateway, load, self, start, survey }: Parts) {
+  const active = (yield* load(self))?.pools.filter((pool) => pool.isActive) ?? []
+  gateway.link = undefined
+  // During an upgrade, the gateway pre-warms its functions on the upgraded nodes instead.
+  if (active.length === 0 || gateway.isUpgrading) return
+  const nodes = yield* survey
+  const pending = new Map<string, number>()
+  const move = Effect.fnUntraced(function*({ instances, name, version }: Link.PoolLoad) {
+    const record = Option.getOrUndefined(yield* catalog.describe(name))
+    const manifest = record && CatalogState.manifestOf(record, version)
+    if (manifest === undefined) return
+    const target = Placement.replace(nodes, manifest, instances, pending)
+    if (target !== undefined) yield* start(target.id, manifest, target.instances)
+  })
+  yield* Effect.forEach(active.sort((a, b) => b.utilization - a.utilization), move, { concurrency: 8 })
+})
+
+/** Nodes report their own reservations, so a new master needs no state from the previous one. */
+const maintainMinimums = Effect.fnUntraced(function*({ cluster, gateway, reserve, survey }: Parts) {
+  let reported: ReadonlyMap<string, number> = new Map()
+  while (true) {
+    yield* gateway.hasMinimums.await
+    if ((yield* cluster.view).role === "master") {
+      const nodes = yield* survey
+      const plan = Placement.reserve(nodes, [...gateway.minimums.values()])
+      yield* Effect.forEach(nodes, ({ id, reserved }) => {
+        const counts = plan.nodes.get(id) ?? new Map<string, number>()
+        const isSame = counts.size === reserved.length && reserved.every(([name, count]) => counts.get(name) === count)
+        return isSame ? Effect.void : reserve(id, [...counts])
+      }, { concurrency: "unbounded" })
+      for (const [name, missing] of plan.missing) {
+        if (reported.has(name)) continue
+        const fields = { function: name, missing, remedy }
+        yield* Effect.annotateLogs(Effect.logWarning("not enough capacity for minInstances"), fields)
+      }
+      reported = plan.missing
+    }
+    yield* Effect.sleep(reconcileMs)
+  }
+})
+
+const warnings = Effect.fnUntraced(function*({ gateway, survey }: Parts, manifest: Link.Version) {
+  const { limits: { minInstances }, name } = manifest
+  if (minInstances === undefined) return []
+  const all = new Map(gateway.minimums).set(name, manifest)
+  const missing = Placement.reserve(yield* survey, [...all.values()]).missing.get(name)
+  return missing === undefined
+    ? []
+    : [`minInstances is ${minInstances}, but the cluster has room for only ${minInstances - missing}: ${remedy}`]
+})
+
+export const layer: Layer.Layer<Placer | LocalGateway, never, Catalog | ClusterManager | Peers.Peers> = Layer.effect(
+  Placer,
+  Effect.gen(function*() {
+    const parts = yield* connect
+    yield* Effect.forkScoped(maintainMinimums(parts))
+    return Placer.of({
+      survey: parts.survey,
+      spread: (starter, options) => spread(parts, starter, options),
+      warnings: (manifest) => warnings(parts, manifest),
+      handOver: attempt(handOver(parts), prewarmMs)
+    })
+  })
+).pipe(Layer.provideMerge(Layer.sync(LocalGateway, () => new Connection())))

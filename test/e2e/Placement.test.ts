@@ -1,0 +1,76 @@
+/** Tests placement, pre-warming and `minInstances` on real nodes. */
+import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
+import * as Path from "node:path"
+import type * as Schemas from "../../src/admin/Schemas.ts"
+import { ended, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
+
+let cluster: LocalCluster
+beforeAll(async () => {
+  cluster = await LocalCluster.start(4)
+})
+afterAll(() => cluster.stop())
+
+const entry = () => cluster.node("n2")
+
+const deploy = async (service: string, fields: object = {}): Promise<Schemas.Deployed> => {
+  const { body, status } = await entry().call("/system/functions", {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ service, bundle: btoa(`export default () => new Response("${service}")`), ...fields })
+  })
+  assert.strictEqual(status, 200, body)
+  return JSON.parse(body)
+}
+
+/** Lists the node of each instance of the live version. */
+const hosts = async (name: string): Promise<ReadonlyArray<string>> => {
+  const { load = [], version } = await entry().json<Schemas.Described>(`/system/functions/${name}`)
+  return load.flatMap((pool) => pool.version === version ? Array<string>(pool.instances).fill(pool.node) : [])
+}
+
+describe("placement", () => {
+  it("spreads deploys that arrive at one node, and serves their first calls warm", async () => {
+    const nodes = new Set<string | undefined>()
+    for (let i = 0; i < 8; i++) {
+      nodes.add((await deploy(`f${i}`)).started?.node)
+      assert.strictEqual((await entry().call(`/function/f${i}`)).headers["x-shoal-start"], "warm")
+    }
+    assert.strictEqual(nodes.size, 4)
+  })
+
+  it("pre-warms an active function before its node leaves", async () => {
+    const leaving = cluster.node("n4")
+    await deploy("moved", { node: "n4" })
+    assert.strictEqual((await leaving.call("/function/moved")).headers["x-shoal-node"], "n4")
+    leaving.kill("SIGTERM")
+    await ended(leaving)
+    assert.lengthOf(await hosts("moved"), 1)
+  })
+
+  it("keeps minInstances through a redeploy and the loss of the master, then releases them", async () => {
+    const limits = { minInstances: 2, idleMs: 1000 }
+    await deploy("kept", { limits, node: "n1" })
+    await waitUntil("two nodes run it", async () => new Set(await hosts("kept")).size === 2)
+    await deploy("kept", { limits, env: { VERSION: "2" } })
+    assert.lengthOf(await hosts("kept"), 2)
+    cluster.node("n1").kill("SIGKILL")
+    await waitUntil("the survivors run it", async () => (await hosts("kept")).join() === "n2,n3")
+    await cluster.settled(2)
+    await deploy("kept", { limits: { idleMs: 1000 } })
+    await waitUntil(
+      "all versions stop",
+      async () => (await entry().json<Schemas.Described>("/system/functions/kept")).load?.length === 0
+    )
+  })
+
+  it("runs as much of an oversized minimum as fits, and reports the shortfall", async () => {
+    const server = ["--server", entry().http]
+    const file = Path.join(import.meta.dirname, "functions/hello.ts")
+    const { stderr } = await shoal(["deploy", file, "--min-instances", "500", "--instances", "2", ...server])
+    assert.include(stderr, "minInstances is 500, but the cluster has room for only 4")
+    await waitUntil("four instances run", async () => (await hosts("hello")).length === 4)
+    const { stdout } = await shoal(["functions", "hello", ...server])
+    assert.match(stdout, /^n3 +\w{12} +2 +\d+% +0 +0 +0\.0 ms\n4 of at least 500/m)
+    assert.include((await entry().call("/metrics")).body, `shoal_function_instances{function="hello"} 2`)
+  })
+})
