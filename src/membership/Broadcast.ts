@@ -6,7 +6,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import type { MemberId } from "../swim/Member.ts"
+import type { Member, MemberId } from "../swim/Member.ts"
 
 // The public field `name` shadows `Error.name` in stack traces, so errors that have it end their message with their tag.
 
@@ -59,11 +59,12 @@ const causes = {
 export interface Broadcast<A> {
   readonly name: string
   readonly urgent: boolean
+  readonly compress?: boolean | undefined
   readonly key: (value: A) => string
   readonly invalidates: (value: A) => ReadonlyArray<string>
   readonly encode: (value: A) => Effect.Effect<Uint8Array, Schema.SchemaError>
-  /** Fails if the payload does not match the schema. */
-  readonly decode: (payload: Uint8Array) => Result.Result<A, Schema.SchemaError>
+  /** Fails if the payload does not match the schema. `name` is the name it was sent under. */
+  readonly decode: (payload: Uint8Array, name?: string) => Result.Result<A, Schema.SchemaError>
 }
 
 /** A received message. */
@@ -71,7 +72,7 @@ export interface Message<A> {
   readonly value: A
   /** The sender. */
   readonly origin: MemberId
-  /** True for a message sent with `send`, and false for a broadcast. */
+  /** True for a message sent with `send` or a `where` filter, and false for a gossiped broadcast. */
   readonly direct: boolean
 }
 
@@ -88,6 +89,16 @@ export interface Options<A, I> {
   readonly invalidates?: ((value: A) => ReadonlyArray<string>) | undefined
   /** Urgent messages are sent first, and are ordered only relative to each other. Default: false. */
   readonly urgent?: boolean | undefined
+  /** Compresses values of up to 16 KiB that would not otherwise fit in a datagram. They still fail with
+   * `MessageTooLarge` if a recipient does not support compression. Default: false. */
+  readonly compress?: boolean | undefined
+}
+
+/** Options for `Membership.broadcast`. */
+export interface Audience {
+  /** Selects the recipients among the live members. The message is sent directly to each, so other members never see
+   * it, and `key`, `invalidates` and `urgent` do not apply. The call waits until each has acknowledged it or is gone. */
+  readonly where?: ((member: Member) => boolean) | undefined
 }
 
 const utf8 = new TextEncoder()
@@ -112,6 +123,7 @@ export const define = <A, I>(options: Options<A, I>): Broadcast<A> => {
   return {
     name,
     urgent,
+    compress: options.compress,
     key: (value) => key === undefined ? "" : shortenKey(key(value)),
     invalidates: (value) => invalidates === undefined ? [] : invalidates(value).map(shortenKey),
     encode: (value) => Effect.map(encode(value), (encoded) => utf8.encode(encoded)),

@@ -11,6 +11,7 @@ import type * as Codec from "../wire/Codec.ts"
 import { binary } from "../wire/Codec.ts"
 import * as Saved from "../wire/Saved.ts"
 import * as Discovery from "./Discovery.ts"
+import type * as Identity from "./Identity.ts"
 
 export type { Saved } from "../wire/Saved.ts"
 
@@ -37,6 +38,8 @@ export const layerCodec = (codec: Codec.Codec): Layer.Layer<never> => Layer.succ
 export interface Options {
   /** This member's name, unique in the cluster, 1 to 128 bytes. Per node. */
   readonly name: string
+  /** A typed identity and its conflict rule, created with `Identity.define`. Default: none. Per node. */
+  readonly identity?: Identity.Local | undefined
   /** Distinguishes restarts of the same member. 1 to 2^48 - 1. Default: random. Per node. */
   readonly bootId?: Member.BootId | undefined
   /** The cluster name, 1 to 64 bytes. Members with a different label are rejected. Default: "shoal". */
@@ -89,8 +92,10 @@ export interface Options {
   /** How many changes to buffer per reader. A reader that falls further behind receives a new snapshot. 1024. Per
    * node. */
   readonly changesBuffer?: number | undefined
-  /** The maximum size of a state exchange in each direction, in bytes. 32 MiB. Per node. */
+  /** The maximum size of a state exchange in each direction, in uncompressed bytes. 32 MiB. Per node. */
   readonly maxStreamBytes?: number | undefined
+  /** Whether to use compression with peers that support it. Default: true. Per node. */
+  readonly compression?: boolean | undefined
   /** The timeout for opening a stream. 1 s (wan 3 s). Per node. */
   readonly dialTimeout?: Duration.Input | undefined
 }
@@ -114,6 +119,8 @@ export interface Config {
   readonly changesBuffer: number
   readonly maxStreamBytes: number
   readonly dialTimeoutMs: number
+  readonly identity?: Identity.Local | undefined
+  readonly compression?: boolean | undefined
 }
 
 const presets: Record<Profile, Params.Params> = { lan: Params.lan, wan: Params.wan, local: Params.local }
@@ -168,10 +175,8 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
   }
   const seeds = Discovery.parseSeeds(options.join ?? [])
   if (Result.isFailure(seeds)) return invalid("join", seeds.failure.message)
-  const metadata = options.metadata ?? new Uint8Array(0)
-  if (metadata.length > Member.maxMeta) {
-    return invalid("metadata", `must be at most ${Member.maxMeta} bytes, not ${metadata.length}`)
-  }
+  const metadata = resolveMetadata(options)
+  if (Result.isFailure(metadata)) return Result.fail(metadata.failure)
   const restore = options.restore === undefined ? undefined : Saved.decode(options.restore)
   if (restore !== undefined && Result.isFailure(restore)) return invalid("restore", restore.failure)
   const params = resolveParams(options, preset)
@@ -194,7 +199,9 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
     bind: bind.success,
     advertise: advertise?.success,
     seeds: seeds.success,
-    metadata,
+    metadata: metadata.success,
+    identity: options.identity,
+    compression: options.compression,
     restore: restore?.success,
     params: params.success,
     mailbox,
@@ -202,6 +209,22 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
     maxStreamBytes,
     dialTimeoutMs
   })
+}
+
+const resolveMetadata = (
+  { identity, metadata = new Uint8Array(0) }: Options
+): Result.Result<Uint8Array, InvalidConfig> => {
+  const field = identity === undefined ? "metadata" : "identity"
+  const attach = identity?.attach
+  if (attach !== undefined && Result.isFailure(attach)) {
+    return Result.fail(new InvalidConfig({ field, problem: attach.failure }))
+  }
+  const bytes = attach?.success(metadata) ?? metadata
+  if (bytes.length <= Member.maxMeta) return Result.succeed(bytes)
+  const unit = identity === undefined ? "bytes" : "bytes including tags and metadata"
+  return Result.fail(
+    new InvalidConfig({ field, problem: `must be at most ${Member.maxMeta} ${unit}, not ${bytes.length}` })
+  )
 }
 
 /** The options that can be changed at runtime. */

@@ -9,22 +9,24 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import { maxItems } from "../swim/Items.ts"
 import { copy, maxMeta, type Member, type MemberId, StatusSchema } from "../swim/Member.ts"
-import { maxItemBytes, maxKeyBytes } from "../swim/Message.ts"
+import { maxItemBytes, maxKeyBytes, State } from "../swim/Message.ts"
 import type { Params } from "../swim/Params.ts"
 import { maxSeeds } from "../swim/Recovery.ts"
 import * as Swim from "../swim/Swim.ts"
+import { isValid } from "../wire/Codec.ts"
 import * as Saved from "../wire/Saved.ts"
 import type * as Broadcast from "./Broadcast.ts"
 import type * as Changes from "./Changes.ts"
 import * as Config from "./Config.ts"
 import * as Discovery from "./Discovery.ts"
-import * as MessageSender from "./MessageSender.ts"
+import { MessageSender } from "./MessageSender.ts"
 import type * as Metrics from "./Metrics.ts"
 import * as Shell from "./Shell.ts"
 import type * as Traffic from "./Traffic.ts"
@@ -35,7 +37,7 @@ export { InvalidAddress, TooManySeeds } from "./Discovery.ts"
 export type { Statistics } from "./Metrics.ts"
 export type { Exchanged } from "./Traffic.ts"
 
-/** An older live member at `address` already uses this name, so the cluster does not accept this member. Exit with
+/** A live member at `address` has a better claim to this name, so the cluster does not accept this member. Exit with
  * code 1 and restart under a different name. */
 export class NameConflict extends Schema.TaggedError<NameConflict>()("NameConflict", {
   name: Schema.String,
@@ -63,6 +65,13 @@ export class NotFailed extends Schema.TaggedError<NotFailed>()("NotFailed", {
     return this.status === undefined
       ? `no member is named "${this.name}" (${this._tag})`
       : `"${this.name}" is ${this.status}, and only failed members can be forgotten (${this._tag})`
+  }
+}
+
+/** The entry at `index` in a list passed to `merge` is invalid. Nothing was merged. Fix or remove it and retry. */
+export class InvalidMember extends Schema.TaggedError<InvalidMember>()("InvalidMember", { index: Schema.Finite }) {
+  override get message(): string {
+    return `cannot merge the member at index ${this.index}: a field is missing or out of range; compare it with an entry of \`members\``
   }
 }
 
@@ -100,6 +109,12 @@ export class Membership extends Context.Service<Membership, {
   readonly join: (
     seeds: ReadonlyArray<string>
   ) => Effect.Effect<void, Discovery.InvalidAddress | Discovery.TooManySeeds | HasLeft>
+  /** Merges member states from an outside source, such as a registry. Stale entries are ignored, and a live member
+   * that is listed as dead gets the chance to refute. Changes are gossiped unless `gossip` is false. */
+  readonly merge: (
+    members: ReadonlyArray<Member>,
+    options?: { readonly gossip?: boolean | undefined }
+  ) => Effect.Effect<void, InvalidMember | HasLeft>
   /** Leaves the cluster gracefully and stops the member. Waits up to `leaveTimeout` for three peers to acknowledge.
    * Safe to call more than once. Rebuild the layer to rejoin. */
   readonly leave: Effect.Effect<void>
@@ -118,15 +133,16 @@ export class Membership extends Context.Service<Membership, {
   /** Completes on first contact with a peer. Completes immediately if there is no one to contact: there are no
    * seeds, all seeds point to this member, or `rejoinFor` has elapsed for all restored members. */
   readonly ready: Effect.Effect<void>
-  /** Fails if an older live member has the same name, and dies if membership hits a defect. It never succeeds, so
+  /** Fails if this member loses its name to another, and dies if membership hits a defect. It never succeeds, so
    * race it against your program. */
   readonly conflict: Effect.Effect<never, NameConflict>
   /** Sends a message to all current members, including this one. Messages are ordered per sender, and lost ones are
    * retransmitted for up to a minute. A member that still misses one gets a new snapshot in `changes`. Waits while
-   * the queue is full. */
+   * the queue is full. Pass `where` to restrict the recipients. */
   readonly broadcast: <A>(
     definition: Broadcast.Broadcast<A>,
-    value: A
+    value: A,
+    audience?: Broadcast.Audience
   ) => Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError>
   /** Sends a message to one member and waits for its acknowledgment. */
   readonly send: <A>(
@@ -183,13 +199,16 @@ const make = Effect.fnUntraced(function*(
       }))
   })
   let announced = config.metadata
-  const announce = (meta: Uint8Array) =>
+  const attach = config.identity && Result.getOrUndefined(config.identity.attach)
+  const announce = (given: Uint8Array) =>
     Effect.suspend(() => {
+      const meta = attach?.(given) ?? given
       if (meta.length > maxMeta) return new TooLarge({ what: "metadata", bytes: meta.length, limit: maxMeta })
       announced = meta.slice()
       return command({ _tag: "SetMeta", meta: announced })
     })
   const self = () => copy({ ...Swim.self(swim), meta: announced }) // `SetMeta` may still be queued
+  const { broadcast, send } = new MessageSender(shell)
   return Membership.of({
     label: config.label,
     self: Effect.sync(self),
@@ -217,8 +236,9 @@ const make = Effect.fnUntraced(function*(
       Deferred.await(signals.conflict),
       (other) => new NameConflict({ name: other.id, address: Transport.formatAddress(other.address) })
     ),
-    broadcast: MessageSender.broadcast(shell),
-    send: MessageSender.send(shell),
+    broadcast,
+    send,
+    merge: merge(shell),
     messages: (definition) => shell.messages.read(definition),
     saved: Effect.map(
       Clock.currentTimeMillis,
@@ -234,6 +254,18 @@ const make = Effect.fnUntraced(function*(
 
 const leaveMarginMs = 1000
 
+const merge = ({ ask, swim }: Shell.Shell): Membership["Service"]["merge"] =>
+  Effect.fnUntraced(function*(members, options) {
+    const isState = Schema.is(State)
+    const index = members.findIndex((member) => {
+      const state = { ...member, _tag: "State", age: 0 }
+      return !isState(state) || !isValid(state)
+    })
+    if (index >= 0) return yield* new InvalidMember({ index })
+    const refused = yield* ask({ _tag: "Merge", members: members.map(copy), gossip: options?.gossip ?? true })
+    if (refused === "stopped") return yield* new HasLeft({ name: Swim.self(swim).id })
+  })
+
 const setItem = ({ ask, post, swim }: Shell.Shell): Membership["Service"]["setItem"] =>
   Effect.fnUntraced(function*(key, value) {
     const bytes = new TextEncoder().encode(key).length
@@ -248,11 +280,11 @@ const setItem = ({ ask, post, swim }: Shell.Shell): Membership["Service"]["setIt
   })
 
 /** Applies one call at a time, because each builds on the settings of the previous one. */
-const configure = ({ ask, swim }: Shell.Shell): Membership["Service"]["configure"] => {
+const configure = ({ ask, forced, swim }: Shell.Shell): Membership["Service"]["configure"] => {
   const lock = Semaphore.makeUnsafe(1)
   return (settings) =>
     Effect.suspend(() => Effect.fromResult(Config.change(Swim.params(swim), settings))).pipe(
-      Effect.flatMap((params) => ask({ _tag: "Configure", params })),
+      Effect.flatMap((params) => ask({ _tag: "Configure", params: { ...params, ...forced } })),
       Effect.asVoid,
       lock.withPermits(1)
     )

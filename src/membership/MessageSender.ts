@@ -2,14 +2,23 @@
 import * as Effect from "effect/Effect"
 import type * as Schema from "effect/Schema"
 import * as Semaphore from "effect/Semaphore"
-import type { MemberId } from "../swim/Member.ts"
-import { type Broadcast, MessageTooLarge, Undelivered } from "./Broadcast.ts"
+import { compressionProbe, fits } from "../swim/Direct.ts"
+import { copy, isActive, type Member, type MemberId } from "../swim/Member.ts"
+import { userLimit } from "../swim/Spread.ts"
+import * as Swim from "../swim/Swim.ts"
+import * as Compression from "../wire/Compression.ts"
+import { type Audience, type Broadcast, MessageTooLarge, Undelivered } from "./Broadcast.ts"
 import type { Shell } from "./Shell.ts"
 
 type Failure = MessageTooLarge | Undelivered | Schema.SchemaError
 
 /** The delay before retrying when the queue is full. */
 const retryMs = 20
+/** Limits concurrent filtered broadcasts, to stay within each recipient's queue. */
+const maxFiltered = 128
+
+/** Undefined on success, or the reason for the failure. */
+type Outcome = Effect.Effect<string | undefined>
 
 const failure = (name: string, bytes: number, refused: string): MessageTooLarge | Undelivered => {
   switch (refused) {
@@ -27,39 +36,105 @@ const failure = (name: string, bytes: number, refused: string): MessageTooLarge 
   }
 }
 
-export const broadcast = (shell: Shell) => {
-  const turn = Semaphore.makeUnsafe(1)
-  return Effect.fnUntraced(function*<A>(definition: Broadcast<A>, value: A): Effect.fn.Return<void, Failure> {
+const livePeers = ({ swim }: Shell): ReadonlyArray<Member> =>
+  Swim.members(swim).slice(1).filter(({ status }) => isActive(status))
+
+/** Tries every member and returns the first failure, ignoring members that are gone. */
+const fanOut = (members: ReadonlyArray<Member>, send: (member: Member) => Outcome): Outcome =>
+  Effect.map(
+    Effect.forEach(members, send, { concurrency: 256 }),
+    (all) => all.find((refused) => refused !== undefined && refused !== "member-gone" && refused !== "unknown-member")
+  )
+
+export class MessageSender {
+  private readonly shell: Shell
+  /** Keeps broadcasts in order while one is waiting for queue space. */
+  private readonly turn = Semaphore.makeUnsafe(1)
+  private readonly filtered = Semaphore.makeUnsafe(maxFiltered)
+  /** The boot IDs of the members that have confirmed that they support compression. */
+  private readonly capable = new Map<MemberId, number>()
+
+  constructor(shell: Shell) {
+    this.shell = shell
+  }
+
+  readonly broadcast = <A>(definition: Broadcast<A>, value: A, audience?: Audience): Effect.Effect<void, Failure> =>
+    withPayload(definition, value, (payload) =>
+      audience?.where === undefined
+        ? this.gossip(definition, value, payload)
+        : this.multicast(definition, payload, audience.where))
+
+  readonly send = <A>(to: MemberId, definition: Broadcast<A>, value: A): Effect.Effect<void, Failure> =>
+    withPayload(definition, value, (payload) => this.unicast(to, definition, payload))
+
+  private gossip<A>(definition: Broadcast<A>, value: A, payload: Uint8Array): Outcome {
+    const { shell, turn } = this
     const { invalidates, key, name, urgent } = definition
-    const payload = yield* definition.encode(value)
-    const command = {
-      _tag: "Broadcast",
-      kind: name,
-      key: key(value),
-      payload,
-      urgent,
-      invalidates: invalidates(value)
-    } as const
-    // The lock keeps broadcasts in order while one is waiting for queue space.
-    const refused = yield* turn.withPermits(1)(Effect.gen(function*() {
-      while (true) {
-        const refused = yield* shell.ask(command)
-        if (refused !== "broadcast-queue-full") return refused
-        yield* Effect.sleep(retryMs)
-      }
+    const command = { _tag: "Broadcast", kind: name, key: key(value), urgent, invalidates: invalidates(value) } as const
+    const send = (payload: Uint8Array) =>
+      turn.withPermits(1)(Effect.gen(function*() {
+        while (true) {
+          const refused = yield* shell.ask({ ...command, payload })
+          if (refused !== "broadcast-queue-full") return refused
+          yield* Effect.sleep(retryMs)
+        }
+      }))
+    if (definition.compress !== true) return send(payload)
+    return this.orCompressed(payload, send, () => fanOut(livePeers(shell), ({ id }) => this.negotiate(id)))
+  }
+
+  private multicast<A>(definition: Broadcast<A>, payload: Uint8Array, where: (member: Member) => boolean): Outcome {
+    return this.filtered.withPermits(1)(Effect.suspend(() => {
+      const members = [Swim.self(this.shell.swim), ...livePeers(this.shell)].filter((member) => where(copy(member)))
+      const send = (payload: Uint8Array) =>
+        // Check the size first, so that an oversized message reaches no recipient at all.
+        members.every((member) => fits(this.shell.swim, member, definition.name, payload))
+          ? fanOut(members, ({ id }) => this.direct(id, definition.name, payload))
+          : Effect.succeed("oversized")
+      if (definition.compress !== true) return send(payload)
+      return this.orCompressed(payload, send, () => fanOut(members, ({ id }) => this.negotiate(id)))
     }))
-    if (refused !== undefined) return yield* failure(name, payload.length, refused)
-  })
+  }
+
+  private unicast<A>(to: MemberId, { compress, name }: Broadcast<A>, payload: Uint8Array): Outcome {
+    const send = (payload: Uint8Array) => this.direct(to, name, payload)
+    return compress === true ? this.orCompressed(payload, send, () => this.negotiate(to)) : send(payload)
+  }
+
+  private direct(to: MemberId, kind: string, payload: Uint8Array): Outcome {
+    const { messages, post } = this.shell
+    return messages.outcome((token) => post({ _tag: "Command", command: { _tag: "Send", to, token, kind, payload } }))
+  }
+
+  /** Sends a payload, and falls back to compressing it if it is too large. */
+  private orCompressed(payload: Uint8Array, send: (payload: Uint8Array) => Outcome, negotiate: () => Outcome): Outcome {
+    return Effect.gen({ self: this }, function*() {
+      const refused = payload.length > userLimit(this.shell.swim) ? "oversized" : yield* send(payload)
+      if (refused !== "oversized" && refused !== "oversized-broadcast") return refused
+      const packed = Compression.pack(this.shell.compression, payload)
+      return packed === undefined ? refused : (yield* negotiate()) ?? (yield* send(packed))
+    })
+  }
+
+  /** Checks that a member supports compression, and remembers a positive response until the member restarts. */
+  private negotiate(id: MemberId): Outcome {
+    const { capable, shell: { swim } } = this
+    const bootId = Swim.member(swim, id)?.bootId ?? -1
+    if (capable.get(id) === bootId) return Effect.undefined
+    return Effect.map(this.direct(id, compressionProbe, new Uint8Array(0)), (refused) => {
+      if (capable.size >= Swim.params(swim).maxMembers) capable.clear()
+      if (refused === undefined) capable.set(id, bootId)
+      return refused
+    })
+  }
 }
 
-export const send = (shell: Shell) =>
-  Effect.fnUntraced(
-    function*<A>(to: MemberId, definition: Broadcast<A>, value: A): Effect.fn.Return<void, Failure> {
-      const { name } = definition
-      const payload = yield* definition.encode(value)
-      const refused = yield* shell.messages.outcome((token) =>
-        shell.post({ _tag: "Command", command: { _tag: "Send", to, token, kind: name, payload } })
-      )
-      if (refused !== undefined) return yield* failure(name, payload.length, refused)
-    }
-  )
+const withPayload = Effect.fnUntraced(function*<A>(
+  definition: Broadcast<A>,
+  value: A,
+  send: (payload: Uint8Array) => Outcome
+): Effect.fn.Return<void, Failure> {
+  const payload = yield* definition.encode(value)
+  const refused = yield* send(payload)
+  if (refused !== undefined) return yield* failure(definition.name, payload.length, refused)
+})

@@ -10,10 +10,12 @@ import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import type { MemberId } from "../swim/Member.ts"
 import type * as Swim from "../swim/Swim.ts"
+import * as Compression from "../wire/Compression.ts"
 import * as Broadcast from "./Broadcast.ts"
 import type { Counters } from "./Metrics.ts"
 
 interface Delivery {
+  readonly kind: string
   readonly origin: MemberId
   readonly payload: Uint8Array
   readonly direct: boolean
@@ -25,20 +27,22 @@ export class Messages {
   private readonly readers = new Map<string, Set<Reader>>()
   private readonly outcomes = new Map<number, Deferred.Deferred<string | undefined>>()
   private readonly counters: Counters
+  private readonly compression: Compression.Compression | undefined
   private tokens = 0
   private final: Cause.Cause<Cause.Done> | undefined = undefined
 
-  constructor(counters: Counters) {
+  constructor(counters: Counters, compression?: Compression.Compression) {
+    this.compression = compression
     this.counters = counters
   }
 
   publish(event: Swim.Event): void {
     if (event._tag === "Delivered") {
       const { kind, origin, payload } = event.broadcast
-      this.deliver(kind, { origin, payload, direct: false })
+      this.deliver({ kind, origin, payload, direct: false })
     } else if (event._tag === "Received") {
       const { from, kind, payload } = event.message
-      this.deliver(kind, { origin: from, payload, direct: true })
+      this.deliver({ kind, origin: from, payload, direct: true })
     } else if (event._tag === "Sent") {
       const outcome = this.outcomes.get(event.token)
       this.outcomes.delete(event.token)
@@ -46,14 +50,15 @@ export class Messages {
     }
   }
 
-  private deliver(kind: string, delivery: Delivery): void {
-    const readers = this.readers.get(kind)
-    if (readers === undefined) {
-      this.counters.messagesSkipped++
-      return
-    }
-    this.counters.messagesDelivered++
-    for (const queue of readers) {
+  private deliver(delivery: Delivery): void {
+    if (this.readers.has(delivery.kind) || this.readers.has("")) this.counters.messagesDelivered++
+    else this.counters.messagesSkipped++
+    this.offer(delivery.kind, delivery)
+    if (delivery.kind !== "") this.offer("", delivery)
+  }
+
+  private offer(kind: string, delivery: Delivery): void {
+    for (const queue of this.readers.get(kind) ?? []) {
       if (Queue.offerUnsafe(queue, delivery)) continue
       const waiting = Queue.sizeUnsafe(queue)
       Queue.failCauseUnsafe(queue, Cause.fail(new Broadcast.SlowReader({ name: kind, waiting })))
@@ -76,7 +81,7 @@ export class Messages {
       )
     })
 
-  /** Subscribes to future messages of one type. */
+  /** Subscribes to future messages of one type, or of every type if the definition's name is empty. */
   read<A>(definition: Broadcast.Broadcast<A>): Stream.Stream<Broadcast.Message<A>, Broadcast.SlowReader> {
     const subscribe = Effect.gen({ self: this }, function*() {
       const capacity = yield* Broadcast.ReaderCapacity
@@ -89,8 +94,8 @@ export class Messages {
       return Stream.fromQueue(queue)
     })
     return Stream.unwrap(subscribe).pipe(
-      Stream.map(({ direct, origin, payload }): ReadonlyArray<Broadcast.Message<A>> => {
-        const decoded = definition.decode(payload)
+      Stream.map(({ direct, kind, origin, payload }): ReadonlyArray<Broadcast.Message<A>> => {
+        const decoded = definition.decode(Compression.unpack(this.compression, payload), kind)
         if (Result.isSuccess(decoded)) return [{ value: decoded.success, origin, direct }]
         this.counters.reject("malformed-user-message")
         return []

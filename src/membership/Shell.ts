@@ -15,6 +15,7 @@ import * as Scope from "effect/Scope"
 import * as Member from "../swim/Member.ts"
 import { maxSeeds } from "../swim/Recovery.ts"
 import * as Swim from "../swim/Swim.ts"
+import type { Compression } from "../wire/Compression.ts"
 import * as Envelope from "../wire/Envelope.ts"
 import * as Packet from "../wire/Packet.ts"
 import * as Saved from "../wire/Saved.ts"
@@ -24,6 +25,7 @@ import * as Alarm from "./Alarm.ts"
 import { Changes } from "./Changes.ts"
 import { ClockJumps } from "./ClockJumps.ts"
 import { type Config, InvalidConfig, WireCodec } from "./Config.ts"
+import { DatagramStreams } from "./DatagramStreams.ts"
 import * as Discovery from "./Discovery.ts"
 import { Keyring } from "./Keyring.ts"
 import { LogThrottle } from "./LogThrottle.ts"
@@ -32,13 +34,16 @@ import * as Metrics from "./Metrics.ts"
 import * as RebindingSocket from "./RebindingSocket.ts"
 import * as Reports from "./Reports.ts"
 import * as Sealing from "./Sealing.ts"
-import { Streams } from "./Streams.ts"
+import { type Options as StreamOptions, Streams } from "./Streams.ts"
 import { Traffic } from "./Traffic.ts"
 import * as Transport from "./Transport.ts"
 
 /** The internals of a running member, which `Membership` wraps. */
 export interface Shell {
   readonly swim: Swim.Swim
+  readonly compression: Compression | undefined
+  /** Parameters that the transport dictates, whatever the settings say. */
+  readonly forced: Partial<Config["params"]>
   readonly changes: Changes
   readonly counters: Metrics.Counters
   readonly statistics: () => Metrics.Statistics
@@ -73,21 +78,17 @@ export const make = Effect.fnUntraced(function*(config: Config) {
   const mailbox = yield* Queue.bounded<Mail, Cause.Done>(config.mailbox)
   const post = postTo(mailbox)
   const counters = new Metrics.Counters()
-  const { complain, packet, ...framed } = yield* makeWire(config, transport, clock)
-  const streams = new Streams({
-    transport,
-    ...framed,
-    complain,
-    counters,
+  const wire = yield* makeWire(config, transport, clock)
+  const { complain, compression, forced, packet } = wire
+  const swim = yield* makeCore(config, clock, wire, sockets.address)
+  const fork = yield* FiberSet.makeRuntime().pipe(Scope.provide(running))
+  const { pull, streams } = yield* makeStreams(config, { sockets, swim, wire }, {
     clock,
-    fork: yield* FiberSet.makeRuntime().pipe(Scope.provide(running)),
-    maxStreams: config.params.maxStreams,
-    maxBytes: config.maxStreamBytes,
-    timeoutMs: config.params.streamTimeout,
-    openTimeoutMs: config.dialTimeoutMs,
-    post
+    counters,
+    fork,
+    post,
+    transport
   })
-  const swim = yield* makeCore(config, clock, packet, sockets.address)
   const changes = new Changes({
     capacity: config.changesBuffer,
     snapshot: () => ({
@@ -96,7 +97,7 @@ export const make = Effect.fnUntraced(function*(config: Config) {
       items: Swim.items(swim).map(({ key, value }) => ({ key, value: value.slice() }))
     })
   })
-  const messages = new Messages(counters)
+  const messages = new Messages(counters, compression)
   const traffic = new Traffic()
   const actor = new Actor({
     swim,
@@ -120,6 +121,7 @@ export const make = Effect.fnUntraced(function*(config: Config) {
     mailbox,
     messages,
     post,
+    pull,
     running,
     signals,
     sockets,
@@ -127,6 +129,8 @@ export const make = Effect.fnUntraced(function*(config: Config) {
   })
   const shell: Shell = {
     swim,
+    compression,
+    forced,
     changes,
     counters,
     messages,
@@ -146,6 +150,34 @@ export const make = Effect.fnUntraced(function*(config: Config) {
   }
   yield* registerMetrics(shell, mailbox, sockets)
   return shell
+})
+
+/** Sets up state exchanges, which share the gossip socket if the transport has no streams. `pull` reads gossip. */
+const makeStreams = Effect.fnUntraced(function*(
+  config: Config,
+  { sockets, swim, wire }: { readonly sockets: Sockets; readonly swim: Swim.Swim; readonly wire: Wire },
+  shared: Pick<StreamOptions, "clock" | "counters" | "fork" | "post" | "transport">
+) {
+  const random = yield* Random.Random
+  const emulated: DatagramStreams | undefined = sockets.listener !== undefined ? undefined : new DatagramStreams({
+    ...shared,
+    socket: sockets.datagrams,
+    sealing: wire.sealing,
+    random: () => random.nextDoubleUnsafe(),
+    params: () => Swim.params(swim),
+    accept: (socket, remote) => streams.accept(socket, remote)
+  })
+  const streams: Streams = new Streams({
+    ...shared,
+    ...wire,
+    transport: emulated ?? shared.transport,
+    compression: wire.compression?.name,
+    maxStreams: config.params.maxStreams,
+    maxBytes: config.maxStreamBytes,
+    timeoutMs: config.params.streamTimeout,
+    openTimeoutMs: config.dialTimeoutMs
+  })
+  return { streams, pull: (emulated ?? sockets.datagrams).pull }
 })
 
 const registerMetrics = (
@@ -192,6 +224,8 @@ const contact = Effect.fnUntraced(function*(
   else if (seeds.length > 0) yield* post({ _tag: "Command", command: { _tag: "Join", seeds } })
 })
 
+type Wire = Effect.Success<ReturnType<typeof makeWire>>
+
 /** Builds the packet and stream formats, and a throttled logger for rejected input. */
 const makeWire = Effect.fnUntraced(function*(
   config: Config,
@@ -201,9 +235,14 @@ const makeWire = Effect.fnUntraced(function*(
   const codec = yield* WireCodec
   const label = Envelope.label(config.label)
   const throttle = new LogThrottle()
+  const sealing = yield* sealingOf(label, transport)
+  const compression = config.compression === false ? undefined : transport.compression
   return {
-    packet: Sealing.around(Packet.make(codec), yield* sealingOf(label, transport)),
-    framing: Sealing.greeted(StreamFrame.make(codec), label),
+    sealing,
+    compression,
+    forced: transport.datagramOnly === true ? { streamPing: false } : {},
+    packet: Sealing.around(Packet.make(codec), sealing),
+    framing: Sealing.greeted(StreamFrame.make(codec, compression, config.maxStreamBytes), label),
     greeting: Envelope.greeting(label),
     complain: (reason: string, from: Member.Address): Effect.Effect<void> =>
       throttle.due(from.host, Alarm.monotonicMillis(clock)) ? Reports.logRejection(reason, from) : Effect.void
@@ -244,6 +283,7 @@ interface Parts {
   readonly mailbox: Queue.Queue<Mail, Cause.Done>
   readonly messages: Messages
   readonly post: (mail: Mail) => Effect.Effect<void>
+  readonly pull: Transport.Datagrams["pull"]
   readonly running: Scope.Closeable
   readonly signals: Reports.Signals
   readonly sockets: Sockets
@@ -261,8 +301,13 @@ const launch = Effect.fnUntraced(function*(parts: Parts): Effect.fn.Return<Effec
   const send = sendWith(datagrams, { counters: parts.counters, fork: yield* FiberSet.runtime(sends)() })
   yield* FiberSet.run(loops, FiberSet.join(sends))
   yield* FiberSet.run(loops, runActor({ ...parts, alarm, send }))
-  yield* FiberSet.run(loops, read(datagrams, post))
-  yield* FiberSet.run(loops, listener.run((socket, remote) => streams.accept(socket, remote)))
+  yield* FiberSet.run(loops, read(parts.pull, post))
+  if (listener !== undefined) {
+    yield* FiberSet.run(
+      loops,
+      listener.run((socket, remote) => streams.accept(socket, remote))
+    )
+  }
   yield* supervise(loops, parts)
   const ended = Effect.sync(() => {
     changes.end(done)
@@ -307,7 +352,7 @@ const close = (running: Scope.Closeable): Effect.Effect<void> =>
 const sealingOf = Effect.fnUntraced(function*(label: Envelope.Label, transport: Transport.Transport["Service"]) {
   const keyring = yield* Effect.serviceOption(Keyring)
   if (keyring._tag === "None") return Sealing.clear(label)
-  if (transport.secured !== true) {
+  if (transport.secured !== true && transport.datagramOnly !== true) {
     return yield* new InvalidConfig({
       field: "transport",
       problem: "must encrypt its streams when there is a cluster key"
@@ -320,7 +365,7 @@ const sealingOf = Effect.fnUntraced(function*(label: Envelope.Label, transport: 
 const makeCore = Effect.fnUntraced(function*(
   config: Config,
   clock: Clock.Clock,
-  packet: Packet.Packet,
+  { compression, forced, packet }: Wire,
   bound: Member.Address
 ) {
   const { advertise } = config
@@ -332,7 +377,9 @@ const makeCore = Effect.fnUntraced(function*(
       address: advertise === undefined ? bound : { host: advertise.host, port: advertise.port || bound.port },
       meta: config.metadata.slice()
     },
-    params: config.params,
+    params: { ...config.params, ...forced },
+    precedence: config.identity?.precedence,
+    compression: compression?.name,
     seed: yield* Random.nextIntBetween(0, 0xffffffff),
     now: Alarm.monotonicMillis(clock),
     sizeOf: packet.sizeOf,
@@ -342,7 +389,7 @@ const makeCore = Effect.fnUntraced(function*(
 
 interface Sockets {
   readonly datagrams: RebindingSocket.RebindingSocket
-  readonly listener: Transport.Listener
+  readonly listener: Transport.Listener | undefined
   readonly address: Member.Address
 }
 
@@ -358,7 +405,7 @@ const open = Effect.fnUntraced(function*(
       Effect.gen(function*() {
         const datagrams = yield* RebindingSocket.open(transport, config.bind)
         // Reuse the bound address, so that a host name cannot resolve to two different IPs.
-        const listener = yield* transport.listen(datagrams.address)
+        const listener = transport.datagramOnly === true ? undefined : yield* transport.listen(datagrams.address)
         return { datagrams, listener, address: datagrams.address }
       }).pipe(Scope.provide(both))
     )
@@ -372,10 +419,10 @@ const open = Effect.fnUntraced(function*(
 
 /** Reads datagrams into the mailbox. While the mailbox is full, the socket buffers them and eventually drops them. */
 const read = (
-  datagrams: Transport.Datagrams,
+  pull: Transport.Datagrams["pull"],
   post: (mail: Mail) => Effect.Effect<void>
 ): Effect.Effect<never, Transport.TransportError> =>
-  datagrams.pull.pipe(
+  pull.pipe(
     Effect.flatMap((batch) => post({ _tag: "Datagrams", batch })),
     Effect.forever({ disableYield: true })
   )

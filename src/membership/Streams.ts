@@ -35,6 +35,8 @@ interface Connection {
   /** Undefined until the connection is open. */
   writer: Socket.Writer | undefined
   writing: boolean
+  /** True once the peer has offered our compression algorithm. */
+  compress: boolean
   /** True once this side has finished queuing frames. */
   ended: boolean
   /** True once the peer has finished sending. */
@@ -46,7 +48,9 @@ interface Connection {
 }
 
 export interface Options {
-  readonly transport: Transport["Service"]
+  readonly transport: Pick<Transport["Service"], "dial">
+  /** The name of the compression algorithm that `framing` supports. */
+  readonly compression?: string | undefined
   readonly framing: StreamFrame
   /** The bytes that both sides send first on every stream. */
   readonly greeting: Uint8Array
@@ -124,8 +128,10 @@ export class Streams {
   send(id: number, messages: ReadonlyArray<Message>, end: boolean): void {
     const connection = this.connections.get(id)
     if (connection === undefined || connection.ended) return // already closed; `finish` notifies the core
-    const { framing } = this.options
-    if (messages.length > 0) this.queue(connection, framing.encode(messages))
+    const { compression, framing } = this.options
+    const [first] = messages
+    const batch = compression !== undefined && isOpening(first) ? messages.with(0, { ...first, compression }) : messages
+    if (batch.length > 0) this.queue(connection, framing.encode(batch, connection.compress))
     if (end) {
       this.queue(connection, framing.end)
       connection.ended = true
@@ -211,6 +217,7 @@ export class Streams {
         queued: 0,
         writer: undefined,
         writing: false,
+        compress: false,
         ended: false,
         remoteEnded: false,
         broken: undefined,
@@ -265,6 +272,8 @@ export class Streams {
         received += chunk.length
         broken ??= received > maxBytes ? "stream-too-large" : decoder.push(chunk, messages)
       }
+      const [first] = messages
+      if (isOpening(first)) connection.compress = first.compression === this.options.compression
       if (messages.length > 0) yield* post({ _tag: "StreamReceived", stream: connection.id, messages })
       if (broken !== undefined) {
         counters.reject(broken)
@@ -294,6 +303,10 @@ export class Streams {
   }
 }
 
+/** Each side offers compression in its first message of an exchange. */
+const isOpening = (message: Message | undefined): message is Extract<Message, { _tag: "SyncDigest" | "SyncBuckets" }> =>
+  message?._tag === "SyncDigest" || message?._tag === "SyncBuckets"
+
 const isHandshake = Schema.is(HandshakeFailed)
 
 /** Maps the OS error code of a failed connection attempt to a reason. */
@@ -304,6 +317,8 @@ const dialFailureReason = (cause: unknown): string => {
     case "EAI_NODATA":
     case "EAI_NONAME":
       return "unknown host name"
+    case "ENOTIP":
+      return "a datagram-only transport needs an IP address"
     case "EHOSTUNREACH":
     case "ENETUNREACH":
       return "unreachable"

@@ -9,8 +9,11 @@ import * as NetAddress from "effect/net/NetAddress"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type * as DatagramSocket from "effect/socket/DatagramSocket"
-import type * as Socket from "effect/socket/Socket"
+import * as Socket from "effect/socket/Socket"
 import type { Address } from "../swim/Member.ts"
+import type { Compression } from "../wire/Compression.ts"
+
+export type { Compression } from "../wire/Compression.ts"
 
 /** A local socket could not be opened or failed permanently, so it is not listening. Fix the OS error in `cause`
  * before retrying. */
@@ -104,6 +107,10 @@ export interface Listener {
 export class Transport extends Context.Service<Transport, {
   /** Whether streams are encrypted and authenticated with a cluster key. Default: false. */
   readonly secured?: boolean
+  /** Whether the transport lacks streams, so that state exchanges must use datagrams. Default: false. */
+  readonly datagramOnly?: boolean
+  /** The algorithm for compressing state exchanges and large messages. Default: none. */
+  readonly compression?: Compression | undefined
   /** Identifies the current key. When it changes, existing streams keep working but callers should open new ones. */
   readonly identity?: () => string
   /** Binds a datagram socket; port 0 selects a free port. */
@@ -113,6 +120,25 @@ export class Transport extends Context.Service<Transport, {
   /** Creates a stream that connects when its reader is acquired. Host names are resolved on every attempt. */
   readonly dial: (to: Address, options?: DialOptions) => Effect.Effect<Socket.Socket>
 }>()("shoal/membership/Transport") {}
+
+/** Creates a transport without streams. It supports all of `Membership`, but not RPC. If one member of a cluster is
+ * datagram-only, all of them must be. */
+export const datagramOnly = (
+  { compression, datagrams }: Pick<Transport["Service"], "compression" | "datagrams">
+): Transport["Service"] => {
+  const detail = "this transport is datagram-only, but RPC needs streams; use a transport with TCP"
+  const cause = new Error(detail)
+  const fail = Effect.fail(new Socket.SocketError({ reason: new Socket.SocketOpenError({ kind: "Unknown", cause }) }))
+  const writer = Effect.succeed({ write: () => fail, writeAll: () => fail })
+  return {
+    datagramOnly: true,
+    compression,
+    datagrams,
+    listen: (bind) =>
+      Effect.fail(new TransportError({ reason: "Unknown", address: formatAddress(bind), cause, detail })),
+    dial: () => Effect.succeed(Socket.make({ reader: fail, writer }))
+  }
+}
 
 /** Options for `Transport.listen`. */
 export interface ListenOptions {

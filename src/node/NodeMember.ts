@@ -21,7 +21,7 @@ import { InvalidConfig, type Options as MembershipOptions } from "../membership/
 import * as Discovery from "../membership/Discovery.ts"
 import { Keyring } from "../membership/Keyring.ts"
 import * as Membership from "../membership/Membership.ts"
-import { formatAddress, Transport, type TransportError } from "../membership/Transport.ts"
+import { datagramOnly, formatAddress, Transport, type TransportError } from "../membership/Transport.ts"
 import * as TagOptions from "../peers/TagOptions.ts"
 import { maxMeta } from "../swim/Member.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
@@ -38,6 +38,8 @@ export interface Options extends Omit<MembershipOptions, "bind" | "metadata"> {
   readonly tags?: TagOptions.Given | undefined
   /** Your program's version, visible to all members. Default: none. */
   readonly release?: string | undefined
+  /** Uses only UDP, which rules out RPC and host names as seeds. Must be the same on all members. Default: false. */
+  readonly datagramOnly?: boolean | undefined
 }
 
 /** The services that `layer` provides. */
@@ -67,7 +69,8 @@ const make = Effect.fnUntraced(function*(
       { bind }
     )
   }
-  const transport = Context.make(Transport, NodeTransport.make(tcp))
+  const sockets = NodeTransport.make(tcp)
+  const transport = Context.make(Transport, options.datagramOnly === true ? datagramOnly(sockets) : sockets)
   const around = keyring === undefined ? transport : Context.add(transport, Keyring, keyring)
   const layer = Layer.fresh(Membership.layer({ ...options, bind, metadata }))
   const membership = Context.get(yield* Effect.provideContext(Layer.build(layer), around), Membership.Membership)

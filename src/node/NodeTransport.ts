@@ -7,7 +7,10 @@ import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import * as Socket from "effect/socket/Socket"
 import type * as Net from "node:net"
+import process from "node:process"
 import {
+  type Compression,
+  datagramOnly,
   type Datagrams,
   type DialOptions,
   formatAddress,
@@ -229,10 +232,33 @@ export const openFailure = (error: NodeJS.ErrnoException): Error => {
   return code === "ECONNRESET" ? new HandshakeFailed({ reason: "closed", detail: code }) : error
 }
 
+/** DEFLATE compression, which the built-in transports use. You can also pass it to a custom transport. */
+export const compression: Compression = {
+  name: "deflate",
+  compress: (bytes) => process.getBuiltinModule("node:zlib").deflateRawSync(bytes, { level: 3 }),
+  decompress: (bytes, maxOutputLength) => {
+    try {
+      return new Uint8Array(process.getBuiltinModule("node:zlib").inflateRawSync(bytes, { maxOutputLength }))
+    } catch {
+      return undefined
+    }
+  }
+}
+
 /** Creates a transport that makes its connections with `tcp`.
  * @internal */
 export const make = (tcp: Tcp.Tcp): Transport["Service"] =>
-  Transport.of({ secured: tcp !== Tcp.plain, identity: tcp.identity, datagrams, listen: listen(tcp), dial: dial(tcp) })
+  Transport.of({
+    secured: tcp !== Tcp.plain,
+    identity: tcp.identity,
+    compression,
+    datagrams,
+    listen: listen(tcp),
+    dial: dial(tcp)
+  })
 
 /** An unencrypted UDP and TCP transport for `Membership.layer`. */
 export const layer: Layer.Layer<Transport> = Layer.succeed(Transport, make(Tcp.plain))
+
+/** A transport for `Membership.layer` that uses only UDP. See `Transport.datagramOnly`. */
+export const layerUdp: Layer.Layer<Transport> = Layer.sync(Transport, () => datagramOnly({ compression, datagrams }))

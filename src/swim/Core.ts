@@ -154,6 +154,8 @@ export interface Core {
   params: Params.Params
   readonly sizeOf: (message: Message.Message) => number
   readonly overhead: number
+  readonly precedence: Member.Precedence | undefined
+  readonly compression: string | undefined
   readonly random: Prng.Prng
   readonly timers: Timers.Timers
   readonly table: Members.Members
@@ -220,9 +222,9 @@ export interface Core {
   announced: boolean
   /** Whether we started a new cluster because there was no seed left to try. */
   alone: boolean
-  /** Whether an older member has our name, in which case we must not announce ourselves. */
+  /** Whether we lost our name to another member, in which case we must not announce ourselves. */
   conflicted: boolean
-  /** An older process with our name that peers consider alive, and when we first heard of it. */
+  /** A process with a better claim to our name that peers consider alive, and when we first heard of it. */
   rival: { readonly bootId: number; readonly since: number } | undefined
   contacted: number
   recoveryTimer: number
@@ -273,6 +275,8 @@ export const make = (options: {
   readonly now: number
   readonly sizeOf: (message: Message.Message) => number
   readonly packetOverhead: number
+  readonly precedence?: Member.Precedence | undefined
+  readonly compression?: string | undefined
   readonly identities?: Identities.Identities | undefined
   readonly capacity?: number | undefined
 }): Core => {
@@ -282,6 +286,8 @@ export const make = (options: {
     params,
     sizeOf: options.sizeOf,
     overhead: options.packetOverhead,
+    precedence: options.precedence,
+    compression: options.compression,
     random,
     timers: Timers.make(),
     table: Members.make({
@@ -319,11 +325,6 @@ export const make = (options: {
     items: new Map(),
     itemSum: 0,
     ...makeMessagingState(params),
-    stream: 0,
-    streams: new Map(),
-    pushPullTimer: 0,
-    pushPullAt: Infinity,
-    joinTimer: 0,
     ...makeJoinState(),
     changedAt: now,
     changedTo: 0,
@@ -360,6 +361,11 @@ const makeMessagingState = (params: Params.Params) => {
 }
 
 const makeJoinState = () => ({
+  stream: 0,
+  streams: new Map<number, Stream>(),
+  pushPullTimer: 0,
+  pushPullAt: Infinity,
+  joinTimer: 0,
   seeds: [],
   joined: false,
   announced: true,

@@ -11,6 +11,9 @@ import * as Spread from "./Spread.ts"
 const maxWaiting = 256
 const maxPeers = 4096
 
+/** An empty message of this kind fails as "oversized" unless the recipient supports our compression algorithm. */
+export const compressionProbe = "shoal/compression"
+
 interface PendingMessage {
   readonly message: Message.Direct
   readonly token: number
@@ -75,6 +78,10 @@ export const send = (core: Core.Core, options: SendOptions): void => {
   Core.send(core, Members.identity(core.table, row).address, [message])
   scheduleRetransmit(core)
 }
+
+/** Whether a message to `to` fits in a datagram, whatever its sequence number. */
+export const fits = (core: Core.Core, to: Member.Run, kind: string, payload: Uint8Array): boolean =>
+  Spread.isSendable(core, create(core, to.id, { bootId: to.bootId, seq: 2 ** 48, base: 2 ** 48, kind, payload }))
 
 const create = (
   core: Core.Core,
@@ -152,7 +159,8 @@ export const onAck = (core: Core.Core, message: Message.DirectAck): void => {
   const waiting = outbox?.waiting.get(message.seq)
   if (outbox === undefined || waiting === undefined || message.bootId !== core.self.bootId) return
   outbox.waiting.delete(message.seq)
-  complete(core, waiting.token)
+  const isUnsupported = waiting.message.kind === compressionProbe && message.compression !== core.compression
+  complete(core, waiting.token, isUnsupported ? "oversized" : undefined)
 }
 
 export const receive = (core: Core.Core, message: Message.Direct, from: Member.Address): void => {
@@ -170,7 +178,9 @@ export const receive = (core: Core.Core, message: Message.Direct, from: Member.A
   if (message.seq >= Math.max(inbox.next, message.base) + maxWaiting) {
     return Core.reject(core, "message-too-far-ahead", from)
   }
-  Core.reply(core, { _tag: "DirectAck", from: core.self.id, bootId: message.bootId, seq: message.seq })
+  const { compression } = core
+  const ack = { _tag: "DirectAck", from: core.self.id, bootId: message.bootId, seq: message.seq } as const
+  Core.reply(core, message.kind === compressionProbe && compression !== undefined ? { ...ack, compression } : ack)
   if (message.seq >= inbox.next) inbox.held.set(message.seq, message)
   deliver(core, inbox, message.base)
 }

@@ -40,6 +40,10 @@ export interface Identity {
   readonly meta: Uint8Array
 }
 
+/** Resolves a conflict between two live members with the same name. Returns a positive number if `self` keeps the
+ * name, a negative one if `other` does, or 0 to let the older member keep it. All members must use the same rule. */
+export type Precedence = (self: Identity, other: Identity) => number
+
 /** The local view of a member. */
 export interface Member extends Identity {
   readonly incarnation: Incarnation

@@ -9,6 +9,8 @@ import { MemberIdSchema, StatusSchema } from "./Member.ts"
 /* oxlint-disable effecttsgo/schema-number */
 const Whole = Schema.Number
 const Address = Schema.Struct({ host: Schema.String, port: Whole })
+/** The name of the algorithm that the sender can decompress. Releases before 0.3.0 omit and ignore it. */
+const compression = Schema.optionalKey(Schema.String)
 
 /** Requests an `Ack`. `target` guards against address reuse. `digest` hashes the sender's view of the live members,
  * and a persistent mismatch triggers a state exchange. */
@@ -139,7 +141,12 @@ export const Direct = Schema.TaggedStruct("Direct", {
 })
 
 /** Acknowledges a `Direct` message. `bootId` is that of the original sender. */
-export const DirectAck = Schema.TaggedStruct("DirectAck", { from: MemberIdSchema, bootId: Whole, seq: Whole })
+export const DirectAck = Schema.TaggedStruct("DirectAck", {
+  from: MemberIdSchema,
+  bootId: Whole,
+  seq: Whole,
+  compression
+})
 
 /** Opens a state exchange with a hash of the sender's `count` entries. `join` requests the full state. */
 export const SyncDigest = Schema.TaggedStruct("SyncDigest", {
@@ -147,14 +154,16 @@ export const SyncDigest = Schema.TaggedStruct("SyncDigest", {
   bootId: Whole,
   join: Schema.Boolean,
   count: Whole,
-  hash: Whole
+  hash: Whole,
+  compression
 })
 
 /** Responds to `SyncDigest` with one hash per bucket, or no hashes if the states match. */
 export const SyncBuckets = Schema.TaggedStruct("SyncBuckets", {
   from: MemberIdSchema,
   bootId: Whole,
-  hashes: Schema.Uint8Array
+  hashes: Schema.Uint8Array,
+  compression
 })
 
 /** Names the buckets that differ, as a bit set; both sides then send the states in them. */

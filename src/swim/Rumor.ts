@@ -67,7 +67,7 @@ const outrank = (core: Core.Core, other: Member.Member): void => {
   if (core.announced) announce(core)
 }
 
-/** Handles a claim about another process with our name. If both are running, the older one keeps the name. */
+/** Handles a claim about another process with our name. If both are running, `precedence` or else age decides. */
 const onSameName = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
   const older = Member.compareRun(other, core.self) < 0
   if (!Member.isActive(other.status)) {
@@ -83,11 +83,12 @@ const onSameName = (core: Core.Core, other: Member.Member, from: Member.Address 
     if (from !== undefined) Core.reply(core, Core.selfAlive(core))
     return
   }
-  if (older) return onRival(core, other, from)
+  const rank = core.precedence?.(other, core.self) ?? 0
+  if (rank === 0 ? older : rank > 0) return onRival(core, other, from)
   Core.send(core, other.address, [Core.selfAlive(core)])
 }
 
-/** Handles a report of an older process with our name. The report may be stale, so we contact the process and
+/** Handles a report of a process that wins our name. The report may be stale, so we contact the process and
  * declare a conflict if it responds. Behind NAT its response is unrecognizable, so we also declare one if the
  * reports outlast failure detection. */
 const onRival = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
@@ -135,6 +136,8 @@ const replaces = (core: Core.Core, row: number, claim: Member.Member, source: So
   if (!Member.isActive(claim.status)) return newer && !Member.isActive(current.status)
   const over = !Member.isActive(current.status) || Member.sameAddress(current.address, claim.address)
   if (newer && over) return true
+  // Requiring a later start keeps stale gossip from reviving a winner. An older winner waits for the loser to exit.
+  if (newer && claim.status === "alive" && (core.precedence?.(claim, current) ?? 0) > 0) return true
   // The name is taken or the claim is stale. Send the claimant our current entry.
   if (current.status !== "suspect" && source.from !== undefined && Core.mayRespond(core, claim.address)) {
     const known: Message.Message = current.status === "alive" ? stateOf(core, row) : state(core, row)
@@ -187,6 +190,16 @@ export const introduce = (
     Core.notify(core, { _tag: "Updated", member })
   }
   forward(core, row, source)
+}
+
+/** Applies an entry from another member list. If we consider the member active, `dead` becomes `suspect` so that it
+ * can refute. */
+export const merge = (core: Core.Core, member: Member.Member, source: Source, accuser: Member.MemberId): void => {
+  const row = Members.find(core.table, member.id)
+  const isDisputed = member.status === "dead" && row >= 0 && Members.isActive(core.table, row) &&
+    Members.identity(core.table, row).bootId === member.bootId
+  if (isDisputed) claim(core, member, "suspect", { spread: true }, accuser)
+  else introduce(core, member, source, row)
 }
 
 /** Handles a known name with a different boot ID. */

@@ -31,6 +31,8 @@ export type Command =
   | { readonly _tag: "Forget"; readonly id: Member.MemberId }
   /** Updates the settings. Those listed in `Params.fixed` must not change. */
   | { readonly _tag: "Configure"; readonly params: Params.Params }
+  /** Applies member states from an outside source, and gossips the resulting changes if `gossip` is true. */
+  | { readonly _tag: "Merge"; readonly members: ReadonlyArray<Member.Member>; readonly gossip: boolean }
   /** Restores members saved before a restart, skipping any that are already known. */
   | { readonly _tag: "Restore"; readonly states: ReadonlyArray<Message.State> }
 
@@ -89,7 +91,7 @@ export type Event =
   | { readonly _tag: "Received"; readonly message: Message.Direct }
   /** The `Send` command with this token was acknowledged, or failed with `error`. */
   | { readonly _tag: "Sent"; readonly token: number; readonly error?: string }
-  /** An older live member already has this member's name. */
+  /** This member lost its name to another live member. */
   | { readonly _tag: "NameConflict"; readonly other: Member.Member }
   | { readonly _tag: "LeaveDone"; readonly acknowledged: number }
   /** The initial join completed. `contacted` is 0 if there was no other member to contact. */

@@ -50,7 +50,7 @@ export const update = (core: Core.Core, subject: string, message: Message.Messag
 }
 
 /** The size limit for user messages, which must fit in a packet with a ping. */
-const userLimit = (core: Core.Core): number => core.params.datagramBudget - core.overhead - 256
+export const userLimit = (core: Core.Core): number => core.params.datagramBudget - core.overhead - 256
 
 export const isSendable = (core: Core.Core, message: Message.Message): boolean =>
   core.sizeOf(message) <= userLimit(core)

@@ -61,6 +61,11 @@ export interface Options {
   readonly sizeOf: (message: Message.Message) => number
   /** Overhead per datagram in bytes: `Packet.overhead` plus any envelope. */
   readonly packetOverhead: number
+  /** Resolves name conflicts. By default, the older member keeps the name. */
+  readonly precedence?: Member.Precedence | undefined
+  /** The algorithm that the caller can decompress user messages with.
+   * @internal */
+  readonly compression?: string | undefined
   /** Lets simulated members share one identity store.
    * @internal */
   readonly identities?: Identities.Identities | undefined
@@ -452,6 +457,10 @@ const command = (core: Core.Core, input: Command): void => {
     case "Configure": {
       core.params = input.params
       return Recovery.schedulePushPull(core, input.params.pushPullInterval) // the interval may have been shortened
+    }
+    case "Merge": {
+      for (const member of input.members) Rumor.merge(core, member, { spread: input.gossip }, core.self.id)
+      return
     }
     case "Restore": {
       for (const state of input.states) {

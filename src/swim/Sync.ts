@@ -347,7 +347,7 @@ const compareClocks = (core: Core.Core, startedAt: number): void => {
   }
 }
 
-/** Applies a state from an exchange. If we consider the member active, `dead` becomes `suspect` so it can refute. */
+/** Applies a state from an exchange. */
 export const onState = (core: Core.Core, stream: Core.Stream, message: Message.State): void => {
   const since = core.now - message.age
   if (stream.purpose === "join" || stream.purpose === "seed") compareClocks(core, message.startedAt)
@@ -356,13 +356,8 @@ export const onState = (core: Core.Core, stream: Core.Stream, message: Message.S
   }
   const before = core.out.length
   const source: Rumor.Source = { spread: !stream.quiet, since, accuser: message.from }
-  const row = Members.find(core.table, message.id)
-  const known = row >= 0 ? Members.identity(core.table, row) : undefined
-  if (row < 0 && isStranger(core, message)) stream.strangers++
-  if (
-    message.status === "dead" && known?.bootId === message.bootId && Members.isActive(core.table, row)
-  ) Rumor.claim(core, message, "suspect", { spread: true }, stream.peer ?? core.self.id)
-  else Rumor.introduce(core, message, source)
+  if (isStranger(core, message) && Members.find(core.table, message.id) < 0) stream.strangers++
+  Rumor.merge(core, message, source, stream.peer ?? core.self.id)
   if (stream.joiner !== undefined && message.id === stream.peer) Newcomers.admit(core, message, stream.joiner)
   if (core.out.length > before) stream.changed++
 }

@@ -38,8 +38,9 @@ const isIdentity = (message: Message.Alive | Message.State): boolean =>
   isId(message.id) && isBoot(message.bootId) && isWhole(message.startedAt, maxStart) && isAddress(message.address) &&
   isMeta(message.meta)
 
-/** Validates the lengths and ranges that the schemas do not check. */
-const isValid = (message: Message.Message): boolean => {
+/** Validates the lengths and ranges that the schemas do not check.
+ * @internal */
+export const isValid = (message: Message.Message): boolean => {
   switch (message._tag) {
     case "Ping":
       return isSeq(message.seq) && isId(message.target) && isId(message.from) && isBoot(message.bootId) &&
@@ -102,7 +103,9 @@ const checked = (decoded: Result.Result<Message.Message, unknown>): Result.Resul
     ? Result.succeed(decoded.success)
     : Result.fail("out-of-range")
 
-const fromSchema = (options: {
+/** Creates a codec from your own encoding. Decoded messages are checked against the protocol's limits, and an
+ * exception in `decode` counts as a malformed message. */
+export const make = (options: {
   readonly name: string
   readonly encode: (message: Message.Message) => Uint8Array
   readonly decode: (bytes: Uint8Array) => Result.Result<Message.Message, unknown>
@@ -123,7 +126,7 @@ const { decode, encode } = Binary.of(Message.Message)
 const [read, write] = [FastCodec.reader(encode), FastCodec.writer(encode)]
 
 /** A compact binary encoding. This is the default. */
-export const binary: Codec = fromSchema({
+export const binary: Codec = make({
   name: "binary",
   encode: (message) => write(message) ?? encode(message),
   decode: (bytes) => {
@@ -139,7 +142,7 @@ const toText = new TextDecoder("utf-8", { fatal: true })
 const toBytes = new TextEncoder()
 
 /** A JSON encoding. Several times larger than `binary`, but readable in a packet capture. */
-export const json: Codec = fromSchema({
+export const json: Codec = make({
   name: "json",
   encode: (message) => toBytes.encode(Result.getOrThrow(encodeJson(message))),
   decode: (bytes) => decodeJson(toText.decode(bytes))

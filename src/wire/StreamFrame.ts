@@ -1,11 +1,12 @@
 /** Stream framing: `length u32be | kind u8 | (length u16be | message)*`. Kind 0 carries messages. Kind 1 marks the
- * end of the sender's data, so transports do not need half-close. PURE.
+ * end of the sender's data, so transports do not need half-close. Kind 2 is kind 0 with a compressed body. PURE.
  *
  * Decoding is incremental and never throws. Unreadable messages are skipped. A frame larger than `maxFrame`
  * permanently fails the stream before it is buffered. */
 import type * as Message from "../swim/Message.ts"
 import * as Bytes from "./Bytes.ts"
 import type * as Codec from "./Codec.ts"
+import type { Compression } from "./Compression.ts"
 import * as Packet from "./Packet.ts"
 
 export const maxFrame = 256 * 1024
@@ -14,9 +15,15 @@ const maxSkipped = 65_536
 const head = 5
 const kindMessages = 0
 const kindEnd = 1
+const kindCompressed = 2
+/** Smaller frames are not worth the CPU time. */
+const minCompressed = 4096
+/** Caps the work that a small frame can cause. Frames that compress better than this are sent uncompressed. */
+const maxRatio = 64
 
 export interface StreamFrame {
-  readonly encode: (messages: ReadonlyArray<Message.Message>) => Uint8Array
+  /** Set `compress` only if the peer has offered the same algorithm. */
+  readonly encode: (messages: ReadonlyArray<Message.Message>, compress?: boolean) => Uint8Array
   readonly end: Uint8Array
   /** Creates a decoder that calls `skipped` for each unreadable message. */
   readonly decoder: (skipped?: (reason: string) => void) => Decoder
@@ -29,11 +36,21 @@ export interface Decoder {
   readonly ended: boolean
 }
 
-export const make = (codec: Codec.Codec): StreamFrame => ({
-  encode: (messages) => encode(codec, messages),
+/** Creates the framing. A decoder fails once its frames add up to more than `maxBytes` after decompression. */
+export const make = (codec: Codec.Codec, compression?: Compression, maxBytes = Infinity): StreamFrame => ({
+  encode: (messages, compress) => encode(codec, messages, compress === true ? compression : undefined),
   end: frame(kindEnd, []),
-  decoder: (skipped) => new StreamDecoder(codec, skipped)
+  decoder: (skipped) => new StreamDecoder(codec, compression, maxBytes, skipped)
 })
+
+const shrink = (plain: Uint8Array, compression: Compression | undefined): Uint8Array => {
+  if (compression === undefined || plain.length < minCompressed) return plain
+  const body = compression.compress(plain.subarray(head))
+  if (head + body.length >= plain.length || body.length * maxRatio < plain.length) return plain
+  const bytes = Bytes.concat([Uint8Array.of(0, 0, 0, 0, kindCompressed), body])
+  new DataView(bytes.buffer).setUint32(0, 1 + body.length)
+  return bytes
+}
 
 const frame = (kind: number, parts: ReadonlyArray<Uint8Array>): Uint8Array => {
   let size = 0
@@ -52,21 +69,25 @@ const frame = (kind: number, parts: ReadonlyArray<Uint8Array>): Uint8Array => {
 }
 
 /** Encodes messages into as many frames as needed. */
-const encode = (codec: Codec.Codec, messages: ReadonlyArray<Message.Message>): Uint8Array => {
+const encode = (
+  codec: Codec.Codec,
+  messages: ReadonlyArray<Message.Message>,
+  compression?: Compression
+): Uint8Array => {
   const frames: Array<Uint8Array> = []
   let parts: Array<Uint8Array> = []
   let size = 1
   for (const message of messages) {
     const part = codec.encode(message)
     if (size + 2 + part.length > maxFrame) {
-      frames.push(frame(kindMessages, parts))
+      frames.push(shrink(frame(kindMessages, parts), compression))
       parts = []
       size = 1
     }
     parts.push(part)
     size += 2 + part.length
   }
-  frames.push(frame(kindMessages, parts))
+  frames.push(shrink(frame(kindMessages, parts), compression))
   return frames.length === 1 ? frames[0] ?? Bytes.concat(frames) : Bytes.concat(frames)
 }
 
@@ -74,14 +95,23 @@ class StreamDecoder implements Decoder {
   ended = false
   private broken: string | undefined
   private readonly codec: Codec.Codec
+  private readonly compression: Compression | undefined
+  private bytesLeft: number
   /** The current partial frame. Grows with the bytes received, never with the declared length. */
   private buffer = new Uint8Array(256)
   private filled = 0
   private maxSkipped = maxSkipped
   private readonly skipped: (reason: string) => void
 
-  constructor(codec: Codec.Codec, skipped?: (reason: string) => void) {
+  constructor(
+    codec: Codec.Codec,
+    compression: Compression | undefined,
+    maxBytes: number,
+    skipped?: (reason: string) => void
+  ) {
     this.codec = codec
+    this.compression = compression
+    this.bytesLeft = maxBytes
     this.skipped = (reason) => {
       this.maxSkipped--
       skipped?.(reason)
@@ -113,15 +143,15 @@ class StreamDecoder implements Decoder {
       this.ended = true
       return undefined
     }
-    if (kind !== kindMessages) return "unknown-frame"
-    const { maxSkipped, skipped } = this
-    return Packet.parts(this.codec, this.buffer.subarray(0, this.filled), {
-      at: head,
-      out,
-      max: maxFrame,
-      maxSkipped,
-      skipped
-    })
+    const { compression, maxSkipped, skipped } = this
+    let body: Uint8Array | undefined = this.buffer.subarray(head, this.filled)
+    if (kind === kindCompressed && compression !== undefined) {
+      body = compression.decompress(body, Math.min(maxFrame, body.length * maxRatio))
+      if (body === undefined) return "malformed-compression"
+    } else if (kind !== kindMessages) return "unknown-frame"
+    this.bytesLeft -= body.length
+    if (this.bytesLeft < 0) return "stream-too-large"
+    return Packet.parts(this.codec, body, { at: 0, out, max: maxFrame, maxSkipped, skipped })
   }
 
   private length(): number {

@@ -268,6 +268,7 @@ export class ControlWorld {
         members: Effect.sync(() => [...node.members.values()]),
         changes: node.changes.stream,
         join: () => Effect.void,
+        merge: () => Effect.void,
         leave: Effect.void,
         forget: () => Effect.die("not scripted"),
         setMetadata: () => Effect.void,

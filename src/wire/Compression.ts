@@ -1,0 +1,24 @@
+/** The compression interface, and the format of compressed user messages. PURE. */
+import * as Bytes from "./Bytes.ts"
+
+/** A synchronous compression algorithm. Two members use it only if both offer the same `name`. */
+export interface Compression {
+  readonly name: string
+  readonly compress: (bytes: Uint8Array) => Uint8Array
+  /** Returns undefined if the input is corrupt, or as soon as the output exceeds `maxBytes`. Never throws. */
+  readonly decompress: (bytes: Uint8Array, maxBytes: number) => Uint8Array | undefined
+}
+
+const maxPayload = 16 * 1024
+/** Starts a compressed payload. These bytes are not valid UTF-8, so JSON never starts with them. */
+const marker = Uint8Array.of(0xff, 0x53, 0x5a)
+
+/** Compresses a message payload. Returns undefined if it is too large for a receiver to accept. */
+export const pack = (self: Compression | undefined, payload: Uint8Array): Uint8Array | undefined =>
+  self === undefined || payload.length > maxPayload ? undefined : Bytes.concat([marker, self.compress(payload)])
+
+/** Reverses `pack`. Any other payload is returned unchanged, for the message's schema to accept or reject. */
+export const unpack = (self: Compression | undefined, payload: Uint8Array): Uint8Array =>
+  marker.every((byte, at) => payload[at] === byte)
+    ? self?.decompress(payload.subarray(marker.length), maxPayload) ?? payload
+    : payload
