@@ -14,7 +14,8 @@ import type { RolloutRefused } from "../rollout/RolloutController.ts"
 import type { UpgradeRefused } from "../upgrade/Upgrades.ts"
 import type { Reply, Request } from "./AdminHandler.ts"
 
-/** A failed admin request. Nothing has changed if `status` is below 500. Retry if `retryable` is true. */
+/** A failed admin request. A 4xx `status` means that it was rejected. After a 5xx error such as `not-durable`, the
+ * write may still take effect. `retryable` indicates whether another attempt may succeed. */
 export class AdminError extends Schema.TaggedError<AdminError>()("Refusal", {
   status: Schema.Finite,
   component: Schema.Literals(["cluster", "admin", "catalog", "executor"]),

@@ -82,7 +82,7 @@ const reply = Effect.fnUntraced(function*(logs: Logs["Service"], query: string) 
   const name = filter.function
   if (name !== undefined && !events.some(({ event }) => event === "line")) {
     const known = yield* (yield* Catalog).describe(name)
-    if (Option.isNone(known)) return yield* notFound(`no function ${name}, and no logs under that name`)
+    if (Option.isNone(known)) return yield* notFound(`no function or logs found for ${name}`)
   }
   const last = events.filter(({ event }) => event === "line").length - tail
   let lines = 0

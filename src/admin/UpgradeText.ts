@@ -59,11 +59,11 @@ export const describeState = (upgrade: Upgrade): string => {
   const why = verdict === null ? "" : `, because ${reasonOf(upgrade, verdict)}`
   switch (phase) {
     case "growing":
-      return nodes.some(isReady) ? `${to} receives ${share}% of the calls` : `the first ${to} nodes are starting`
+      return nodes.some(isReady) ? `${to} receives ${share}% of calls` : `the first ${to} nodes are starting`
     case "paused":
       return {
-        "by-hand": `${to} is held at ${share}% of the calls: paused by an operator`,
-        "no-traffic": `${to} is held at ${share}% of the calls: too little traffic to evaluate it`,
+        "by-hand": `${to} is held at ${share}% of calls: paused by an operator`,
+        "no-traffic": `${to} is held at ${share}% of calls: too little traffic to evaluate it`,
         "cannot-roll-back": `${to} is failing, and there is no ${from} node to roll back to`
       }[paused ?? "by-hand"]
     case "promoting":
@@ -81,7 +81,7 @@ export const describeState = (upgrade: Upgrade): string => {
 export const describeNext = (upgrade: Upgrade, time: (iso: string) => string): string => {
   const { calls, deadline, from, leaving, paused, phase, share, shares, to, verdict } = upgrade
   const nextShare = shares.find((one) => one > share)
-  const more = nextShare === undefined ? "all nodes" : `${nextShare}% of the calls`
+  const more = nextShare === undefined ? "all nodes" : `${nextShare}% of calls`
   switch (phase) {
     case "growing":
       return `advance to ${more} after ${calls} healthy calls; roll back to ${from} at ${time(deadline)} otherwise`
@@ -103,8 +103,8 @@ export const describeNext = (upgrade: Upgrade, time: (iso: string) => string): s
     case "over":
       if (verdict !== null && verdict.outcome !== "promoted") return `${to} will not be retried automatically`
       return upgrade.final
-        ? "nothing, the upgrade is final"
-        : `final after an hour; until then you can roll back to ${from}`
+        ? "none; the upgrade is finalized"
+        : `finalize after an hour; until then you can roll back to ${from}`
   }
 }
 
@@ -114,7 +114,7 @@ export const choices = (upgrade: Upgrade): ReadonlyArray<Choice> => {
   const nextShare = shares.find((one) => one > share)
   const promote: Choice = {
     action: "promote",
-    does: nextShare === undefined ? `upgrades all nodes to ${to}` : `sends ${nextShare}% of the calls to ${to}`
+    does: nextShare === undefined ? `upgrades all nodes to ${to}` : `sends ${nextShare}% of calls to ${to}`
   }
   const abort: Choice = { action: "abort", does: `rolls back to ${from}` }
   switch (phase) {

@@ -95,7 +95,7 @@ export const entryOf = async (path: string): Promise<string> => {
   throw fileError(
     path,
     named.length === 0
-      ? `has none of ${listed} and no package.json that names its main file`
-      : `has no ${named[0]}, which its package.json names as its main file: build it first`
+      ? `has none of ${listed} and no package.json with an entry point`
+      : `has no ${named[0]}, the entry point listed in its package.json: build it first`
   )
 }

@@ -15,7 +15,7 @@ import * as Reign from "../cluster/state/Reign.ts"
 import { Caller } from "../peers/PeerServer.ts"
 import * as CatalogBackup from "./CatalogBackup.ts"
 import { CatalogNode } from "./CatalogNode.ts"
-import { CatalogRpc, NoCopy, type Warm } from "./CatalogRpc.ts"
+import { CatalogRpc, NoCopy, staleChange, type Warm } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Erasure from "./Erasure.ts"
 
@@ -52,7 +52,7 @@ const prepare = Effect.fnUntraced(function*(
   }
   yield* Effect.forEach(change.versions, ({ manifest }) => bundles.ensure(manifest.bundle, holder), { discard: true })
   const kept = yield* Effect.mapError(ledger.prepare(change), (error) => new NoCopy({ detail: error.message }))
-  if (!kept) return yield* new NoCopy({ detail: "the change has failed or was taken already" })
+  if (!kept) return yield* new NoCopy({ detail: staleChange })
   yield* Effect.tapError(admit(reign), () => ledger.discard(change))
 })
 
@@ -74,7 +74,7 @@ const adopt = Effect.fnUntraced(function*({ digest, holder }: { readonly holder:
     yield* ledger.flush
   } else yield* bundles.ensure(digest, holder)
   // Checked last, so that this node's own handover includes every copy that it has acknowledged.
-  if (departure.isLeaving()) return yield* new NoCopy({ detail: "the node is leaving too" })
+  if (departure.isLeaving()) return yield* new NoCopy({ detail: "the target node is also leaving" })
 })
 
 const digestOf = Effect.fnUntraced(function*() {

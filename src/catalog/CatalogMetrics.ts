@@ -51,7 +51,7 @@ export const setAside = Metric.counter("shoal_catalog_set_aside_total", {
 
 /** An out-of-range stamp would outrank every later write. */
 export const refused = Metric.counter("shoal_catalog_refused_total", {
-  description: "Catalog records rejected because of an out-of-range stamp",
+  description: "Catalog records rejected because their logical timestamp is out of range",
   incremental: true
 })
 

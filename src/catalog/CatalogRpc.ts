@@ -56,6 +56,9 @@ export class NotFound extends Schema.TaggedError<NotFound>()("NotFound", {
   unavailable: Schema.Boolean
 }) {}
 
+/** The `NoCopy` detail for a change that can no longer be prepared. `LegacyCopy` matches this text. */
+export const staleChange = "the catalog change was already committed or aborted"
+
 /** A node could not store or supply a copy. Its state is unchanged, and another node may succeed. */
 export class NoCopy extends Schema.TaggedError<NoCopy>()("NoCopy", {
   detail: Schema.String,

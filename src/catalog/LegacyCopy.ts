@@ -5,12 +5,12 @@
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type { Unreachable } from "./CatalogPeers.ts"
-import { NoCopy } from "./CatalogRpc.ts"
+import { NoCopy, staleChange } from "./CatalogRpc.ts"
 import * as CatalogState from "./CatalogState.ts"
 import type * as Census from "./Census.ts"
 
-/** The rejection that both releases send once the bundle is on their disk. */
-const stored = "the change has failed or was taken already"
+/** Rejections that mean the bundle is on disk. The first is the exact text that 0.1.0 and 0.2.0 send. */
+const stored = new Set(["the change has failed or was taken already", staleChange])
 
 /** Returns a function that completes when the node has stored a retained bundle and its assets. */
 export const make = (
@@ -22,7 +22,7 @@ export const make = (
       versions.map(({ manifest }) => [manifest.bundle, manifest] as const)
     )
   )
-  const noMaster = () => new NoCopy({ detail: "the master is changing" })
+  const noMaster = () => new NoCopy({ detail: "a master election or handover is in progress" })
   return Effect.fnUntraced(function*(digest) {
     const manifest = manifests.get(digest)
     if (manifest === undefined) return
@@ -32,7 +32,7 @@ export const make = (
     const change = { ...CatalogState.empty(manifest.name), versions: [{ stamp, manifest }] }
     yield* peers.call(target, (client) => client.CatalogPrepare({ reign, change, holder })).pipe(
       Effect.catchTags({
-        NoCopy: (error) => error.detail === stored ? Effect.void : Effect.fail(error),
+        NoCopy: (error) => stored.has(error.detail) ? Effect.void : Effect.fail(error),
         LowerReign: noMaster,
         Malformed: noMaster
       })

@@ -144,7 +144,11 @@ export class RecordStore {
       if (Result.isFailure(read)) return read.failure
       const record = Option.isNone(read.success) ? undefined : fromFile(read.success.value)
       if (record === undefined || !CatalogState.isValid(record)) {
-        return setAside(this.store, path, record === undefined ? "truncated or modified" : "a stamp is out of range")
+        return setAside(
+          this.store,
+          path,
+          record === undefined ? "truncated or modified" : "its logical timestamp is out of range"
+        )
       }
       use(record, path)
       return Effect.void

@@ -23,10 +23,10 @@ export type Snapshot = typeof Fields.Type
 
 const inconsistency = ({ aliases, name, versions }: Snapshot): string | undefined => {
   if (aliases.length === 0) return "expected at least one alias"
-  if (new Set(aliases.map(({ alias }) => alias)).size < aliases.length) return "expected each alias only once"
+  if (new Set(aliases.map(({ alias }) => alias)).size < aliases.length) return "aliases must be unique"
   if (versions.some((manifest) => manifest.name !== name)) return `expected only versions of ${name}`
   const dangling = aliases.find(({ history }) => !versions.some(({ version }) => version === history[0].version))
-  return dangling && `expected the version that ${name}:${dangling.alias} points to`
+  return dangling && `the alias ${name}:${dangling.alias} points to a missing version`
 }
 
 export const Snapshot = Fields.check(Schema.makeFilter(inconsistency))

@@ -152,14 +152,14 @@ const environment = Layer.mergeAll(
     Terminal.make({
       columns: Effect.succeed(80),
       rows: Effect.succeed(24),
-      size: Effect.die("the terminal is not used for parsing"),
-      readInput: Effect.die("the terminal is not used for parsing"),
-      readLine: Effect.die("the terminal is not used for parsing"),
+      size: Effect.die("argument parsing must not use the terminal"),
+      readInput: Effect.die("argument parsing must not use the terminal"),
+      readLine: Effect.die("argument parsing must not use the terminal"),
       display: () => Effect.void
     })
   ),
   Layer.succeed(
     ChildProcessSpawner.ChildProcessSpawner,
-    ChildProcessSpawner.make(() => Effect.die("no process is used for parsing"))
+    ChildProcessSpawner.make(() => Effect.die("argument parsing must not spawn a process"))
   )
 )

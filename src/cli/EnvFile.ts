@@ -52,7 +52,11 @@ const bareValue = (source: string, start: number): Value => {
   const end = lineEnd(source, start)
   const [text = "", comment] = source.slice(start, end).split("#", 2)
   return comment !== undefined && /\S/.test(source.charAt(start + text.length - 1))
-    ? { text: text.trim(), end, warning: "is cut off at #, which starts a comment; quote the value to keep it whole" }
+    ? {
+      text: text.trim(),
+      end,
+      warning: "is cut off at #, which starts a comment; quote the value to include the rest"
+    }
     : { text: text.trim(), end }
 }
 

@@ -39,7 +39,7 @@ export class NoMaster extends Schema.TaggedError<NoMaster>()("NoMaster", {
   reign: Schema.UndefinedOr(Reign.Wire)
 }) {
   override get message(): string {
-    return `no master answered in time, try again; ${masterOf(this.reign)}`
+    return `timed out waiting for a master; try again; ${masterOf(this.reign)}`
   }
 }
 
@@ -57,6 +57,6 @@ export class HandoverRefused extends Schema.TaggedError<HandoverRefused>()("Hand
 /** The cluster manager's mailbox is full. Nothing changed. Retry later. */
 export class Busy extends Schema.TaggedError<Busy>()("Busy", {}) {
   override get message(): string {
-    return "the cluster manager is at capacity, try again later"
+    return "the cluster manager is at capacity; try again later"
   }
 }

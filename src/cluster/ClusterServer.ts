@@ -128,7 +128,7 @@ const receiveReign = (
   )
 
 const unexpected = (question: string, answer: Answer): Effect.Effect<never> =>
-  Effect.die(new Error(`${question} was answered by ${answer._tag}`))
+  Effect.die(new Error(`unexpected response to ${question}: ${answer._tag}`))
 
 const failNotMaster = (question: string, answer: Answer): Effect.Effect<never, NotMaster> =>
   answer._tag === "NotMaster" ? Effect.fail(new NotMaster({ reign: answer.reign })) : unexpected(question, answer)

@@ -50,7 +50,7 @@ const transfer = Effect.fn("Handover.transfer")(function*(actor: Actor, to: Memb
   const answer = yield* actor.ask({ _tag: "HandoverAsked", to })
   if (answer._tag === "NotMaster") return yield* new NotMaster({ reign: answer.reign })
   if (answer._tag !== "HandoverEnded") {
-    return yield* Effect.die(new Error(`HandoverAsked was answered by ${answer._tag}`))
+    return yield* Effect.die(new Error(`unexpected response to a handover request: ${answer._tag}`))
   }
   const outcome = answer.refused?.reason ?? "done"
   const took = (yield* Clock.currentTimeMillis) - began

@@ -97,7 +97,7 @@ const startTerm = Effect.fnUntraced(function*<E, R>({ current, failed, name, ter
   const onError = (cause: Cause.Cause<E>) => {
     if (!Cause.hasInterruptsOnly(cause)) return Deferred.failCause(failed, cause)
     return isActive
-      ? Deferred.die(failed, new Error(`the work of "${name}" was interrupted before its term ended`))
+      ? Deferred.die(failed, new Error(`the leader task "${name}" was interrupted before its term ended`))
       : Effect.void
   }
   const fiber = yield* Effect.suspend(() => typeof work === "function" ? work({ fence, ensureLeading }) : work).pipe(

@@ -53,13 +53,13 @@ export const hasMaster = Metric.gauge("shoal_cluster_has_master", {
 })
 
 export const withoutMaster = Metric.histogram("shoal_cluster_without_master_milliseconds", {
-  description: "How long this node had no master, per outage",
+  description: "Duration of each period in which this node had no master",
   boundaries: [10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 30_000, 60_000]
 })
 
 /** The master sends an update or a digest at least once per second. */
 export const replicaLag = Metric.gauge("shoal_cluster_replica_lag_milliseconds", {
-  description: "Time since this replica last matched its master; 0 on other nodes"
+  description: "Time since this replica was last in sync with the master; 0 on other nodes"
 })
 
 export const snapshots = Metric.counter("shoal_cluster_snapshots_total", {

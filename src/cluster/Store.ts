@@ -72,7 +72,7 @@ export const check = (
       operation,
       path,
       reason: "Path",
-      detail: "not a store path (segments of letters, digits, ., _ and -)"
+      detail: "not a store path (segments may contain only letters, digits, dots, underscores and hyphens)"
     })
   }
   return bytes !== undefined && bytes.length > maxFileBytes

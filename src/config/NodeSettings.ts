@@ -86,7 +86,7 @@ export const settings = {
     flag: "admin-auth",
     env: "SHOAL_ADMIN_AUTH",
     metavar: "MODE",
-    description: "Whether the admin API needs a token on loopback too: optional, or required for production",
+    description: "Whether local admin API requests need a token: optional or required (recommended in production)",
     default: "optional"
   },
   keepAlive: {

@@ -176,7 +176,7 @@ export class ExecutorPool implements Executor.Executor {
 
   #trim(): void {
     for (const spare of this.#spares.splice(this.#wanted)) {
-      spare.kill({ kind: "stopped", message: "the spare is no longer needed" })
+      spare.kill({ kind: "stopped", message: "the spare worker is no longer needed" })
     }
   }
 

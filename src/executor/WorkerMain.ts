@@ -124,7 +124,7 @@ const serve = (socket: Net.Socket): void => {
       if (mux.inflight === 1) meter.resume()
       return Handler.call(handler, stream, CallText.decode(text), batcher)
     }
-    if (starting !== undefined) return stream.error("not-ready", "the instance is not started")
+    if (starting !== undefined) return stream.error("not-ready", "the instance has not started yet")
     starting = stream
     void start(stream, JSON.parse(text), () => mux.flush())
   }

@@ -20,7 +20,7 @@ export class InvalidAddress extends Schema.TaggedError<InvalidAddress>()("Invali
  * existing seeds have been unreachable for 15 minutes and can be evicted. */
 export class TooManySeeds extends Schema.TaggedError<TooManySeeds>()("TooManySeeds", { limit: Schema.Finite }) {
   override get message(): string {
-    return `a member keeps at most ${this.limit} seeds; pass fewer addresses to join`
+    return `a member can have at most ${this.limit} seeds; pass fewer addresses to join`
   }
 }
 

@@ -24,14 +24,14 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
   const saved = bytes === undefined ? Result.fail("the file is damaged") : Saved.decode(bytes)
   if (bytes === undefined || Result.isFailure(saved)) {
     const problem = Result.isFailure(saved) ? saved.failure : ""
-    yield* Effect.annotateLogs(Effect.logWarning("cannot use the saved members, relying on seeds"), { problem })
+    yield* Effect.annotateLogs(Effect.logWarning("cannot use the saved members; falling back to seeds"), { problem })
     return undefined
   }
   return { bytes, living: saved.success.states.some(({ status }) => Member.isActive(status)) }
 }).pipe(
   Effect.catch((error) =>
     Effect.as(
-      Effect.annotateLogs(Effect.logWarning("cannot read the saved members, relying on seeds"), {
+      Effect.annotateLogs(Effect.logWarning("cannot read the saved members; falling back to seeds"), {
         problem: error.message
       }),
       undefined

@@ -36,7 +36,7 @@ export const sockets = (env: Env, pid: number): Sockets => {
   const named = all.indexOf("http")
   if (count !== "1" && (named === -1 || all.lastIndexOf("http") !== named)) {
     const remedy = named === -1 && new Set(all).size > 1
-      ? "name the one for HTTP with FileDescriptorName=http"
+      ? "mark the HTTP socket with FileDescriptorName=http"
       : "keep a single ListenStream= line in the socket unit (ListenStream=8080 covers both IPv4 and IPv6)"
     return { _tag: "Unclear", message: `the node inherited ${count} sockets but serves only one; ${remedy}` }
   }

@@ -25,7 +25,7 @@ export class StateTooLarge extends Schema.TaggedError<StateTooLarge>()("StateToo
   bytes: Schema.Finite
 }) {
   override get message(): string {
-    return `the state "${this.state}" would have ${this.bytes} bytes, and the limit is 1 MiB; serve larger data with PeerRpc`
+    return `the state "${this.state}" would be ${this.bytes} bytes, but the limit is 1 MiB; serve larger data with PeerRpc`
   }
 }
 

@@ -43,7 +43,7 @@ export const Plan = Schema.Struct({
   /** Minimum canary calls per stage. With 0, a stage can pass without traffic. */
   calls: Schema.Finite.check(
     Schema.makeFilter((calls: number) =>
-      Number.isSafeInteger(calls) && calls >= 0 ? undefined : "expected a number of calls"
+      Number.isSafeInteger(calls) && calls >= 0 ? undefined : "expected the call count to be a non-negative integer"
     )
   ),
   /** Whether each stage waits for manual promotion. */

@@ -244,7 +244,7 @@ const openDatagrams = Effect.fnUntraced(function*(net: SimNet, host: Host, bind:
           }
           done()
         },
-        joinMulticast: () => Effect.die("the simulated network has no multicast"),
+        joinMulticast: () => Effect.die("the simulated network does not support multicast"),
         close: () => {
           if (host.datagrams.get(port) === events) host.datagrams.delete(port)
         }

@@ -187,7 +187,7 @@ const openError = (failure: OpenFailure) =>
 const noUpgrade = () =>
   Effect.fail(
     new Socket.SocketError({
-      reason: new Socket.SocketUpgradeError({ cause: new Error("a simulated stream has no TLS") })
+      reason: new Socket.SocketUpgradeError({ cause: new Error("simulated streams do not support TLS") })
     })
   )
 

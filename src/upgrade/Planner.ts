@@ -183,7 +183,7 @@ const recordTransition = (
     "cannot-roll-back": `paused: the canary failed, but no node running ${from} is responding (cannot-roll-back)`,
     "by-hand": "paused"
   }
-  const text = paused === undefined ? `${percent(release)} of the calls go to ${to}` : texts[paused]
+  const text = paused === undefined ? `${percent(release)} of calls go to ${to}` : texts[paused]
   return write(view, { ...upgrade, release }, text)
 }
 

@@ -111,7 +111,7 @@ describe("AdminApi", () => {
       const { body, status } = ask("a", "GET", `/system/logs?${query}`)
       return [status, (body as { readonly message: string }).message.split(":")[0]]
     }
-    assert.deepStrictEqual(refused("function=nobody"), [404, "no function nobody, and no logs under that name"])
+    assert.deepStrictEqual(refused("function=nobody"), [404, "no function or logs found for nobody"])
     for (const query of ["function=%3Cscript%3E", "level=loud", "since=yesterday", "tail=-1"]) {
       assert.deepStrictEqual(refused(query), [400, query.split("=")[0]])
     }

@@ -58,7 +58,7 @@ export const run = async (progress: (line: string) => void): Promise<ReadonlyArr
       })
       for (const name of ["bare", "local", "hop"] as const) {
         const failures = results[name].reduce((sum, result) => sum + result.failures, 0)
-        if (failures > 0) throw new Error(`${failures} calls of ${name} failed`)
+        if (failures > 0) throw new Error(`${failures} calls to ${name} failed`)
         for (const [field, unit] of [["rates", "calls/s"], ["latencies", "ms"]] as const) {
           const title = `calls.${name}.${inFlight}.${field === "rates" ? "rate" : "latency"}`
           rows.push(

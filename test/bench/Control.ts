@@ -89,7 +89,7 @@ class Peers {
       if (master !== undefined && same) return { master, replicas: having("replica"), workers: having("worker") }
       await sleep(50)
     }
-    throw new Error("the nodes do not agree")
+    throw new Error("the cluster did not converge")
   }
 
   end(): void {
@@ -136,7 +136,7 @@ const inMemory = (): ReadonlyArray<Row> => {
       const begun = performance.now()
       for (const version of versions) found += RoutingTable.nodes(self, version, counts).length
       if (round >= 100) into.push(performance.now() - begun)
-      if (found !== versions.length) throw new Error("look-ups found nothing")
+      if (found !== versions.length) throw new Error("some lookups found no route")
     }
   }
   return [row("control.look-up-in-memory", "µs", again), row("control.look-up-in-memory-of-a-new-text", "µs", first)]
@@ -195,7 +195,9 @@ const takeOver = async (peers: Peers, rounds: number, progress: (line: string) =
     own.push(Math.max(0, ...during.map(({ ownMs }) => ownMs)))
     const last = [took, stood, own].map((all) => all.at(-1)?.toFixed(0))
     progress(
-      `snapshot ${round + 1} of ${rounds}: ${last[0]} ms, master stood still for ${last[1]} ms, ${last[2]} by itself`
+      `snapshot ${round + 1} of ${rounds}: ${last[0]} ms, master stalled for ${last[1]} ms (${
+        last[2]
+      } ms excluding CPU wait)`
     )
     await peers.add(`c${round + 10}`, true)
   }
@@ -211,7 +213,7 @@ const casting = async (peers: Peers) => {
   const [replica] = replicas
   const reader = workers.find((peer) => !writers.includes(peer))
   if (first === undefined || second === undefined || replica === undefined || reader === undefined) {
-    throw new Error("not the roles that were expected")
+    throw new Error("the nodes have unexpected roles")
   }
   return { master, replicas, replica, first, second, reader }
 }
@@ -220,7 +222,7 @@ type Cast = Awaited<ReturnType<typeof casting>>
 /** Measures how long a registration takes to reach every replica, with and without load. */
 const visibility = async ({ first, replicas }: Cast, progress: (line: string) => void): Promise<ReadonlyArray<Row>> => {
   const calm = await visible(first, replicas, { prefix: "b", count: alone, perSecond: 10, before: warm })
-  progress("registered one by one")
+  progress("finished sequential registrations")
   const loaded = await visible(first, replicas, { prefix: "c", count: paced, perSecond: pace, before: warm + alone })
   progress(`registered ${pace} a second`)
   const one = row("control.register-to-visible-alone", "ms", calm.took)

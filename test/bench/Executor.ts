@@ -101,7 +101,7 @@ const measureStarts = async (
     await pool.ready
     const began = performance.now()
     const instance = await pool.start(spec(memoryMb))
-    if (instance.start !== expected) throw new Error(`a start was ${instance.start} instead of ${expected}`)
+    if (instance.start !== expected) throw new Error(`expected a ${expected} start, got ${instance.start}`)
     ready.push(performance.now() - began)
     const called = performance.now()
     await once(instance)

@@ -152,7 +152,9 @@ export const run = async (
         if (!deploys) {
           for (const node of registering) register(node)
           await sleep(restMs) // Reading the logs now would take CPU from the failover.
-          registrations.push((await said(others, "accepted the first registration of its reign", at)).at - at)
+          registrations.push(
+            (await said(others, "accepted the first route registration since becoming master", at)).at - at
+          )
         } else samples.push(await firstWrite(writer, `${signal} ${round}`) - from)
         await sleep(100)
         await stop()

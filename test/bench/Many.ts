@@ -68,7 +68,7 @@ export const start = async (entry: string, dataDir: string, join: ReadonlyArray<
       said += text
       if (said.includes("\n")) resolve(said.slice(0, said.indexOf("\n")))
     })
-    child.once("exit", () => reject(new Error(`the node ended: ${said}`)))
+    child.once("exit", () => reject(new Error(`the node exited: ${said}`)))
   })
   const { gossip, http } = JSON.parse(line) as { readonly gossip: string; readonly http: string }
   const kill = (): Promise<void> => {
@@ -95,7 +95,7 @@ const learning = async (node: Node, began: number) => {
 
 const answers = async ({ http }: Node): Promise<void> => {
   const body = await (await fetch(`${http}/function/${nameOf(size - 1)}`)).text()
-  if (body !== nameOf(size - 1)) throw new Error(`an unexpected answer: ${body}`)
+  if (body !== nameOf(size - 1)) throw new Error(`unexpected response: ${body}`)
 }
 
 interface Result {

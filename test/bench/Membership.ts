@@ -100,14 +100,14 @@ class Cluster {
     const [home] = this.hosts
     if (first === undefined || home === undefined) throw new Error("no members")
     home.order({ _tag: "Start", names: [first], join: [], total, keyed })
-    const { address } = await this.until("the first is up", () => this.of("Started").at(0))
+    const { address } = await this.until("the seed to start", () => this.of("Started").at(0))
     await sleep(200)
     const begun = performance.timeOrigin + performance.now()
     for (const host of this.hosts) {
       const names = [...host.members].filter((name) => name !== first)
       host.order({ _tag: "Start", names, join: [address], total, keyed })
     }
-    const done = await this.until("all see all", () => {
+    const done = await this.until("membership to converge", () => {
       const complete = this.of("Complete")
       return complete.length >= total ? complete : undefined
     })
@@ -176,7 +176,10 @@ const kills = async (cluster: Cluster, total: number, runs: number, say: (line: 
     const name = `victim-${total}-${run}`
     const { address } = cluster.of("Started")[0] ?? { address: "" }
     victim.order({ _tag: "Start", names: [name], join: [address], total })
-    await cluster.until("the victim sees all", () => cluster.of("Complete").find((news) => news.name === name))
+    await cluster.until(
+      "the victim to see all members",
+      () => cluster.of("Complete").find((news) => news.name === name)
+    )
     await sleep(2500 + Math.random() * 1000)
     const begun = performance.timeOrigin + performance.now()
     victim.process.kill("SIGKILL")

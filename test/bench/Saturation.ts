@@ -32,7 +32,7 @@ const read = async (nodes: ReadonlyArray<Node>): Promise<Reading> => {
   let reigns = 0
   for (const node of nodes) {
     const { body, status } = await node.call("/metrics")
-    if (status !== 200) throw new Error(`the metrics of ${node.name}: ${status}`)
+    if (status !== 200) throw new Error(`/metrics on ${node.name} returned ${status}`)
     let below = 0
     for (const [, name, labels = "", value = ""] of body.matchAll(series)) {
       if (name === "shoal_suspicions_total") suspicions += Number(value)
@@ -84,7 +84,7 @@ export const run = async (
     const first = await read(nodes)
     await sleep(restSeconds * 1000)
     const rested = await read(nodes)
-    progress(`at rest for ${restSeconds} s`)
+    progress(`idling for ${restSeconds} s`)
     const stops = nodes.slice(0, Os.cpus().length).map(spin)
     const rates: Array<number> = []
     let failures = 0

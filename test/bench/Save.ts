@@ -33,7 +33,7 @@ const start = async (args: ReadonlyArray<string>, wanted: RegExp) => {
       const match = wanted.exec(said)
       if (match !== null) resolve(match)
     })
-    child.once("close", () => reject(new Error(`it ended too early: ${said}`)))
+    child.once("close", () => reject(new Error(`the process exited early: ${said}`)))
   })
   const stop = (): Promise<void> => {
     child.kill("SIGTERM")

@@ -12,7 +12,7 @@ const rounds = 5
 
 const plan = (nodes: number, loss: number): Plan.Plan => {
   const scenario = Scenarios.find("steady")
-  if (scenario === undefined) throw new Error("no scenario is called steady")
+  if (scenario === undefined) throw new Error("unknown scenario: steady")
   return scenario.plan({ seed: 1, nodes, network: { loss } })
 }
 
@@ -41,7 +41,7 @@ const idle = (nodes: number, seconds: number, loss: number): Array<number> => {
 const crash = (nodes: number, check: boolean): Array<number> =>
   Array.from({ length: rounds }, (_, i) => {
     const scenario = Scenarios.find("crash")
-    if (scenario === undefined) throw new Error("no scenario is called crash")
+    if (scenario === undefined) throw new Error("unknown scenario: crash")
     const began = cpu()
     const { memberHours } = Trial.run({ plan: scenario.plan({ seed: 1 + i, nodes }), check })
     return memberHours * 3600 / ((cpu() - began) / 1000)
@@ -69,7 +69,7 @@ export const run = async (progress: (line: string) => void): Promise<ReadonlyArr
     rows.push(row(`simulator.calm.${nodes}`, unit, rates, control))
     rows.push(row(`simulator.calm.${nodes}.realtime`, "x/s", rates.map((rate) => rate / nodes)))
   }
-  progress("a fifth of all datagrams lost, N = 100")
+  progress("20% packet loss, N = 100")
   rows.push(row("simulator.lossy.100", unit, idle(100, 60, 0.2), control))
   progress("a crash, N = 1000")
   rows.push(row("simulator.crash.1000", unit, crash(1000, false), control))

@@ -32,7 +32,7 @@ const start = async (files: ReadonlyArray<string>, compiled: string): Promise<nu
       said += text
       if (said.includes("\"event\":\"ready\"")) resolve(performance.now() - began)
     })
-    child.once("close", () => reject(new Error(`it ended before it was ready: ${said}`)))
+    child.once("close", () => reject(new Error(`the process exited before it was ready: ${said}`)))
   })
   try {
     return await ready

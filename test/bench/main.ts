@@ -46,7 +46,7 @@ const names = Fs.readdirSync(import.meta.dirname)
   .map((file) => Path.basename(file, ".ts"))
   .filter((name) => !infrastructure.has(name) && (wanted === undefined || wanted.includes(name.toLowerCase())))
 if (names.length === 0) {
-  process.stderr.write(`bench: no benchmark is called "${values.only}"\n`)
+  process.stderr.write(`bench: unknown benchmark "${values.only}"\n`)
   process.exit(2)
 }
 const rows: Array<Row> = []

@@ -44,10 +44,10 @@ it("shows an upgrade's nodes, traffic share and steps, and accepts operator comm
       state: "failed",
       detail: "<b>no</b> space"
     }],
-    steps: [...steps, { at: MemoryUpgrades.start + 70_000, text: "n4.b is ready and gets 10% of the calls" }]
+    steps: [...steps, { at: MemoryUpgrades.start + 70_000, text: "n4.b is ready and gets 10% of calls" }]
   }))
   await page.shows(
-    /0\.3\.0 receives 10% of the calls\.[^]*0\.3\.0: 0 of 30 calls failed, 0\.2\.0: 9 of 900 calls failed/
+    /0\.3\.0 receives 10% of calls\.[^]*0\.3\.0: 0 of 30 calls failed, 0\.2\.0: 9 of 900 calls failed/
   )
   await page.shows(/0\.2\.0 5 nodes[^]*0\.3\.0 one node/)
   await page.shows("n5.b could not replace n5: <b>no</b> space")

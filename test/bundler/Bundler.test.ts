@@ -259,7 +259,7 @@ export default async () => {
       const { message } = yield* Effect.flip(Bundler.bundle(Path.join(folder, "missing")))
       assert.match(
         message,
-        /missing has no dist\/server\.js, which its package\.json names as its main file: build it first/
+        /missing has no dist\/server\.js, the entry point listed in its package\.json: build it first/
       )
     }).pipe(Effect.scoped))
 

@@ -81,7 +81,7 @@ describe("the cluster log", () => {
     assert.deepStrictEqual((await lines(first)).slice(0, 2), ["said /one", "said /two"])
     await waitUntil("who reads it later hears of it, too", async () => {
       const { stdout } = await shoal(["logs", "hello", "--server", first.http])
-      return stdout.endsWith(`${second.name} has ended; its last lines may be missing\n`)
+      return stdout.endsWith(`${second.name} has stopped; its last log lines may be missing\n`)
     })
     following.end()
     for (const node of [third, first]) {

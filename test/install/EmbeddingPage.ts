@@ -27,7 +27,10 @@ export const read = (file: string): Page => {
     if (kind === "ts") programs.set(/^\/\/ ([\w.]+\.ts):/.exec(text)?.[1] ?? Assert.fail(`no file name: ${text}`), text)
     else if (kind === "sh") commands.push({ text, output: undefined })
     else if (kind === "text") {
-      commands.push({ text: commands.pop()?.text ?? Assert.fail("output of nothing"), output: text })
+      commands.push({
+        text: commands.pop()?.text ?? Assert.fail("an output block has no preceding command"),
+        output: text
+      })
     } else Assert.fail(`a block ${kind}`)
   }
   return { programs, commands }
@@ -44,11 +47,11 @@ export const compare = (shown: string, printed: string): void => {
   const expected = lines(shown)
   for (const line of expected.filter((line) => line !== "...")) {
     const at = left.findIndex((one) => pattern(line).test(one))
-    if (at < 0) Assert.fail(`the page shows "${line}", printed was:\n${printed}`)
+    if (at < 0) Assert.fail(`the page shows "${line}", but the output was:\n${printed}`)
     left.splice(at, 1)
   }
   if (!expected.includes("...")) {
-    Assert.deepEqual(left, [], `the page does not show this, which was printed:\n${printed}`)
+    Assert.deepEqual(left, [], `the output has lines that the page does not show:\n${printed}`)
   }
 }
 

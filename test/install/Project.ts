@@ -72,7 +72,7 @@ export class Project {
     const limit = setTimeout(() => running.process.kill("SIGKILL"), hangs)
     const code = await running.ended
     clearTimeout(limit)
-    if (code !== 0) throw new Error(`${command} ${args.join(" ")} ended with ${code}\n${running.output.slice(-4000)}`)
+    if (code !== 0) throw new Error(`${command} ${args.join(" ")} exited with ${code}\n${running.output.slice(-4000)}`)
     return running.output
   }
 

@@ -49,7 +49,7 @@ const pack = async (): Promise<string> => {
   const packed = await checkout.run("npm", ["pack", "./dist", "--pack-destination", folder])
   const file = Path.join(folder, packed.trim().split("\n").at(-1) ?? "")
   const { size } = Fs.statSync(file)
-  if (size > mostBytes) throw new Error(`the package has ${size} bytes, ${mostBytes} is the most`)
+  if (size > mostBytes) throw new Error(`the package is ${size} bytes, but the limit is ${mostBytes}`)
   return file
 }
 

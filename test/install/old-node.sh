@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs test/compat/old-node.sh with the package of release 0.1.0 that lies beside it, which needs no packages but those of the
-# checkout; by itself that script installs the release from its commit.
+# Runs test/compat/old-node.sh against the checked-in 0.1.0 tarball, reusing this checkout's dependencies.
+# On its own, that script would install the release from Git.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 SHOAL_COMPAT_OLD=$(mktemp -d "${TMPDIR:-/tmp}/shoal-old.XXXXXX")

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Installs the packages of this folder, without their scripts, and tries each as a deployed function.
+# Installs this directory's dependencies without install scripts, and tests each in a deployed function.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 here=test/packages
 room=node_modules/.cache/packages
-# the tree of the sources stays as it is; what is installed is kept until the lock file changes
+# Install outside the source tree, and reuse the result until the lockfile changes.
 if ! cmp -s "$here/package-lock.json" "$room/node_modules/.installed.json"; then
   rm -rf "$room"
   mkdir -p "$room"

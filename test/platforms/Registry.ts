@@ -54,7 +54,7 @@ export const start = async (folder: string): Promise<Registry> => {
     if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${await response.text()}`)
     return response
   }
-  const failed = ended.then((words) => Promise.reject(new Error(`docker-registry does not run: ${words}`)))
+  const failed = ended.then((words) => Promise.reject(new Error(`docker-registry failed to start: ${words}`)))
   await Promise.race([failed, waitUntil("the registry to answer", async () => (await ask("/v2/")).ok)])
   failed.catch(() => {})
   return {

@@ -1,7 +1,7 @@
 #!/bin/sh
-# Starts a real systemd that sees the files of this machine, in namespaces of its own: boot.sh FOLDER PROGRAM
-# What it writes is kept in memory, but for the data of services, which outlast a reboot in FOLDER/disk. FOLDER/files are added, PROGRAM
-# appears at /opt/shoal. Ends with its parent.
+# Boots systemd in private namespaces, on an overlay of the host's file system: boot.sh FOLDER PROGRAM
+# Writes stay in memory, except for service data, which persists in FOLDER/disk. FOLDER/files is copied into the root, and PROGRAM
+# is mounted at /opt/shoal. Exits when its parent does.
 set -eu
 cgroups=$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)
 group=$cgroups/shoal-test-$$

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Runs nodes as pods on hosts of their own, which are addresses of one: pods.sh HOSTS COMMAND ENVIRONMENT...
-# All start at once. Writes the members that the first sees when that are as many as there are pods, then ends them.
+# Simulates pods by running each node on its own loopback address: pods.sh HOSTS COMMAND ENVIRONMENT...
+# Starts all nodes, waits until the first one sees them all, prints its member list and stops them.
 set -eu
 hosts=$1
 command=$2

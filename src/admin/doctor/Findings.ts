@@ -136,7 +136,7 @@ const disk: Check = ({ machine: { disk }, peers }) => {
     ? fail(
       "disk",
       `only ${formatList(low)}`,
-      "Free some space there: with a full disk the node cannot store functions or be master."
+      "Free up disk space. A node with a full disk cannot store functions or act as master."
     )
     : pass("disk", disk === undefined ? "free space unknown" : `${formatSize(disk.free)} free`)
 }
@@ -156,7 +156,7 @@ const replication: Check = (
     return fail(
       "replication",
       `fewer than ${target} copies of ${pluralize(underReplicated, "version")}, such as ${details}`,
-      `${problems.length === 0 ? "Wait for the repair to finish" : "Fix the nodes named"} before you remove a machine.`
+      `${problems.length === 0 ? "Wait for the repair to finish" : "Fix the listed nodes"} before you remove a machine.`
     )
   }
   return pass(
@@ -171,7 +171,7 @@ const descriptors: Check = ({ machine: { descriptors: { limit, open } } }) => {
   const remedy =
     "Raise the open file limit: run `ulimit -n 65536` before starting the node, or set LimitNOFILE=65536 in its systemd unit."
   if (limit < minDescriptors) {
-    return fail("descriptors", `the node may open only ${limit} files and connections`, remedy)
+    return fail("descriptors", `the node can open only ${limit} files and connections`, remedy)
   }
   if (open !== undefined && open > limit * 0.9) return fail("descriptors", `${open} of ${limit} are in use`, remedy)
   const used = open === undefined ? "" : `${open} in use, `
@@ -188,7 +188,7 @@ const memory: Check = ({ machine: { memory } }) =>
     : pass("memory", `${formatSize(memory)} available`)
 
 const key: Check = ({ keys }) => {
-  if (keys === undefined) return pass("key", "none, the node listens on loopback only")
+  if (keys === undefined) return pass("key", "none; the node listens only on loopback")
   const unknown = keys.filter(({ problem }) => problem !== undefined).map(({ node }) => node)
   if (unknown.length > 0) {
     return fail(
@@ -220,7 +220,7 @@ const key: Check = ({ keys }) => {
 /** A passing check with a remedy is a warning. */
 const adminApi: Check = ({ keys, requiresToken }) => {
   if (requiresToken === true) return pass("admin API", "every request needs a token")
-  if (keys === undefined) return pass("admin API", "local programs need no token")
+  if (keys === undefined) return pass("admin API", "local programs do not need a token")
   return {
     ...pass("admin API", "no token is needed on a loopback listener, where a proxy could expose it"),
     remedy: "Start the node with --admin-auth required."

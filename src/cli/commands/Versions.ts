@@ -134,7 +134,8 @@ export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
   const path = `${yield* pathOf(name)}/versions/${prefix}`
   if (!/^[0-9a-f]{6,64}$/i.test(prefix)) {
     return yield* new UsageError({
-      message: `"${prefix}" is not a version: give at least 6 digits of one that \`shoal versions ${name}\` lists`
+      message:
+        `"${prefix}" is not a version: use at least the first 6 characters of an ID from \`shoal versions ${name}\``
     })
   }
   const value = yield* Effect.mapError(Client.json(server, { method: "DELETE", path }, requestTimeout), explainOldNode)

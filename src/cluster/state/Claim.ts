@@ -185,7 +185,7 @@ export const progress = (
   if (claim.phase !== "asking" && claim.basis === "meeting" && self.pending !== undefined) {
     // Yield, or there would be two masters for as long as the disk is full.
     if (Topology.isActive(topology, self.pending)) {
-      return { reign: self.pending, reason: "this node cannot save a higher claim" }
+      return { reign: self.pending, reason: "this node cannot save a new epoch to disk" }
     }
   }
   const responses = [...claim.answers.values()]
@@ -229,8 +229,8 @@ const win = (
 
 const reasons: Readonly<Record<State.Basis, string>> = {
   vacant: "there was no master",
-  departed: "the master is gone",
-  witnessed: "a majority of witnesses lost the master",
+  departed: "the master has left or failed",
+  witnessed: "a majority of witnesses lost contact with the master",
   meeting: "another master was discovered",
   renewal: "the master renewed its reign"
 }

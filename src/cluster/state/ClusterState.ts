@@ -238,7 +238,7 @@ const applyElection = (
     case "SupportAsked": {
       const answer = Election.support(election, topology, input.claim, now)
       if (answer.support === "supported" && HandoverDriver.isFollowing(self.succession)) {
-        HandoverDriver.cancel(self, "the node supports another claim", now, out)
+        HandoverDriver.cancel(self, "the node is backing another candidate for master", now, out)
       }
       return reply(out, input.ask, answer)
     }
@@ -313,7 +313,7 @@ const logFirst = (self: ClusterState, from: Run, now: number, out: Array<Output>
   if (reign === undefined || Reign.equals(self.servedUnder, reign)) return
   self.servedUnder = reign
   const fields = { epoch: reign.epoch, from: from.id, afterMs: Math.round(now - reignSince) }
-  out.push({ _tag: "Log", message: "accepted the first registration of its reign", fields })
+  out.push({ _tag: "Log", message: "accepted the first route registration since becoming master", fields })
 }
 
 /** Holds new writes while a handover is being committed. Invariants: H1. */

@@ -35,19 +35,21 @@ export const hear = (
   if (!Reign.isValid(reign)) return void out.push({ _tag: "Rejected", reason: "malformed reign" })
   observeEpoch(self, reign.epoch)
   if (!Reign.isLower(self.reign, reign)) return
-  if (Reign.isHeldBy(reign, self.self)) return obey(self, topology, reign, "this node already holds it", now, out)
+  if (Reign.isHeldBy(reign, self.self)) return obey(self, topology, reign, "this node is already the master", now, out)
   const known = self.reign
   const supported = reign.kind !== "plain"
   if (State.isMaster(self)) {
-    if (supported) return obey(self, topology, reign, "another node succeeded this master", now, out)
+    if (supported) return obey(self, topology, reign, "another node replaced this one as master", now, out)
     return suspend(self, reign, now)
   }
-  if (known === undefined || supported) return obey(self, topology, reign, "received a higher reign", now, out)
+  if (known === undefined || supported) return obey(self, topology, reign, "learned of a newer master", now, out)
   if (State.sameRun(known, reign)) return obey(self, topology, reign, "the master renewed its reign", now, out)
   if (from !== undefined && State.sameRun(known, from)) {
-    return obey(self, topology, reign, "the master accepted it", now, out)
+    return obey(self, topology, reign, "the previous master acknowledged its successor", now, out)
   }
-  if (!State.hearsMaster(self, topology, now)) return obey(self, topology, reign, "the master is silent", now, out)
+  if (!State.hearsMaster(self, topology, now)) {
+    return obey(self, topology, reign, "the master stopped responding", now, out)
+  }
   suspend(self, reign, now)
 }
 
@@ -119,7 +121,7 @@ export const grant = (
   now: number,
   out: Array<Output>
 ): void => {
-  if (Reign.isLower(self.reign, reign)) obey(self, topology, reign, "the master handed over", now, out)
+  if (Reign.isLower(self.reign, reign)) obey(self, topology, reign, "the master handed over its role", now, out)
 }
 
 export const contacted = (self: ElectionState, now: number): void => {
@@ -378,7 +380,9 @@ const settlePending = (self: ElectionState, topology: Topology.Topology, now: nu
     return
   }
   if (State.isMaster(self)) return // `Claim` resolves competing masters.
-  if (!State.hearsMaster(self, topology, now)) return obey(self, topology, pending, "the master is silent", now, out)
+  if (!State.hearsMaster(self, topology, now)) {
+    return obey(self, topology, pending, "the master stopped responding", now, out)
+  }
   if (self.reign !== undefined && now >= self.contestAt) {
     self.contestAt = now + State.contestInterval
     out.push({ _tag: "Contest", to: { id: self.reign.id, bootId: self.reign.bootId }, reign: pending })

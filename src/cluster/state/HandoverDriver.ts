@@ -78,7 +78,7 @@ const validateTarget = ({ election, topology }: Parts, id: MemberId): Run | Refu
   if (node === undefined) return { reason: "not-a-member", detail: `${id} is not a member of this cluster` }
   const { bootId, eligible, member, meta } = node
   if (member.status !== "alive") {
-    return { reason: "not-alive", detail: `${id} is ${member.status}, only a live member can take over` }
+    return { reason: "not-alive", detail: `${id} is ${member.status}; only a live member can take over` }
   }
   if (meta === undefined) return { reason: "not-eligible", detail: `${id} is a membership-only node` }
   if (!eligible) return { reason: "not-eligible", detail: `${id} is not eligible to become master` }

@@ -313,10 +313,10 @@ const drained = (
 const gone = (self: Handover, run: Run, out: Array<Output>): Handover => {
   const { phase } = self
   if (phase._tag === "Following") {
-    return sameRun(phase.from, run) ? abandon(self, phase, "the old master is gone", out) : self
+    return sameRun(phase.from, run) ? abandon(self, phase, "the previous master is no longer available", out) : self
   }
   if (phase._tag === "Idle" || phase._tag === "Reclaiming" || !sameRun(phase.target, run)) return self
-  if (phase._tag !== "Committing") return abort(self, "the target is gone", out)
+  if (phase._tag !== "Committing") return abort(self, "the target node is no longer available", out)
   const { attempt, grant, reign } = phase
   out.push(
     { _tag: "Ended", attempt, outcome: { _tag: "Aborted", reason: "the target stopped before responding" } },
@@ -439,7 +439,7 @@ const prepare = (
     if (phase.loaded) answerReady(phase, out)
     return { ...self, phase: { ...phase, deadline: now + self.params.silence } }
   }
-  if (isOver(self, message)) return refuse(self, from, message, "the attempt is over", out)
+  if (isOver(self, message)) return refuse(self, from, message, "this handover attempt has already ended", out)
   if (!Reign.equals(message.reign, reign) || !Reign.isHeldBy(message.reign, from)) {
     return refuse(self, from, message, "the node follows another master", out)
   }
@@ -448,7 +448,7 @@ const prepare = (
     return refuse(self, from, message, "the node is busy with another handover", out)
   }
   if (phase._tag === "Following" && phase.attempt > attempt) {
-    return refuse(self, from, message, "the attempt is over", out)
+    return refuse(self, from, message, "this handover attempt has already ended", out)
   }
   out.push({ _tag: "Load", from, attempt, sealed: false, need })
   const over = phase._tag === "Following" ? { reign: phase.reign, attempt: phase.attempt, accepted: false } : self.over
@@ -485,7 +485,7 @@ const committed = (
   }
   if (phase.grant !== undefined) return self
   if (!Reign.isHeldBy(grant, self.self) || grant.kind !== "granted" || !Reign.isLower(phase.reign, grant)) {
-    return abandon(self, phase, "the grant is for another node", out)
+    return abandon(self, phase, "the master role was granted to another node", out)
   }
   out.push({ _tag: "Load", from, attempt, sealed: true, need })
   // Writes are paused, so a resent `Commit` must not extend this deadline.

@@ -28,9 +28,9 @@ export const indirection = (headers: Request["headers"]): string | undefined => 
 
 /** Explains why the request needs a token, or returns undefined if it needs none. */
 export const refusal = ({ bound, headers, remote }: Request): string | undefined => {
-  if (![...bound].every(isLoopback)) return "the node listens beyond loopback"
+  if (![...bound].every(isLoopback)) return "the node listens on a non-loopback address"
   if (!isLoopback(remote)) return "the request comes from another machine"
   const { host } = headers
   const isLocal = typeof host === "string" && isLoopback(host.replace(/:\d{1,5}$/, ""))
-  return indirection(headers) ?? (isLocal ? undefined : "the Host header does not name this machine")
+  return indirection(headers) ?? (isLocal ? undefined : "the Host header does not refer to this machine")
 }

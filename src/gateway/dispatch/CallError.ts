@@ -70,7 +70,7 @@ export const kinds: Readonly<Record<Reason, Kind>> = {
 const defaultMessages: Readonly<Partial<Record<Reason, string>>> = {
   "request-timeout": "timed out waiting for the complete request",
   "body-too-large": "the request body exceeds the limit",
-  "expectation-failed": "the only supported expectation is 100-continue",
+  "expectation-failed": "the Expect header only supports 100-continue",
   concurrency: "the function is overloaded: all of its instances are busy and its queue is full",
   "headers-too-large": "the request headers exceed the limit",
   "handler-error": "the function failed; search the logs for this call ID to find the cause",

@@ -52,7 +52,7 @@ export const make = Effect.gen(function*() {
     }))
 })
 
-const cutOff = "has ended; its last lines may be missing"
+const cutOff = "has stopped; its last log lines may be missing"
 
 /** Reports failed members, whose last lines may not have been replicated. */
 export const failed = ({ members }: ClusterView.ClusterView, at: number): ReadonlyArray<Event.Event> =>

@@ -94,7 +94,7 @@ const crashes = define(
     name: "crashes",
     summary: "Several members are killed at once",
     nodes: 10,
-    count: "members to kill, default half of them"
+    count: "members to kill (default: half)"
   },
   (r) => ({
     untilKnown: true,
@@ -245,7 +245,7 @@ const slow = define(
     name: "slow",
     summary: `Lifeguard's slow-member experiment; a full sweep takes ${sweepSize} seeds (alpha 5, beta 6)`,
     nodes: 128,
-    count: "slow members, default depends on the seed"
+    count: "slow members (default: depends on the seed)"
   },
   (r) => {
     const turn = (r.seed - 1) % sweepSize

@@ -175,7 +175,7 @@ const make = (own: LaunchEnv.Options, place: PodContext): Infrastructure["Servic
         if (pod === undefined) {
           return name === undefined
             ? { id, state: "running" }
-            : { id, state: "ended", detail: "its pod is gone" }
+            : { id, state: "ended", detail: "its pod no longer exists" }
         }
         const detail = Objects.problemOf(pod, deployment, now)
         return detail === undefined ? { id, state: "running" } : { id, state: "ended", detail }

@@ -211,7 +211,11 @@ const inspect = async (
   const how = await Fs.readFile(Path.join(folder, "end"), "utf8").catch(() => undefined)
   if (how === undefined && mark === undefined) return undefined
   const words = LaunchInfo.readExitReason(folder)
-  return { id, state: "ended", detail: [how ?? "its process is gone", words].filter((text) => text).join(": ") }
+  return {
+    id,
+    state: "ended",
+    detail: [how ?? "its process is no longer running", words].filter((text) => text).join(": ")
+  }
 }
 
 const end = async (folder: string, patienceMs: number): Promise<void> => {

@@ -38,7 +38,7 @@ export const malformed = (message: string): SourceError => new SourceError({ rea
 
 export const tooLarge = (name: string): SourceError =>
   malformed(
-    `${name} is too large: a release may have ${
+    `${name} is too large: releases are limited to ${
       maxArchive / 1024 / 1024
     } MB, packed or unpacked, and ${maxFiles} files. ` +
       "Replace it with the output of `npm pack`"

@@ -1,4 +1,4 @@
-/** A server of `node:http` that does what `hello.js` does: `node BareMain.js PORT`. */
+/** A bare `node:http` equivalent of `hello.js`: `node BareMain.js PORT`. */
 import { createServer } from "node:http"
 
 const server = createServer((request, response) => {

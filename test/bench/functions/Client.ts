@@ -19,9 +19,9 @@ const ok = "HTTP/1.1 200"
 const endOf = (text: string): number => {
   const head = text.indexOf("\r\n\r\n")
   if (head === -1) return 0
-  if (!text.startsWith(ok)) throw new Error(`an unexpected answer: ${text.slice(0, 300)}`)
+  if (!text.startsWith(ok)) throw new Error(`unexpected response: ${text.slice(0, 300)}`)
   const length = /\r\ncontent-length: *(\d+)/i.exec(text.slice(0, head))?.[1]
-  if (length === undefined) throw new Error(`an answer without its length: ${text.slice(0, head)}`)
+  if (length === undefined) throw new Error(`the response has no Content-Length: ${text.slice(0, head)}`)
   const end = head + 4 + Number(length)
   return text.length >= end ? end : 0
 }

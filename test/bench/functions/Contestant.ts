@@ -38,7 +38,7 @@ const answers = async ({ path, port }: Target): Promise<boolean> => {
 const until = async (target: Target, child: ChildProcess): Promise<void> => {
   const end = performance.now() + limitMs
   while (!await answers(target)) {
-    if (child.exitCode !== null || performance.now() > end) throw new Error(`no answer at ${target.path}`)
+    if (child.exitCode !== null || performance.now() > end) throw new Error(`no response from ${target.path}`)
     await sleep(2)
   }
 }

@@ -111,7 +111,7 @@ const measureIdle = async (servers: ReadonlyArray<Contestant.Server>): Promise<v
     await sleep(seconds * 1000)
     const micros = (performance.now() - began) * 1000
     servers.forEach(({ name, pid }, i) => {
-      add("idle, of a core", "%", name, (ProcessTree.threadTime(pid) - (before[i] ?? 0)) / micros * 100)
+      add("idle CPU usage", "%", name, (ProcessTree.threadTime(pid) - (before[i] ?? 0)) / micros * 100)
       add("idle, memory", "MB", name, ProcessTree.memory(pid))
     })
   }
@@ -131,7 +131,7 @@ const contestants = (folder: string): ReadonlyArray<Contestant.Contestant> => {
   if (Fs.existsSync(release)) {
     execFileSync("tar", ["xzf", release, "-C", folder])
     found.push({ name: "0.1.0", main: Path.join(folder, "package/cli/main.js") })
-  } else note("release 0.1.0 is not there: left out")
+  } else note("skipping release 0.1.0: not found")
   found.push({ name: "this", main: Path.join(root, "dist/cli/main.js") })
   for (const text of values.beside) {
     const [name = "", file] = text.split("=")
@@ -169,7 +169,7 @@ const starts = async (all: ReadonlyArray<Contestant.Contestant>, folder: string)
     note(`start ${round + 1} of ${rounds}`)
     for (const each of turns(all, round)) {
       const server = await start(each)
-      add("start to the first answer", "ms", each.name, server.startMs)
+      add("time to first response", "ms", each.name, server.startMs)
       add("start, processor time", "ms", each.name, ProcessTree.processTime(server.pid))
       await server.stop()
     }
@@ -191,7 +191,7 @@ const cell = ({ values }: Sample, name: string, other: string): string => {
 const print = (names: ReadonlyArray<string>): void => {
   const reference = names.includes("0.1.0") ? "0.1.0" : names[0] ?? ""
   process.stdout.write(
-    `Medians of ${rounds} rounds; in brackets the ratio to ${reference}, median and range. ${machine}\n\n`
+    `Medians of ${rounds} rounds. Brackets show the median and range of the ratio to ${reference}. ${machine}\n\n`
   )
   process.stdout.write(`| | unit | ${names.join(" | ")} |\n|---|---|${names.map(() => "---|").join("")}\n`)
   for (const sample of samples.values()) {

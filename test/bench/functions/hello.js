@@ -1,4 +1,4 @@
-/** The function of the comparison: a greeting, or the JSON that it was sent. */
+/** The benchmark function. Returns a greeting or echoes the request's JSON. */
 export default async (request) => {
   if (request.method === "POST") {
     const value = await request.json()

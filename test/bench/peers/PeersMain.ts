@@ -27,8 +27,8 @@ const note = (line: string): void => void process.stderr.write(`${line}\n`)
 const build = (name: string, tool: string, options: { readonly args: ReadonlyArray<string>; readonly cwd: string }) => {
   const { error, status, stderr } = spawnSync(tool, options.args, { cwd: options.cwd, encoding: "utf8" })
   if (error === undefined && status === 0) return true
-  const cause = error === undefined ? stderr.trim().split("\n").at(-1) ?? "" : `${tool} is not there`
-  note(`${name} is left out: ${cause}`)
+  const cause = error === undefined ? stderr.trim().split("\n").at(-1) ?? "" : `${tool} is not installed`
+  note(`skipping ${name}: ${cause}`)
   return false
 }
 

@@ -67,7 +67,7 @@ describe("shoal upgrade", () => {
       assert.deepStrictEqual(text.split("\n"), [
         "running   0.2.0",
         "source    releases (minor)",
-        "upgrade   0.3.0 receives 10% of the calls",
+        "upgrade   0.3.0 receives 10% of calls",
         "canary    0.3.0: 0 of 30 calls failed (0.0%)",
         "baseline  0.2.0: 9 of 900 calls failed (1.0%)",
         "next      advance to all nodes after 100 healthy calls; roll back to 0.2.0 at 2026-01-31 13:01:00Z otherwise",
@@ -92,11 +92,11 @@ describe("shoal upgrade", () => {
       events = [() => {}, () => {}, over]
       assert.deepStrictEqual((yield* run("pause", { follow: true })).split("\n"), [
         "2026-01-31 12:02:00Z  pause requested by an operator",
-        "0.3.0 is held at 10% of the calls: paused by an operator; next: roll back to 0.2.0 at 2026-01-31 13:01:00Z",
+        "0.3.0 is held at 10% of calls: paused by an operator; next: roll back to 0.2.0 at 2026-01-31 13:01:00Z",
         "  `shoal upgrade resume` resumes the upgrade",
         "  `shoal upgrade promote` upgrades all nodes to 0.3.0",
         "  `shoal upgrade abort` rolls back to 0.2.0",
-        "0.3.0 has replaced 0.2.0; next: final after an hour; until then you can roll back to 0.2.0",
+        "0.3.0 has replaced 0.2.0; next: finalize after an hour; until then you can roll back to 0.2.0",
         ""
       ])
     }))

@@ -565,7 +565,7 @@ describe("routes", () => {
     assert.isTrue(sim.runUntil(() => known() === 8, 100))
     assert.isAtMost(sim.now - reigns, 2)
     assert.deepStrictEqual(sim.violations, [])
-    assert.include(sim.log.join("\n"), "accepted the first registration of its reign")
+    assert.include(sim.log.join("\n"), "accepted the first route registration since becoming master")
   })
 
   it("return to the master after a false alarm", () => {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# A real Kubernetes of one node, on the machine of `machine.sh`: kubernetes.sh FOLDER. Its logs and `admin.conf` for kubectl are in FOLDER.
+# Runs a single-node Kubernetes cluster inside `machine.sh`: kubernetes.sh FOLDER. Its logs and `admin.conf` for kubectl are in FOLDER.
 set -eu
 cd "$1"
 mkdir -p pki logs cni

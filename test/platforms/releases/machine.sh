@@ -1,6 +1,6 @@
 #!/bin/sh
-# A machine of a test's own: machine.sh FOLDER. It has the files of this one, a network with the address 10.9.0.1, and an OCI registry there,
-# `registry.example`, whose certificate is FOLDER/registry.crt. All that runs on it ends with its parent.
+# Creates an isolated test machine: machine.sh FOLDER. It shares the host's files, has the address 10.9.0.1, and runs an OCI registry,
+# `registry.example`, whose certificate is FOLDER/registry.crt. All of its processes exit when the parent does.
 set -eu
 cd "$1"
 openssl req -x509 -newkey rsa:2048 -nodes -keyout registry.key -out registry.crt -days 2 -subj /CN=registry.example \

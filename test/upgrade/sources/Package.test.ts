@@ -39,7 +39,7 @@ describe("a release archive", () => {
         Stream.runCollect
       )
       const { message } = yield* Effect.flip(Package.unpack(Zlib.gzipSync(Buffer.concat(header)), "new.tgz"))
-      assert.match(message, /^new\.tgz is too large: a release may have 64 MB/)
+      assert.match(message, /^new\.tgz is too large: releases are limited to 64 MB/)
     }))
 
   it.live("is not read to its end when it expands past the limit", () =>
