@@ -60,43 +60,43 @@ export interface Options {
   /** Selects the defaults: "lan" for a data center, "wan" for the internet, or "local" for a single machine.
    * Default: "lan". */
   readonly profile?: Profile | undefined
-  /** How often a member probes one of its peers. lan 1 s, wan 5 s, local 1 s. */
+  /** How often a member probes one of its peers. Default: lan 1 s, wan 5 s, local 1 s. */
   readonly probeInterval?: Duration.Input | undefined
-  /** How long to wait for a direct ping before probing indirectly. lan 500 ms, wan 3 s, local 200 ms. */
+  /** How long to wait for a direct ping before probing indirectly. Default: lan 500 ms, wan 3 s, local 200 ms. */
   readonly probeTimeout?: Duration.Input | undefined
-  /** The time between gossip rounds. lan 200 ms, wan 500 ms, local 100 ms. */
+  /** The time between gossip rounds. Default: lan 200 ms, wan 500 ms, local 100 ms. */
   readonly gossipInterval?: Duration.Input | undefined
-  /** How many members to gossip to in each round. lan 3, wan 4, local 3. */
+  /** How many members to gossip to in each round. Default: lan 3, wan 4, local 3. */
   readonly gossipFanout?: number | undefined
-  /** Scales the suspicion timeout, which is this value × log10(members) × `probeInterval`. At least 2. lan 4, wan 6,
+  /** Scales the suspicion timeout, which is this value × log10(members) × `probeInterval`. At least 2. Default: lan 4, wan 6,
    * local 3. */
   readonly suspicionMultiplier?: number | undefined
-  /** The time between full state exchanges. lan 30 s, wan 60 s, local 15 s. */
+  /** The time between full state exchanges. Default: lan 30 s, wan 60 s, local 15 s. */
   readonly pushPullInterval?: Duration.Input | undefined
-  /** How long to remember members that failed or left. 24 h. */
+  /** How long to remember members that failed or left. Default: 24 h. */
   readonly tombstoneRetention?: Duration.Input | undefined
-  /** How long to keep trying to reach failed members, capped by `tombstoneRetention`. 24 h. */
+  /** How long to keep trying to reach failed members, capped by `tombstoneRetention`. Default: 24 h. */
   readonly rejoinFor?: Duration.Input | undefined
-  /** How long `leave` waits for acknowledgments. lan 2 s, wan 5 s. */
+  /** How long `leave` waits for acknowledgments. Default: lan 2 s, wan 5 s. */
   readonly leaveTimeout?: Duration.Input | undefined
-  /** The timeout for a state exchange. lan 10 s, wan 30 s. */
+  /** The timeout for a state exchange. Default: lan 10 s, wan 30 s. */
   readonly streamTimeout?: Duration.Input | undefined
-  /** The maximum datagram size in bytes, excluding IP and UDP headers. 1400. */
+  /** The maximum datagram size in bytes, excluding IP and UDP headers. Default: 1400. */
   readonly datagramBudget?: number | undefined
-  /** The maximum number of concurrent state exchanges in each direction. 64. Per node. */
+  /** The maximum number of concurrent state exchanges in each direction. Default: 64. Per node. */
   readonly maxStreams?: number | undefined
   /** Low-level protocol parameters, which take precedence over the other options. */
   readonly params?: Partial<Params.Params> | undefined
-  /** The capacity of the input queue. When it is full, datagrams are dropped and streams are paused. 1024. Per node. */
+  /** The capacity of the input queue. When it is full, datagrams are dropped and streams are paused. Default: 1024. Per node. */
   readonly mailbox?: number | undefined
-  /** How many changes to buffer per reader. A reader that falls further behind receives a new snapshot. 1024. Per
+  /** How many changes to buffer per reader. A reader that falls further behind receives a new snapshot. Default: 1024. Per
    * node. */
   readonly changesBuffer?: number | undefined
-  /** The maximum size of a state exchange in each direction, in uncompressed bytes. 32 MiB. Per node. */
+  /** The maximum size of a state exchange in each direction, in uncompressed bytes. Default: 32 MiB. Per node. */
   readonly maxStreamBytes?: number | undefined
   /** Whether to use compression with peers that support it. Default: true. Per node. */
   readonly compression?: boolean | undefined
-  /** The timeout for opening a stream. 1 s (wan 3 s). Per node. */
+  /** The timeout for opening a stream. Default: 1 s (wan 3 s). Per node. */
   readonly dialTimeout?: Duration.Input | undefined
 }
 

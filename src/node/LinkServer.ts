@@ -140,7 +140,7 @@ const handleNotification = (
     case "Counted":
       return Effect.sync(() => notification.tallies.forEach((tally) => figures.add(tally)))
     case "Drained":
-      return Effect.logInfo("the gateway has finished its calls")
+      return Effect.logInfo("all in-flight calls have finished")
   }
 }
 

@@ -1,4 +1,4 @@
-/** Measures the protocol machine with its codec, without sockets: `node --expose-gc core.js`. Prints one JSON object of figures. */
+/** Measures the state machine with its codec, without sockets: `node --expose-gc core.js`. Prints one JSON object of figures. */
 import process from "node:process"
 
 import * as Core from "../../../src/swim/Core.ts"
@@ -77,7 +77,7 @@ class Machine {
     return Array.from({ length: count }, () => this.sender.encode([this.ping()]))
   }
 
-  /** Time stands still: packets only, no timers. */
+  /** Handles packets with the clock frozen, so no timers fire. */
   handle(packets) {
     const from = address(1)
     const begun = cpu()
@@ -95,7 +95,7 @@ class Machine {
     return cpu() - begun
   }
 
-  /** Tells news about every member. */
+  /** Delivers an update about every member. */
   learn() {
     for (let told = 0; told < this.size;) {
       const packets = this.batch(true)
@@ -104,7 +104,7 @@ class Machine {
     }
   }
 
-  /** Asks until there is nothing left to pass on. */
+  /** Empties the broadcast queue. */
   drain() {
     do {
       this.sent = 0
@@ -112,7 +112,7 @@ class Machine {
     } while (this.sent > 100 * 500)
   }
 
-  /** Packets a second; every packet has to be answered. */
+  /** Returns packets per second. Every packet must get a response. */
   rate(prepare, share = 1) {
     let [count, spent, warming] = [0, 0, true]
     while (true) {
@@ -136,7 +136,7 @@ const heap = () => {
 
 const figures = {}
 {
-  // Compiles, before anything is looked at.
+  // Warm up the JIT before measuring.
   const m = new Machine(1000)
   m.drain()
   for (const prepare of [() => m.pings(500), () => m.batch(false), () => m.batch(true)]) m.rate(prepare, 3)
