@@ -1,18 +1,17 @@
 /** Assembles the admin API of a full node from the routes of each resource. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
 import type { Catalog } from "../catalog/Catalog.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { Keys } from "../cluster/keys/Keys.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
 import type { Upgrades } from "../upgrade/Upgrades.ts"
-import { document } from "./AdminApi.ts"
 import { json } from "./AdminError.ts"
-import { AdminHandler, type Reply } from "./AdminHandler.ts"
+import { AdminHandler } from "./AdminHandler.ts"
 import * as AdminRouter from "./AdminRouter.ts"
 import * as ClusterRoutes from "./ClusterRoutes.ts"
 import * as FunctionRoutes from "./FunctionRoutes.ts"
+import * as GossipRoutes from "./GossipRoutes.ts"
 import * as KeyRoutes from "./KeyRoutes.ts"
 import * as LogRoute from "./LogRoute.ts"
 import * as MemberRoutes from "./MemberRoutes.ts"
@@ -30,12 +29,6 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly reigns?: ReignRecorder.Record
 }
 
-const metrics = Effect.map(PrometheusMetrics.format(), (text): Reply => ({
-  status: 200,
-  contentType: "text/plain; version=0.0.4; charset=utf-8",
-  body: new TextEncoder().encode(text)
-}))
-
 const loadBackup = Effect.promise(() => import("./backup/BackupRoutes.ts"))
 
 export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalog | ClusterManager> =>
@@ -46,6 +39,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       ...MemberRoutes.make({ ...options, view }),
       ...ClusterRoutes.make(options.reigns ?? (yield* ReignRecorder.make), upgrades !== undefined),
       ...FunctionRoutes.make(options),
+      ...(options.gossip && GossipRoutes.make(options.gossip)),
       ...(keys && KeyRoutes.make(keys)),
       "cluster.doctor": doctor && (() => Effect.flatMap(doctor, (checkup) => json(200, checkup))),
       "cluster.logs": logs && (({ query }) => LogRoute.read(logs, query)),
@@ -55,7 +49,6 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
         Effect.flatMap(loadBackup, (_) => _.receiveBundle(params.digest, body)),
       "release.status": () => UpgradeRoutes.read(upgrades),
       "release.change": ({ body }) => UpgradeRoutes.runCommand(upgrades, body),
-      openApi: () => json(200, document()),
-      metrics: () => metrics
+      ...AdminRouter.common
     })
   }))

@@ -13,6 +13,7 @@ import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as BackupSchemas from "./backup/BackupSchemas.ts"
+import * as GossipSchemas from "./GossipSchemas.ts"
 import * as Schemas from "./Schemas.ts"
 
 export * from "./Schemas.ts"
@@ -59,6 +60,7 @@ const query = { limit: Schema.optionalKey(Schema.Finite), after: Schema.optional
 const paged = <S extends Schema.Top>(item: S) =>
   HttpApiSchema.WithHeaders(Schema.Array(item), { "x-shoal-next": Schema.optionalKey(Schema.String) })
 
+const repeated = Schema.optionalKey(Schema.Array(Schema.String))
 const name = { name: Schema.String }
 const annotations = OpenApi.annotations
 const summary = (summary: string) =>
@@ -79,7 +81,11 @@ const extensible = (schemas: unknown): unknown =>
 
 /** Endpoints for membership, status, diagnostics and logs. */
 export class ClusterGroup extends HttpApiGroup.make("cluster").add(
-  HttpApiEndpoint.get("members", "/system/members", { query, success: paged(Schemas.Member), error })
+  HttpApiEndpoint.get("members", "/system/members", {
+    query: { ...query, name: repeated, status: repeated, tag: repeated },
+    success: paged(Schemas.Member),
+    error
+  })
     .annotateMerge(summary("List the members")),
   HttpApiEndpoint.get("status", "/system/status", { success: Schemas.Status, error })
     .annotateMerge(summary("Get this node's view of the cluster")),
@@ -101,6 +107,47 @@ export class ClusterGroup extends HttpApiGroup.make("cluster").add(
     success: Schemas.Leaving.pipe(HttpApiSchema.status(202)),
     error
   }).annotateMerge(summary("Leave the cluster and shut down"))
+) {}
+
+/** Endpoints for events, queries and tags. Agents serve them too. */
+export class GossipGroup extends HttpApiGroup.make("gossip").add(
+  HttpApiEndpoint.get("changes", "/system/changes", {
+    success: HttpApiSchema.StreamNdjson({ schema: GossipSchemas.Change }),
+    error
+  })
+    .annotateMerge(summary("Stream membership changes, starting with a snapshot")),
+  HttpApiEndpoint.get("events", "/system/events", {
+    query: { name: repeated },
+    success: HttpApiSchema.StreamNdjson({ schema: GossipSchemas.UserEvent }),
+    error
+  })
+    .annotateMerge(summary("Stream user events")),
+  HttpApiEndpoint.post("publish", "/system/events", {
+    payload: GossipSchemas.Publish,
+    success: GossipSchemas.Published.pipe(HttpApiSchema.status(202)),
+    error
+  })
+    .annotateMerge(summary("Send an event to every member")),
+  HttpApiEndpoint.post("query", "/system/queries", {
+    payload: GossipSchemas.Query,
+    success: GossipSchemas.QueryResults,
+    error
+  })
+    .annotateMerge(summary("Run a query and collect the responses")),
+  HttpApiEndpoint.get("tags", "/system/tags", { success: GossipSchemas.Tags, error })
+    .annotateMerge(summary("Get this member's tags")),
+  HttpApiEndpoint.post("changeTags", "/system/tags", {
+    payload: GossipSchemas.ChangeTags,
+    success: GossipSchemas.Tags,
+    error
+  })
+    .annotateMerge(summary("Set or delete this member's tags")),
+  HttpApiEndpoint.post("join", "/system/join", {
+    payload: GossipSchemas.Join,
+    success: GossipSchemas.Join.pipe(HttpApiSchema.status(202)),
+    error
+  })
+    .annotateMerge(summary("Start joining the members at these addresses"))
 ) {}
 
 const deploy = {
@@ -217,6 +264,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 /** The complete admin API. */
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
+    .add(GossipGroup)
     .annotateMerge(
       annotations({
         title: "Shoal",

@@ -4,6 +4,7 @@
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as HttpApi from "effect/http-api/HttpApi"
+import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
 import * as Result from "effect/Result"
 import type { OldNodes } from "../catalog/Assets.ts"
 import type { Invalid, NotDurable, NotFound } from "../catalog/CatalogRpc.ts"
@@ -14,7 +15,7 @@ import type { Starter } from "../functions/StartupCheck.ts"
 import type { KeyringError } from "../membership/Keyring.ts"
 import type { RolloutRefused } from "../rollout/RolloutController.ts"
 import type { UpgradeRefused } from "../upgrade/Upgrades.ts"
-import { Api } from "./AdminApi.ts"
+import { Api, document } from "./AdminApi.ts"
 import * as AdminError from "./AdminError.ts"
 import { badRequest, maxDetail } from "./AdminError.ts"
 import type { AdminHandler, Reply, Request } from "./AdminHandler.ts"
@@ -48,12 +49,23 @@ type Handler<R> = (request: RouteRequest) => Effect.Effect<Reply, Failure, R>
 /** Handlers keyed by `group.endpoint`. An endpoint without a handler is not served. */
 export type Handlers<R = never> = Partial<Record<Endpoint | "openApi" | "metrics", Handler<R> | undefined>>
 
+/** The routes that every server has. */
+export const common: Handlers = {
+  openApi: () => AdminError.json(200, document()),
+  metrics: () =>
+    Effect.map(PrometheusMetrics.format(), (text) => ({
+      status: 200,
+      contentType: "text/plain; version=0.0.4; charset=utf-8",
+      body: new TextEncoder().encode(text)
+    }))
+}
+
 const compilePath = (path: string): RegExp => {
   const capture = (_: string, name: string) => `(?<${name}>${name === "digest" ? "[0-9a-f]{64}" : "[^/]{1,100}"})`
   return new RegExp(`^${path.replaceAll(".", "\\.").replace(/:(\w+)/g, capture)}$`)
 }
 
-const buildRoutes = <R>(handlers: Readonly<Record<string, Handler<R> | undefined>>) => {
+const buildRoutes = <R>(handlers: Readonly<Record<string, Handler<R> | undefined>>, fallback?: Handler<R>) => {
   // These two are not part of the OpenAPI document.
   const endpoints = [
     { id: "openApi", method: "GET", path: "/system/openapi.json" },
@@ -65,16 +77,16 @@ const buildRoutes = <R>(handlers: Readonly<Record<string, Handler<R> | undefined
       endpoints.push({ id: `${group.identifier}.${identifier}`, method, path })
   })
   return endpoints.flatMap(({ id, method, path }) => {
-    const handler = handlers[id]
+    const handler = handlers[id] ?? fallback
     return handler === undefined ? [] : [{ method, pattern: compilePath(path), handler }]
   })
 }
 
-/** Serves `handlers` and turns every failure into a JSON error response. */
+/** Serves `handlers` and turns every failure into a JSON error response. `fallback` serves the remaining endpoints. */
 export const make = Effect.fnUntraced(
-  function*<R>(handlers: Handlers<R>): Effect.fn.Return<AdminHandler["Service"], never, R> {
+  function*<R>(handlers: Handlers<R>, fallback?: Handler<R>): Effect.fn.Return<AdminHandler["Service"], never, R> {
     const context = yield* Effect.context<R>()
-    const routes = buildRoutes<R>(handlers)
+    const routes = buildRoutes<R>(handlers, fallback)
     const dispatch = (request: Request, starter: Starter | undefined): Effect.Effect<Reply, Failure, R> => {
       const matches = routes.filter(({ pattern }) => pattern.test(request.path))
       if (matches.length === 0) return Effect.fail(AdminError.noRoute(request.path))

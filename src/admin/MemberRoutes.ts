@@ -4,10 +4,12 @@ import * as Schema from "effect/Schema"
 import type * as ClusterView from "../cluster/state/ClusterView.ts"
 import type { Membership } from "../membership/Membership.ts"
 import { formatAddress } from "../membership/Transport.ts"
+import * as PeerMeta from "../peers/PeerMeta.ts"
 import * as Member from "../swim/Member.ts"
 import * as AdminError from "./AdminError.ts"
 import { decodeBody, json } from "./AdminError.ts"
 import { type Handlers, paginate } from "./AdminRouter.ts"
+import * as MemberFilter from "./MemberFilter.ts"
 import * as Schemas from "./Schemas.ts"
 
 export interface Options {
@@ -15,6 +17,8 @@ export interface Options {
   /** Makes the node leave the cluster and stop. */
   readonly leave: Effect.Effect<void>
   readonly membership?: Pick<Membership["Service"], "forget">
+  /** Supplies the tags of all members, since the view lacks those of agents. */
+  readonly gossip?: Membership["Service"]
 }
 
 const ForgetBody = Schema.fromJsonString(Schemas.Forget)
@@ -38,12 +42,18 @@ const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
 
 const byId = (a: ClusterView.MemberView, b: ClusterView.MemberView): number => a.id < b.id ? -1 : 1
 
-export const make = ({ leave, membership, view }: Options): Handlers => ({
-  "cluster.members": ({ query }) =>
-    Effect.flatMap(
-      view,
-      ({ members }) => paginate(query, [...members].sort(byId), ({ id }) => id, (page) => json(200, page.map(toMember)))
-    ),
+export const make = ({ gossip, leave, membership, view }: Options): Handlers => ({
+  "cluster.members": Effect.fnUntraced(function*({ query }) {
+    const params = new URLSearchParams(query)
+    const filters = { name: params.getAll("name"), status: params.getAll("status"), tag: params.getAll("tag") }
+    const matches = yield* Effect.mapError(Effect.fromResult(MemberFilter.parse(filters)), AdminError.badRequest)
+    const metadata = new Map((gossip === undefined ? [] : yield* gossip.members).map(({ id, meta }) => [id, meta]))
+    const members = (yield* view).members.toSorted(byId).flatMap((member) => {
+      const tags = member.meta?.tags ?? PeerMeta.read(metadata.get(member.id) ?? new Uint8Array()).tags ?? {}
+      return matches(member, tags) ? [{ ...toMember(member), tags }] : []
+    })
+    return yield* paginate(query, members, ({ id }) => id, (page) => json(200, page))
+  }),
   "cluster.forget": membership && Effect.fnUntraced(function*({ body }) {
     const { name } = yield* decodeBody(ForgetBody, body, `{ "name": "n2" }`)
     yield* Effect.mapError(membership.forget(Member.id(name)), AdminError.ofNotFailed)

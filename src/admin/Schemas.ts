@@ -21,6 +21,8 @@ export const Member = Struct({
   /** Unix time in milliseconds. */
   startedAt: Finite,
   release: NullOr(String),
+  /** Absent before 0.3.0. */
+  tags: optionalKey(Record(String, String)),
   /** Null for a membership-only member, such as an agent. */
   metadata: NullOr(Struct({
     http: String,

@@ -236,7 +236,7 @@ const unreachable = (server: URL, error: NodeJS.ErrnoException): Effect.Effect<n
       reason: "unreachable",
       message: `cannot reach ${server.origin}: ${reasonOf(error)}`,
       remedy: other === undefined
-        ? "Start a node with `shoal up` or `shoal dev`, or specify another node with --server URL or SHOAL_SERVER."
+        ? "Start a node with `shoal up` or `shoal dev`, or specify another node with --server URL or SHOAL_SERVER. An agent needs --http."
         : `Another node is running on this machine; use --server ${other} or set SHOAL_SERVER.`
     })
   })

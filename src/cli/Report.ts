@@ -7,7 +7,7 @@ import { pick } from "./Responses.ts"
 import * as Table from "./Table.ts"
 
 export const Member = Schema.Struct({
-  ...pick(Schemas.Member, "id", "address", "incarnation").fields,
+  ...pick(Schemas.Member, "id", "address", "incarnation", "tags").fields,
   status: Schema.String,
   role: Schema.optional(Schema.NullOr(Schema.String)),
   /** Epoch milliseconds or an ISO 8601 timestamp. */
@@ -33,19 +33,30 @@ export const Function = pick(Schemas.Listed, "name", "version", "warm")
 export type Function = typeof Function.Type
 export const Functions = Schema.Array(Function)
 
-export const members = (list: ReadonlyArray<Member>, style: Table.Style): string =>
-  list.length === 0 ? "no members" : Table.render(
-    ["MEMBER", "ROLE", "STATUS", "ADDRESS", "STARTED", "RELEASE"],
+const hasTags = Schema.is(pick(Schemas.Member, "tags"))
+
+/** Before 0.3.0, tags appear only in the metadata. */
+export const tagsOf = ({ metadata, tags }: Member): Readonly<Record<string, string>> =>
+  tags ?? (hasTags(metadata) ? metadata.tags : undefined) ?? {}
+
+const formatTags = (member: Member): string => Object.entries(tagsOf(member)).map((pair) => pair.join("=")).join(",")
+
+export const members = (list: ReadonlyArray<Member>, style: Table.Style): string => {
+  const showsTags = list.some((member) => formatTags(member) !== "")
+  return list.length === 0 ? "no members" : Table.render(
+    ["MEMBER", "ROLE", "STATUS", "ADDRESS", "STARTED", "RELEASE", ...(showsTags ? ["TAGS"] : [])],
     byId(list).map((member) => [
       member.id,
       roleCell(member),
       { text: member.status, color: statusColor(member.status) },
       member.address,
       time(member.startedAt),
-      member.release ?? "-"
+      member.release ?? "-",
+      ...(showsTags ? [formatTags(member) || "-"] : [])
     ]),
     style
   )
+}
 
 /** A status line about missing copies, if there are any. */
 const missingCopies = ({ replication }: Status): ReadonlyArray<readonly [string, string]> => {

@@ -14,6 +14,7 @@ import {
   upgrade
 } from "./definitions/Cluster.ts"
 import { deploy, functions, invoke, logs, remove, rollback, rollout, versions } from "./definitions/Functions.ts"
+import { event, join, query, tags } from "./definitions/Gossip.ts"
 import { key } from "./definitions/Keys.ts"
 import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
 
@@ -39,6 +40,10 @@ const command = Command.make("shoal").pipe(
     restore,
     invoke,
     logs,
+    event,
+    query,
+    tags,
+    join,
     leave,
     forget,
     handover,

@@ -11,7 +11,8 @@ export const settings = {
     flag: "on",
     env: "SHOAL_ON",
     metavar: "EVENT=COMMAND",
-    description: "Command to run when an event occurs, such as member-failed=./alert.sh; repeatable",
+    description:
+      "Command to run on an event or query, such as member-failed=./alert.sh or query:load=uptime; repeatable",
     repeated: true,
     lines: true
   },
@@ -42,7 +43,7 @@ const defaultTimeout = Duration.minutes(1)
 const maxTimeout = Duration.days(1)
 const maxNameBytes = 64
 
-const known = `${Events.names.join(", ")}, user:NAME or *`
+const known = `${Events.names.join(", ")}, user[:NAME], query[:NAME] or *`
 
 export const resolve = (
   given: (key: keyof typeof settings) => ReadonlyArray<RawValue>
@@ -71,31 +72,26 @@ const parseTimeout = (given: RawValue | undefined): Result.Result<number, string
 /** Parses `EVENT[,EVENT]=COMMAND`. A Serf handler may omit the events to run on all of them. */
 const handler = ({ from, text }: RawValue, form: Handler.Handler["form"]): Result.Result<Handler.Handler, string> => {
   const at = text.indexOf("=")
-  if (at === -1 && form === "serf") return Result.succeed({ events: Events.names, messages: [], command: text, form })
+  if (at === -1 && form === "serf") return handler({ from, text: `*=${text}` }, form)
   const command = text.slice(at + 1).trim()
   if (at < 1 || command === "") {
     return Result.fail(`${from}: "${text}" is not EVENT=COMMAND, such as member-failed=./alert.sh`)
   }
   const events = new Set<Events.Name>()
   const messages = new Set<string>()
-  for (const part of text.slice(0, at).split(",")) {
-    const name = part.trim()
-    const event = Events.names.find((one) => one === name)
+  const queries = new Set<string>()
+  const filters = text.slice(0, at).split(",").map((part) => part.trim())
+  if (form === "serf" && filters.includes("*")) filters.push("user", "query")
+  for (const filter of filters) {
+    const event = Events.names.find((one) => one === filter)
+    const [, type, name = ""] = /^(user|query)(?::(.+))?$/s.exec(filter) ?? []
     if (event !== undefined) events.add(event)
-    else if (name === "*") Events.names.forEach((one) => events.add(one))
-    else if (isMessage(name)) messages.add(name.slice("user:".length))
-    else return Result.fail(`${from}: ${explainUnknownEvent(name)}`)
+    else if (filter === "*") Events.names.forEach((one) => events.add(one))
+    else if (type === undefined) return Result.fail(`${from}: unknown event "${filter}"; use ${known}`)
+    else if (new TextEncoder().encode(name).length > maxNameBytes) {
+      return Result.fail(`${from}: the name in "${filter}" exceeds ${maxNameBytes} bytes`)
+    } else (type === "user" ? messages : queries).add(name)
   }
-  return Result.succeed({ events: [...events], messages: [...messages], command, form })
-}
-
-const isMessage = (name: string): boolean => {
-  const bytes = name.startsWith("user:") ? new TextEncoder().encode(name.slice("user:".length)).length : 0
-  return bytes > 0 && bytes <= maxNameBytes
-}
-
-const explainUnknownEvent = (name: string): string => {
-  if (name === "user" || name === "user:") return `"${name}" requires a message name, such as user:deploy`
-  if (/^query(:|$)/.test(name)) return `"${name}": queries are not supported; remove this handler`
-  return `unknown event "${name}"; use ${known}`
+  const parsed = { events: [...events], messages: [...messages], command, form }
+  return Result.succeed(queries.size === 0 ? parsed : { ...parsed, queries: [...queries] })
 }

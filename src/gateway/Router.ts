@@ -33,6 +33,7 @@ export interface Settings extends AdminAccess.Settings {
 
 export interface Options extends Settings, Omit<AdminOptions, "server"> {
   readonly self: string
+  readonly metrics: GatewayMetrics
   readonly bootId: number
   readonly dispatcher: Dispatcher
   readonly tracing?: Tracing | undefined

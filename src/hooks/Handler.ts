@@ -6,8 +6,10 @@ import type * as Events from "./Events.ts"
 export interface Handler {
   /** The member events that trigger the command. */
   readonly events: ReadonlyArray<Events.Name>
-  /** The broadcast names that trigger the command. */
+  /** The broadcast names that trigger the command. An empty name matches every user event. */
   readonly messages: ReadonlyArray<string>
+  /** The queries that the command responds to. An empty name matches every query. */
+  readonly queries?: ReadonlyArray<string>
   /** A shell command supplied by the operator. */
   readonly command: string
   readonly form: "shoal" | "serf"
@@ -36,18 +38,24 @@ export type Trigger =
     /** The full member records. */
     readonly json: string
   }
-  | { readonly _tag: "Message"; readonly message: Backlog.Message }
+  | { readonly _tag: "Message" | "Query"; readonly message: Backlog.Message }
 
 export interface Input {
   readonly variables: Readonly<Record<string, string>>
   readonly stdin: string
+  /** Collects stdout, and optionally stderr, until there are more than `bytes`. */
+  readonly capture?: { readonly bytes: number; readonly stderr: boolean }
 }
 
 export const input = (form: Handler["form"], self: MemberInfo, given: Trigger): Input =>
   form === "serf" ? serfInput(self, given) : shoalInput(self, given)
 
 /** Returns the event name as written in `--on`. */
-export const eventOf = (given: Trigger): string => given._tag === "Members" ? given.event : `user:${given.message.name}`
+export const eventOf = (given: Trigger): string =>
+  given._tag === "Members" ? given.event : `${typeOf(given)}:${given.message.name}`
+
+const typeOf = (given: Trigger): string =>
+  given._tag === "Members" ? given.event : given._tag === "Query" ? "query" : "user"
 
 const shoalInput = (self: MemberInfo, given: Trigger): Input => {
   const variables = { SHOAL_EVENT: stripNul(eventOf(given)), SHOAL_NODE: stripNul(self.id) }
@@ -62,7 +70,7 @@ const shoalInput = (self: MemberInfo, given: Trigger): Input => {
 const serfInput = (self: MemberInfo, given: Trigger): Input => {
   const tags = tagsOf(self)
   const variables: Record<string, string> = {
-    SERF_EVENT: given._tag === "Members" ? given.event : "user",
+    SERF_EVENT: typeOf(given),
     SERF_SELF_NAME: stripNul(self.id),
     SERF_SELF_ROLE: stripNul(tags["role"] ?? "")
   }
@@ -72,7 +80,9 @@ const serfInput = (self: MemberInfo, given: Trigger): Input => {
   if (given._tag === "Members") return { variables, stdin: given.members.map(formatRow).join("") }
   const { count, name, text: payload } = given.message
   return {
-    variables: { ...variables, SERF_USER_EVENT: stripNul(name), SERF_USER_LTIME: String(count) },
+    variables: given._tag === "Query"
+      ? { ...variables, SERF_QUERY_NAME: stripNul(name), SERF_QUERY_LTIME: String(count) }
+      : { ...variables, SERF_USER_EVENT: stripNul(name), SERF_USER_LTIME: String(count) },
     stdin: withNewline(payload)
   }
 }

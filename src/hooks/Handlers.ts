@@ -1,4 +1,4 @@
-/** Runs the operator's event handlers when membership changes.
+/** Runs the operator's handlers for membership changes, user events and queries.
  *
  * Different handlers run concurrently, but a handler never overlaps with itself: events that arrive during a run
  * are batched for the next one. Failures and timeouts are logged. A slow handler never blocks membership. */
@@ -7,10 +7,12 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Formatter from "effect/Formatter"
 import * as Queue from "effect/Queue"
-import * as Schema from "effect/Schema"
-import type * as Scope from "effect/Scope"
+import type * as Schema from "effect/Schema"
+import * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import * as Broadcast from "../membership/Broadcast.ts"
+import * as Feed from "../events/Feed.ts"
+import * as QueryChannel from "../events/QueryChannel.ts"
 import type { Membership } from "../membership/Membership.ts"
 import type { Member } from "../swim/Member.ts"
 import * as Backlog from "./Backlog.ts"
@@ -20,11 +22,11 @@ import * as MembersFile from "./MembersFile.ts"
 import type { RunFailure } from "./Process.ts"
 import * as Starter from "./Starter.ts"
 
-export type Members = Pick<Membership["Service"], "self" | "changes" | "messages">
+export type Members = Pick<Membership["Service"], "self" | "changes" | "messages" | "send">
 
 /** The maximum number of pending events per handler. */
 const capacity = 10_000
-/** Events that arrive within this window are batched together. */
+/** Member events that arrive within this window are batched together. */
 const batchWindow = "100 millis"
 const shutdownTimeout = "5 seconds"
 
@@ -32,6 +34,15 @@ interface Worker {
   readonly handler: Handler.Handler
   readonly backlog: Backlog.Backlog
   readonly wake: Queue.Queue<void>
+  /** Held while the command runs. */
+  readonly lock: Semaphore.Semaphore
+  readonly run: (trigger: Handler.Trigger) => Effect.Effect<Outcome>
+}
+
+interface Outcome {
+  readonly failure: RunFailure | undefined
+  /** Captured only for queries. */
+  readonly output: string
 }
 
 /** Runs the handlers until the scope closes, then gives running commands 5 seconds to finish. */
@@ -44,73 +55,123 @@ export const start = Effect.fnUntraced(function*(
   const all = yield* Effect.forEach(
     settings.handlers,
     (handler) =>
-      Effect.map(Queue.sliding<void>(1), (wake): Worker => ({ handler, backlog: Backlog.make(capacity), wake }))
+      Effect.map(Queue.sliding<void>(1), (wake): Worker => ({
+        handler,
+        backlog: Backlog.make(capacity),
+        wake,
+        lock: Semaphore.makeUnsafe(1),
+        run: (trigger) => runCommand({ execute, handler, members, limitMs: settings.limitMs }, trigger)
+      }))
   )
-  const add = (happened: Events.MemberEvent | Backlog.Message): void => {
+  const add = (
+    happened: Events.MemberEvent | Backlog.Message,
+    isWanted: (handler: Handler.Handler) => boolean
+  ): void => {
     for (const { backlog, handler, wake } of all) {
-      const isWanted = "event" in happened
-        ? handler.events.includes(happened.event)
-        : handler.messages.includes(happened.name)
-      if (!isWanted) continue
+      if (!isWanted(handler)) continue
       Backlog.add(backlog, happened)
       Queue.offerUnsafe(wake, undefined)
     }
   }
   const state = { ending: false }
-  const fibers = yield* Effect.forEach(
-    all,
-    (running) => Effect.forkScoped(serve({ running, members, state, execute, limitMs: settings.limitMs }))
-  )
-  yield* Effect.addFinalizer(() =>
-    Effect.suspend(() => {
-      state.ending = true
-      for (const { wake } of all) Queue.offerUnsafe(wake, undefined)
-      return Effect.timeoutOption(Fiber.awaitAll(fibers), shutdownTimeout)
-    })
-  )
+  const commands = yield* Scope.fork(yield* Effect.scope, "parallel")
+  yield* Effect.forEach(all, (worker) => Effect.forkIn(serve(worker, state), commands))
+  yield* Effect.addFinalizer(() => {
+    state.ending = true
+    return Effect.timeoutOption(Effect.forEach(all, ({ lock }) => lock.take(1)), shutdownTimeout)
+  })
   const known = Events.make((yield* members.self).id)
-  yield* Effect.forkScoped(
-    Stream.runForEach(members.changes, (change) => Effect.sync(() => Events.observe(known, change).forEach(add)))
-  )
-  const messages = new Set(settings.handlers.flatMap((handler) => handler.messages))
+  yield* Effect.forkScoped(Stream.runForEach(members.changes, (change) =>
+    Effect.sync(() => {
+      for (const happened of Events.observe(known, change)) {
+        add(happened, ({ events }) =>
+          events.includes(happened.event))
+      }
+    })))
   let count = 0
-  for (const name of messages) {
-    yield* Effect.forkScoped(listen(members, name, (origin, text) => add({ name, origin, text, count: ++count })))
+  const toMessage = ({ name, origin, payload }: Omit<Feed.Entry, "direct">): Backlog.Message => ({
+    name,
+    origin,
+    text: typeof payload === "string" ? payload : Formatter.formatJson(payload),
+    count: ++count
+  })
+  const names = settings.handlers.flatMap(({ messages }) => messages)
+  if (names.length > 0) {
+    yield* Feed.read(members, names).pipe(
+      Stream.runForEach((entry) =>
+        Effect.sync(() => add(toMessage(entry), ({ messages }) => Feed.matches(messages, entry)))
+      ),
+      Effect.eventually,
+      Effect.forkScoped({ startImmediately: true })
+    )
+  }
+  if (settings.handlers.some(({ queries }) => queries !== undefined)) {
+    const channel = yield* QueryChannel.of(members)
+    yield* channel.serve(Feed.anyName, (request, origin) => respond(all, toMessage({ ...request, origin }), commands))
   }
 })
 
-/** Subscribes to a broadcast. Accepts any JSON, since only the sender knows the schema. */
-const listen = (members: Members, name: string, onMessage: (origin: Backlog.Message["origin"], text: string) => void) =>
-  Stream.runForEach(
-    members.messages(Broadcast.define({ name, schema: Schema.Json })),
-    ({ origin, value }) =>
-      Effect.sync(() => onMessage(origin, typeof value === "string" ? value : Formatter.formatJson(value)))
-  ).pipe(Effect.retry({ while: ({ _tag }) => _tag === "SlowReader" }), Effect.ignore)
-
-const serve = Effect.fnUntraced(function*({ execute, limitMs, members, running, state }: {
-  readonly running: Worker
-  readonly members: Members
-  readonly state: { readonly ending: boolean }
+const runCommand = Effect.fnUntraced(function*({ execute, handler, limitMs, members }: {
   readonly execute: Starter.Execute
+  readonly handler: Handler.Handler
   readonly limitMs: number
-}) {
-  const { backlog, handler, wake } = running
-  while (!state.ending) {
-    yield* Queue.take(wake)
-    yield* Effect.sleep(batchWindow)
-    while (!state.ending) {
-      const batch = Backlog.take(backlog)
-      if (batch === undefined) break
-      const given = batch._tag === "Message" ? batch : describe(batch.event, batch.members)
-      const self = MembersFile.describe(yield* members.self)
-      const trouble = yield* execute(handler.command, Handler.input(handler.form, self, given)).pipe(
-        Effect.timeoutOrElse({ duration: limitMs, orElse: () => Effect.succeed(timeoutFailure(limitMs)) })
-      )
-      if (trouble !== undefined) yield* logFailure(handler, Handler.eventOf(given), trouble)
-    }
-    yield* reportDropped(backlog, handler)
-  }
+  readonly members: Members
+}, trigger: Handler.Trigger): Effect.fn.Return<Outcome> {
+  const input = Handler.input(handler.form, MembersFile.describe(yield* members.self), trigger)
+  const capture = { bytes: QueryChannel.maxResponseBytes, stderr: handler.form === "serf" }
+  let output = ""
+  const failure = yield* execute(handler.command, trigger._tag === "Query" ? { ...input, capture } : input, (text) => {
+    output = text
+  }).pipe(Effect.timeoutOrElse({ duration: limitMs, orElse: () => Effect.succeed(timeoutFailure(limitMs)) }))
+  if (failure !== undefined) yield* logFailure(handler, Handler.eventOf(trigger), failure)
+  return { failure, output }
 })
+
+/** Runs every handler of a query and responds with the first output. When the query times out, waiting commands are canceled, but
+ * running ones continue in `scope`: the sender's timeout must not abort a job halfway. */
+const respond = Effect.fnUntraced(function*(
+  workers: ReadonlyArray<Worker>,
+  message: Backlog.Message,
+  scope: Scope.Scope
+): Effect.fn.Return<Schema.Json, QueryChannel.Problem> {
+  const matching = workers.filter(({ handler }) => Feed.matches(handler.queries ?? [], { ...message, direct: false }))
+  if (matching.length === 0) return yield* QueryChannel.noHandler
+  const outcomes = yield* Effect.forEach(matching, ({ lock, run }) => {
+    let hasStarted = false
+    const command = lock.withPermits(1)(Effect.suspend(() => {
+      hasStarted = true
+      return run({ _tag: "Query", message })
+    }))
+    return Effect.acquireUseRelease(
+      Effect.forkIn(command, scope),
+      Fiber.join,
+      (fiber) => hasStarted ? Effect.void : Fiber.interrupt(fiber)
+    )
+  }, { concurrency: "unbounded" })
+  const response = outcomes.find(({ failure, output }) => failure === undefined && output !== "")
+  if (response !== undefined) return response.output.replace(/\n$/, "")
+  const failure = outcomes.find(({ failure }) => failure !== undefined)?.failure
+  if (failure === undefined) return ""
+  const lastLine = failure.output === undefined ? "" : ` (${failure.output})`
+  return yield* QueryChannel.fail("failed", `the handler failed: ${failure.problem}${lastLine}`)
+})
+
+const serve = Effect.fnUntraced(
+  function*({ backlog, handler, lock, run, wake }: Worker, state: { readonly ending: boolean }) {
+    const runNext = lock.withPermits(1)(Effect.suspend(() => {
+      const batch = state.ending ? undefined : Backlog.take(backlog)
+      if (batch === undefined) return Effect.succeed(false)
+      return Effect.as(run(batch._tag === "Message" ? batch : describe(batch.event, batch.members)), true)
+    }))
+    while (!state.ending) {
+      yield* Queue.take(wake)
+      const [next] = backlog.waiting.values()
+      if (next !== undefined && "event" in next) yield* Effect.sleep(batchWindow)
+      while (yield* runNext) yield* Effect.yieldNow // lets a waiting query take the lock
+      yield* reportDropped(backlog, handler)
+    }
+  }
+)
 
 const describe = (event: Events.Name, members: ReadonlyArray<Member>): Handler.Trigger => {
   const shown = members.map(MembersFile.describe)

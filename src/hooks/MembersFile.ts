@@ -56,6 +56,7 @@ export const describe = (member: Member) => {
     incarnation: member.incarnation,
     startedAt: member.startedAt,
     release,
+    tags: plain?.tags ?? {},
     metadata: plain === undefined ? null : rest
   }
 }

@@ -32,10 +32,11 @@ const maxPollMs = 400
 const closeMs = 100
 
 /** Runs a command and resolves to undefined on success. Aborting `signal` kills its processes and waits for them to
- * exit. */
+ * exit. The output that `capture` selects is appended to `captured`. */
 export const run = async (
-  { command, stdin, variables }: Input & { readonly command: string },
-  signal: AbortSignal
+  { capture, command, stdin, variables }: Input & { readonly command: string },
+  signal: AbortSignal,
+  captured: Array<Buffer> = []
 ): Promise<RunFailure | undefined> => {
   const running = start(command, variables)
   if (!("child" in running)) return running
@@ -47,6 +48,15 @@ export const run = async (
   const output = new Output(() => void end(child.pid))
   child.stdout.on("data", (part: Buffer) => output.add(part))
   child.stderr.on("data", (part: Buffer) => output.add(part))
+  if (capture !== undefined) {
+    let room = capture.bytes
+    const collect = (part: Buffer) => {
+      if (room >= 0) captured.push(part)
+      room -= part.length
+    }
+    child.stdout.on("data", collect)
+    if (capture.stderr) child.stderr.on("data", collect)
+  }
   child.stdin.on("error", () => {}) // scripts may exit without reading stdin
   child.stdin.end(stdin)
   try {

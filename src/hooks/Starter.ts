@@ -11,7 +11,11 @@ import type { Input } from "./Handler.ts"
 import type { RunFailure } from "./Process.ts"
 
 /** Runs a command and returns undefined on success. Interruption kills its processes and waits for them to exit. */
-export type Execute = (command: string, input: Input) => Effect.Effect<RunFailure | undefined>
+export type Execute = (
+  command: string,
+  input: Input,
+  onOutput?: (output: string) => void
+) => Effect.Effect<RunFailure | undefined>
 
 export type ToStarter =
   | (Input & { readonly _tag: "Run"; readonly id: number; readonly command: string })
@@ -21,10 +25,11 @@ export type ToStarter =
 export interface FromStarter {
   readonly id: number
   readonly trouble?: RunFailure | undefined
+  readonly output?: string
 }
 
 class Starter {
-  readonly #waiting = new Map<number, (trouble: RunFailure | undefined) => void>()
+  readonly #waiting = new Map<number, (result: FromStarter) => void>()
   #child: ChildProcess | undefined
   #lastId = 0
   readonly #env: NodeJS.ProcessEnv
@@ -41,19 +46,19 @@ class Starter {
       detached: true // so that Ctrl-C reaches only the node
     })
     this.#child = child
-    child.on("message", ({ id, trouble }: FromStarter) => this.#finish(id, trouble))
+    child.on("message", (result: FromStarter) => this.#finish(result))
     const onEnd = () => {
       if (this.#child !== child) return
       this.#child = undefined
-      for (const id of this.#waiting.keys()) this.#finish(id, ended)
+      for (const id of this.#waiting.keys()) this.#finish({ id, trouble: ended })
     }
     child.on("error", onEnd).on("exit", onEnd)
   }
 
-  run(command: string, input: Input): { readonly end: () => void; readonly done: Promise<RunFailure | undefined> } {
+  run(command: string, input: Input): { readonly end: () => void; readonly done: Promise<FromStarter> } {
     if (this.#child === undefined) this.#start()
     const id = ++this.#lastId
-    const { promise, resolve } = Promise.withResolvers<RunFailure | undefined>()
+    const { promise, resolve } = Promise.withResolvers<FromStarter>()
     this.#waiting.set(id, resolve)
     this.#send({ ...input, _tag: "Run", id, command })
     return { done: promise, end: () => this.#send({ _tag: "End", id }) }
@@ -69,9 +74,9 @@ class Starter {
     if (this.#child?.connected === true) this.#child.send(message, () => {})
   }
 
-  #finish(id: number, trouble: RunFailure | undefined): void {
-    this.#waiting.get(id)?.(trouble)
-    this.#waiting.delete(id)
+  #finish(result: FromStarter): void {
+    this.#waiting.get(result.id)?.(result)
+    this.#waiting.delete(result.id)
   }
 }
 
@@ -89,10 +94,13 @@ export const make = (
       Effect.sync(() => new Starter({ ...process.env, ...variables })),
       (starter) => Effect.sync(() => starter.close())
     ),
-    (starter): Execute => (command, input) =>
+    (starter): Execute => (command, input, onOutput) =>
       Effect.callback((resume) => {
         const { done, end } = starter.run(command, input)
-        void done.then((trouble) => resume(Effect.succeed(trouble)))
+        void done.then(({ output = "", trouble }) => {
+          onOutput?.(output)
+          resume(Effect.succeed(trouble))
+        })
         return Effect.promise(() => {
           end()
           return done

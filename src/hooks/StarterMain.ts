@@ -14,9 +14,10 @@ process.on("message", (message: ToStarter) => {
   if (message._tag === "End") return running.get(message.id)?.abort.abort()
   const { id } = message
   const abort = new AbortController()
-  const done = Process.run(message, abort.signal).then((trouble) => {
+  const captured: Array<Buffer> = []
+  const done = Process.run(message, abort.signal, captured).then((trouble) => {
     running.delete(id)
-    send({ id, trouble })
+    send({ id, trouble, output: Buffer.concat(captured).toString() })
   })
   running.set(id, { abort, done })
 })

@@ -1,17 +1,21 @@
 /** Runs `shoal agent`: a cluster member with no control plane and no functions. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import process from "node:process"
+import * as KeyQuery from "../cluster/keys/KeyQuery.ts"
 import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
 import * as Store from "../cluster/Store.ts"
 import type { NodeConfig } from "../config/NodeConfig.ts"
+import * as QueryChannel from "../events/QueryChannel.ts"
 import type * as Handler from "../hooks/Handler.ts"
 import * as Handlers from "../hooks/Handlers.ts"
 import * as MembersFile from "../hooks/MembersFile.ts"
+import * as Starter from "../hooks/Starter.ts"
 import type { Change } from "../membership/Changes.ts"
 import { Keyring } from "../membership/Keyring.ts"
 import * as Membership from "../membership/Membership.ts"
@@ -32,11 +36,15 @@ export class AgentError extends Schema.TaggedError<AgentError>()("AgentError", {
 export type AgentConfig = Omit<NodeConfig, "http" | "rpc" | "data" | "dataDir"> & {
   /** Persists the keyring and member list across restarts. */
   readonly dataDir?: string | undefined
+  /** Where to serve the admin API. Default: nowhere. */
+  readonly http?: NodeConfig["http"] | undefined
   readonly handlers?: Handler.Settings
 }
 
 export interface Hooks {
-  readonly onReady: (self: { readonly name: string; readonly gossip: string }) => Effect.Effect<void>
+  readonly onReady: (
+    self: { readonly name: string; readonly gossip: string; readonly http?: string }
+  ) => Effect.Effect<void>
   readonly onChange: (change: Change) => Effect.Effect<void>
 }
 
@@ -51,8 +59,14 @@ const startMember = Effect.fnUntraced(function*(config: AgentConfig) {
   const store = yield* Layer.build(
     config.dataDir === undefined ? Store.layerMemory : NodeStore.layer({ dir: config.dataDir })
   )
-  // An agent only listens for gossip, so the other addresses are placeholders.
-  const nodeConfig: NodeConfig = { ...config, http: loopback, rpc: loopback, data: loopback, dataDir: "" }
+  // An agent has no RPC or data listener, so those addresses are placeholders.
+  const nodeConfig: NodeConfig = {
+    ...config,
+    http: config.http ?? loopback,
+    rpc: loopback,
+    data: loopback,
+    dataDir: ""
+  }
   yield* NodeKeyring.check(config.keys ?? [])
   const { keyring, tcp } = yield* Effect.provideContext(NodeSecurity.make(nodeConfig), store)
   const saved = yield* Effect.provideContext(SavedMembers.load, store)
@@ -72,15 +86,28 @@ const startMember = Effect.fnUntraced(function*(config: AgentConfig) {
   const membership = yield* (keyring === undefined
     ? Effect.provideContext(built, transport)
     : Effect.provideContext(built, Context.add(transport, Keyring, keyring)))
-  return { membership, store }
+  const queries = yield* QueryChannel.of(membership)
+  if (keyring !== undefined) yield* KeyQuery.serve(queries, keyring)
+  return { keyring, membership, store }
 })
 
-/** Runs the agent until it is interrupted, then leaves the cluster. */
+const loadServer = Effect.promise(() => import("./AgentServer.ts"))
+
+/** Runs the agent until it is interrupted or asked to leave, then leaves the cluster. */
 export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, AgentError> =>
   Effect.scoped(Effect.gen(function*(): Effect.fn.Return<void, AgentError, Scope.Scope> {
     const manager = yield* ServiceManager.make(process.env, process.pid)
-    const { membership, store } = yield* Effect.mapError(startMember(config), toAgentError)
-    if (config.handlers !== undefined) yield* Handlers.start(membership, config.handlers)
+    // Loading the server blocks the thread, so do it before peers start probing.
+    const server = config.http && { http: config.http, start: (yield* loadServer).start }
+    const { keyring, membership, store } = yield* Effect.mapError(startMember(config), toAgentError)
+    const leaveRequested = yield* Latch.make()
+    const leave = Effect.asVoid(leaveRequested.open)
+    const http = server && (yield* server.start({ ...config, http: server.http, keyring, membership, leave }).pipe(
+      Effect.mapBoth({ onSuccess: formatAddress, onFailure: toAgentError }),
+      Effect.tapError(() => membership.leave)
+    ))
+    const starter = Starter.make(http === undefined ? {} : { SHOAL_SERVER: `http://${http}` })
+    if (config.handlers !== undefined) yield* Handlers.start(membership, config.handlers, starter)
     yield* Effect.addFinalizer(() => {
       manager?.say("STOPPING=1")
       return Effect.andThen(Effect.provideContext(SavedMembers.save(membership), store), membership.leave)
@@ -93,7 +120,7 @@ export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, Agen
     }
     const { address, id } = yield* membership.self
     const gossip = formatAddress(address)
-    yield* hooks.onReady({ name: id, gossip })
+    yield* hooks.onReady({ name: id, gossip, ...(http === undefined ? {} : { http }) })
     IdleHeap.shrink()
     if (manager !== undefined) {
       const status = `${id} is a member at ${gossip}`
@@ -102,5 +129,5 @@ export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, Agen
       )
     }
     yield* Effect.forkScoped(Stream.runForEach(membership.changes, hooks.onChange))
-    return yield* Effect.mapError(membership.conflict, toAgentError)
+    return yield* Effect.raceFirst(leaveRequested.await, Effect.mapError(membership.conflict, toAgentError))
   }))

@@ -33,6 +33,7 @@ export const make = Effect.fnUntraced(function*(
     strip: TypeScript.strip,
     keys,
     membership,
+    gossip: membership,
     doctor: (yield* Doctor.make({ keys, membership, requiresToken, probes: Machine.probes(dataDir) })).checkup,
     placer: yield* Placer,
     logs: yield* Logs,

@@ -11,10 +11,12 @@ import * as ReignRecorder from "../admin/ReignRecorder.ts"
 import * as Catalog from "../catalog/Catalog.ts"
 import * as CatalogNode from "../catalog/CatalogNode.ts"
 import * as ClusterManager from "../cluster/ClusterManager.ts"
+import * as KeyQuery from "../cluster/keys/KeyQuery.ts"
 import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
 import * as NodeMeta from "../cluster/state/NodeMeta.ts"
 import type { Store } from "../cluster/Store.ts"
 import type { NodeConfig } from "../config/NodeConfig.ts"
+import * as QueryChannel from "../events/QueryChannel.ts"
 import { Histograms } from "../functions/protocol/CallHistogram.ts"
 import type { GatewayThread } from "../gateway/GatewayThread.ts"
 import type * as Handler from "../hooks/Handler.ts"
@@ -216,7 +218,7 @@ export const admin = ({ config, leaveRequested }: Boot) =>
     })
   }))
 
-/** Keeps the saved member list and the members file up to date, and runs the event handlers. */
+/** Keeps the saved member list and the members file up to date, and handles events and queries. */
 export const hooks = ({ config: { membersFile }, handlers }: Boot) =>
   Layer.effectDiscard(Effect.gen(function*() {
     const member = yield* Membership.Membership
@@ -225,6 +227,9 @@ export const hooks = ({ config: { membersFile }, handlers }: Boot) =>
       yield* MembersFile.write(member, membersFile)
       yield* Effect.forkScoped(MembersFile.keep(member, membersFile))
     }
+    const queries = yield* QueryChannel.of(member)
+    const { keyring } = yield* Security
+    if (keyring !== undefined) yield* KeyQuery.serve(queries, keyring)
     const env = { SHOAL_SERVER: `http://${formatAddress((yield* Gateway).addresses.http)}` }
     if (handlers !== undefined) yield* Handlers.start(member, handlers, Starter.make(env))
   }))

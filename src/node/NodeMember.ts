@@ -14,6 +14,7 @@ import * as Endpoint from "../config/Endpoint.ts"
 import * as Environment from "../config/Environment.ts"
 import type { Key, NodeConfig } from "../config/NodeConfig.ts"
 import * as ProgramSettings from "../config/ProgramSettings.ts"
+import * as QueryChannel from "../events/QueryChannel.ts"
 import * as Handlers from "../hooks/Handlers.ts"
 import * as MembersFile from "../hooks/MembersFile.ts"
 import type * as ClusterKey from "../membership/ClusterKey.ts"
@@ -75,6 +76,7 @@ const make = Effect.fnUntraced(function*(
   const layer = Layer.fresh(Membership.layer({ ...options, bind, metadata }))
   const membership = Context.get(yield* Effect.provideContext(Layer.build(layer), around), Membership.Membership)
   yield* Effect.addFinalizer(() => membership.leave)
+  yield* QueryChannel.of(membership) // so that queries need not wait for a member without handlers
   return Context.add(transport, Membership.Membership, membership)
 })
 

@@ -52,7 +52,7 @@ export const requireLoopback = (addresses: ReadonlyArray<Address>): Effect.Effec
 
 /** Opens the local admin token in `directory` if the node requires authentication. Warns if a node with a key does not. */
 export const localToken = Effect.fnUntraced(function*(
-  { adminAuth = "optional" }: NodeConfig,
+  { adminAuth = "optional" }: Pick<NodeConfig, "adminAuth">,
   { directory, hasKey }: { readonly directory: string; readonly hasKey: boolean }
 ): Effect.fn.Return<LocalToken.LocalToken | undefined, TokenFileError> {
   if (adminAuth === "optional") {

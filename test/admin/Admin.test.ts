@@ -29,6 +29,7 @@ describe("Admin", () => {
       incarnation: 0,
       startedAt: 2,
       release: "1",
+      tags: {},
       metadata: { http: "", rpc: "10.0.0.98:7000", data: "", eligible: true, tags: {} }
     })
   })

@@ -7,7 +7,7 @@ import * as Admin from "../../src/admin/Admin.ts"
 import { AdminHandler, type Request } from "../../src/admin/AdminHandler.ts"
 import * as Catalog from "../../src/catalog/Catalog.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
-import { NotFailed } from "../../src/membership/Membership.ts"
+import { Membership, NotFailed } from "../../src/membership/Membership.ts"
 import * as RolloutController from "../../src/rollout/RolloutController.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
 import type { Logs } from "../../src/telemetry/logs/Logs.ts"
@@ -30,6 +30,10 @@ const membership = {
       ? Effect.void
       : Effect.fail(new NotFailed({ name, status: name === "b" ? "alive" : undefined }))
 }
+
+const gossip = Effect.runSync(
+  Effect.provide(Membership, Layer.mock(Membership)({ label: "", members: Effect.succeed([]) }))
+)
 
 const at = "2026-01-31T12:00:00.000Z"
 
@@ -71,6 +75,7 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
         Admin.layer({
           doctor: Effect.succeed({ node: at, findings: [] }),
           membership,
+          gossip,
           logs,
           rollouts,
           upgrades,

@@ -98,7 +98,7 @@ describe("NodeSettings", () => {
           handlers: [
             { events: ["member-failed", "member-leave"], messages: [], command: "./alert.sh a,b", form: "shoal" },
             { events: Events.names, messages: [], command: "cat", form: "shoal" },
-            { events: Events.names, messages: [], command: "old.sh", form: "serf" }
+            { events: Events.names, messages: [""], queries: [""], command: "old.sh", form: "serf" }
           ],
           limitMs: 5000
         },
@@ -160,12 +160,12 @@ describe("NodeSettings", () => {
     [{}, { SHOAL_LINGER: "61m" }, /^SHOAL_LINGER: "61m" must be a duration of up to an hour/],
     [{ on: ["./alert.sh"] }, {}, /^--on: ".\/alert.sh" is not EVENT=COMMAND, such as member-failed/],
     [{ on: ["member-failed="] }, {}, /^--on: "member-failed=" is not EVENT=COMMAND/],
-    [{ on: ["failed=./alert.sh"] }, {}, /^--on: unknown event "failed"; use member-join, .*user:NAME or \*/],
+    [{ on: ["failed=./alert.sh"] }, {}, /^--on: unknown event "failed"; use member-join, .*query\[:NAME] or \*/],
     [{}, { SHOAL_ON: "*=a\nfailed=b" }, /^SHOAL_ON: unknown event "failed"/],
     [{ on: Array.from({ length: 33 }, () => "*=a") }, {}, /^--on: more than 32 event handlers/],
-    [{ eventHandler: ["query:load=uptime"] }, {}, /^--event-handler: "query:load": queries are not supported/],
-    [{ eventHandler: ["user=a"] }, {}, /^--event-handler: "user" requires a message name/],
-    [{ eventHandler: [`user:${"x".repeat(65)}=a`] }, {}, /^--event-handler: unknown event/],
+    [{ eventHandler: [`query:${"x".repeat(65)}=uptime`] }, {}, /^--event-handler: the name .* exceeds 64 bytes/],
+    [{ eventHandler: ["user:=a"] }, {}, /^--event-handler: unknown event "user:"/],
+    [{ eventHandler: [`user:${"x".repeat(65)}=a`] }, {}, /^--event-handler: the name .* exceeds 64 bytes/],
     [{ handlerTimeout: "0s" }, {}, /^--handler-timeout: "0s" must be a duration of up to a day/],
     [{ tag: ["zone"] }, {}, /^--tag: "zone" is not KEY=VALUE/],
     [{ tag: [`a=${"x".repeat(300)}`] }, {}, /^--tag: more than 256 bytes/],

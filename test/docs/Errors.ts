@@ -48,6 +48,7 @@ const adminDescriptions: Readonly<Record<string, string>> = {
   internal: "Shoal hit a bug. Check the node's log for details.",
   "method-not-allowed": "The route supports only the methods in the `Allow` header.",
   "no-capacity": "The node is too busy to handle the request.",
+  "no-match": "No live member matches the query's filters.",
   "no-master": "The master could not be reached.",
   "no-release": "There is no upgrade for this action to apply to.",
   "no-releases": "The node was started without `--releases`.",
@@ -56,6 +57,8 @@ const adminDescriptions: Readonly<Record<string, string>> = {
   "no-version": "The version does not exist, or there is none to roll back to.",
   "not-a-member": "The cluster has no member with that name.",
   "not-alive": "The handover target is not alive.",
+  "not-a-node": "An agent received a request that only a node can serve.",
+  "not-sent": "The event was not sent, because the gossip queue is full or the member is leaving.",
   "not-durable": "Too few nodes confirmed the write in time.",
   "not-eligible": "The handover target is a canary or a membership-only member.",
   "not-failed": "Only failed members can be forgotten.",
@@ -68,6 +71,7 @@ const adminDescriptions: Readonly<Record<string, string>> = {
   "rollout-running": "The function already has a rollout in progress.",
   "start-failed": "The version failed its startup check, so nothing was changed.",
   unavailable: "The node could not confirm whether the function exists.",
+  "too-large": "The payload or tags exceed the size limit.",
   "unknown-key": "The key is not in the keyring."
 }
 

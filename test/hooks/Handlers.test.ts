@@ -36,6 +36,7 @@ const world = Effect.fnUntraced(function*(handlers: ReadonlyArray<Handler.Handle
   const members = {
     self: Effect.succeed(member("self")),
     changes: Stream.fromQueue(changes),
+    send: () => Effect.void,
     messages: () => Stream.never
   }
   yield* Scope.provide(Handlers.start(members, { handlers, limitMs }, Effect.succeed(execute)), scope)

@@ -25,9 +25,11 @@ export const agent = Effect.fn("Agent.agent")(function*(flags: AgentFlags) {
   const { env, hostname, version } = session
   const file = yield* configuration(flags.config ?? env["SHOAL_CONFIG"])
   const keys = yield* KeyOption.read(flags, env, file?.values)
+  // SHOAL_HTTP and the file's `http` may belong to a node on the same machine, so a flag always overrides them.
+  const http = flags.http ?? (env["SHOAL_AGENT_HTTP"] || undefined)
   // An agent has no default data directory.
   const resolved = NodeSettings.resolve({
-    flags,
+    flags: { ...flags, http: http ?? "127.0.0.1:0" },
     env,
     file,
     hostname,
@@ -37,10 +39,14 @@ export const agent = Effect.fn("Agent.agent")(function*(flags: AgentFlags) {
     version,
     keyed: keys.length > 0
   })
-  if (Result.isFailure(resolved)) return yield* new UsageError({ message: resolved.failure })
+  if (Result.isFailure(resolved)) {
+    const source = flags.http === undefined ? "SHOAL_AGENT_HTTP:" : "--http:"
+    return yield* new UsageError({ message: resolved.failure.replace(/^--http:/, source) })
+  }
   const config = {
     ...resolved.success,
     keys,
+    http: http === undefined ? undefined : resolved.success.http,
     dataDir: NodeSettings.isGiven({ flags, env, file }, "dataDir") ? resolved.success.dataDir : undefined
   }
   yield* session.forget(["SHOAL_KEY"], flags.key !== undefined)
@@ -49,7 +55,7 @@ export const agent = Effect.fn("Agent.agent")(function*(flags: AgentFlags) {
     ? (event: Line) => session.print(`${Formatter.formatJson(event)}\n`)
     : (event: Line) => session.print(`${formatEvent(event)}\n`)
   const hooks: Agent.Hooks = {
-    onReady: ({ gossip, name }) => print({ event: "ready", name, gossip }),
+    onReady: (self) => print({ event: "ready", ...self }),
     onChange: (change) => Effect.forEach(lines(change), print, { discard: true })
   }
   yield* Effect.andThen(KeyOption.inspect(flags, env, file?.values), Agent.run(config, hooks)).pipe(
@@ -62,7 +68,7 @@ export const agent = Effect.fn("Agent.agent")(function*(flags: AgentFlags) {
 type MemberInfo = ReturnType<typeof MembersFile.describe>
 
 type Line =
-  | { readonly event: "ready"; readonly name: string; readonly gossip: string }
+  | { readonly event: "ready"; readonly name: string; readonly gossip: string; readonly http?: string }
   | {
     readonly event:
       | "known"
@@ -102,5 +108,5 @@ const lines = (change: Change): ReadonlyArray<Line> => {
 
 const formatEvent = (event: Line): string =>
   event.event === "ready"
-    ? `${event.name} is ready: gossip ${event.gossip}`
+    ? `${event.name} is ready: gossip ${event.gossip}${event.http === undefined ? "" : `, http ${event.http}`}`
     : `${event.event.padEnd(9)} ${event.id} ${event.address} ${event.status}`

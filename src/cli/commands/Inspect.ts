@@ -2,8 +2,9 @@
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
+import * as MemberFilter from "../../admin/MemberFilter.ts"
 import * as Client from "../Client.ts"
-import { CommandError } from "../Failure.ts"
+import { CommandError, UsageError } from "../Failure.ts"
 import * as Report from "../Report.ts"
 import { Session } from "../Session.ts"
 import type * as Table from "../Table.ts"
@@ -39,16 +40,30 @@ const makeCommand = <A, I>(
   schema: Schema.Codec<A, I>,
   render: (value: A, style: Table.Style) => string
 ) =>
-  Effect.fn("Inspect.run")(function*(flags: Flags) {
+  Effect.fn("Inspect.run")(function*(flags: Flags, select: (value: unknown) => unknown = (value) => value) {
     const session = yield* Session
     const server = yield* Client.serverUrl(flags.server, session.env)
-    const value = yield* Client.json(server, { method: "GET", path })
+    const value = select(yield* Client.json(server, { method: "GET", path }))
     if (flags.json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
     const decoded = yield* decode(schema, value, path)
     yield* session.print(`${render(decoded, style(session))}\n`)
   })
 
-export const members = makeCommand("/system/members", Report.Members, Report.members)
+const listMembers = makeCommand("/system/members", Report.Members, Report.members)
+
+/** Filters locally, because nodes before 0.3.0 ignore filters. */
+export const members = Effect.fnUntraced(function*(flags: Flags & MemberFilter.Filters) {
+  const matches = yield* Effect.mapError(
+    Effect.fromResult(MemberFilter.parse(flags)),
+    (message) => new UsageError({ message })
+  )
+  yield* listMembers(
+    flags,
+    (value) =>
+      Schema.is(Report.Members)(value) ? value.filter((member) => matches(member, Report.tagsOf(member))) : value
+  )
+})
+
 export const status = makeCommand("/system/status", Report.Status, Report.status)
 export const functions = (flags: Flags & { readonly name?: string | undefined }) =>
   flags.name === undefined

@@ -1,10 +1,19 @@
 /** Flags and help for the commands that inspect and manage a cluster. */
-import { Argument, Command, Flag, optionalArgument, text, toggle } from "../Cli.ts"
+import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../Cli.ts"
 import { client, runClient } from "./Shared.ts"
 
 export const members = Command.make(
   "members",
-  client,
+  {
+    tag: texts({ flag: "tag", metavar: "KEY=VALUE", description: "List only members with this tag; repeatable" }),
+    status: texts({
+      flag: "status",
+      metavar: "STATUS",
+      description: "List only alive, suspect, dead or left members; repeatable"
+    }),
+    name: texts({ flag: "name", metavar: "NAME", description: "List only this member; repeatable" }),
+    ...client
+  },
   (flags) => runClient(flags, () => import("../commands/Inspect.ts"), (_) => _.members(flags))
 ).pipe(
   Command.withDescription("List cluster members")

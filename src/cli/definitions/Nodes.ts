@@ -71,6 +71,13 @@ export const agent = Command.make("agent", {
   bind: text(settings.bind),
   advertise: text(settings.advertise),
   join: texts(settings.join),
+  http: text({
+    ...settings.http,
+    env: "SHOAL_AGENT_HTTP",
+    description: "HTTP address for the admin API; other commands use 127.0.0.1:8080 by default",
+    default: "none"
+  }),
+  adminAuth: text(settings.adminAuth),
   datagramSize: text(settings.datagramSize),
   profile: text(settings.profile),
   tag: texts(settings.tag),
@@ -93,7 +100,8 @@ export const agent = Command.make("agent", {
 }, (flags) => loadAndRun(() => import("../commands/Agent.ts"), (_) => _.agent(flags))).pipe(
   Command.withDescription("Run a membership-only node, which prints changes and can maintain a members file"),
   Command.withExamples([
-    { command: "shoal agent --bind 127.0.0.1:0 --name watcher --join 127.0.0.1:7946 --members-file members.json" }
+    { command: "shoal agent --bind 127.0.0.1:0 --name watcher --join 127.0.0.1:7946 --members-file members.json" },
+    { command: "shoal agent --http 127.0.0.1:8080 --on query:load=uptime" }
   ])
 )
 

@@ -18,10 +18,10 @@ export class KeyRpc extends RpcGroup.make(
   Rpc.make("KeyRemove", { payload: { id: Schema.String }, error: KeyringError })
 ) {}
 
-const noRing = new KeyringError({ reason: "no-ring", id: "" })
+export const noRing = new KeyringError({ reason: "no-ring", id: "" })
 
 /** Returns this node's keyring, or fails with `no-ring`. */
-export const ownRing: Effect.Effect<Keyring["Service"], KeyringError> = Effect.flatMap(
+const ownRing: Effect.Effect<Keyring["Service"], KeyringError> = Effect.flatMap(
   Effect.serviceOption(Keyring),
   (ring) => Effect.mapError(Effect.fromOption(ring), () => noRing)
 )

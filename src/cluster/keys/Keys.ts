@@ -12,12 +12,14 @@ import type { RpcClientError } from "effect/rpc/RpcClientError"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
-import { type KeyInfo, type Keyring, KeyringError } from "../../membership/Keyring.ts"
+import { type KeyInfo, Keyring, KeyringError } from "../../membership/Keyring.ts"
+import { Membership } from "../../membership/Membership.ts"
 import * as Peers from "../../peers/Peers.ts"
 import { isActive } from "../../swim/Member.ts"
 import { ClusterManager } from "../ClusterManager.ts"
 import * as PeerAddress from "../PeerAddress.ts"
 import type * as ClusterView from "../state/ClusterView.ts"
+import * as KeyQuery from "./KeyQuery.ts"
 import * as KeyRpc from "./KeyRpc.ts"
 
 /** A member's keys, or the reason they could not be listed. */
@@ -87,67 +89,68 @@ const failureOf = (cause: Cause.Cause<unknown>): string => {
   return Cause.hasInterruptsOnly(cause) ? "the connection was closed" : "no response"
 }
 
-const make = Effect.gen(function*() {
-  const cluster = yield* ClusterManager
-  const clients = yield* Peers.clientsOf(KeyRpc.KeyRpc)
-  const own = Effect.provideContext(KeyRpc.ownRing, yield* Effect.context<never>())
+export const make = ({ keyring, remote, view }: {
+  readonly keyring: Keyring["Service"] | undefined
+  readonly remote: KeyQuery.Remote<ClusterView.MemberView>
+  readonly view: Effect.Effect<Pick<ClusterView.ClusterView, "self" | "members">>
+}): Keys["Service"] => {
+  const own: Effect.Effect<Keyring["Service"], KeyringError> = keyring === undefined
+    ? Effect.fail(KeyRpc.noRing)
+    : Effect.succeed(keyring)
 
-  const call = <A, E>(member: ClusterView.MemberView, use: (client: Client) => Effect.Effect<A, E>) =>
-    Effect.gen(function*() {
-      const peer = PeerAddress.peerOf(member)
-      if (peer === undefined) {
-        return yield* new Peers.PeerUnavailable({ id: member.id, reason: "Incompatible", detail: "no known address" })
-      }
-      return yield* use(yield* clients(peer))
-    }).pipe(
-      Effect.scoped,
-      Effect.timeoutOrElse({
-        duration: callTimeout,
-        orElse: () => Effect.fail(new Peers.PeerUnavailable({ id: member.id, reason: "Timeout", detail: "timed out" }))
-      })
+  const onMembers = Effect.fnUntraced(function*(command: KeyQuery.Command) {
+    const ring = yield* own
+    const { members, self } = yield* view
+    const run = (member: ClusterView.MemberView) =>
+      member.id === self
+        ? Effect.mapError(KeyQuery.perform(ring, command), ({ message }) => message)
+        : remote(member, command)
+    return yield* Effect.forEach(
+      members.filter(({ status }) => isActive(status)),
+      (member) =>
+        Effect.match(run(member), {
+          onSuccess: (keys): MemberKeys => ({ node: member.id, keys, problem: undefined }),
+          onFailure: (problem): MemberKeys => ({ node: member.id, keys: [], problem })
+        }),
+      { concurrency: maxConcurrency }
     )
+  })
 
-  const onMembers = <A, E>(
-    here: (ring: Keyring["Service"]) => Effect.Effect<A, KeyringError>,
-    there: (client: Client) => Effect.Effect<A, E>
-  ) =>
-    Effect.gen(function*() {
-      const mine = yield* own
-      const { members, self } = yield* cluster.view
-      return yield* Effect.forEach(members.filter(({ status }) => isActive(status)), (member) =>
-        Effect.map(
-          Effect.exit<A, KeyringError | E | Peers.PeerUnavailable, never>(
-            member.id === self ? here(mine) : call(member, there)
-          ),
-          (exit) => ({ node: String(member.id), exit })
-        ), { concurrency: maxConcurrency })
-    })
-
-  const list = Effect.map(
-    onMembers((mine) => mine.list, (client) => client.KeyList()),
-    (all) =>
-      all.map(({ exit, node }): MemberKeys =>
-        exit._tag === "Success"
-          ? { node, keys: exit.value, problem: undefined }
-          : { node, keys: [], problem: failureOf(exit.cause) }
-      )
-  )
+  const list = onMembers({ _tag: "List" })
 
   const apply = Effect.fn("Keys.apply")(function*(asked: Step) {
     const step = unwrapKey(yield* own, asked)
     if (step === undefined) return yield* new KeyringError({ reason: "bad-key", id: "" })
-    const problems = [...findKeyProblems(step, yield* list), ...findFailedMembers(step, (yield* cluster.view).members)]
+    const problems = [...findKeyProblems(step, yield* list), ...findFailedMembers(step, (yield* view).members)]
     if (problems.length > 0) return yield* new KeysUnready({ problems })
-    const all = yield* onMembers((mine) => perform(mine, step), (client) => send(client, step))
+    const all = yield* onMembers(step._tag === "Install" ? { _tag: "Install", key: step.key } : step)
     yield* Effect.logInfo("cluster keys changed").pipe(
       Effect.annotateLogs({ step: step._tag, ...(step._tag === "Install" ? {} : { key: step.id }) })
     )
-    return all.map(({ exit, node }): Outcome => ({
-      node,
-      problem: exit._tag === "Success" ? undefined : failureOf(exit.cause)
-    }))
+    return all.map(({ node, problem }): Outcome => ({ node, problem }))
   })
   return Keys.of({ list, apply })
+}
+
+/** Reaches other nodes by RPC, which every release supports, and agents by gossip. */
+const makeForNode = Effect.gen(function*() {
+  const { view } = yield* ClusterManager
+  const clients = yield* Peers.clientsOf(KeyRpc.KeyRpc)
+  const membership = yield* Effect.serviceOption(Membership)
+  const remote: KeyQuery.Remote<ClusterView.MemberView> = (member, command) => {
+    const peer = PeerAddress.peerOf(member)
+    if (peer === undefined) {
+      return Option.isSome(membership)
+        ? KeyQuery.remote(membership.value)(member, command)
+        : Effect.fail("no known address")
+    }
+    return Effect.flatMap(clients(peer), (client) => send(client, command)).pipe(
+      Effect.scoped,
+      Effect.catchCause((cause) => Effect.fail(failureOf(cause))),
+      Effect.timeoutOrElse({ duration: callTimeout, orElse: () => Effect.fail("timed out") })
+    )
+  }
+  return make({ view, remote, keyring: Option.getOrUndefined(yield* Effect.serviceOption(Keyring)) })
 })
 
 /** Decrypts the step's key, or returns undefined if that fails. */
@@ -158,27 +161,21 @@ const unwrapKey = ({ cipher, ring }: Keyring["Service"], step: Step): Step | und
   return secret === undefined ? undefined : { _tag: "Install", key: ClusterKey.format(secret) }
 }
 
-const perform = (ring: Keyring["Service"], step: Step): Effect.Effect<void, KeyringError> => {
-  switch (step._tag) {
+const send = (
+  client: Client,
+  command: KeyQuery.Command
+): Effect.Effect<ReadonlyArray<KeyInfo>, KeyringError | RpcClientError> => {
+  switch (command._tag) {
+    case "List":
+      return client.KeyList()
     case "Install":
-      return Effect.asVoid(KeyRpc.installText(ring, step.key))
+      return Effect.as(client.KeyInstall({ key: command.key }), [])
     case "Use":
-      return ring.use(step.id)
+      return Effect.as(client.KeyUse({ id: command.id }), [])
     case "Remove":
-      return ring.remove(step.id)
-  }
-}
-
-const send = (client: Client, step: Step): Effect.Effect<void, KeyringError | RpcClientError> => {
-  switch (step._tag) {
-    case "Install":
-      return Effect.asVoid(client.KeyInstall({ key: step.key }))
-    case "Use":
-      return client.KeyUse({ id: step.id })
-    case "Remove":
-      return client.KeyRemove({ id: step.id })
+      return Effect.as(client.KeyRemove({ id: command.id }), [])
   }
 }
 
 /** Without a `Keyring` in the context, every request fails with `no-ring`. */
-export const layer: Layer.Layer<Keys, never, ClusterManager | Peers.Peers> = Layer.effect(Keys, make)
+export const layer: Layer.Layer<Keys, never, ClusterManager | Peers.Peers> = Layer.effect(Keys, makeForNode)

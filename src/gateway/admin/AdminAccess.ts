@@ -21,7 +21,7 @@ export interface Options extends Settings {
   readonly bound: ReadonlySet<string>
   /** Returns the tokens of the installed cluster keys, primary first. Undefined without a key. */
   readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
-  readonly metrics: GatewayMetrics
+  readonly metrics: Pick<GatewayMetrics, "reject">
 }
 
 /** Connections that may wait for their owner to be looked up. */

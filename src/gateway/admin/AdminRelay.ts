@@ -10,7 +10,7 @@ import * as DashboardAccess from "./DashboardAccess.ts"
 import * as DashboardCall from "./DashboardCall.ts"
 
 /** Large enough for a base64-encoded bundle inside JSON. */
-const maxBytes = 24 * 1024 * 1024
+const defaultMaxBytes = 24 * 1024 * 1024
 const maxRequests = 16
 /** Maximum concurrent streaming responses, such as log tails. */
 export const maxStreams = 128
@@ -21,8 +21,9 @@ const metricsMs = 1000
 export interface Options extends AccessOptions {
   readonly link: ControlLink
   readonly adminMs: number
-  /** Returns this node's base URL. */
-  readonly server: () => string
+  readonly maxBodyBytes?: number
+  /** Returns this node's base URL. Agents omit it, because they have no functions to call. */
+  readonly server?: () => string
 }
 
 type AdminRequest = Omit<Link.ToControl & { readonly _tag: "Admin" }, "id">
@@ -45,8 +46,11 @@ export class AdminRelay {
 
   #handle(exchange: Exchange.Exchange, path: string, query: string): void {
     const { request } = exchange
+    const { maxBodyBytes: maxBytes = defaultMaxBytes, server } = this.#options
     if (path === DashboardAccess.tokenPath) return DashboardAccess.respond(exchange, this.#access.pageToken(exchange))
-    if ((exchange.bodyLength ?? 0) > maxBytes) return exchange.error("body-too-large")
+    if ((exchange.bodyLength ?? 0) > maxBytes) {
+      return exchange.error("body-too-large", { message: `the request exceeds ${maxBytes} bytes` })
+    }
     if (this.#requests >= maxRequests) return exchange.error("no-capacity")
     const done = this.#begin(exchange)
     const timer = setTimeout(() => exchange.error("request-timeout"), bodyMs)
@@ -56,7 +60,7 @@ export class AdminRelay {
       if (this.#access.isRevoked(exchange)) {
         return exchange.error("forbidden", { message: "the token's key was removed" })
       }
-      if (path === DashboardCall.path) return this.#call(exchange, body, done)
+      if (path === DashboardCall.path && server !== undefined) return this.#call(exchange, body, server(), done)
       const method = request.method === "HEAD" ? "GET" : request.method ?? "GET"
       this.#ask(exchange, { _tag: "Admin", method, path, query, body, callId: exchange.callId }, done)
     })
@@ -106,10 +110,10 @@ export class AdminRelay {
   }
 
   /** Dashboard calls count as streams, because a function's response can be long-lived. */
-  #call(exchange: Exchange.Exchange, body: Uint8Array | undefined, done: () => void): void {
+  #call(exchange: Exchange.Exchange, body: Uint8Array | undefined, server: string, done: () => void): void {
     if (exchange.request.method !== "POST") return exchange.error("method-not-allowed", {}, ["Allow", "POST"])
     done()
-    if (this.#admitStream(exchange)) DashboardCall.run(exchange, body, this.#options.server())
+    if (this.#admitStream(exchange)) DashboardCall.run(exchange, body, server)
   }
 
   /** Relays a streaming response. If this returns early, `ControlLink` cancels the stream. */

@@ -23,7 +23,7 @@ export const methods = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS"
 
 export interface Options {
   readonly bootId: number
-  readonly metrics: GatewayMetrics
+  readonly metrics: Pick<GatewayMetrics, "reject">
   readonly state: Exchange.State
   readonly keepAliveMs: number | undefined
   readonly accept: (exchange: Exchange.Exchange) => void

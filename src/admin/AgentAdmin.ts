@@ -1,0 +1,40 @@
+/** Assembles the admin API of an agent: the routes that need only membership. */
+import * as Effect from "effect/Effect"
+import * as KeyQuery from "../cluster/keys/KeyQuery.ts"
+import * as Keys from "../cluster/keys/Keys.ts"
+import * as NodeMeta from "../cluster/state/NodeMeta.ts"
+import type { Keyring } from "../membership/Keyring.ts"
+import type { Membership } from "../membership/Membership.ts"
+import { AdminError } from "./AdminError.ts"
+import type { AdminHandler } from "./AdminHandler.ts"
+import * as AdminRouter from "./AdminRouter.ts"
+import * as GossipRoutes from "./GossipRoutes.ts"
+import * as KeyRoutes from "./KeyRoutes.ts"
+import * as MemberRoutes from "./MemberRoutes.ts"
+
+export interface Options {
+  readonly membership: Membership["Service"]
+  readonly keyring: Keyring["Service"] | undefined
+  readonly leave: Effect.Effect<void>
+}
+
+const notANode = new AdminError({
+  status: 404,
+  component: "admin",
+  reason: "not-a-node",
+  retryable: false,
+  detail: "this is an agent, which serves only members, tags, events, queries and keys; send this request to a node"
+})
+
+export const make = ({ keyring, leave, membership }: Options): Effect.Effect<AdminHandler["Service"]> => {
+  const view = Effect.zipWith(membership.self, membership.members, ({ id }, members) => ({
+    self: id,
+    members: members.map((member) => ({ ...member, role: undefined, meta: NodeMeta.decode(member.meta) }))
+  }))
+  return AdminRouter.make<never>({
+    ...AdminRouter.common,
+    ...MemberRoutes.make({ view, leave, membership, gossip: membership }),
+    ...GossipRoutes.make(membership),
+    ...KeyRoutes.make(Keys.make({ view, keyring, remote: KeyQuery.remote(membership) }))
+  }, () => Effect.fail(notANode))
+}

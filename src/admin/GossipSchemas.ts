@@ -1,0 +1,37 @@
+/** Request and response schemas for events, queries, tags and joins. PURE. */
+import * as Schema from "effect/Schema"
+
+const Texts = Schema.Record(Schema.String, Schema.String)
+const Names = Schema.Array(Schema.String)
+
+/** The default payload is an empty string. */
+export const Publish = Schema.Struct({ name: Schema.String, payload: Schema.optionalKey(Schema.Json) })
+export const Published = Schema.Struct({ name: Schema.String })
+export const UserEvent = Schema.Struct({ name: Schema.String, origin: Schema.String, payload: Schema.Json })
+
+export const maxTimeoutMs = 300_000
+
+export const Query = Schema.Struct({
+  ...Publish.fields,
+  tags: Schema.optionalKey(Texts),
+  members: Schema.optionalKey(Names),
+  timeoutMs: Schema.optionalKey(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxTimeoutMs })))
+})
+
+export const QueryResults = Schema.Struct({
+  responses: Schema.Array(Schema.Struct({ member: Schema.String, value: Schema.Json })),
+  missing: Schema.Array(Schema.Struct({ member: Schema.String, reason: Schema.String, message: Schema.String }))
+})
+
+export const ChangeTags = Schema.Struct({ set: Schema.optionalKey(Texts), delete: Schema.optionalKey(Names) })
+export const Tags = Schema.Struct({ tags: Texts })
+
+export const Join = Schema.Struct({ addresses: Schema.NonEmptyArray(Schema.String) })
+
+/** A `snapshot` lists every member and replaces the client's state. Other events have one member. */
+export const Change = Schema.Struct({
+  event: Schema.String,
+  members: Schema.Array(
+    Schema.Struct({ id: Schema.String, address: Schema.String, status: Schema.String, tags: Texts })
+  )
+})

@@ -1,0 +1,51 @@
+/** Flags and help for events, queries, tags and joins, which work against both nodes and agents. */
+import { Argument, Command, optionalArgument, text, texts, toggle } from "../Cli.ts"
+import { client, runClient } from "./Shared.ts"
+
+const load = () => import("../commands/Gossip.ts")
+
+const message = {
+  name: Argument.String("name").pipe(Argument.withDescription("Name that handlers subscribe to")),
+  payload: optionalArgument("payload", "Text that handlers receive on stdin"),
+  jsonPayload: toggle("json-payload", "Parse the payload as JSON, for programs that expect a schema")
+}
+
+export const event = Command.make(
+  "event",
+  { ...message, ...client },
+  (flags) => runClient(flags, load, (_) => _.event(flags))
+).pipe(
+  Command.withDescription("Send an event to every member"),
+  Command.withExamples([{ command: "shoal event deploy v2" }])
+)
+
+export const query = Command.make("query", {
+  ...message,
+  tag: texts({ flag: "tag", metavar: "KEY=VALUE", description: "Ask only members with this tag; repeatable" }),
+  node: texts({ flag: "node", metavar: "NAME", description: "Ask only this member; repeatable" }),
+  timeout: text({ flag: "timeout", metavar: "DURATION", description: "How long to wait for responses", default: "5s" }),
+  ...client
+}, (flags) => runClient(flags, load, (_) => _.query(flags))).pipe(
+  Command.withDescription("Run a query handler on every member and print the responses"),
+  Command.withExamples([{ command: "shoal query load --tag role=web" }])
+)
+
+export const tags = Command.make("tags", {
+  set: Argument.String("tag").pipe(Argument.variadic(), Argument.withDescription("Tags to set, as KEY=VALUE")),
+  delete: texts({ flag: "delete", metavar: "KEY", description: "Tag to delete; repeatable" }),
+  ...client
+}, (flags) => runClient(flags, load, (_) => _.tags(flags))).pipe(
+  Command.withDescription("Show or change the tags of a running member"),
+  Command.withExamples([{ command: "shoal tags role=web --delete canary" }])
+)
+
+export const join = Command.make("join", {
+  addresses: Argument.String("address").pipe(
+    Argument.variadic(),
+    Argument.withDescription("Gossip addresses, as HOST:PORT")
+  ),
+  ...client
+}, (flags) => runClient(flags, load, (_) => _.join(flags))).pipe(
+  Command.withDescription("Make a running member join a cluster"),
+  Command.withExamples([{ command: "shoal join 127.0.0.1:7947" }])
+)

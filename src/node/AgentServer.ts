@@ -1,0 +1,113 @@
+/** Serves an agent's admin API. It runs the gateway's `AdminRelay` on the main thread, so that authentication and limits are the same
+ * as on a node. */
+import * as Effect from "effect/Effect"
+import * as FiberSet from "effect/FiberSet"
+import * as Redacted from "effect/Redacted"
+import * as Fs from "node:fs/promises"
+import { tmpdir } from "node:os"
+import * as Path from "node:path"
+import type { AdminHandler } from "../admin/AdminHandler.ts"
+import * as AgentAdmin from "../admin/AgentAdmin.ts"
+import { maxBodyBytes } from "../admin/GossipRoutes.ts"
+import type { NodeConfig } from "../config/NodeConfig.ts"
+import type * as Link from "../functions/protocol/Link.ts"
+import { AdminRelay } from "../gateway/admin/AdminRelay.ts"
+import { ControlLink } from "../gateway/ControlLink.ts"
+import type { Exchange } from "../gateway/http/Exchange.ts"
+import * as HttpServer from "../gateway/http/HttpServer.ts"
+import * as Listeners from "../gateway/http/Listeners.ts"
+import type { Ring } from "../membership/Keyring.ts"
+import * as SystemError from "../os/SystemError.ts"
+import * as NodeSecurity from "./NodeSecurity.ts"
+import { ResponseStreams } from "./ResponseStreams.ts"
+
+export interface Options extends AgentAdmin.Options, Pick<NodeConfig, "http" | "adminAuth"> {
+  readonly dataDir?: string | undefined
+}
+
+const maxConnections = 512
+const ignore = (): void => {}
+
+/** Links the relay to the handler within one thread. */
+const connect = Effect.fnUntraced(function*({ handle }: AdminHandler["Service"]) {
+  const runFork = yield* FiberSet.makeRuntime()
+  let deliver: (message: Link.ToGateway) => void = ignore
+  const post = (message: Link.ToGateway) => queueMicrotask(() => deliver(message))
+  const streams = new ResponseStreams({ post, onMessage: ignore }, Effect.never)
+  const link = new ControlLink({
+    onMessage: (receiver) => {
+      deliver = receiver
+    },
+    post: (message) => {
+      if (message._tag === "Taken") streams.acknowledge(message)
+      else if (message._tag === "Gone") streams.cancel(message.question)
+      else if (message._tag === "Admin") {
+        runFork(Effect.flatMap(handle(message), ({ body, ...head }) =>
+          body instanceof Uint8Array
+            ? Effect.sync(() => post({ _tag: "AdminReply", id: message.id, ...head, body }))
+            : streams.send(message.id, head, body)))
+      }
+    }
+  })
+  link.receive({ view: ignore, catalog: ignore, draining: ignore, trial: ignore, measure: ignore, reserve: ignore })
+  yield* Effect.addFinalizer(() => Effect.sync(() => link.close()))
+  return link
+})
+
+const route = (relay: AdminRelay, exchange: Exchange): void => {
+  const [path = ""] = exchange.url.split("?", 1)
+  if (path.startsWith("/system/")) return relay.accept(exchange, path, exchange.url.slice(path.length + 1))
+  if (path === "/healthz") return exchange.answer(200, "application/json", `{"status":"ok"}`)
+  if (path === "/readyz") return exchange.answer(200, "application/json", `{"status":"ready"}`)
+  if (path !== "/metrics") return exchange.error("not-found", { message: "an agent has no functions or dashboard" })
+  relay.measure(exchange, (text) => exchange.answer(200, "text/plain; version=0.0.4; charset=utf-8", text))
+}
+
+/** Holds the admin token of an agent that has no data directory. */
+const temporaryDirectory = Effect.acquireRelease(
+  Effect.tryPromise({
+    try: () => Fs.mkdtemp(Path.join(tmpdir(), "shoal-agent-")),
+    catch: (cause) =>
+      new NodeSecurity.TokenFileError({ file: tmpdir(), detail: SystemError.explainFile(cause, tmpdir()) })
+  }),
+  (path) => Effect.promise(() => Fs.rm(path, { recursive: true, force: true }))
+)
+
+const tokensOf = (ring: Ring): ReadonlyArray<string> =>
+  Array.from(new Set([ring.primary(), ...ring.keys()]), ({ token }) => Redacted.value(token))
+
+/** Listens until the scope closes, and returns the bound address. */
+export const start = Effect.fnUntraced(function*(options: Options) {
+  const { adminAuth, dataDir, http, keyring, membership } = options
+  const directory = dataDir ?? (adminAuth === "required" ? yield* temporaryDirectory : "")
+  const metrics = { reject: ignore }
+  const relay = new AdminRelay({
+    link: yield* connect(yield* AgentAdmin.make(options)),
+    localToken: yield* NodeSecurity.localToken(options, { directory, hasKey: keyring !== undefined }),
+    keyTokens: keyring && (() => tokensOf(keyring.ring)),
+    bound: new Set([http.host]),
+    adminMs: 30_000,
+    maxBodyBytes,
+    metrics
+  })
+  const server = HttpServer.createServer({
+    bootId: (yield* membership.self).bootId,
+    metrics,
+    state: { draining: false },
+    keepAliveMs: undefined,
+    accept: (exchange) => route(relay, exchange)
+  })
+  server.maxConnections = maxConnections
+  server.setTimeout(HttpServer.keepAliveMs)
+  const close = Effect.callback<void>((resume) => void server.close(() => resume(Effect.void))).pipe(
+    Effect.timeoutOption("200 millis"),
+    Effect.ensuring(Effect.sync(() => server.closeAllConnections()))
+  )
+  return yield* Effect.acquireRelease(
+    Effect.tryPromise({
+      try: () => Listeners.listen(server, "http", http),
+      catch: (cause) => ({ _tag: "ListenError", message: cause instanceof Error ? cause.message : String(cause) })
+    }),
+    () => close
+  )
+})

@@ -1,0 +1,178 @@
+/** Compares events and queries on ten Shoal agents and ten Serf agents, with default settings on loopback.
+ *
+ * Needs `serf` on the PATH. Each cluster is driven through its own API, so CLI startup is not measured. Exits with 1 if Shoal loses
+ * or repeats an event, or takes more than half of Serf's time. */
+import { type ChildProcess, spawn, spawnSync } from "node:child_process"
+import { EventEmitter, once } from "node:events"
+import * as Http from "node:http"
+import * as Net from "node:net"
+import { createInterface } from "node:readline"
+import type { Readable } from "node:stream"
+import { text } from "node:stream/consumers"
+import { setTimeout as sleep } from "node:timers/promises"
+import { fileURLToPath } from "node:url"
+
+const size = 10
+const burst = 3000
+const handler = "query:ping=echo '<pong>'"
+
+interface Cluster {
+  readonly publish: (payload: string) => Promise<unknown>
+  /** Resolves when the query ends. */
+  readonly query: () => Promise<unknown>
+}
+
+/** How often each `<marker>` has appeared in a response or an event stream. */
+const counts = new Map<string, number>()
+const seenByAll = new EventEmitter()
+
+const scan = (stream: Readable): void => {
+  let rest = ""
+  stream.setEncoding("latin1").on("error", () => {}).on("data", (chunk: string) => {
+    rest = (rest + chunk).replace(/<\w+>/g, (marker) => {
+      counts.set(marker, (counts.get(marker) ?? 0) + 1)
+      if (counts.get(marker) === size) seenByAll.emit(marker, performance.now())
+      return ""
+    }).slice(-20)
+  })
+}
+
+const children: Array<ChildProcess> = []
+const stop = (): void => children.splice(0).forEach((child) => child.kill("SIGKILL"))
+process.on("exit", stop).on("SIGTERM", () => process.exit(1))
+
+/** Starts an agent and returns the first line that matches `ready`. */
+const launch = (command: string, args: ReadonlyArray<string>, ready: RegExp): Promise<string> =>
+  new Promise((resolve, reject) => {
+    const child = spawn(command, args, { stdio: ["ignore", "pipe", "inherit"], env: { PATH: process.env["PATH"] } })
+    children.push(child.on("exit", () => reject(new Error(`${command} exited`))))
+    createInterface(child.stdout).on("line", (line) => ready.test(line) && resolve(line))
+  })
+
+const request = (url: string, body?: unknown): Promise<Http.IncomingMessage> =>
+  new Promise((resolve, reject) =>
+    Http.request(url, { method: body === undefined ? "GET" : "POST" }, resolve).on("error", reject).end(
+      JSON.stringify(body)
+    )
+  )
+
+const startShoal = async (): Promise<Cluster> => {
+  const entry = fileURLToPath(new URL("../../../src/cli/shoal.js", import.meta.url))
+  const start = async (i: number, ...join: ReadonlyArray<string>) => {
+    const flags = [
+      `--name=n${i}`,
+      "--bind=127.0.0.1:0",
+      "--http=127.0.0.1:0",
+      "--log-level=warn",
+      "--json",
+      "--on",
+      handler
+    ]
+    const agent = JSON.parse(await launch(process.execPath, [entry, "agent", ...flags, ...join], /"ready"/))
+    scan(await request(`http://${agent.http}/system/events`))
+    return agent
+  }
+  const { gossip, http } = await start(0)
+  await Promise.all(Array.from({ length: size - 1 }, (_, i) => start(i + 1, "--join", gossip)))
+  return {
+    publish: async (payload) => text(await request(`http://${http}/system/events`, { name: "bench", payload })),
+    query: async () => {
+      const response = await request(`http://${http}/system/queries`, { name: "ping" })
+      scan(response)
+      await once(response, "end")
+    }
+  }
+}
+
+type Packable = string | number | { readonly [key: string]: Packable }
+
+/** Encodes the subset of MessagePack that Serf's RPC needs here: short strings, 16-bit integers and small maps. */
+const pack = (value: Packable): ReadonlyArray<number> => {
+  if (typeof value === "number") return [0xcd, value >> 8, value & 255]
+  if (typeof value === "string") return [0xa0 + value.length, ...Buffer.from(value)]
+  return [0x80 + Object.keys(value).length, ...Object.entries(value).flat().flatMap(pack)]
+}
+
+const connect = async (port: number) => {
+  const socket = Net.connect({ host: "127.0.0.1", port, noDelay: true })
+  scan(socket)
+  let seq = 0
+  const call = (command: string, body: Packable) => {
+    socket.write(Buffer.from([...pack({ Command: command, Seq: ++seq }), ...pack(body)]))
+    return once(socket, "data")
+  }
+  await call("handshake", { Version: 1 })
+  return { call, socket }
+}
+
+const startSerf = async (): Promise<Cluster> => {
+  const [gossip, rpc] = [17_900, 17_300]
+  for (let i = 0; i < size; i++) {
+    const flags = [`-node=n${i}`, `-bind=127.0.0.1:${gossip + i}`, `-rpc-addr=127.0.0.1:${rpc + i}`, "-log-level=err"]
+    await launch(
+      "serf",
+      ["agent", ...flags, `-join=127.0.0.1:${gossip}`, `-event-handler=${handler}`],
+      /Join completed/
+    )
+    await (await connect(rpc + i)).call("stream", { Type: "user" })
+  }
+  const { call, socket } = await connect(rpc)
+  return {
+    publish: (payload) => call("event", { Name: "bench", Payload: payload }),
+    query: async () => {
+      await call("query", { Name: "ping" })
+      while (!String(await once(socket, "data")).includes("done"));
+    }
+  }
+}
+
+const median = (values: ReadonlyArray<number>): number =>
+  Math.round(values.toSorted((a, b) => a - b)[values.length >> 1] ?? NaN)
+
+/** Times `action`, and the marker's arrival from all agents. */
+const time = async (marker: string, action: () => Promise<unknown>) => {
+  counts.delete(marker)
+  const start = performance.now()
+  const seen = once(seenByAll, marker, { signal: AbortSignal.timeout(5000) }).then(([at]) => at - start, () => Infinity)
+  await action()
+  return { ended: performance.now() - start, seen: await seen }
+}
+
+const measure = async (start: () => Promise<Cluster>) => {
+  counts.clear()
+  const { publish, query } = await start()
+  await sleep(3000)
+  const events: Array<number> = []
+  for (let i = 0; i < 21; i++) {
+    events.push((await time(`<e${i}>`, () => publish(`<e${i}>`))).seen)
+    await sleep(100 + 10 * i) // samples every phase of the gossip interval
+  }
+  const queries: Array<Awaited<ReturnType<typeof time>>> = []
+  for (let i = 0; i < 5; i++) queries.push(await time("<pong>", query))
+  const markers = Array.from({ length: burst }, (_, i) => `<b${i}>`)
+  const began = performance.now()
+  for (const marker of markers) await publish(marker)
+  const sent = performance.now()
+  const delivered = () => markers.filter((marker) => counts.get(marker) === size).length
+  while (delivered() < burst && performance.now() - sent < 30_000) await sleep(100)
+  stop()
+  return {
+    eventMs: median(events),
+    lastResponseMs: median(queries.map(({ seen }) => seen)),
+    queryMs: median(queries.map(({ ended, seen }) => Math.max(ended, seen))),
+    burstDelivered: delivered(),
+    burstSendMs: Math.round(sent - began),
+    burstTotalMs: Math.round(performance.now() - began)
+  }
+}
+
+if (spawnSync("serf", ["version"]).status !== 0) {
+  throw new Error("serf is not on the PATH; on Debian, run `apt install serf`")
+}
+console.log("measuring Shoal")
+const shoal = await measure(startShoal)
+console.log("measuring Serf, which takes over a minute")
+const serf = await measure(startSerf)
+console.table({ shoal, serf })
+const isFaster = shoal.eventMs / serf.eventMs <= 0.5 && shoal.queryMs / serf.queryMs <= 0.5
+process.exit(isFaster && shoal.burstDelivered === burst ? 0 : 1)
