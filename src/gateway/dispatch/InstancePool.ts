@@ -295,7 +295,7 @@ export class InstancePool<Call extends QueuedCall> {
 
   /** Scales the pool and detects blocked instances. `late` means that our own event loop stalled. */
   sweep(now: number, late: boolean): void {
-    this.#scale(now)
+    if (this.slots.length > 0 || this.minimum > 0 || this.policy.isHot) this.#scale(now)
     let spare = this.slots.filter(({ workingUntil }) => workingUntil !== Infinity).length - this.#floor
     for (const slot of this.slots.slice()) {
       if (this.queue.size > 0 && (slot.instance.backlog ?? 0) > 0 && slot.isQuiet(now)) void this.ping(slot, now)
