@@ -22,6 +22,8 @@ const MiB = 1024 * 1024
 const MaxMessage = 4096
 const MaxChildren = 1000
 const ThreadFiles = 8
+/** By default, V8 lets each busy thread accumulate over 100 MiB of short-lived garbage. */
+const YoungGenerationMb = 24
 
 interface Entry {
   readonly worker: Worker
@@ -81,7 +83,10 @@ const spawn = ({ id, memoryMb, nice, path }: Extract<Control.ToHost, { readonly 
     stdout: true,
     stderr: true,
     name: `function ${id}`,
-    resourceLimits: { maxOldGenerationSizeMb: memoryMb + MemoryWatch.heapSlack / MiB }
+    resourceLimits: {
+      maxOldGenerationSizeMb: memoryMb + MemoryWatch.heapSlack / MiB,
+      maxYoungGenerationSizeMb: YoungGenerationMb
+    }
   })
   const entry: Entry = {
     worker,
