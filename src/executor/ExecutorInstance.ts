@@ -65,7 +65,11 @@ export class ExecutorInstance implements Executor.Instance {
   }
 
   get utilization(): number {
-    return performance.now() - this.#reportedAt < SilentMs ? this.#report.utilization : Math.min(1, this.backlog)
+    const { costMs, utilization } = this.#report
+    const silentMs = performance.now() - this.#reportedAt - SilentMs
+    if (silentMs > 0 && this.backlog > 0) return 1
+    // Calls that compute after awaiting I/O keep the worker busy without triggering reports.
+    return silentMs < this.inflight * costMs ? utilization : 0
   }
 
   /** Loads the bundle. Rejects with `StartError`. */

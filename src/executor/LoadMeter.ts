@@ -31,7 +31,10 @@ export class LoadMeter {
 
   /** Call this when a call reaches an idle worker, so that background work during a pause is not charged to it. */
   resume(): void {
-    if (performance.now() - this.#at > 10 * SampleMs) this.#active = performance.eventLoopUtilization().active
+    const pauseMs = performance.now() - this.#at
+    if (pauseMs < 10 * SampleMs) return
+    const { active } = performance.eventLoopUtilization()
+    if (active - this.#active < pauseMs / 2) this.#active = active
   }
 
   /** Returns a report if a sample is due or `isNeeded` is set. The next report overwrites it. */

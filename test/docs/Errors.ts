@@ -18,7 +18,7 @@ const callDescriptions: Readonly<Record<CallError.Reason, string>> = {
   "request-timeout": "The client took too long to send the request.",
   "body-too-large": "The request body exceeds the limit, which you can raise with `--body`.",
   "expectation-failed": "The `Expect` header has a value other than `100-continue`.",
-  concurrency: "All instances are busy. Raise `--concurrency` or `--instances`.",
+  concurrency: "The function is overloaded. Add a node, or raise `--concurrency` or `--instances`.",
   "headers-too-large": "The request headers exceed the size or count limit.",
   "handler-error": "The handler threw an error or did not return a response.",
   "not-implemented": "The request uses a transfer encoding other than `chunked`.",

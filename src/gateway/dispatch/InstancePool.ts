@@ -128,7 +128,9 @@ export class InstancePool<Call extends QueuedCall> {
     let waiting = this.#isCapped ? Math.ceil(calls / this.manifest.limits.concurrency) : calls
     for (const { inflight, instance } of slots) {
       calls += inflight
-      waiting += Math.max(0, (instance.backlog ?? 0) - 1)
+      // On a saturated event loop, calls that have started are also waiting for their turn.
+      const resuming = inflight > 2 && (instance.utilization ?? 0) > 0.9 ? Math.min(inflight, 4) : 0
+      waiting += Math.max(1, instance.backlog ?? 0, resuming) - 1
     }
     return { instances: slots.length, calls, waiting, costMs: this.#costMs, utilization, saturated, queueMs }
   }

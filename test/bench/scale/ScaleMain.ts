@@ -120,6 +120,10 @@ const benchmarks: Readonly<Record<string, (servers: Servers) => Promise<void>>> 
       )
     }
   },
+  mixed: async (servers) => {
+    const run = await fourNodes(servers, { work: "/mixed/10" })
+    print("10 ms of I/O, then 10 ms blocking", compare(await closedLoop(run, 64), 800))
+  },
   io: async (servers) => {
     print("I/O-bound, 50 ms", compare(await closedLoop(await fourNodes(servers, { work: "/wait/50" }), 64), 1280))
   }
