@@ -9,6 +9,7 @@ import * as Feed from "./Feed.ts"
 import * as QueryChannel from "./QueryChannel.ts"
 
 export { type Options, QueryError, type Results } from "./Fanout.ts"
+export { type Problem, Reason } from "./QueryChannel.ts"
 
 /** A query type created by `define`. */
 export interface Query<P, A> {

@@ -13,6 +13,7 @@ import type { Membership } from "../membership/Membership.ts"
 import type { MemberId } from "../swim/Member.ts"
 import * as Feed from "./Feed.ts"
 
+/** The reasons that a response can be missing. */
 export const Reason = Schema.Literals([
   "no-handler",
   "failed",

@@ -49,7 +49,10 @@ const connect = Effect.fnUntraced(function*({ handle }: AdminHandler["Service"])
       }
     }
   })
-  link.receive({ view: ignore, catalog: ignore, draining: ignore, trial: ignore, measure: ignore, reserve: ignore })
+  const measure = (): never => {
+    throw new Error("an agent has no function load to measure")
+  }
+  link.receive({ view: ignore, catalog: ignore, draining: ignore, trial: ignore, measure, reserve: ignore })
   yield* Effect.addFinalizer(() => Effect.sync(() => link.close()))
   return link
 })

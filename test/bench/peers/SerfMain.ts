@@ -141,6 +141,9 @@ const time = async (marker: string, action: () => Promise<unknown>) => {
 const measure = async (start: () => Promise<Cluster>) => {
   counts.clear()
   const { publish, query } = await start()
+  for (let i = 0; (await time(`<w${i}>`, () => publish(`<w${i}>`))).seen === Infinity; i++) {
+    if (i === 10) throw new Error("the agents did not form a cluster")
+  }
   await sleep(3000)
   const events: Array<number> = []
   for (let i = 0; i < 21; i++) {
@@ -149,6 +152,7 @@ const measure = async (start: () => Promise<Cluster>) => {
   }
   const queries: Array<Awaited<ReturnType<typeof time>>> = []
   for (let i = 0; i < 5; i++) queries.push(await time("<pong>", query))
+  console.log(`  events take ${median(events)} ms; sending the burst`)
   const markers = Array.from({ length: burst }, (_, i) => `<b${i}>`)
   const began = performance.now()
   for (const marker of markers) await publish(marker)
