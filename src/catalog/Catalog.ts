@@ -318,12 +318,17 @@ const update = Effect.fnUntraced(function*<A, E>(
     const over = before?.value?.stamp
     const text = kind.encode(yield* Effect.fromResult(change(Option.getOrUndefined(valueIn(kind, before)))))
     const put: Put = { kind: kind.name, name, text, ...(over === undefined ? {} : { over }) }
+    let sent = 0
     const written = yield* cluster.masterCall(
-      (master) =>
-        master.id === self
+      (master) => {
+        sent++
+        return master.id === self
           ? node.writer.put(put)
-          : node.peers.call({ id: master.id, within: masterTimeout }, (client) =>
-            client.CatalogPut({ ...put, epoch: master.reign.epoch })),
+          : node.peers.call(
+            { id: master.id, within: masterTimeout },
+            (client) => client.CatalogPut({ ...put, epoch: master.reign.epoch })
+          )
+      },
       { within: masterTimeout, retryOn: (error) => error._tag === "Unreachable" }
     ).pipe(
       Effect.catchTags({
@@ -334,7 +339,9 @@ const update = Effect.fnUntraced(function*<A, E>(
     const record = "changed" in written ? written.changed : written
     if (record !== undefined) yield* node.ledger.learn(record)
     const value = valueIn(kind, record)
-    if (!("changed" in written) && Option.isSome(value)) return value.value
+    // After a failover or a lost response, a retry can conflict with its own first attempt.
+    const isWritten = !("changed" in written) || (sent > 1 && record?.value?.text === text)
+    if (isWritten && Option.isSome(value)) return value.value
   }
   return yield* new NotDurable({ name, copies: 0, needed: 1, detail: "too many concurrent updates; try again" })
 })

@@ -43,3 +43,10 @@ describe("the lifecycle harness", () => {
     for (const mutant of Mutants.all) assert.doesNotThrow(() => Mutants.mutate(mutant))
   })
 })
+
+describe("lifecycle regressions", () => {
+  it("acknowledges an abort that the next master commits", async () => {
+    const scenario = Scenario.generate(494)
+    assert.isUndefined(await Operator.run(scenario, SimDriver.make(scenario)))
+  })
+})
