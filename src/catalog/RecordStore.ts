@@ -131,6 +131,9 @@ export class RecordStore {
       yield* ledger.load(yield* list(directories.prepared), (change, path) => ledger.keep(path, change))
       yield* ledger.settle()
       yield* Metric.update(CatalogMetrics.functions, ledger.state.visible)
+      // Alerts need these series before the first census.
+      yield* Metric.update(CatalogMetrics.underReplicated, 0)
+      yield* Metric.update(CatalogMetrics.unavailable, 0)
       return ledger
     }
   )

@@ -23,9 +23,11 @@ describe("failing event handlers", () => {
     const on = Object.values(handlers).flatMap((command) => ["--on", `member-join=${command}`])
     const failing = agent("failing", "--join", gossip, "--handler-timeout", "2s", ...on)
     const failures = () => failing.stderr().split("\n").filter((line) => line.includes("event handler failed"))
-    await waitUntil("every handler to fail", () => failures().length >= on.length / 2)
+    const haveFailed = (times: number) => () =>
+      Object.keys(handlers).every((problem) => failures().filter((line) => line.includes(problem)).length >= times)
+    await waitUntil("every handler to fail", haveFailed(1))
     const third = agent("third", "--join", gossip)
-    await waitUntil("every handler to fail again", () => failures().length >= on.length)
+    await waitUntil("every handler to fail again", haveFailed(2))
     for (const problem of Object.keys(handlers)) {
       const lines = failures().filter((line) => line.includes(problem))
       assert.isAtLeast(lines.length, 2, problem)
