@@ -271,7 +271,7 @@ export class Api
         version: "1",
         description:
           "Manages a cluster through any of its nodes. Requests need a bearer token, which `shoal key token` prints. " +
-          "Local programs need none if the node listens on loopback and runs without `--admin-auth required`.",
+          "Local programs can omit it if the node listens on loopback and runs without `--admin-auth required`.",
         servers: [{ url: "http://127.0.0.1:8080", description: "The default address of a local node" }],
         transform: (spec) => ({
           ...spec,

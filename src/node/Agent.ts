@@ -123,7 +123,7 @@ export const run = (config: AgentConfig, hooks: Hooks): Effect.Effect<void, Agen
     yield* hooks.onReady({ name: id, gossip, ...(http === undefined ? {} : { http }) })
     IdleHeap.shrink()
     if (manager !== undefined) {
-      const status = `${id} is a member at ${gossip}`
+      const status = `${id} is listening for gossip on ${gossip}`
       yield* Effect.forkScoped(
         ServiceManager.report(manager, { isAlive: Effect.succeed(true), status })
       )

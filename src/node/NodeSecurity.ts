@@ -22,7 +22,7 @@ import * as NodeCipher from "./NodeCipher.ts"
  * loopback. */
 export class KeyNeeded extends Schema.TaggedError<KeyNeeded>()("KeyNeeded", { address: Schema.String }) {
   override get message(): string {
-    return `${this.address} can be reached from other machines, which needs a cluster key: set one, or listen on a loopback address`
+    return `${this.address} can be reached from other machines, so the node needs a cluster key: set one, or listen on a loopback address`
   }
 }
 

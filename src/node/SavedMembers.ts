@@ -46,7 +46,7 @@ export const save = (membership: Membership["Service"]): Effect.Effect<void, nev
     yield* store.replace(path, Store.seal(yield* membership.saved))
   }).pipe(
     Effect.catch((error) =>
-      Effect.annotateLogs(Effect.logWarning("cannot save the members"), { problem: error.message })
+      Effect.annotateLogs(Effect.logWarning("cannot save the member list"), { problem: error.message })
     )
   )
 

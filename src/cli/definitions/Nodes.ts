@@ -48,7 +48,7 @@ export const upFlags = {
   logLevel: text(settings.logLevel),
   config,
   json: toggle("json", "Print JSON, one object per line"),
-  dieWithParent: Flag.withHidden(toggle("die-with-parent", "Leave when stdin closes"))
+  dieWithParent: Flag.withHidden(toggle("die-with-parent", "Leave the cluster when stdin closes"))
 }
 
 export const up = Command.make(
@@ -108,7 +108,7 @@ export const agent = Command.make("agent", {
 export const dev = Command.make("dev", {
   files: Argument.String("files").pipe(
     Argument.variadic(),
-    Argument.withDescription("Functions to deploy, now and whenever they are saved")
+    Argument.withDescription("Functions to deploy and watch for changes")
   ),
   nodes: text({ flag: "nodes", metavar: "N", description: "Number of nodes, 1 to 32", default: "3" }),
   port: text({
@@ -165,8 +165,8 @@ export const simulate = Command.make("simulate", {
     default: "shoal"
   }),
   loss: text({ flag: "loss", metavar: "SHARE", description: "Packet loss rate, such as 0.2 or 20%" }),
-  duration: text({ flag: "duration", metavar: "DURATION", description: "Duration for the scenario, see --list" }),
-  count: text({ flag: "count", metavar: "N", description: "Count for the scenario, see --list" }),
+  duration: text({ flag: "duration", metavar: "DURATION", description: "Scenario-specific duration; see --list" }),
+  count: text({ flag: "count", metavar: "N", description: "Scenario-specific count; see --list" }),
   set: texts({ flag: "set", metavar: "NAME=VALUE", description: "Protocol setting; repeatable" }),
   plan: text({ flag: "plan", metavar: "FILE", description: "JSON file with a plan to run, such as one from --save" }),
   plot: text({ flag: "plot", metavar: "FILE", description: "Write a plot to this .svg or .html file" }),

@@ -79,7 +79,7 @@ const findFailedMembers = (step: Step, members: ReadonlyArray<ClusterView.Member
   step._tag === "Install" || step.force ?
     [] :
     members.filter(({ status }) => status === "dead").map(({ id }) =>
-      `${id} has failed and would return without this change: start it, or run \`shoal forget ${id}\` if it is gone for good`
+      `${id} has failed and would miss this change: start it, or run \`shoal forget ${id}\` if it is gone for good`
     )
 
 const failureOf = (cause: Cause.Cause<unknown>): string => {

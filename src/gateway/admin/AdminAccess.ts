@@ -48,7 +48,7 @@ export class AdminAccess {
   /** Calls `proceed` if the request is allowed, and responds with an error otherwise. */
   check(exchange: Exchange, proceed: () => void): void {
     if (this.#hasValidToken(exchange)) return proceed()
-    if (this.isRevoked(exchange)) return this.#reject(exchange, "the one given matches no key of this cluster")
+    if (this.isRevoked(exchange)) return this.#reject(exchange, "the supplied token does not match any cluster key")
     const { bound, localToken } = this.#options
     if (localToken !== undefined) return this.#demand(exchange, localToken)
     const { authority, request } = exchange
@@ -88,7 +88,7 @@ export class AdminAccess {
     const { request } = exchange
     const cause = request.headers.authorization === undefined
       ? "the node runs with --admin-auth required"
-      : "the one given is not this node's"
+      : "the supplied token is not valid for this node"
     const offer = AdminGuard.indirection(request.headers) === undefined ? LocalToken.offer(localToken, request) : []
     this.#reject(exchange, cause, offer)
   }

@@ -58,7 +58,7 @@ export class AdminRelay {
     exchange.readBody(maxBytes, (body) => {
       clearTimeout(timer)
       if (this.#access.isRevoked(exchange)) {
-        return exchange.error("forbidden", { message: "the token's key was removed" })
+        return exchange.error("forbidden", { message: "the cluster key for this token was removed" })
       }
       if (path === DashboardCall.path && server !== undefined) return this.#call(exchange, body, server(), done)
       const method = request.method === "HEAD" ? "GET" : request.method ?? "GET"

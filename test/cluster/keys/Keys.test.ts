@@ -216,7 +216,7 @@ describe("Keys", () => {
     for (const _tag of ["Use", "Remove"] as const) {
       const problems = problemsOf(cluster.apply({ _tag, id: idOf(_tag === "Use" ? 2 : 1), force: false }))
       assert.lengthOf(problems, 1)
-      assert.match(problems[0] ?? "", /^c has failed and would return without this change: .*`shoal forget c`/)
+      assert.match(problems[0] ?? "", /^c has failed and would miss this change: .*`shoal forget c`/)
     }
     assert.isTrue(Exit.isSuccess(cluster.apply({ _tag: "Remove", id: idOf(1), force: true })))
     assert.deepStrictEqual(cluster.held()["a"], [idOf(2)])
