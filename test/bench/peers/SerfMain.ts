@@ -14,6 +14,7 @@ import { fileURLToPath } from "node:url"
 
 const size = 10
 const burst = 3000
+const inFlight = 15
 const handler = "query:ping=echo '<pong>'"
 
 interface Cluster {
@@ -94,7 +95,7 @@ const pack = (value: Packable): ReadonlyArray<number> => {
 }
 
 const connect = async (port: number) => {
-  const socket = Net.connect({ host: "127.0.0.1", port, noDelay: true })
+  const socket = Net.connect({ host: "127.0.0.1", port, noDelay: true }).setMaxListeners(2 * inFlight)
   scan(socket)
   let seq = 0
   const call = (command: string, body: Packable) => {
@@ -155,7 +156,7 @@ const measure = async (start: () => Promise<Cluster>) => {
   console.log(`  events take ${median(events)} ms; sending the burst`)
   const markers = Array.from({ length: burst }, (_, i) => `<b${i}>`)
   const began = performance.now()
-  for (const marker of markers) await publish(marker)
+  for (let i = 0; i < burst; i += inFlight) await Promise.all(markers.slice(i, i + inFlight).map(publish))
   const sent = performance.now()
   const delivered = () => markers.filter((marker) => counts.get(marker) === size).length
   while (delivered() < burst && performance.now() - sent < 30_000) await sleep(100)
