@@ -16,8 +16,12 @@ interface Statement {
 
 const declared = /^(?:export |declare |abstract )*(?:const|let|class|function|interface|type|namespace) ([\w$]+)/
 
+/** A trailing internal parameter, whose type would otherwise pull in a whole subsystem. */
+const internalParameter = /,\s*\/\*\* @internal \*\/\s*\w+\?: [\w.]+(?=\))/g
+const privateComment = /\/\*\*(?:(?!\*\/)[^])*\*\/\s*(?=private )/g
+
 const read = (file: string): ReadonlyArray<Statement> => {
-  const source = Fs.readFileSync(file, "utf8")
+  const source = Fs.readFileSync(file, "utf8").replace(internalParameter, "").replace(privateComment, "")
   const { body } = parseAst(source, { lang: "dts" })
   return body.map((node, index) => {
     const code = source.slice(node.start, node.end).replace(/^\s*\/\*\*[^]*?\*\//gm, "")

@@ -132,6 +132,12 @@ await bundle(Entries.library.flatMap((entry) => Published.modules(root, entry).m
 }, {
   preserveModules: true,
   preserveModulesRoot: src,
+  // Line breaks and function names are kept for stack traces.
+  minify: {
+    compress: { keepNames: { function: true, class: true } },
+    mangle: { keepNames: true },
+    codegen: { removeWhitespace: false }
+  },
   // editors read JSDoc from the declaration files
   comments: { jsdoc: false, legal: true, annotation: true }
 })
