@@ -56,6 +56,10 @@ export class ExecutorInstance implements Executor.Instance {
     return this.#worker.mux.inflight
   }
 
+  get isClosed(): boolean {
+    return this.#worker.mux.closed
+  }
+
   get backlog(): number {
     return Math.min(this.inflight, (this.#sent - this.#report.started) >>> 0)
   }

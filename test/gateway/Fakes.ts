@@ -63,6 +63,10 @@ export class FakeInstance implements Executor.Instance {
     })
   }
 
+  get isClosed(): boolean {
+    return this.#client.closed
+  }
+
   get inflight(): number {
     return this.#client.inflight
   }

@@ -102,6 +102,8 @@ export interface Instance {
   /** How long the instance took to start. */
   readonly initMs: number
   readonly inflight: number
+  /** True once calls can only fail, which may be before `exited` resolves. */
+  readonly isClosed?: boolean
   /** Calls that are waiting for the event loop or blocking it, as opposed to waiting for I/O. */
   readonly backlog?: number
   /** Recent event loop time per call, or 0 if unknown. */

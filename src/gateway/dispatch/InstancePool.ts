@@ -182,9 +182,9 @@ export class InstancePool<Call extends QueuedCall> {
     let best: Slot | undefined
     let least = Infinity
     for (const slot of this.slots) {
-      const { backlog = 0, costMs = 0 } = slot.instance
+      const { backlog = 0, costMs = 0, isClosed = false } = slot.instance
       const load = backlog + slot.inflight / concurrency
-      if (slot.inflight >= concurrency || slot.surplus || load >= least) continue
+      if (slot.inflight >= concurrency || slot.surplus || isClosed || load >= least) continue
       if (backlog >= ScalingPolicy.backlogLimit(costMs || this.#costMs)) continue
       if (slot.pingedAt !== 0 && !slot.takes(this.#owner.now())) continue
       best = slot

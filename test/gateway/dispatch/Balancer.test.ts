@@ -46,7 +46,7 @@ describe("a CPU-bound function", () => {
   it("does not spread while it is crashing", async () => {
     await using nodes = await Nodes.start({ handler, functions, count: 2 })
     await Nodes.call(nodes.first, path)
-    nodes.first.executor.started[0]?.end({ kind: "crashed", message: "out of luck" })
+    nodes.first.executor.started[0]?.end({ kind: "crashed", message: "it exited" })
     let calls = 0
     assert.deepStrictEqual(await load(nodes.first, () => ++calls > 20), ["n1-1"])
   })
@@ -64,6 +64,20 @@ describe("a CPU-bound function", () => {
 })
 
 describe("a function at its concurrency limit", () => {
+  it("keeps its queued calls when an instance crashes", async () => {
+    await using nodes = await Nodes.start({
+      handler: (_, stream, instance) => instance.id === "n1-0" ? undefined : Fakes.reply(stream, "ok"),
+      functions: [Fakes.manifestOf("work", { concurrency: 1, instances: 1 })]
+    })
+    const calls = Promise.all([1, 2, 3].map(() => Nodes.call(nodes.first, path)))
+    let metrics = ""
+    while (!/_queued 2$/m.test(metrics) || nodes.first.executor.started[0]?.inflight !== 1) {
+      metrics = (await Nodes.call(nodes.first, "/metrics")).text
+    }
+    nodes.first.executor.started[0].end({ kind: "crashed", message: "it exited" })
+    assert.sameMembers((await calls).map(({ status }) => status), [502, 200, 200])
+  })
+
   it("queues a short burst", async () => {
     const serial = Fakes.manifestOf("work", { concurrency: 1, instances: 1 })
     await using nodes = await Nodes.start({ handler, functions: [serial] })
