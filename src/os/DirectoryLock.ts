@@ -99,8 +99,8 @@ const writeTemporary = async (folder: string, holder: Holder): Promise<string> =
   return file
 }
 
-/** Tries to claim the next lock number. Returns that number, the current holder if it is alive, or undefined after
- * losing a race. */
+/** Tries to create the next lock file and returns its number. Returns the current holder instead if that process is
+ * still alive, or undefined if another process won the race. */
 const tryTake = async (folder: string, aside: string): Promise<number | LiveHolder | undefined> => {
   const lock = (number: number): string => Path.join(folder, `.lock.${number}`)
   const highest = (await listLockNumbers(folder)).at(-1) ?? 0

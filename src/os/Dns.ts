@@ -1,4 +1,4 @@
-/** Resolves host names, rotating the results by a random offset.
+/** Resolves host names, and rotates the list of addresses so that a random address comes first.
  *
  * The system resolver lists the host's own address first. Without rotation, members that share a DNS name as their
  * seed would only ever connect to themselves. */

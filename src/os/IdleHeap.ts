@@ -5,7 +5,7 @@
  * Busy threads are skipped, because the collection would discard their optimized code. */
 import * as Vm from "node:vm"
 
-/** Just ahead of V8's first check, 30 seconds after startup. */
+/** The idle check runs shortly before V8 first considers shrinking the heap, which happens 30 seconds after startup. */
 const checkDelayMs = 25_000
 /** A thread counts as idle if its event loop was active for less than this. */
 const maxActiveMs = 1000

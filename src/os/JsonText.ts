@@ -1,4 +1,5 @@
-/** A JSON reader for hand-edited files. Unlike `JSON.parse`, it locates every error and field, and names the likely cause. PURE. */
+/** A JSON parser for hand-edited files. Unlike `JSON.parse`, it records the position of every field, and reports the
+ * position and likely cause of a syntax error. PURE. */
 
 export interface Mistake {
   readonly line: number
@@ -7,7 +8,7 @@ export interface Mistake {
 }
 
 export interface Value {
-  /** The offset of the value, or of its name if it is a field. */
+  /** The index in the text at which the value starts. For an object field, this is where the field's name starts. */
   readonly at: number
   readonly value: unknown
   /** Present only for objects. */
@@ -47,7 +48,7 @@ const match = (pattern: RegExp, text: string, at: number): string => {
   return pattern.exec(text)?.[0] ?? ""
 }
 
-/** Converts an offset to a 1-based line and column. */
+/** Converts an index in the text to a 1-based line and column. */
 export const locate = (text: string, at: number): Omit<Mistake, "cause"> => {
   const lines = text.slice(0, at).split(/\r\n|\r|\n/)
   return { line: lines.length, column: (lines.at(-1)?.length ?? 0) + 1 }

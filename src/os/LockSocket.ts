@@ -1,5 +1,6 @@
-/** A Unix socket in the data directory that proves the lock holder is alive to other containers, which cannot see
- * its PID. Available only on Linux, and only on file systems that support sockets. */
+/** A Unix socket in the data directory. Processes in other containers cannot see the lock holder's PID, so they
+ * connect to this socket to check whether the holder is alive. Available only on Linux, and only on file systems
+ * that support sockets. */
 import * as Crypto from "node:crypto"
 import * as Fs from "node:fs"
 import * as Net from "node:net"
@@ -47,7 +48,7 @@ export const open = async (folder: string): Promise<LockSocket | undefined> => {
 
 const notListeningCodes: ReadonlySet<string | undefined> = new Set(["ECONNREFUSED", "ENOENT", "ENOTSOCK"])
 
-/** Checks whether a process is listening on the socket. A suspended process still counts. */
+/** Checks whether a process is listening on the socket. Returns true even if that process is suspended. */
 export const isListening = async (folder: string, name: string): Promise<boolean> => {
   if (process.platform !== "linux" || !pattern.test(name)) return false
   const descriptor = Fs.openSync(folder, "r")

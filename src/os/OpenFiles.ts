@@ -26,7 +26,8 @@ const limitFromReport = (): number => {
   return typeof soft === "number" ? soft : Infinity
 }
 
-/** Counts open descriptors. Returns undefined on failure, such as when none are left. */
+/** Counts open file descriptors. Returns undefined on failure, for example if the process has run out of
+ * descriptors. */
 export const countSync = (): number | undefined => {
   try {
     return Fs.readdirSync(descriptorDirectory).length - 1

@@ -12,7 +12,7 @@ const searchRoots = (own: URL | undefined): ReadonlyArray<string> =>
     .filter((place) => place !== undefined)
     .concat(pathToFileURL(`${process.cwd()}/`).href)
 
-/** Finds the file in the `shoal` package that resolves from `place`. */
+/** Resolves the `shoal` package starting from `place`, and looks for the file in that package. */
 const findInstalled = (place: string, name: string): URL | undefined => {
   try {
     const manifest = Module.createRequire(place).resolve("shoal/package.json")

@@ -19,8 +19,8 @@ const take = (env: Env, name: string): string | undefined => {
   return value === "" ? undefined : value
 }
 
-/** `Foreign` means the sockets were meant for another process, such as a wrapper shell. `Unclear` means the HTTP
- * socket is ambiguous. */
+/** `Foreign` means that the sockets were meant for another process, such as a wrapper shell. `Unclear` means that
+ * several sockets were passed and the HTTP socket cannot be identified. */
 export type Sockets =
   | { readonly _tag: "None" }
   | { readonly _tag: "Http"; readonly descriptor: number }

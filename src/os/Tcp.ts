@@ -1,11 +1,11 @@
-/** Connections between nodes: plain TCP without a cluster key, and TLS 1.3 with one.
+/** Connections between nodes. They use TLS 1.3 if the cluster has a key, and plain TCP otherwise.
  *
- * TLS uses a pre-shared key derived from the cluster key, with its fingerprint as the PSK identity. Certificates
- * are never accepted. Servers accept any key in the keyring. Clients use the primary key and try the others if
- * peers reject it, which lets a node recover from a missed rotation.
+ * TLS uses a pre-shared key (PSK) derived from the cluster key, and the cluster key's fingerprint is the PSK
+ * identity. Certificates are never accepted. Servers accept any key in the keyring. Clients use the primary key and
+ * try the other keys if peers reject it, which lets a node recover after missing a key rotation.
  *
- * Removing a key closes its connections after `lingerMs`, so that in-flight responses still arrive. Session tickets
- * are disabled because they would outlive a removed key. */
+ * When a key is removed, connections that use it stay open for `lingerMs`, so that in-flight responses still
+ * arrive. Session tickets are disabled because they would let a client reconnect after its key was removed. */
 import * as Redacted from "effect/Redacted"
 import * as Crypto from "node:crypto"
 import * as Net from "node:net"
@@ -136,7 +136,8 @@ interface FallbackKeys {
   readonly onAccepted: (id: string) => void
 }
 
-/** Rejections are ignored for this long after a successful handshake, since they may come from outside the cluster. */
+/** For this long after a successful handshake, a rejection does not make us switch keys, since the rejecting server
+ * may not belong to the cluster. */
 const trustedMs = 60_000
 
 /** Selects the key for outgoing connections. */

@@ -11,7 +11,8 @@ export interface Lane {
   readonly lane: number
   /** The next sequence number to deliver. */
   next: number
-  /** The value of `next` before a gap was skipped. Delivery rewinds to it if a skipped broadcast arrives first. */
+  /** The value of `next` before a gap was skipped. Delivery resumes from here if a skipped broadcast arrives before
+   * a later broadcast is delivered. */
   done: number
   /** One past the highest sequence number any peer has reported. */
   head: number
@@ -20,7 +21,7 @@ export interface Lane {
   seen: number
   /** An unconfirmed sequence number far ahead of `next`, or -1. */
   far: number
-  /** Lower sequence numbers may have been evicted. */
+  /** Broadcasts with a sequence number below this value may have been evicted. */
   low: number
   /** Broadcasts by sequence number; `undefined` marks a superseded one. */
   readonly entries: Map<number, Message.Broadcast | undefined>
@@ -113,7 +114,7 @@ export const advanceHead = (self: Log, lane: Lane, seq: number, now: number): vo
   const at = recent.indexOf(lane)
   if (at >= 0) recent.splice(at, 1)
   recent.push(lane)
-  // Repair only scans recent lanes, so never evict one that has a gap.
+  // Missing broadcasts are requested only for lanes in `recent`, so lanes with a gap must stay in the list.
   while (recent.length > maxRecent) {
     const complete = recent.findIndex(({ head, next }) => next >= head)
     if (complete < 0) return
@@ -123,7 +124,8 @@ export const advanceHead = (self: Log, lane: Lane, seq: number, now: number): vo
 
 const keyOf = (message: Message.Broadcast): string => `${message.kind}\u0000${message.key}`
 
-/** Stores a broadcast. If another has the same key, returns the older of the two sequence numbers; otherwise -1. */
+/** Stores a broadcast. If a stored broadcast has the same key, the older of the two is superseded. Returns the
+ * superseded sequence number, or -1. */
 export const store = (self: Log, lane: Lane, message: Message.Broadcast, now: number): number => {
   lane.seen = Math.max(lane.seen, message.seq + 1)
   let superseded = -1
@@ -141,7 +143,8 @@ export const store = (self: Log, lane: Lane, message: Message.Broadcast, now: nu
 /** Records that the broadcast at `seq` was superseded. */
 export const skip = (self: Log, lane: Lane, seq: number, now: number): void => put(self, lane, seq, undefined, now)
 
-/** Marks a stored broadcast as superseded. Removes its key now, since eviction will no longer be able to. */
+/** Marks a stored broadcast as superseded. Also removes its key, because `evict` cannot look up the key once the
+ * message is gone. */
 export const supersede = (lane: Lane, seq: number): void => {
   const message = lane.entries.get(seq)
   if (message === undefined) return

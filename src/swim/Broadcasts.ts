@@ -1,8 +1,10 @@
 /** Gossips user broadcasts and delivers them in order, without duplicates. PURE.
  *
- * A member that detects a gap sends `Want`, alternating between a random peer and the origin. Acks and state
- * exchanges carry lane heads, so losing the last broadcast is detected too. Broadcasts can be recovered for
- * `broadcastAge`. A new member starts at the current head of each lane.
+ * Each sender numbers its broadcasts in two sequences, called lanes: normal and urgent. A member that detects a gap
+ * repairs it by sending `Want`, alternately to a random peer and to the original sender. Acks and state exchanges
+ * report how far each lane has advanced (its head), so a member also notices if it missed the latest broadcast.
+ * Broadcasts can be recovered until they are older than `broadcastAge`. A new member starts at the current head of
+ * each lane.
  *
  * Invariants: M5 (the queue, log and repair responses are bounded). */
 import * as Log from "./BroadcastLog.ts"
@@ -16,7 +18,7 @@ import * as Spread from "./Spread.ts"
 
 /** How many sequence numbers one repair request covers. */
 const window = 1024
-/** The largest gap that repair tries to fill. */
+/** The largest gap, in sequence numbers, for which retransmission is requested. */
 const maxAhead = 65_536
 /** Maximum datagrams per repair response. */
 const maxResponsePackets = 12
@@ -46,7 +48,8 @@ export interface PublishOptions {
   readonly invalidates?: ReadonlyArray<string> | undefined
 }
 
-/** Delivers a broadcast locally and gossips it. Rejects it with no effect if it is too large or the queue is full. */
+/** Delivers a broadcast locally and gossips it. If the broadcast is too large or the queue is full, it is rejected
+ * and nothing changes. */
 export const publish = (core: Core.Core, options: PublishOptions): void => {
   if (core.status === "left") return Core.reject(core, "left")
   const { bootId, id: origin } = core.self
@@ -65,8 +68,8 @@ export const publish = (core: Core.Core, options: PublishOptions): void => {
   Core.notify(core, { _tag: "Delivered", broadcast: message })
 }
 
-/** Applies backpressure to reserve a quarter of the queue for peers and to avoid evicting entries they may still
- * need. */
+/** Whether to reject a new local broadcast. This keeps a quarter of the queue free for forwarding other members'
+ * broadcasts, and avoids evicting log entries that peers may still request. */
 const isBusy = (core: Core.Core, lane: number, size: number): boolean => {
   const { log } = core
   const queue = queueOf(core, lane)
@@ -117,7 +120,8 @@ export const receive = (core: Core.Core, message: Message.Broadcast): void => {
   deliver(core, lane)
 }
 
-/** Skips far ahead after a long absence. One sequence number could be forged, so this requires two close together. */
+/** Skips a very large gap, such as after a long partition. A single sequence number could be forged, so the gap is
+ * skipped only after two broadcasts with nearby sequence numbers have arrived. */
 const trySkipAhead = (core: Core.Core, lane: Log.Lane, seq: number): boolean => {
   const { far } = lane
   lane.far = seq
@@ -129,7 +133,8 @@ const trySkipAhead = (core: Core.Core, lane: Log.Lane, seq: number): boolean => 
   return true
 }
 
-/** Rewinds when a skipped broadcast arrives before any later one, which means the reported head was wrong. */
+/** Undoes a skip. If a skipped broadcast arrives before a later broadcast is delivered, the head that a peer
+ * reported was wrong. */
 const resume = (core: Core.Core, lane: Log.Lane): void => {
   core.log.missed -= lane.next - lane.done
   lane.next = lane.done
@@ -194,7 +199,7 @@ export const onRepair = (core: Core.Core): void => {
     open++
     if (open <= maxConcurrentRepairs) repairLane(core, lane)
   }
-  // Rotate the lanes so that none starves.
+  // Rotate the list so that every lane is eventually repaired.
   const first = core.log.recent[0]
   if (open > maxConcurrentRepairs && first !== undefined) {
     core.log.recent.shift()
@@ -300,13 +305,14 @@ export const onSkip = (core: Core.Core, message: Message.Skip): void => {
   deliver(core, lane)
 }
 
-/** Handles a peer's lane position. Gives up on broadcasts that the origin itself has evicted. */
+/** Handles a peer's report of which broadcasts it has. Stops waiting for broadcasts that their original sender has
+ * evicted. */
 export const onHave = (core: Core.Core, message: Message.Have): void => {
   if (message.origin === core.self.id) return
   const lane = laneOf(core, message, message.head)
   if (lane === undefined) return
   lane.askedAt = -1
-  // Only actual broadcasts may advance a lane this far.
+  // A peer's report is not enough evidence for a jump this large. See `trySkipAhead`.
   if (message.head > lane.next + maxAhead) return Core.reject(core, "broadcast-too-far-ahead")
   if (message.head > 0) Log.advanceHead(core.log, lane, message.head - 1, core.now)
   if (message.from === message.origin) {
@@ -318,7 +324,7 @@ export const onHave = (core: Core.Core, message: Message.Have): void => {
 
 const nothing: ReadonlyArray<Message.Have> = []
 
-/** Picks a few recently advanced lane heads to piggyback on an ack. */
+/** Returns `Have` messages for a few recently active lanes, to send along with an ack. */
 export const heads = (core: Core.Core): ReadonlyArray<Message.Have> => {
   const { recent } = core.log
   if (recent.length === 0) return nothing
@@ -331,8 +337,9 @@ export const heads = (core: Core.Core): ReadonlyArray<Message.Have> => {
   return messages
 }
 
-/** The head of every lane, for a state exchange: a newcomer starts there, and any other member learns what it missed. Lanes of
- * departed origins are included only while their broadcasts are kept, or members would revive each other's expired lanes. */
+/** Lists the head of every lane for a state exchange. A new member starts delivery at these positions, and other
+ * members use them to detect missed broadcasts. A departed sender's lanes are listed only until its broadcasts
+ * expire. Otherwise members would keep recreating expired lanes from each other's lists. */
 export const positions = (core: Core.Core): ReadonlyArray<Message.Have> => {
   const messages: Array<Message.Have> = []
   for (const lane of core.log.lanes.values()) {
@@ -342,7 +349,8 @@ export const positions = (core: Core.Core): ReadonlyArray<Message.Have> => {
   return messages
 }
 
-/** Forgets expired broadcasts. A failed origin may only be partitioned, so the position in its lanes is kept. */
+/** Removes expired broadcasts. Keeps the delivery position for a failed sender, which may return when a partition
+ * heals. */
 export const reap = (core: Core.Core): void =>
   Log.reap(core.log, core.now, (lane) => isOver(core, lane) && !mayReturn(core, lane))
 

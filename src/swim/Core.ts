@@ -81,7 +81,7 @@ export interface Suspicion {
   readonly needed: number
   readonly accusers: Array<Member.MemberId>
   deadline: number
-  /** When we first checked with peers, or -1. */
+  /** When we first asked peers about the suspect, or -1 if we have not asked yet. */
   asked: number
   /** Identifies the current timer, so that stale ones can be ignored. */
   timer: number
@@ -101,7 +101,7 @@ export interface Stream {
   /** Suppresses gossip about the received state. Set while joining. */
   quiet: boolean
   opened: boolean
-  /** If the peer is joining, our join count at the time we sent it our table. */
+  /** If the peer is joining, the value that `Core.letIn` had when we sent the peer our table. */
   joiner: number | undefined
   /** Undefined until the peer identifies itself. */
   peer: Member.MemberId | undefined
@@ -119,7 +119,7 @@ export interface Stream {
 
 export interface Seed {
   readonly address: Member.Address
-  /** The member that last responded at this address, possibly this one. */
+  /** The member that last responded at this address. May be the local member. */
   member: Member.MemberId | undefined
   attempts: number
   nextAt: number
@@ -198,7 +198,7 @@ export interface Core {
   itemSum: number
   // user messages
   readonly log: BroadcastLog.Log
-  /** Counts the times this member found that it may have missed messages: a broadcast was lost, or peers declared it dead. */
+  /** How many times this member may have missed messages, because a broadcast was lost or peers declared it dead. */
   gaps: number
   /** The highest incarnation at which peers declared this member dead, or -1. */
   declaredDead: number
@@ -218,19 +218,19 @@ export interface Core {
   // joining and recovery
   seeds: ReadonlyArray<Seed>
   joined: boolean
-  /** False until a joining member announces itself. While false, exchanges with seeds are joins. */
+  /** False until this member announces itself. Until then, it requests the full state from every seed it contacts. */
   announced: boolean
   /** Whether we started a new cluster because there was no seed left to try. */
   alone: boolean
   /** Whether we lost our name to another member, in which case we must not announce ourselves. */
   conflicted: boolean
-  /** A process with a better claim to our name that peers consider alive, and when we first heard of it. */
+  /** A reportedly live process that has our name and takes precedence over us, and when it was first reported. */
   rival: { readonly bootId: number; readonly since: number } | undefined
   contacted: number
   recoveryTimer: number
   recoveryRound: number
   readonly answered: Map<string, number>
-  /** The address of a member that just recovered and is due a state exchange. */
+  /** The address of a member that has just recovered. We will start a state exchange with it. */
   healed: Member.Address | undefined
   /** How many members have joined through us. The fields below track our progress in announcing them. */
   letIn: number
@@ -238,7 +238,7 @@ export interface Core {
   introducedTwice: number
   introducedAt: number
   introducing: boolean
-  /** Recent joiners, each with our join count at the time we sent it our table. */
+  /** Members that joined recently. `before` is the value that `letIn` had when we sent the member our table. */
   readonly newcomers: Array<{ readonly alive: Message.Alive; readonly before: number }>
   /** Requests an early state exchange, so that no member misses a join. */
   settle: boolean
@@ -454,11 +454,11 @@ export const itemHash = (item: Message.Item): number => {
 /** Hashes all members and items. Members with the same state get the same hash. */
 export const view = (core: Core): number => (core.table.sum + selfHash(core) + core.itemSum) >>> 0
 
-/** The hash carried by pings. It excludes tombstones, which legitimately differ between members. A missed failure
- * still shows up as an extra live member. */
+/** The hash sent in pings. It excludes tombstones, which can differ between members in normal operation. A member
+ * that missed a failure still gets a different hash, because it has an extra live entry. */
 export const digest = (core: Core): number => (view(core) - core.table.gone) >>> 0
 
-/** How many times to send each update. Large clusters send fewer under packet loss to offset the extra relay
+/** How many times to send each update. Large clusters lower this limit under packet loss, to offset the extra relay
  * traffic. */
 export const transmitLimit = (core: Core): number => {
   const { retransmit, tunedGossip } = core.params
@@ -478,7 +478,8 @@ const piggyback = (core: Core, messages: Array<Message.Message>, room: number, b
   if (share > 0) fillBroadcasts(core, { ...fill, room: left })
 }
 
-/** Above this many queued bytes, broadcasts are sent fewer times and repair fills the gaps. */
+/** When more than this many bytes are queued, each broadcast is sent fewer times and receivers request any that they
+ * miss. */
 const congestedBytes = 64 * 1024
 const congestedLimit = 4
 
@@ -493,7 +494,7 @@ export const broadcastsQueued = (core: Core): number => Gossip.length(core.broad
 
 const room = (core: Core): number => core.params.datagramBudget - core.overhead
 
-/** Packs messages into datagrams and sends all but the last, which it returns. */
+/** Packs messages into datagrams. Returns the last datagram unsent, after sending the others. */
 const pack = (core: Core, to: Member.Address, messages: ReadonlyArray<Message.Message>) => {
   let packet: Array<Message.Message> = []
   let left = room(core)
@@ -527,7 +528,8 @@ export const sendOnly = (core: Core, to: Member.Address, messages: ReadonlyArray
   if (packet.length > 0) core.out.push({ _tag: "Send", to, messages: packet })
 }
 
-/** Clusters up to this size send important updates to every member, since a gossip round occasionally misses one. */
+/** Clusters up to this size send important updates directly to every member, since gossip occasionally misses a
+ * member. */
 export const smallCluster = 64
 
 /** Sends a message to all members of a small cluster. */
@@ -548,7 +550,7 @@ export const sendGossip = (core: Core, to: Member.Address, below: number): boole
   return true
 }
 
-/** Appends a message to the response to the current packet. */
+/** Adds a message to the reply for the packet being processed. */
 export const reply = (core: Core, message: Message.Message): void => {
   core.reply.push(message)
 }

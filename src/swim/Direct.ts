@@ -11,7 +11,8 @@ import * as Spread from "./Spread.ts"
 const maxWaiting = 256
 const maxPeers = 4096
 
-/** An empty message of this kind fails as "oversized" unless the recipient supports our compression algorithm. */
+/** The message kind used to check whether a peer supports our compression algorithm. If it does not, the send fails
+ * with "oversized". */
 export const compressionProbe = "shoal/compression"
 
 interface PendingMessage {
@@ -185,7 +186,8 @@ export const receive = (core: Core.Core, message: Message.Direct, from: Member.A
   deliver(core, inbox, message.base)
 }
 
-/** Delivers messages in order, skipping gaps below `base`. `base` is untrusted, so never loop up to it. */
+/** Delivers messages in order, skipping gaps below `base`. A peer could send a huge `base`, so this iterates over
+ * the buffered messages instead of over sequence numbers. */
 const deliver = (core: Core.Core, inbox: Inbox, base: number): void => {
   if (inbox.next < base) {
     const below = [...inbox.held.keys()].filter((seq) => seq < base)

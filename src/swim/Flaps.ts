@@ -1,6 +1,6 @@
-/** Detects flapping members. Two failures within two minutes quarantine a name for one minute. Each further failure
- * within two minutes of the quarantine's end doubles it, up to an hour. Quarantine is advisory: `health` reports it
- * and the protocol ignores it. PURE.
+/** Detects flapping members. A member that fails twice within two minutes is quarantined for one minute. If it fails
+ * again during the quarantine or up to two minutes afterward, the duration doubles, up to an hour. Quarantine is
+ * only reported by `health` and does not affect the protocol. PURE.
  *
  * Invariants: M5 (at most 4,096 entries). */
 import type * as Core from "./Core.ts"

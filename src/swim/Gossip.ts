@@ -149,7 +149,8 @@ export const remove = (self: Gossip, key: string): void => {
   if (entry !== undefined) drop(self, entry)
 }
 
-/** Queues a message, replacing any with the same key. Returns false if it cannot fit in a packet. */
+/** Queues a message, replacing any queued message with the same key. Returns false if the message is too large for a
+ * packet. */
 export const add = (
   self: Gossip,
   options: {
@@ -222,7 +223,8 @@ export interface Fill {
   readonly into: Array<Message.Message>
 }
 
-/** Appends messages that fit into `room` bytes, counts them as sent once and returns the bytes used. */
+/** Appends up to `room` bytes of messages to `into` and increments their transmit counts. Returns the number of
+ * bytes used. */
 export const fill = (self: Gossip, options: Fill): number => {
   const { into, now, room } = options
   if (self.byKey.size === 0) return 0

@@ -16,7 +16,8 @@ export interface Identities {
   links: Uint32Array
   /** Recently seen metadata buffers, for deduplication. */
   readonly metas: Array<Uint8Array>
-  /** Each record's boot ID. Together with `hashes` (identity, then name), this is enough to recognize most messages. */
+  /** Each record's boot ID. `hashes` holds each record's identity hash and name hash. These numbers are enough to
+   * match most messages to a record. */
   boots: Float64Array
   hashes: Uint32Array
   readonly freeRows: Array<number>

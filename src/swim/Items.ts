@@ -1,5 +1,5 @@
-/** Gossiped key-value pairs, where the lexicographically highest value wins. The cluster stores its reign in one.
- * PURE.
+/** Gossiped key-value pairs, where the lexicographically highest value wins. Leader election uses an item to publish
+ * the current master and epoch. PURE.
  *
  * Invariants: M5 (key count and value size are bounded). */
 import * as Core from "./Core.ts"
@@ -18,7 +18,7 @@ export const compare = (a: Uint8Array, b: Uint8Array): number => {
   return a.length - b.length
 }
 
-/** Stores the item if its value is higher than the current one, and returns whether it did. */
+/** Stores the item if its value is higher than the current value. Returns true if the item was stored. */
 export const learn = (core: Core.Core, item: Message.Item, spread: boolean): boolean => {
   if (item.value.length > Message.maxItemBytes || item.key.length > Message.maxKeyBytes) {
     Core.reject(core, "oversized-item")

@@ -19,8 +19,8 @@ export interface Run {
 /** The version of a member's state, starting at 0. Only the member itself increments it (M2). */
 export type Incarnation = number
 
-/** A `suspect` member missed a probe but can still refute. A `dead` one was declared failed. `left` is a graceful
- * exit. */
+/** A `suspect` member did not respond to a probe but can still prove that it is alive. A `dead` member is considered
+ * to have failed. A member with the status `left` exited gracefully. */
 export type Status = "alive" | "suspect" | "dead" | "left"
 
 /** A socket address. The host must be an IP address, except for seeds, which may use host names. */

@@ -17,16 +17,16 @@ export interface Members {
   order: Uint32Array
   active: number
   cursor: number
-  /** Probes sent this round. Exceeds `cursor` if probed members have since been removed. */
+  /** The number of probes sent this round. Exceeds `cursor` if a member was removed after being probed. */
   made: number
   size: number
   /** Incremented on every change. */
   version: number
   /** An order-independent hash of all entries, updated incrementally. */
   sum: number
-  /** Extends `sum` by 21 bits. */
+  /** An additional 21 bits of the hash in `sum`. */
   high: number
-  /** The contribution of tombstones to `sum`. */
+  /** The part of `sum` that comes from tombstones (members that failed or left). */
   gone: number
   readonly counts: [number, number, number, number]
   readonly base: number
@@ -41,7 +41,7 @@ export const make = (options: {
   readonly now: number
   readonly identities?: Identities.Identities | undefined
   readonly capacity?: number | undefined
-  /** How long before `now` a status change can be dated, in milliseconds. Defaults to 0. */
+  /** How far in the past a status change may have happened, in milliseconds before `now`. Defaults to 0. */
   readonly history?: number | undefined
 }): Members => {
   const capacity = Math.max(8, options.capacity ?? 8)
@@ -95,7 +95,8 @@ export const findRun = (self: Members, id: Member.MemberId, bootId: Member.BootI
   return row >= 0 && has(self, row) ? row : -1
 }
 
-/** Whether we already have this incarnation or a later one. This is a hot path, so it only compares numbers. */
+/** Whether the table already has this process at the same or a higher incarnation. This is a hot path, so it avoids
+ * string comparisons. */
 export const knows = (
   self: Members,
   { bootId, id, incarnation: life }: Pick<Message.Alive, "id" | "bootId" | "incarnation">
@@ -167,8 +168,8 @@ export const forEach = (self: Members, f: (row: number) => void): void => {
   }
 }
 
-/** Inserts a row at a random position in the probe order. If a probed member was removed this round, the row waits
- * for the next one, so that churn cannot prolong a round indefinitely (M3). */
+/** Inserts a row at a random position in the probe order. If a member was removed after being probed this round, the
+ * new row waits for the next round, so that churn cannot prolong a round indefinitely (M3). */
 const activate = (self: Members, row: number, random: Prng.Prng): void => {
   const waits = self.made > self.cursor
   const place = waits ? self.cursor : Prng.below(random, self.active + 1)
@@ -282,7 +283,7 @@ export const nextProbe = (self: Members, random: Prng.Prng): number => {
   return row
 }
 
-/** Appends up to `count` distinct, random active rows that satisfy `accept` to `into`. */
+/** Picks up to `count` distinct active rows at random and appends them to `into`. Skips rows that `accept` rejects. */
 export const sample = (
   self: Members,
   random: Prng.Prng,
@@ -299,7 +300,7 @@ export const sample = (
     }
     if (into.length - start >= count) return
   }
-  // Few candidates: draw without replacement.
+  // There are too few candidates for repeated random picks, so sample without replacement.
   const rest = self.order.slice(0, self.active)
   for (let left = rest.length; left > 0 && into.length - start < count; left--) {
     const place = Prng.below(random, left)

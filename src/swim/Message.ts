@@ -9,11 +9,12 @@ import { MemberIdSchema, StatusSchema } from "./Member.ts"
 /* oxlint-disable effecttsgo/schema-number */
 const Whole = Schema.Number
 const Address = Schema.Struct({ host: Schema.String, port: Whole })
-/** The name of the algorithm that the sender can decompress. Releases before 0.3.0 omit and ignore it. */
+/** The compression algorithm that the sender supports. Releases before 0.3.0 neither send nor read this field. */
 const compression = Schema.optionalKey(Schema.String)
 
-/** Requests an `Ack`. `target` guards against address reuse. `digest` hashes the sender's view of the live members,
- * and a persistent mismatch triggers a state exchange. */
+/** Requests an `Ack`. `target` names the intended recipient, in case another member now has its address. `digest` is
+ * a hash of the sender's view of the live members. If it keeps differing from the recipient's digest, the two
+ * members exchange state. */
 export const Ping = Schema.TaggedStruct("Ping", {
   seq: Whole,
   target: MemberIdSchema,
@@ -118,7 +119,8 @@ export const Want = Schema.TaggedStruct("Want", {
   have: Schema.Uint8Array
 })
 
-/** Reports that the sender knows a lane up to `head` (exclusive) and may have dropped everything below `low`. */
+/** Reports the range of a lane's sequence numbers that the sender can retransmit from: `low` (inclusive) to `head`
+ * (exclusive). */
 export const Have = Schema.TaggedStruct("Have", {
   from: MemberIdSchema,
   origin: MemberIdSchema,
@@ -169,7 +171,8 @@ export const SyncBuckets = Schema.TaggedStruct("SyncBuckets", {
 /** Names the buckets that differ, as a bit set; both sides then send the states in them. */
 export const SyncWant = Schema.TaggedStruct("SyncWant", { buckets: Schema.Uint8Array, count: Whole })
 
-/** A member's entry in a state exchange. `age` is the time in its status, in ms, and `from` is its first accuser. */
+/** A member's entry in a state exchange. `age` is how long the member has had its status, in milliseconds. For a
+ * suspect, `from` is the member that first suspected it. */
 export const State = Schema.TaggedStruct("State", {
   id: MemberIdSchema,
   bootId: Whole,

@@ -1,5 +1,5 @@
-/** Speeds up concurrent joins in small clusters. The seed announces joiners to every member in batches, and tells
- * each joiner who arrived after it. Disabled if `tellAll` is off or `settleInterval` is 0. PURE.
+/** Speeds up concurrent joins in small clusters. The seed announces new members to the whole cluster in batches, and
+ * tells each new member about those that joined later. Disabled if `tellAll` is off or `settleInterval` is 0. PURE.
  *
  * Invariants: M5 (packets per interval are bounded). */
 import * as Core from "./Core.ts"
@@ -14,13 +14,16 @@ const batchInterval = 30
 const isEnabled = ({ params, table }: Core.Core, most: number): boolean =>
   params.tellAll && params.settleInterval > 0 && table.active <= most
 
-/** Whether seeds announce joiners to everyone, which makes eager forwarding unnecessary. */
+/** Whether seeds announce new members to the whole cluster, in which case other members need not forward joins
+ * immediately. */
 export const areIntroduced = (core: Core.Core): boolean => isEnabled(core, limit)
 
-/** Seeds use a higher limit because they see the cluster grow before the members that rely on them do. */
+/** A seed sees the cluster grow before other members do. It uses a higher size limit so that it does not stop
+ * announcing joins while they still expect it to. */
 const introduces = (core: Core.Core): boolean => isEnabled(core, 2 * limit)
 
-/** Queues a joiner to be announced. `before` is our join count at the time we sent it our table. */
+/** Queues the announcement of a new member. `before` is the value that `core.letIn` had when we sent that member our
+ * table. */
 export const admit = (core: Core.Core, member: Message.State, before: number): void => {
   if (!introduces(core) || member.status !== "alive") return
   const { address, bootId, id, incarnation, meta, startedAt } = member
@@ -36,7 +39,7 @@ const schedule = (core: Core.Core): void => {
   Core.timer(core, Math.max(0, core.introducedAt + batchInterval - core.now), Core.Kind.newcomers)
 }
 
-/** Announces the latest joiners to all members, repeating the previous batch in case it was lost. */
+/** Announces the latest joins to all members, repeating the previous batch in case it was lost. */
 export const introduce = (core: Core.Core): void => {
   const { newcomers } = core
   const since = (count: number) => newcomers.slice(Math.max(0, newcomers.length - core.letIn + count))

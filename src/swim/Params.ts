@@ -16,7 +16,8 @@ export interface Params {
   readonly gossipInterval: number
   /** The number of members to gossip to in each round. */
   readonly gossipFanout: number
-  /** Milliseconds before a new update is forwarded ahead of the next round. 0 disables eager forwarding. */
+  /** Milliseconds to wait before forwarding a new update eagerly, that is, between gossip rounds. 0 disables eager
+   * forwarding. */
   readonly eagerDelay: number
   /** The maximum number of eagerly forwarded packets per gossip interval. May differ between members. */
   readonly eagerBudget: number
@@ -40,31 +41,32 @@ export interface Params {
   readonly datagramBudget: number
   /** Lifeguard: scale probe interval and timeout by the local health score. */
   readonly awareness: boolean
-  /** The highest local health score. */
+  /** The upper limit of the local health score. A higher score means worse health. */
   readonly awarenessMax: number
   /** Have relays send a `Nack` when the target does not respond. */
   readonly nacks: boolean
   /** Lifeguard: tell a suspect that it is suspected whenever it is pinged. */
   readonly buddy: boolean
-  /** Check with peers before declaring a suspect dead. */
+  /** Ask peers for newer information about a suspect before declaring it dead. */
   readonly askFirst: boolean
-  /** Correct peers that forward a superseded accusation, and ask unknown members that ping to introduce themselves. */
+  /** Send the current state to peers that gossip outdated state, and ask the sender of a ping to identify itself if
+   * it is unknown. */
   readonly corrections: boolean
   /** Have a few members probe a new suspect immediately. */
   readonly confirmProbes: boolean
   /** Process all received packets before acting on a timeout. */
   readonly drainThenJudge: boolean
-  /** Ping over a stream in addition to the relays. */
+  /** When a direct ping times out, retry over a stream as well as through relays. */
   readonly streamPing: boolean
   /** In a cluster of up to 64 members, send joins, leaves and failures to every member at once. */
   readonly tellAll: boolean
-  /** Tune gossip by sending more in clusters under ten members and less under packet loss, avoiding recent targets,
-   * and preferring older updates. */
+  /** Enable gossip optimizations: retransmit more often in clusters of fewer than ten members and less often in
+   * large clusters with packet loss, avoid recent targets, and send older updates first. */
   readonly tunedGossip: boolean
   /** Fetch a peer's state before announcing a join. If false, announce immediately and gossip everything received. */
   readonly readFirst: boolean
-  /** A timer that fires more than this many milliseconds late indicates a process pause, and postpones all
-   * deadlines. */
+  /** If a timer fires more than this many milliseconds late, the member assumes that its process was paused and
+   * postpones all deadlines. */
   readonly lateness: number
   /** The number of acks to wait for when leaving. */
   readonly leaveAcks: number
@@ -223,8 +225,9 @@ export const validate = (params: Params): Result.Result<Params, Invalid> => {
   return Result.succeed(params)
 }
 
-/** How many times a member sends each update in a cluster of `n`. With `tunedGossip`, smaller clusters count as ten
- * members, because with only four sends one update in seven would miss a member. */
+/** How many times a member sends each update in a cluster of `n` members. With `tunedGossip`, `n` is treated as at
+ * least 10. Smaller clusters would otherwise send each update only four times, and one update in seven would fail
+ * to reach every member. */
 export const transmitLimit = (params: Params, n: number): number =>
   params.retransmit * Math.max(params.tunedGossip ? 2 : 1, Math.ceil(Math.log10(n + 1)))
 

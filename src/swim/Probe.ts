@@ -20,7 +20,8 @@ const nackAt = 0.8
 const interval = (core: Core.Core): number => core.params.probeInterval * Awareness.factor(core.awareness)
 const timeout = (core: Core.Core): number => core.params.probeTimeout * Awareness.factor(core.awareness)
 
-/** Attaches the suspicion to any ping sent to a suspect, so that it can refute quickly. */
+/** Adds a `Suspect` message to a ping if the target is a suspect, so that the target can refute the suspicion
+ * quickly. */
 const withAccusation = (core: Core.Core, row: number, ping: Message.Ping): ReadonlyArray<Message.Message> => {
   const suspicion = core.params.buddy ? core.suspicions.get(row) : undefined
   return suspicion === undefined ? [ping] : [ping, Suspicion.message(core, suspicion)]
@@ -162,14 +163,14 @@ export const judge = (core: Core.Core): void => {
     }
     const target = Members.identity(core.table, probe.row)
     const incarnation = Math.max(probe.incarnation, Members.incarnation(core.table, probe.row))
-    // The target refuted during the probe, so the result is stale.
+    // The target raised its incarnation during the probe, so it is alive and this result is outdated.
     if (incarnation > probe.incarnation) continue
     Rumor.claim(core, { id: target.id, bootId: probe.bootId, incarnation }, "suspect", { spread: true })
   }
 }
 
-/** How much a failed probe raises our health score. If every relay is silent, the problem is probably local. A
- * single nack proves that our network works, so there is no penalty. */
+/** How much a failed probe worsens our health score. If no relay responded, the problem is probably local. A single
+ * nack proves that our network works, so in that case there is no penalty. */
 const penalty = (core: Core.Core, probe: Core.Probe): number => {
   if (!core.params.nacks || probe.relays.length === 0) return 1
   let expected = 0
@@ -197,11 +198,11 @@ export const onAck = (core: Core.Core, seq: number, by: "datagram" | "stream"): 
   else if (core.now - probe.sentAt > probe.timeout) probe.late = true
   if (probe.acked) return
   probe.acked = true
-  // Relays are asked only after the timeout.
+  // Relays are used only after the timeout, so an earlier ack must be direct.
   probe.direct = core.now - probe.sentAt <= probe.timeout
 }
 
-/** Discounts time that this process spent paused. */
+/** Adjusts the probes' send times so that a process pause does not count toward their timeouts. */
 export const shift = (core: Core.Core, by: number): void => {
   for (const probe of core.probes.values()) probe.sentAt += by
 }
@@ -249,7 +250,7 @@ export const ask = (core: Core.Core, suspicion: Core.Suspicion): void => {
   }
 }
 
-/** Probes a new suspect with a probability chosen so that about `needed + 1` members do so. */
+/** Randomly decides whether to probe a new suspect, so that about `needed + 1` members in the cluster probe it. */
 export const maybeConfirm = (core: Core.Core, row: number): void => {
   if (!core.params.confirmProbes || core.status !== "alive") return
   const suspicion = core.suspicions.get(row)

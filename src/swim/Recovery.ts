@@ -15,7 +15,7 @@ export const maxSeeds = 64
 /** Consecutive failures after which a seed may be evicted (about 15 minutes with the `lan` preset). */
 const evictAfterFailures = 40
 const maxConcurrentJoins = 3
-/** Failed members to contact per round. */
+/** The number of failed members to contact in each round. */
 const perRound = 3
 const firstRetry = 200
 /** The delay between exchanges while tables differ: 200 ms to 2 s, depending on cluster size. */
@@ -135,7 +135,8 @@ export const onOutcome = (core: Core.Core, stream: Core.Stream, error: string | 
     contact(core)
   }
   if (core.params.settleInterval === 0) return
-  // The seed announces joiners to everyone, and `settle` schedules another exchange anyway.
+  // No extra exchange is needed: the seed announces new members to everyone, and `settle` already schedules an
+  // exchange.
   if (stream.purpose === "join" && Newcomers.areIntroduced(core)) return
   if (error === undefined && !stream.equal && stream.changed > 0) schedulePushPull(core, resyncDelay(core))
 }
@@ -148,13 +149,13 @@ const onSeedResponse = (core: Core.Core, seed: Core.Seed, stream: Core.Stream): 
     return
   }
   seed.attempts = 0
-  // Another process with our name does not count as a contact.
+  // Reaching another process that has our name does not count as joining the cluster.
   seed.member = stream.peer === core.self.id ? undefined : stream.peer
   if (seed.member !== undefined) firstContact(core)
   seed.nextAt = core.now + Prng.jitter(core.random, Params.pushPullEvery(core.params, Core.clusterSize(core)), 0.25)
 }
 
-/** Starts a new cluster if every seed has expired or points to this member. */
+/** Starts a new cluster if every seed has either reached its retry deadline or turned out to be this member. */
 const bootstrapIfAlone = (core: Core.Core): void => {
   if (core.joined || core.alone) return
   if (core.seeds.some(({ member, until }) => core.now < until && member !== core.self.id)) return
@@ -169,7 +170,8 @@ const firstContact = (core: Core.Core): void => {
   Core.notify(core, { _tag: "JoinDone", contacted: core.contacted })
 }
 
-/** Completes a join after receiving the seed's table: takes the latest start time in the cluster and announces us. */
+/** Completes a join after the seed's table arrives. Ensures that our start time is later than every peer's, then
+ * announces this member. */
 export const onJoinPulled = (core: Core.Core, stream: Core.Stream): void => {
   if (core.conflicted) return Sync.close(core, stream)
   if (!core.announced) {
@@ -193,8 +195,8 @@ const newestStart = (core: Core.Core): number => {
   return newest
 }
 
-/** Responds to `Who`. Repeated requests suggest that peers reject our start time because our clock is ahead, so we
- * move it to just after the newest member's. */
+/** Responds to `Who`. Repeated requests suggest that our clock is ahead and peers are rejecting our start time. In
+ * that case, we change our start time to just after that of the newest peer. */
 export const onWho = (core: Core.Core): void => {
   const { startedAt: own } = core.self
   const newest = newestStart(core)
@@ -291,7 +293,7 @@ export const scheduleDead = (core: Core.Core, fresh: boolean): void => {
   Core.timer(core, Prng.jitter(core.random, delay, 0.25), Core.Kind.recovery, ++core.recoveryTimer)
 }
 
-/** Tells a few failed members that we consider them dead, so that any still running can refute it. */
+/** Tells a few failed members that we consider them dead, so that those still running can prove that they are alive. */
 export const onDead = (core: Core.Core, timer: number): void => {
   if (timer !== core.recoveryTimer) return
   if (core.status === "alive" && core.table.counts[2] > 0) {

@@ -1,5 +1,5 @@
-/** Tracks peers that miss direct pings, and whether relays or streams still reach them. Used only for diagnostics.
- * PURE.
+/** Tracks peers that do not respond to direct pings, and whether they are reachable through relays or streams. Used
+ * only for diagnostics. PURE.
  *
  * Invariants: M5 (at most one entry per member). */
 import * as Core from "./Core.ts"
@@ -28,7 +28,7 @@ export interface Entry {
   reported: boolean
 }
 
-/** Consecutive failures after which a route counts as blocked rather than lossy. */
+/** After this many consecutive failures, datagrams to a peer are assumed to be blocked rather than randomly lost. */
 const blockedAfter = 6
 
 const report = (core: Core.Core, row: number, back: boolean): void =>
@@ -55,7 +55,7 @@ export const record = (core: Core.Core, probe: Core.Probe): void => {
   report(core, probe.row, false)
 }
 
-/** Lists the active peers that are missing direct pings. */
+/** Lists the active peers that are not responding to direct pings. */
 export const all = (core: Core.Core): ReadonlyArray<Route> => {
   const routes: Array<Route> = []
   for (const [id, { failed, relayed, since, stream }] of core.routes) {

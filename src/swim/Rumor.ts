@@ -1,5 +1,6 @@
-/** Applies claims about members, whether from packets, state exchanges or local probes. An accepted claim updates
- * the table, is gossiped, emits an event and may start or end a suspicion. PURE.
+/** Applies claims, which are statements about a member's status that come from packets, state exchanges or local
+ * probes. When a claim is accepted, this module updates the table, gossips the claim, emits an event and starts or
+ * ends a suspicion as needed. PURE.
  *
  * Invariants: M1 (stale claims are ignored), M2 (accusations against the local member are refuted). */
 import * as Awareness from "./Awareness.ts"
@@ -44,7 +45,8 @@ const refute = (core: Core.Core, accused: number, from: Member.Address | undefin
   if (from !== undefined) Core.reply(core, Core.selfAlive(core))
 }
 
-/** Peers send nothing to a member they consider gone. It reports the gap, and catches up in an early state exchange. */
+/** Refutes a claim that we are not alive. If peers considered us dead or departed, they stopped gossiping to us, so
+ * we also record that we may have missed messages and request an early state exchange. */
 const onAccused = (core: Core.Core, incarnation: number, status: Member.Status, source: Source): void => {
   if (!Member.isActive(status) && core.status === "alive" && incarnation > core.declaredDead) {
     core.declaredDead = incarnation
@@ -54,7 +56,7 @@ const onAccused = (core: Core.Core, incarnation: number, status: Member.Status, 
   refute(core, incarnation, source.from)
 }
 
-/** Gossips our own state. If our identity changed, increment the incarnation first. */
+/** Gossips our own state. If our identity has changed, the caller must increment the incarnation first. */
 export const announce = (core: Core.Core, sentToAll = false): void => {
   Spread.update(core, core.self.id, Core.selfAlive(core), sentToAll)
 }
@@ -67,18 +69,20 @@ const outrank = (core: Core.Core, other: Member.Member): void => {
   if (core.announced) announce(core)
 }
 
-/** Handles a claim about another process with our name. If both are running, `precedence` or else age decides. */
+/** Handles a claim about another process with our name. If both processes are running, `precedence` decides which
+ * keeps the name. By default, the older process does. */
 const onSameName = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
   const older = Member.compareRun(other, core.self) < 0
   if (!Member.isActive(other.status)) {
-    // A dead process has a later start time than ours. Peers will ignore us until we supersede it.
+    // If the dead process has a later start time than ours, peers will ignore us until we move our start time past it.
     if (older || core.status === "left") return
     outrank(core, other)
     if (from !== undefined) Core.reply(core, Core.selfAlive(core))
     return
   }
   if (Member.sameAddress(other.address, core.self.address)) {
-    // This is our previous process. If the clock was set back, it looks newer and would never be replaced.
+    // This is our previous process. If the clock was set back, that process appears newer than us, so peers would keep
+    // its entry.
     if (!older && core.status !== "left") outrank(core, other)
     if (from !== undefined) Core.reply(core, Core.selfAlive(core))
     return
@@ -88,9 +92,10 @@ const onSameName = (core: Core.Core, other: Member.Member, from: Member.Address 
   Core.send(core, other.address, [Core.selfAlive(core)])
 }
 
-/** Handles a report of a process that wins our name. The report may be stale, so we contact the process and
- * declare a conflict if it responds. Behind NAT its response is unrecognizable, so we also declare one if the
- * reports outlast failure detection. */
+/** Handles a report of a process that has our name and takes precedence over us. The report may be outdated, so we
+ * contact the process and declare a conflict if it responds. A response from behind NAT has a different address, so
+ * we also declare a conflict if peers still report the process as alive after they have had time to detect its
+ * failure. */
 const onRival = (core: Core.Core, other: Member.Member, from: Member.Address | undefined): void => {
   if (other.status !== "alive" || core.conflicted) return
   if (core.rival?.bootId !== other.bootId) core.rival = { bootId: other.bootId, since: core.now }
@@ -136,9 +141,10 @@ const replaces = (core: Core.Core, row: number, claim: Member.Member, source: So
   if (!Member.isActive(claim.status)) return newer && !Member.isActive(current.status)
   const over = !Member.isActive(current.status) || Member.sameAddress(current.address, claim.address)
   if (newer && over) return true
-  // Requiring a later start keeps stale gossip from reviving a winner. An older winner waits for the loser to exit.
+  // A process with higher precedence replaces the entry only if it also started later, so that outdated gossip cannot
+  // bring back an old process. If it started earlier, it has to wait for the current process to exit.
   if (newer && claim.status === "alive" && (core.precedence?.(claim, current) ?? 0) > 0) return true
-  // The name is taken or the claim is stale. Send the claimant our current entry.
+  // The name is taken or the claim is outdated. Tell the other process who currently has the name.
   if (current.status !== "suspect" && source.from !== undefined && Core.mayRespond(core, claim.address)) {
     const known: Message.Message = current.status === "alive" ? stateOf(core, row) : state(core, row)
     Core.send(core, claim.address, [known])
@@ -192,8 +198,8 @@ export const introduce = (
   forward(core, row, source)
 }
 
-/** Applies an entry from another member list. If we consider the member active, `dead` becomes `suspect` so that it
- * can refute. */
+/** Applies an entry from another member list. If the entry says `dead` but we consider the member active, we only
+ * mark it as suspect, which gives it a chance to prove that it is alive. */
 export const merge = (core: Core.Core, member: Member.Member, source: Source, accuser: Member.MemberId): void => {
   const row = Members.find(core.table, member.id)
   const isDisputed = member.status === "dead" && row >= 0 && Members.isActive(core.table, row) &&
@@ -240,7 +246,7 @@ const onSelfClaim = (core: Core.Core, member: Member.Member, source: Source): vo
   if (member.incarnation > core.incarnation) refute(core, member.incarnation, source.from)
 }
 
-/** Applies a claim that a known member is suspect, dead or left; `accuser` is the member that made it. */
+/** Applies a claim that a known member is suspect, is dead or has left. `accuser` is the member that made the claim. */
 export const claim = (
   core: Core.Core,
   about: Claim,
@@ -287,7 +293,8 @@ export const claim = (
   }
 }
 
-/** Marks a failed member as left so that peers stop contacting it. If it is still running, it refutes this. */
+/** Marks a failed member as having left, so that peers stop contacting it. A member that is still running will
+ * refute the claim. */
 export const forget = (core: Core.Core, id: Member.MemberId): void => {
   const row = Members.find(core.table, id)
   if (row < 0) return Core.reject(core, id === core.self.id ? "living-member" : "unknown-member")

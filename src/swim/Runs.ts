@@ -1,9 +1,9 @@
-/** A hash table from boot ID to member row, which is faster than a lookup by name. Callers must verify the name.
- * PURE. */
+/** A hash table from boot ID to member row, which is faster than a lookup by name. Boot IDs can collide, so callers
+ * must check the row's name. PURE. */
 import type * as Member from "./Member.ts"
 
 export interface Runs {
-  /** Open addressing, at most half full. */
+  /** The keys. The table uses open addressing and is never more than half full. */
   boots: Float64Array
   /** Row numbers plus one, so that 0 marks an empty slot. */
   rows: Uint32Array

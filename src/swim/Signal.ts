@@ -45,9 +45,10 @@ export type Input =
     readonly from: Member.Address
     readonly messages: ReadonlyArray<Message.Message>
   }
-  /** All received datagrams have been processed, so timeouts can count as failures. Must follow every `TimerFired`. */
+  /** All received datagrams have been processed, so a missing ack can now be treated as a failure. Send this after
+   * every `TimerFired`. */
   | { readonly _tag: "Drained"; readonly now: number }
-  /** The last `SetTimer` deadline has passed. Also starts a new state machine. */
+  /** The deadline of the last `SetTimer` has passed. Also send this once after `make`, to start the state machine. */
   | { readonly _tag: "TimerFired"; readonly now: number }
   /** A stream opened. The caller assigns odd IDs to inbound streams; outbound streams have even IDs. */
   | {
@@ -71,7 +72,7 @@ export type Input =
 export type Event =
   /** A member joined, or returned after failing or leaving. */
   | { readonly _tag: "Joined"; readonly member: Member.Member }
-  /** Metadata, address or start time changed. */
+  /** A member's metadata, address or start time changed. */
   | { readonly _tag: "Updated"; readonly member: Member.Member }
   /** A member did not respond to a probe. */
   | { readonly _tag: "Suspected"; readonly member: Member.Member }
@@ -96,12 +97,13 @@ export type Event =
   | { readonly _tag: "LeaveDone"; readonly acknowledged: number }
   /** The initial join completed. `contacted` is 0 if there was no other member to contact. */
   | { readonly _tag: "JoinDone"; readonly contacted: number }
-  /** The local clock (`own`) is over a day away from the newest peer's start time (`cluster`), both in Unix
-   * milliseconds. The member continues to operate. */
+  /** The local clock (`own`) differs from the newest peer's start time (`cluster`) by more than a day. Both values
+   * are in Unix milliseconds. The member continues to operate. */
   | { readonly _tag: "ClockDiffers"; readonly own: number; readonly cluster: number }
   /** Two clusters merged: an exchange with `through` revealed several unknown live members. */
   | { readonly _tag: "ClustersMet"; readonly members: number; readonly through: Member.Address }
-  /** Several consecutive pings reached a peer only over a stream. Emitted again with `back` when datagrams recover. */
+  /** Several consecutive pings reached a peer only over a stream. Emitted again with `back` set to true once
+   * datagrams get through. */
   | { readonly _tag: "DatagramsLost"; readonly member: Member.Member; readonly back: boolean }
   /** A seed did not answer and will be retried. */
   | { readonly _tag: "JoinRetry"; readonly seed: Member.Address; readonly error: string }

@@ -1,4 +1,5 @@
-/** Decides when to gossip and to whom, in periodic rounds and by eagerly forwarding new updates. PURE.
+/** Decides when to gossip and to whom. Gossip is sent in periodic rounds, and new updates are also forwarded eagerly
+ * between rounds. PURE.
  *
  * Invariants: M5 (eager sends count toward an update's transmit limit). */
 import * as Awareness from "./Awareness.ts"
@@ -10,8 +11,9 @@ import * as Prng from "./Prng.ts"
 
 const targets: Array<number> = []
 
-/** The transmit count below which an entry is forwarded eagerly. Allows four rounds, since with three, one update in
- * 40 misses a member in a cluster of 1,000. Reserves two sends for periodic gossip. */
+/** An entry is forwarded eagerly while its transmit count is below this value. The value allows up to four eager
+ * rounds and leaves two transmissions for periodic gossip. With only three rounds, one update in 40 would fail to
+ * reach all of 1,000 members. */
 const eagerBelow = (core: Core.Core): number => {
   const fanout = core.params.gossipFanout
   const limit = Core.transmitLimit(core)
@@ -36,8 +38,8 @@ const wakeEager = (core: Core.Core): void => {
   Core.timer(core, core.params.eagerDelay * (Awareness.isLossy(core.awareness) ? 5 : 1), Core.Kind.eager)
 }
 
-/** Queues an update, replacing any with the same subject. `sentToAll` skips eager forwarding for an update that is
- * already being sent directly to every member. */
+/** Queues an update, replacing any queued update with the same subject. Set `sentToAll` to skip eager forwarding if
+ * the update is already being sent directly to every member. */
 export const update = (core: Core.Core, subject: string, message: Message.Message, sentToAll = false): void => {
   const size = core.sizeOf(message)
   const limit = core.params.datagramBudget - core.overhead
@@ -85,7 +87,7 @@ const round = (core: Core.Core, below: number): number => {
   for (const row of targets) remember(core, row)
   let sent = 0
   for (const row of targets) {
-    // Raise the threshold with each send so that every target gets the same entries.
+    // Each send increments the transmit counts, so raise the threshold to give every target the same entries.
     if (Core.sendGossip(core, Members.identity(core.table, row).address, below + sent)) sent++
   }
   return sent

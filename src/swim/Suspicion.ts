@@ -1,4 +1,5 @@
-/** Suspicion timers. Each member runs its own; confirmations shorten it and a refutation cancels it. PURE.
+/** Suspicion timers. Each member runs its own timer for a suspect. Confirmations from other members shorten the
+ * timer, and a refutation from the suspect cancels it. PURE.
  *
  * The timeout is `max(min, max - (max - min) * log(c + 1) / log(k + 1))` (Lifeguard, section IV). */
 import * as Awareness from "./Awareness.ts"
@@ -70,7 +71,8 @@ export const start = (core: Core.Core, row: number, accuser: Member.MemberId): v
   schedule(core, self)
 }
 
-/** Records a confirmation. Returns true if it counted and should be gossiped. */
+/** Records that another member confirms the suspicion. Returns true if the confirmation shortened the timeout and
+ * should be gossiped. */
 export const confirm = (core: Core.Core, row: number, accuser: Member.MemberId): boolean => {
   const self = core.suspicions.get(row)
   if (self === undefined || self.accusers.length > self.needed || self.accusers.includes(accuser)) return false
@@ -95,11 +97,12 @@ export const resume = (core: Core.Core): void => {
 }
 
 export interface TimerOptions {
-  /** Checks with the suspect and a few peers before the suspect is declared dead. */
+  /** Pings the suspect and asks a few peers about it, before it is declared dead. */
   readonly ask: (self: Core.Suspicion) => void
 }
 
-/** Checks with peers as the deadline nears, and queues a verdict once it has passed. */
+/** Asks peers about the suspect shortly before the deadline. After the deadline, queues the suspect to be declared
+ * dead. */
 export const onTimer = (core: Core.Core, row: number, timer: number, options: TimerOptions): void => {
   const self = core.suspicions.get(row)
   if (self === undefined || self.timer !== timer || self.due) return

@@ -1,8 +1,8 @@
 /** The membership protocol as a deterministic state machine, with no clock or I/O of its own. PURE.
  *
- * Pass inputs to `step` and perform the outputs it appends. Send `Drained` when no more datagrams are waiting, and
- * after each `TimerFired`. Failure verdicts wait up to 250 ms for it, so that an unread ack is not mistaken for a
- * timeout. Invariants: M1, M2, M3, M5, M6, M7. */
+ * Pass inputs to `step` and perform the actions that it outputs. Send `Drained` when no more datagrams are waiting,
+ * and after each `TimerFired`. The state machine waits up to 250 ms for `Drained` before it suspects a member or
+ * declares it dead, in case an ack has arrived but has not been read yet. Invariants: M1, M2, M3, M5, M6, M7. */
 import * as Broadcasts from "./Broadcasts.ts"
 import * as Core from "./Core.ts"
 import * as Direct from "./Direct.ts"
@@ -42,7 +42,7 @@ export type Command = Signal.Command
 
 /** Diagnostics for the local member and its connectivity. */
 export interface Health extends Core.Health {
-  /** Peers that are missing direct pings, and how they can still be reached. */
+  /** Peers that are not responding to direct pings, and how they can still be reached. */
   readonly routes: ReadonlyArray<Routes.Route>
   /** Members that have failed repeatedly and are best avoided for now. */
   readonly quarantined: ReadonlyArray<Flaps.Quarantined>
@@ -63,7 +63,7 @@ export interface Options {
   readonly packetOverhead: number
   /** Resolves name conflicts. By default, the older member keeps the name. */
   readonly precedence?: Member.Precedence | undefined
-  /** The algorithm that the caller can decompress user messages with.
+  /** The name of the compression algorithm that the caller supports for user messages.
    * @internal */
   readonly compression?: string | undefined
   /** Lets simulated members share one identity store.
@@ -195,7 +195,8 @@ const dropStaleTimers = (core: Core.Core): void => {
   }
 }
 
-/** Postpones deadlines after a process pause so that peers are not blamed for it. Must run before any timer is set. */
+/** Postpones deadlines after this process was paused, so that healthy peers are not suspected. Must run before the
+ * step sets any timer. */
 const shiftWhenLate = (core: Core.Core): void => {
   // `wake` is still the earliest deadline, because no timer has been set since the last step.
   const late = core.now - core.wake
@@ -271,7 +272,7 @@ const judge = (core: Core.Core): void => {
   Probe.judge(core)
   if (core.verdicts.length === 0) return
   for (const suspicion of core.verdicts.splice(0)) {
-    // Skip suspicions that have since ended or restarted. If we have left, defer them until we rejoin.
+    // Skip suspicions that have since ended or restarted. If we have left the cluster, suspicions wait until we rejoin.
     if (core.suspicions.get(suspicion.row) !== suspicion || !suspicion.due || core.status === "left") continue
     const { id } = Members.identity(core.table, suspicion.row)
     const { bootId, incarnation } = suspicion
@@ -351,7 +352,8 @@ const receive = (core: Core.Core, message: Message.Message, from: Member.Address
   }
 }
 
-/** Acks a ping. Also tells a suspect or dead sender its status, and asks an unknown sender to identify itself. */
+/** Acks a ping. If we do not consider the sender alive, also reports its status to it. If the sender is unknown,
+ * asks it to identify itself. */
 const onPing = (core: Core.Core, message: Message.Ping, from: Member.Address): void => {
   if (message.target !== core.self.id) return Core.reject(core, "ping-for-another", from)
   Core.reply(core, { _tag: "Ack", seq: message.seq, digest: Core.digest(core) })

@@ -16,7 +16,8 @@ import * as Newcomers from "./Newcomers.ts"
 import * as Rumor from "./Rumor.ts"
 import * as WallClock from "./WallClock.ts"
 
-/** Well below the frame limit, because entry sizes are estimated to avoid encoding them twice. */
+/** Chunk sizes are only estimated, to avoid encoding entries twice, so this value is well below the frame size
+ * limit. */
 const chunkBytes = 32 * 1024
 const otherBytes = 192
 const maxBuckets = 1024
@@ -158,7 +159,8 @@ const make = (
     sent: false,
     received: false,
     equal: false,
-    // Without settling exchanges, a joiner gossips everything it receives, which revives lost updates.
+    // If follow-up exchanges are disabled, a joining member gossips everything it receives, in case peers missed an
+    // update.
     quiet: options.purpose === "join" && core.params.settleInterval > 0,
     opened: false,
     joiner: undefined,
@@ -332,7 +334,7 @@ export const introduceSelf = (core: Core.Core, stream: Core.Stream): void => {
   send(core, stream, [stateOfSelf(core), { _tag: "SyncEnd" }], true)
 }
 
-/** Milliseconds after which a new member should be known to its whole cluster. */
+/** The time it should take at most for a whole cluster to learn of a new member, in milliseconds. */
 const newcomerFor = 60_000
 
 /** Whether an unknown live member has been running so long that it must come from another cluster. */

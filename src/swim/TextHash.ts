@@ -1,5 +1,5 @@
-/** A non-cryptographic 32-bit string hash: FNV-1a with a final mix to spread short names. Nodes exchange these
- * hashes, so the values must never change. PURE. */
+/** A non-cryptographic 32-bit string hash: FNV-1a, followed by a mixing step that distributes short strings evenly.
+ * Nodes exchange these hashes, so the values must never change. PURE. */
 
 const offset = 0x811c9dc5
 const prime = 0x01000193
@@ -7,7 +7,8 @@ const squared = Math.imul(prime, prime)
 
 export const hash = (text: string, seed = offset): number => finish(absorb(text, seed))
 
-/** Feeds a string into FNV-1a, two bytes per code unit. A zero high byte is folded into a single multiplication. */
+/** Feeds a string into FNV-1a, two bytes per code unit. If the high byte is zero, one multiplication handles both
+ * bytes. */
 export const absorb = (text: string, state = offset): number => {
   let h = state
   for (let i = 0; i < text.length; i++) {

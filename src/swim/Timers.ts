@@ -28,7 +28,7 @@ const isBefore = (heap: Float64Array, place: number, at: number, order: number):
   return own < at || (own === at && get(heap, place + 1) < order)
 }
 
-/** Five writes are quicker than `copyWithin`. */
+/** Copies a timer. Five assignments are faster than `copyWithin`. */
 const move = (heap: Float64Array, from: number, to: number): void => {
   heap[to] = get(heap, from)
   heap[to + 1] = get(heap, from + 1)
@@ -59,7 +59,7 @@ export const set = (self: Timers, at: number, kind: number, a = 0, b = 0): void 
   heap[place + 4] = b
 }
 
-/** The next deadline, `Infinity` when there is none. */
+/** Returns the earliest deadline, or `Infinity` if there are no timers. */
 export const first = (self: Timers): number => self.size === 0 ? Infinity : get(self.heap, 0)
 
 /** These accessors peek at the earliest timer. The heap must not be empty. */

@@ -7,7 +7,7 @@ const asksNeeded = 5
 const asksWithin = 60_000
 
 export interface WallClock {
-  /** Wall clock minus monotonic clock. */
+  /** The wall-clock time minus the monotonic time, in milliseconds. */
   offset: number
   isBehind: boolean
   asks: number
@@ -25,12 +25,13 @@ export const make = (startedAt: number, now: number): WallClock => ({
 export const isFuture = (self: WallClock, now: number, startedAt: number): boolean =>
   !self.isBehind && startedAt > now + self.offset + day
 
-/** Whether an incarnation is implausibly high. The limit follows Unix time in milliseconds, so it keeps rising and a
- * member can always refute a forged value that was accepted. */
+/** Whether an incarnation is implausibly high. The limit is based on the Unix time in milliseconds and therefore
+ * keeps rising. Even if a forged value at the limit is accepted, the member can refute it with a higher value. */
 export const isForged = (self: WallClock, now: number, incarnation: number): boolean =>
   incarnation > now + self.offset + day
 
-/** Checks a start time from a seed's table. Returns true the first time one shows that our clock is behind. */
+/** Compares a start time from a seed's table with our clock. Returns true when it first detects that our clock is
+ * behind. */
 export const learn = (self: WallClock, now: number, startedAt: number): boolean => {
   if (!isFuture(self, now, startedAt)) return false
   self.offset = startedAt - now

@@ -23,7 +23,7 @@ export interface Counters {
   /** Accepted writes. `refused` counts those rejected because the disk was full. */
   writes: number
   refused: number
-  /** Files reverted by a power loss. `torn` counts those it truncated. */
+  /** The number of files that a power loss reverted. `torn` is the number of files that a power loss truncated. */
   lost: number
   torn: number
 }
@@ -49,7 +49,7 @@ export type Gate = (run: () => void) => void
 /** The approximate delay before the kernel flushes unsynced data, in milliseconds. */
 const writeBack = 5000
 
-/** A simulated disk, which outlives the processes that use it through `store`. */
+/** A simulated disk. Processes access it through `store`, and its contents persist when they restart. */
 export class SimDisk {
   readonly conditions: Conditions
   readonly counters: Counters = { writes: 0, refused: 0, lost: 0, torn: 0 }
@@ -65,7 +65,7 @@ export class SimDisk {
     this.conditions = { latency: [0.1, 1], full: false, lies: () => false, ...conditions }
   }
 
-  /** Creates a `Store` for one process. Use `gate` to abandon its pending writes when it exits. */
+  /** Creates a `Store` for one process. Pass a `gate` to discard pending writes when the process exits. */
   store(gate: Gate = (run) => run()): Store["Service"] {
     return Store.of({
       read: (path) =>

@@ -82,7 +82,7 @@ export class SimNet {
     })
   }
 
-  /** Like `transport`, but as a layer. Each build starts a new process. */
+  /** Like `transport`, but returns a layer. A new simulated process starts each time the layer is built. */
   layer(ip: string): Layer.Layer<Transport.Transport> {
     return Layer.sync(Transport.Transport, () => this.transport(ip))
   }
@@ -123,7 +123,7 @@ export class SimNet {
     host.held = []
   }
 
-  /** Unplugs the host at `ip`. Peers get no errors and have to time out. */
+  /** Disconnects the host at `ip` from the network. Peers receive no errors, so they notice only through timeouts. */
   vanish(ip: string): void {
     const host = this.hosts.get(ip)
     if (host === undefined) return

@@ -36,8 +36,8 @@ interface Common {
 
 /** The settings of a simulated cluster. */
 export interface Options<R, E, RIn> extends Common {
-  /** The layer each member runs, or a function that returns it. It is rebuilt on every start. Requirements other
-   * than `Services` come from the test and are shared by all members. */
+  /** The layer that each member runs, or a function that returns the layer. It is rebuilt each time a member starts.
+   * Any services that it requires beyond `Services` come from the test and are shared by all members. */
   readonly layer: Layer.Layer<R, E, RIn> | ((self: Self) => Layer.Layer<R, E, RIn>)
 }
 

@@ -35,7 +35,7 @@ export class MemberStalled extends Schema.TaggedError<MemberStalled>()("MemberSt
   }
 }
 
-/** The member is killed, stopped or paused, so nothing was run. Retry after `start` or `resume`. */
+/** The effect did not run because the member was killed, stopped or paused. Retry after `start` or `resume`. */
 export class MemberNotRunning extends Schema.TaggedError<MemberNotRunning>()("MemberNotRunning", {
   member: Schema.String,
   state: Schema.Literals(["paused", "ended"])
@@ -75,7 +75,7 @@ export interface TestMember<R> extends Self {
   readonly members: Effect.Effect<ReadonlyArray<Member>, MemberNotRunning>
   /** Kills the process like `kill -9`, without running finalizers or notifying peers. */
   readonly kill: Effect.Effect<void>
-  /** Kills the process and unplugs its host, so peers get no errors and have to time out. */
+  /** Kills the process and disconnects its host. Peers receive no errors, so they notice only through timeouts. */
   readonly vanish: Effect.Effect<void>
   /** Shuts down gracefully, as on SIGTERM: leaves the cluster, then releases the layers. */
   readonly stop: Effect.Effect<void, MemberStalled | MemberNotRunning>
@@ -102,7 +102,7 @@ export interface Environment<R, E, Outside> {
 
 const defaultLimit = "1 minute"
 
-/** Leaves the cluster, handing over first if this node is the master. */
+/** Leaves the cluster. If this node is the master, it first transfers that role to another node. */
 const leave = Effect.gen(function*() {
   const manager = yield* Effect.serviceOption(ClusterManager)
   if (Option.isSome(manager)) yield* manager.value.retire
@@ -213,7 +213,7 @@ export class Machine<R, E, Outside> implements TestMember<R> {
     return Effect.runForkWith(Context.merge(this.stage.context, context))(
       effect.pipe(
         Random.withSeed(`${this.stage.time.world.seed} ${this.name} ${this.launches++}`),
-        // Membership logs already use "member" for the subject of an event.
+        // The annotation is named "on" because membership logs use "member" for the member that an event is about.
         Effect.annotateLogs("on", this.name)
       ),
       { scheduler }

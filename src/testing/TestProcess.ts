@@ -1,5 +1,5 @@
-/** A simulated process. Its fibers and timers are deferred while it is paused, and dropped without running
- * finalizers when it is killed. */
+/** A simulated process. Pausing it suspends its fibers and timers. Killing it discards them without running
+ * finalizers. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import type * as Fiber from "effect/Fiber"

@@ -1,8 +1,8 @@
 /** Keeps a `World` in sync with `TestClock`.
  *
- * `TestClock` has no change event, so `adjust` and `setTime` are wrapped to run the world too. When a test waits
- * for a simulated fiber, the world runs first and the clock catches up. The event loop does not turn in between, so
- * real I/O cannot affect the result. */
+ * `TestClock` has no change event, so this module wraps `adjust` and `setTime` to advance the world as well. When a
+ * test waits for a simulated fiber, the world advances first and the clock is then moved to match. Control does not
+ * return to the event loop in between, so real I/O cannot affect the result. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -14,14 +14,16 @@ import type * as TestClock from "effect/testing/TestClock"
 import { monotonicMillis } from "../membership/Alarm.ts"
 import { World } from "./World.ts"
 
-/** The clock's step size, and so the most it can lag when a member wakes a test fiber. */
+/** The test clock advances in steps of this size. When a member wakes a test fiber, their clocks differ by at most
+ * one step. */
 const stepMs = 50
 
 export interface TestTime {
   readonly world: World
   /** Advances the world to the clock's current time. */
   readonly turn: () => void
-  /** Advances time until `fiber` completes. After `limit` milliseconds, interrupts it and returns `undefined`. */
+  /** Advances time until `fiber` completes. If that takes more than `limit` milliseconds, interrupts the fiber and
+   * returns `undefined`. */
   readonly settle: <A, E>(fiber: Fiber.Fiber<A, E>, limit: number) => Effect.Effect<Exit.Exit<A, E> | undefined>
 }
 

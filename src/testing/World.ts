@@ -20,7 +20,7 @@ interface Event {
 
 const before = (a: Event, b: Event): boolean => a.at < b.at || (a.at === b.at && a.order < b.order)
 
-/** A node's clock error. An accurate clock has `rate` 1 and `offset` 0. */
+/** How a node's clock deviates from virtual time. An accurate clock has `rate` 1 and `offset` 0. */
 export interface Skew {
   rate: number
   /** Milliseconds added to the wall clock. Does not affect monotonic time. */
@@ -45,8 +45,8 @@ export class World {
   private second = 0
   private inSecond = 0
 
-  /** To catch livelocks, a run throws if it exceeds `mostEvents` in one virtual second. There is no limit by
-   * default. */
+  /** To catch livelocks, set `mostEvents`: the world throws if more events than that occur in one virtual second.
+   * There is no limit by default. */
   constructor(options: { readonly seed: number; readonly epoch?: number; readonly mostEvents?: number }) {
     this.seed = options.seed
     this.mostEvents = options.mostEvents ?? Infinity
@@ -167,7 +167,8 @@ export class World {
     if (++this.inSecond > this.mostEvents) throw new Error(`more than ${this.mostEvents} events in second ${second}`)
   }
 
-  /** Runs until `fiber` completes. Returns `undefined` after `millis` virtual milliseconds (60,000 by default). */
+  /** Runs until `fiber` completes. Returns `undefined` if the fiber is still running after `millis` virtual
+   * milliseconds (60,000 by default). */
   join<A, E>(fiber: Fiber.Fiber<A, E>, millis = 60_000): Exit.Exit<A, E> | undefined {
     const end = this.now + millis
     this.runUntil(this.now)

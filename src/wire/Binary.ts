@@ -1,5 +1,5 @@
-/** Compact binary serialization. Uses the evolvable `SchemaBinary` layout, so older releases skip unknown fields.
- * PURE. */
+/** Compact binary serialization. Uses the `SchemaBinary` layout in which every field has a header, so older releases
+ * can skip unknown fields. PURE. */
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -14,7 +14,7 @@ export const of = <A, I>(schema: Schema.Codec<A, I>): Binary<A> => {
   const encode = Schema.encodeUnknownResult(codec)
   const decode = Schema.decodeUnknownResult(codec)
   return {
-    // Copy the bytes out of the encoder's arena, since callers retain them.
+    // Copy the bytes out of the encoder's shared buffer, since callers keep them.
     encode: (value) => Result.getOrThrow(encode(value)).slice(),
     decode: (bytes) => decode(bytes)
   }

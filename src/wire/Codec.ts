@@ -17,7 +17,8 @@ export interface Codec {
 
 const maxText = 255
 const maxPayload = 65_535
-/** Caps the incarnation in accusations, leaving room for a refutation to exceed it. */
+/** The highest incarnation at which a member can be reported as not alive. The member must be able to respond with a
+ * higher value. */
 const maxAccused = 2 ** 52
 const maxStart = 2 ** 47
 

@@ -10,7 +10,7 @@ export interface Compression {
 }
 
 const maxPayload = 16 * 1024
-/** Starts a compressed payload. These bytes are not valid UTF-8, so JSON never starts with them. */
+/** The prefix of a compressed payload. These bytes are not valid UTF-8, so JSON never starts with them. */
 const marker = Uint8Array.of(0xff, 0x53, 0x5a)
 
 /** Compresses a message payload. Returns undefined if it is too large for a receiver to accept. */

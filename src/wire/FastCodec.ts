@@ -1,8 +1,8 @@
-/** A fast path for the most common messages: `Alive`, `Ping` and `Ack`. It matches the binary codec byte for byte,
- * and returns `undefined` to fall back to the schema. PURE.
+/** A fast path for the most common messages: `Alive`, `Ping` and `Ack`. It uses exactly the same format as the
+ * schema-based codec, and returns `undefined` if the caller must use that codec instead. PURE.
  *
- * Field headers are extracted from samples encoded by the schema. If their layout is unexpected, the fast path is
- * disabled. */
+ * Field headers are extracted from sample messages encoded with the schema. If a sample has an unexpected layout,
+ * the fast path is disabled for that message type. */
 import * as Member from "../swim/Member.ts"
 import type * as Message from "../swim/Message.ts"
 
@@ -36,7 +36,7 @@ const sample: Message.Alive = {
   meta: Uint8Array.of(7)
 }
 const markBytes = 5
-/** The byte that identifies the evolvable layout. */
+/** The byte that identifies the `SchemaBinary` layout in which every field has a header. */
 const layout = 0x20
 
 const wordAt = (bytes: Uint8Array, at: number): number =>

@@ -12,7 +12,8 @@ export const version = 1
 export const overhead = 4
 const prefix = 2
 const maxParts = 1024
-/** Limits unreadable messages per packet, since each costs about ten times as much as a valid one. */
+/** The maximum number of unreadable messages per packet. Rejecting a message takes about ten times as long as
+ * decoding a valid message. */
 const maxSkipped = 64
 
 /** Encodes and decodes datagrams. */
@@ -33,8 +34,8 @@ class Carrier {
   }
 }
 
-/** Caches a message's bytes in a private field on the message. A `WeakMap` would double the cost of handling a
- * packet through garbage collection. `owner` is the codec that produced the bytes. */
+/** Caches a message's bytes in a private field on the message. With a `WeakMap`, the extra garbage collection would
+ * double the cost of handling a packet. `owner` is the encoder that produced the bytes. */
 class Encoded extends Carrier {
   #owner: Packet
   #bytes: Uint8Array

@@ -1,4 +1,4 @@
-/** The format of the member list that is saved across restarts: PURE.
+/** The format of the member list that is saved across restarts. PURE.
  *
  * `"SHM" | version u8 | Unix time in ms f64be | (length u16be | State)*` */
 import * as Result from "effect/Result"
@@ -48,7 +48,7 @@ export const decode = (bytes: Uint8Array): Result.Result<Saved, string> => {
 }
 
 export interface Restored {
-  /** Unexpired tombstones, aged by the time since the snapshot. */
+  /** Unexpired entries for members that failed or left. Their ages include the time since the snapshot. */
   readonly tombstones: ReadonlyArray<Message.State>
   /** The addresses of members that were active, most recently updated first. */
   readonly contacts: ReadonlyArray<Member.Address>

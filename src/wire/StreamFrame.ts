@@ -1,8 +1,9 @@
-/** Stream framing: `length u32be | kind u8 | (length u16be | message)*`. Kind 0 carries messages. Kind 1 marks the
- * end of the sender's data, so transports do not need half-close. Kind 2 is kind 0 with a compressed body. PURE.
+/** Stream framing: `length u32be | kind u8 | (length u16be | message)*`. Kind 0 carries messages, and kind 2 carries
+ * compressed messages. Kind 1 marks the end of the sender's data, so transports need not support half-closed
+ * connections. PURE.
  *
- * Decoding is incremental and never throws. Unreadable messages are skipped. A frame larger than `maxFrame`
- * permanently fails the stream before it is buffered. */
+ * Decoding is incremental and never throws. Unreadable messages are skipped. If a frame declares a length above
+ * `maxFrame`, the decoder fails permanently without buffering the frame. */
 import type * as Message from "../swim/Message.ts"
 import * as Bytes from "./Bytes.ts"
 import type * as Codec from "./Codec.ts"
@@ -10,15 +11,17 @@ import type { Compression } from "./Compression.ts"
 import * as Packet from "./Packet.ts"
 
 export const maxFrame = 256 * 1024
-/** Unreadable messages allowed per stream. A newer release may send one for every member. */
+/** The maximum number of unreadable messages per stream. It is high because a newer release may send an unknown
+ * message for every member. */
 const maxSkipped = 65_536
 const head = 5
 const kindMessages = 0
 const kindEnd = 1
 const kindCompressed = 2
-/** Smaller frames are not worth the CPU time. */
+/** Frames smaller than this many bytes are not worth compressing. */
 const minCompressed = 4096
-/** Caps the work that a small frame can cause. Frames that compress better than this are sent uncompressed. */
+/** The maximum compression ratio, which stops a tiny frame from expanding into a huge amount of data. Frames that
+ * would exceed the ratio are sent uncompressed. */
 const maxRatio = 64
 
 export interface StreamFrame {
@@ -32,7 +35,7 @@ export interface StreamFrame {
 export interface Decoder {
   /** Appends the messages from all complete frames to `out`. Returns an error if the stream is corrupt. */
   readonly push: (chunk: Uint8Array, out: Array<Message.Message>) => string | undefined
-  /** The end frame has arrived. */
+  /** Whether the end frame has arrived. */
   readonly ended: boolean
 }
 
@@ -97,7 +100,7 @@ class StreamDecoder implements Decoder {
   private readonly codec: Codec.Codec
   private readonly compression: Compression | undefined
   private bytesLeft: number
-  /** The current partial frame. Grows with the bytes received, never with the declared length. */
+  /** Holds the incomplete frame. The buffer grows as bytes arrive, because the declared length cannot be trusted. */
   private buffer = new Uint8Array(256)
   private filled = 0
   private maxSkipped = maxSkipped

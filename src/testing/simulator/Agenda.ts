@@ -1,5 +1,5 @@
-/** The simulator's event queue: a 4-ary min-heap of times and integer work IDs. Ties break deterministically (M7),
- * but not in FIFO order. PURE. */
+/** The simulator's event queue: a 4-ary min-heap of times and integer work IDs. Simultaneous events run in a
+ * deterministic order (M7), which may differ from insertion order. PURE. */
 export interface Agenda {
   times: Float64Array
   works: Int32Array

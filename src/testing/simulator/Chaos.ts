@@ -4,7 +4,7 @@ import type * as Latency from "./Latency.ts"
 import * as Plan from "./Plan.ts"
 
 const second = 1000
-/** Faults begin within this time. */
+/** Every fault begins within this many milliseconds of the start of the run. */
 const within = 90 * second
 
 const between = (random: Prng.Prng, low: number, high: number): number => low + (high - low) * Prng.float(random)

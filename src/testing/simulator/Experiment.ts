@@ -10,7 +10,7 @@ import * as Trial from "./Trial.ts"
 
 export interface Options extends Omit<Trial.Options, "plan"> {
   readonly plan: (seed: number) => Plan.Plan
-  /** The first of `runs` consecutive seeds. */
+  /** The random seed of the first run. It is incremented for each later run. */
   readonly seed: number
   readonly runs: number
   /** Repeats every nth run to check determinism; 0 disables this. Defaults to 16, or 0 if `check` is false. */
@@ -84,7 +84,7 @@ export class Experiment {
     )
   }
 
-  /** Shrinks the first failing run. Returns `undefined` if none failed. */
+  /** Minimizes the plan of the first failed run. Returns `undefined` if no run failed. */
   shrunk(budget?: number): { readonly regression: Regression.Regression; readonly tries: number } | undefined {
     const [failure] = this.series.failures
     const [violation] = failure?.violations ?? []

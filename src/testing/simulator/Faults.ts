@@ -1,5 +1,5 @@
-/** Applies plan actions to a simulation. An action that does not apply, such as crashing a stopped member, is
- * ignored so that shrinking can remove any action safely. PURE. */
+/** Applies plan actions to a simulation. Impossible actions, such as crashing a stopped member, are ignored, so a
+ * plan remains valid when `Shrink` removes actions from it. PURE. */
 import { maxSeeds } from "../../swim/Recovery.ts"
 import * as Pipes from "./Pipes.ts"
 import type * as Plan from "./Plan.ts"

@@ -16,12 +16,12 @@ export interface Violation {
   readonly what: string
 }
 
-/** The highest state that an observer has recorded for a process. */
+/** The latest state that one member has recorded for another member's process. */
 interface ObservedState {
   readonly bootId: number
   readonly incarnation: number
   readonly rank: number
-  /** When the observer may forget this state, in its local time. */
+  /** The time after which the recording member may forget this state, on that member's clock. */
   readonly until: number
 }
 
@@ -144,7 +144,7 @@ export class Invariants implements Observer {
     watch.most = Math.max(watch.most, swim.table.active)
   }
 
-  /** At the start of a probe period, checks M3 for the member that has waited longest. */
+  /** At the start of a probe period, checks that no peer has gone too long without being probed (M3). */
   private onPeriod(watch: ProcessState): void {
     const { probed, swim } = watch
     const { current } = swim

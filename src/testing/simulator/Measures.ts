@@ -1,5 +1,5 @@
-/** Measures false positives, and how long each change takes to reach every running member. Times are in
- * milliseconds. PURE. */
+/** Measures how often healthy members are declared dead, and how long each change takes to reach every running
+ * member. Times are in milliseconds. PURE. */
 import type * as Swim from "../../swim/Swim.ts"
 import type * as Plan from "./Plan.ts"
 import type * as SimNode from "./SimNode.ts"
@@ -22,13 +22,13 @@ interface Change {
   readonly knowing: Uint32Array
   known: number
   readonly times: Array<number>
-  /** Skips the completion check until this many members have seen the change. */
+  /** The number of members expected to see the change. Used to avoid checking for completion too early. */
   readonly expected: number
 }
 
 /** A snapshot of how well the members' views agree. */
 export interface Point {
-  /** Virtual ms since the start. */
+  /** Elapsed virtual time, in milliseconds. */
   readonly at: number
   /** The fraction of running members that share the most common view. */
   readonly agreed: number
@@ -49,7 +49,8 @@ const knows = ({ knowing }: Change, index: number): boolean => ((knowing[index >
 /** A simulation observer that collects one run's measurements. */
 export class Measures implements Observer {
   readonly samples: Samples = {}
-  /** How often a healthy member was declared dead. `falseDeathViews` counts each case once per observer. */
+  /** How many times a healthy member was declared dead. `falseDeathViews` counts each case once for every member
+   * that saw it. */
   falseDeaths = 0
   falseDeathViews = 0
   /** The number of `Suspected` events across all members. */
@@ -222,7 +223,7 @@ export class Measures implements Observer {
     if (change.known >= change.expected) this.check(change)
   }
 
-  /** Completes a change if every running member has seen it. */
+  /** Records a change's propagation times and stops tracking it, if every running member has seen it. */
   private check(change: Change): void {
     if (this.sim === undefined || !this.open.has(change)) return
     // Ignore members that started after the change.

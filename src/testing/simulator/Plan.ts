@@ -74,7 +74,8 @@ export const Action = Schema.Union([
   Schema.TaggedStruct("Loss", { ...at, loss: Schema.Finite }),
   Schema.TaggedStruct("Broadcast", { ...at, node: Schema.Int, bytes: Schema.Int, count: Schema.Int }),
   Schema.TaggedStruct("SetMeta", { ...at, node: Schema.Int, bytes: Schema.Int }),
-  /** `Jump` advances the monotonic clock, as after a suspend. `Skew` offsets the wall clock for later starts. */
+  /** `Jump` advances the monotonic clock, as if the machine had been suspended. `Skew` shifts the wall clock, taking
+   * effect when the member next starts. */
   Schema.TaggedStruct("Jump", { ...at, nodes: Nodes, by: Schema.Finite }),
   Schema.TaggedStruct("Skew", { ...at, nodes: Nodes, by: Schema.Finite }),
   /** Set the clock's speed, where 1 is accurate. */
@@ -109,7 +110,7 @@ export const Plan = Schema.Struct({
   untilKnown: Schema.Boolean,
   /** Requires all views to converge after `duration` (M4). */
   converges: Schema.Boolean,
-  /** Deliberately faulty members, which are excluded from the false positive count. */
+  /** Members that the plan deliberately makes faulty. Declaring them dead does not count as a false positive. */
   anomalous: Nodes
 })
 export type Plan = typeof Plan.Type
@@ -138,7 +139,7 @@ const plain: Record<Settings, Partial<Params.Params>> = {
 
 const profiles: Record<Profile, Params.Params> = { lan: Params.lan, wan: Params.wan, local: Params.local }
 
-/** Resolves a plan's protocol settings, or fails with a message naming the invalid one. */
+/** Resolves a plan's protocol settings, or fails with a message that names the invalid setting. */
 export const params = (self: Plan): Result.Result<Params.Params, string> => {
   const base = { ...profiles[self.profile], ...plain[self.settings] }
   if (base.relaysUnderLoss < base.relays) return Result.fail("relaysUnderLoss: must be at least relays")

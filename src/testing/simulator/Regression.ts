@@ -1,4 +1,4 @@
-/** The format of a regression file: a shrunk plan and the violation it caused. PURE. */
+/** The format of a regression file: a minimized plan and the invariant violation that it caused. PURE. */
 import * as Schema from "effect/Schema"
 import type { Violation } from "./Invariants.ts"
 import * as Plan from "./Plan.ts"

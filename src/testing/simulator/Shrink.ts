@@ -1,5 +1,5 @@
-/** Minimizes a failing plan by removing actions, members, time and network faults for as long as it still fails.
- * PURE. */
+/** Minimizes a failing plan by shortening it and removing actions, members and network faults. A change is kept only
+ * if the plan still fails. PURE. */
 import * as Plan from "./Plan.ts"
 
 export interface ShrinkResult {
@@ -9,7 +9,7 @@ export interface ShrinkResult {
 
 const keep = (nodes: ReadonlyArray<number>, below: number): Array<number> => nodes.filter((node) => node < below)
 
-/** Restricts an action to members numbered under `below`. Returns `undefined` if none remain. */
+/** Restricts an action to members whose index is less than `below`. Returns `undefined` if no members remain. */
 const restrict = (action: Plan.Action, below: number): Plan.Action | undefined => {
   switch (action._tag) {
     case "Heal":

@@ -21,9 +21,10 @@ export interface SimNode {
   queueHead: number
   busy: boolean
   dropped: number
-  /** The requested wake-up, in simulation time. `pushed` is the earliest one already scheduled. */
+  /** When the member's timer is due, in simulation time. `pushed` is the member's earliest timer event in the event
+   * queue. */
   wake: number
-  /** The requested wake-up, in local time. */
+  /** When the member's timer is due, on its own clock. */
   due: number
   pushed: number
   /** The next inbound stream ID. */
@@ -103,7 +104,7 @@ export const local = (self: SimNode, now: number): number => self.base + (now - 
 /** Converts the member's local time to simulation time. */
 export const world = (self: SimNode, at: number): number => self.since + (at - self.base) / self.rate
 
-/** Steps the clock or changes its rate. */
+/** Makes the member's clock jump by `by` milliseconds, or changes its rate. */
 export const adjust = (self: SimNode, now: number, change: { readonly rate?: number; readonly by?: number }): void => {
   self.base = local(self, now) + (change.by ?? 0)
   self.since = now

@@ -85,9 +85,9 @@ const identityOf = (index: number): Identity => ({
 
 const reduce = (value: number): number => (value * 1000) >>> 0
 
-/** A running simulation. `Trial` drives one through its plan. */
+/** A running simulation. Use `Trial` to run a plan from start to finish. */
 export class Simulation implements Pipes.World {
-  /** Virtual ms since the start. */
+  /** Elapsed virtual time, in milliseconds. */
   now = 0
   /** A running hash of everything that happened (M7). */
   trace = 0
@@ -315,7 +315,8 @@ export class Simulation implements Pipes.World {
     this.add(node.pushed, Work.wake, node.index)
   }
 
-  /** Fires a member's timer. Clamps local time to `due`, because converting between clocks can round down. */
+  /** Fires a member's timer. The reported local time is at least `due`, because converting between clocks can round
+   * down. */
   private fire(node: SimNode.SimNode, due = 0): void {
     const { swim } = node
     if (swim === undefined || !node.up) return

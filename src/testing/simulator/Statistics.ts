@@ -34,7 +34,8 @@ interface Sorted {
   readonly run: Uint32Array
 }
 
-/** Sorts a random fraction of the samples. Taking every kth would be biased, since they are ordered by time. */
+/** Returns a sorted random subset of the samples. Picking samples at a fixed interval would be biased, since they
+ * are ordered by time. */
 const sort = (runs: ReadonlyArray<ArrayLike<number>>, part: number): Sorted => {
   const random = Prng.make(runs.length)
   const values: Array<number> = []

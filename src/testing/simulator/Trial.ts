@@ -37,13 +37,14 @@ export interface Outcome {
   readonly plan: Plan.Plan
   /** Propagation times in virtual milliseconds, keyed by names such as `join.all` and `crash.first`. */
   readonly samples: Samples
-  /** How often a healthy member was declared dead. `falseDeathViews` counts each case once per observer. */
+  /** How many times a healthy member was declared dead. `falseDeathViews` counts each case once for every member
+   * that saw it. */
   readonly falseDeaths: number
   readonly falseDeathViews: number
   readonly suspicions: number
   /** The total uptime of all members, in virtual hours. */
   readonly memberHours: number
-  /** The average send rate per member, like the two byte rates below. Datagram bytes include headers. */
+  /** This field and the next two are average send rates per member. `bytesPerSecond` includes IP and UDP headers. */
   readonly packetsPerSecond: number
   readonly bytesPerSecond: number
   readonly streamBytesPerSecond: number
@@ -62,10 +63,10 @@ export interface Outcome {
   readonly trace: number
 }
 
-/** The convergence history is downsampled at this length. */
+/** When the convergence history reaches this length, every second point is dropped. */
 const maxPoints = 2000
 
-/** A run that can be advanced incrementally. Use `run` to complete one in a single call. */
+/** A simulation run that can be advanced incrementally. To run a whole plan in a single call, use `run`. */
 export class Trial {
   readonly simulation: Simulation
   readonly measures: Measures
@@ -111,7 +112,7 @@ export class Trial {
     this.invariants.attach(this.simulation)
     this.lastFault = Math.max(0, ...plan.actions.map(({ at }) => at))
     this.over = Math.max(plan.duration, this.lastFault)
-    // M4: two recovery intervals (capped at one exchange interval, with jitter) and three exchange intervals.
+    // M4 allows time for two attempts to contact failed members and three state exchanges, plus 25% for jitter.
     const n = Plan.size(plan)
     this.bound = this.over +
       (2 * params.pushPullInterval + 3 * Params.pushPullEvery(params, n)) * 1.25
