@@ -85,7 +85,9 @@ export const parse = (text: string, { depth = 64, lenient = false } = {}): Value
     const isName: boolean = close === "}" && (next === "first" || next === "name")
     if (char === undefined) return fail(close === undefined ? "the file is empty" : `the closing ${close} is missing`)
     if (/^(?:#|\/[/*])/.test(text.slice(at, at + 2))) {
-      return fail(lenient ? "write comments as // ... or /* ... */" : "JSON has no comments; remove this one")
+      return fail(
+        lenient ? "write comments as // ... or /* ... */" : "JSON does not allow comments; remove this comment"
+      )
     }
     if (char === close && next !== "colon") {
       if (next === "value" && close === "}") return fail("a value is missing after the colon", separator)
@@ -130,6 +132,6 @@ export const mistake = (text: string): Mistake | undefined => {
 
 const explain = (char: string, isName: boolean): string => {
   if (char === ",") return "unexpected comma"
-  if (char === "\"") return "this string is not closed, or has a \\ that must be written as \\\\"
+  if (char === "\"") return "this string is not closed, or contains a \\ that must be written as \\\\"
   return `${isName ? "the name of a setting" : "a value"} must be in double quotes`
 }

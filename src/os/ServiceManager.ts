@@ -38,7 +38,7 @@ export const sockets = (env: Env, pid: number): Sockets => {
     const remedy = named === -1 && new Set(all).size > 1
       ? "mark the HTTP socket with FileDescriptorName=http"
       : "keep a single ListenStream= line in the socket unit (ListenStream=8080 covers both IPv4 and IPv6)"
-    return { _tag: "Unclear", message: `the node inherited ${count} sockets but serves only one; ${remedy}` }
+    return { _tag: "Unclear", message: `the node inherited ${count} sockets but can use only one; ${remedy}` }
   }
   return { _tag: "Http", descriptor: firstDescriptor + Math.max(0, named) }
 }

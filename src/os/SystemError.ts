@@ -33,8 +33,8 @@ const explainPermission = (cause: unknown, folder: string): string => {
   const isInside = `${found.path}/`.startsWith(`${Path.resolve(folder)}/`)
   return `${found.path} belongs to user ${found.uid}, but this process runs as user ${own}; ` +
     (isInside
-      ? `start it as that user, or run \`chown -R ${own} ${folder}\``
-      : "start it as that user or choose another path")
+      ? `start the process as the owner, or run \`chown -R ${own} ${folder}\``
+      : "start the process as the owner or choose another path")
 }
 
 export const tooManyOpenFiles = "too many open files; raise the limit (ulimit -n, or LimitNOFILE= in the systemd unit)"

@@ -218,7 +218,7 @@ describe("NodeSettings", () => {
       const [text, why] of [
         ["[]", /^f: expected a JSON object/],
         ["{", /^f, line 1: the closing } is missing/],
-        ["{\r\n  // first\r\n}", /^f, line 2: JSON has no comments/],
+        ["{\r\n  // first\r\n}", /^f, line 2: JSON does not allow comments/],
         ["{\n  \"bind\": \"127.0.0.1:1\",\n}", /^f, line 2: remove the comma before the closing }/],
         ["{ \"bind\": 1 }", /^f: the value of "bind" must be a string/],
         ["{ \"bnid\": \"x\" }", /^f: unknown setting "bnid"/],

@@ -15,8 +15,8 @@ const isJson = (text: string): boolean => {
 describe("JsonText", () => {
   const mistakes: ReadonlyArray<readonly [string, number, RegExp]> = [
     ["", 1, /empty/],
-    ["{\n  \"a\": 1, // why\n  \"b\": 2\n}", 2, /no comments/],
-    ["{\n  # why\n}", 2, /no comments/],
+    ["{\n  \"a\": 1, // why\n  \"b\": 2\n}", 2, /does not allow comments/],
+    ["{\n  # why\n}", 2, /does not allow comments/],
     ["{\n  \"a\": [\n    1,\n  ]\n}", 3, /remove the comma before the closing \]/],
     ["{\n  \"a\": 1,\n\n}", 2, /remove the comma before the closing }/],
     ["{\n  \"a\": 1\n  \"b\": 2\n}", 3, /a comma is missing before/],
@@ -25,7 +25,7 @@ describe("JsonText", () => {
     ["{ \"a\": }", 1, /a value is missing/],
     ["{ a: 1 }", 1, /the name of a setting must be in double quotes/],
     ["{ \"a\": 'b' }", 1, /a value must be in double quotes/],
-    ["{ \"a\": \"C:\\x\" }", 1, /not closed, or has a/],
+    ["{ \"a\": \"C:\\x\" }", 1, /not closed, or contains a/],
     ["{ \"a\": 1 } }", 1, /unexpected text after the end/]
   ]
   for (const [text, line, cause] of mistakes) {

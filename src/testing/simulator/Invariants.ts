@@ -124,7 +124,7 @@ export class Invariants implements Observer {
     watch.held.set(id, { bootId, incarnation, rank, until })
     const own = this.boots.get(bootId)
     if (own === undefined || incarnation > own.incarnation) {
-      const truth = own === undefined ? "never ran" : `is only at ${own.incarnation}`
+      const truth = own === undefined ? "never ran" : `has only reached incarnation ${own.incarnation}`
       this.violate("M2", `${node.id} sees ${id} at incarnation ${incarnation}, but that process ${truth}`)
     }
   }

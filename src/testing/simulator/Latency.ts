@@ -46,14 +46,14 @@ export const draw = (self: Latency, random: Prng.Prng): number => {
 export const problem = (self: Latency): string | undefined => {
   switch (self._tag) {
     case "Uniform":
-      return self.from >= 0 && self.to >= self.from ? undefined : "needs 0 <= from <= to"
+      return self.from >= 0 && self.to >= self.from ? undefined : "must satisfy 0 <= from <= to"
     case "Exponential":
-      return self.least >= 0 && self.mean >= 0 ? undefined : "needs least >= 0 and mean >= 0"
+      return self.least >= 0 && self.mean >= 0 ? undefined : "must satisfy least >= 0 and mean >= 0"
     case "Lognormal":
-      return self.median > 0 && self.sigma >= 0 ? undefined : "needs median > 0 and sigma >= 0"
+      return self.median > 0 && self.sigma >= 0 ? undefined : "must satisfy median > 0 and sigma >= 0"
     case "Table":
       return self.quantiles.length > 0 && self.quantiles.every((ms, i) => ms >= 0 && ms >= (self.quantiles[i - 1] ?? 0))
         ? undefined
-        : "needs ascending quantiles >= 0"
+        : "must list non-negative quantiles in ascending order"
   }
 }

@@ -192,7 +192,7 @@ export class Trial {
       const share = (100 * agreed).toFixed(1)
       this.invariants.violate(
         "M4",
-        `${views} different views, ${share} % agree, ${this.seconds()} after the last fault`
+        `${views} different views remain ${this.seconds()} after the last fault; ${share}% of members agree`
       )
     } else {this.invariants.violate(
         "M5",

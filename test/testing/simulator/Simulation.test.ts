@@ -191,7 +191,7 @@ describe("Simulation", () => {
     const problems: ReadonlyArray<readonly [Partial<Plan.Plan>, RegExp]> = [
       [{ duration: 0 }, /^duration/],
       [{ network: { ...Plan.calm, loss: 2 } }, /^network\.loss: must be between 0 and 1/],
-      [{ network: { ...Plan.calm, latency: { _tag: "Uniform", from: 2, to: 1 } } }, /^network\.latency: needs/],
+      [{ network: { ...Plan.calm, latency: { _tag: "Uniform", from: 2, to: 1 } } }, /^network\.latency: must/],
       [{ actions: [{ _tag: "Crash", at: 0, nodes: [7] }] }, /^actions\.0: there is no member 7/],
       [{ actions: [{ _tag: "Heal", at: -1 }] }, /^actions\.0\.at/],
       [{ params: { colour: 1 } }, /^params\.colour: no such setting/],
