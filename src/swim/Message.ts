@@ -119,8 +119,8 @@ export const Want = Schema.TaggedStruct("Want", {
   have: Schema.Uint8Array
 })
 
-/** Reports the range of a lane's sequence numbers that the sender can retransmit from: `low` (inclusive) to `head`
- * (exclusive). */
+/** Reports the sender's position in a lane. `head` is one past the highest sequence number that the sender has
+ * received. Broadcasts below `low` may have been discarded. */
 export const Have = Schema.TaggedStruct("Have", {
   from: MemberIdSchema,
   origin: MemberIdSchema,
