@@ -34,17 +34,18 @@ const projectOf = (folder: string): string => {
 const explicitReader = ""
 
 export class AssetCollector {
-  /** Whether the function requires its assets. False if they are only optional or guessed. */
+  /** Whether the function requires its assets. False if every asset is optional or was only inferred from a string. */
   isNeeded = false
   private readonly files = new Map<string, File>()
-  /** The modules whose reads count: those in the bundle, plus two placeholders. */
+  /** The bundled modules, plus placeholders for explicit files and native add-ons. Files that other modules read are
+   * ignored. */
   private readonly modules: Set<string>
   private readonly packages = new Map<string, string>()
   /** Maps each path to the modules that read it. */
   private readonly read = new Map<string, Set<string>>()
   private readonly wholeDirectories = new Set<string>()
   private readonly guessed = new Set<string>()
-  /** Maps packages that are loaded by name at runtime to the directory to resolve them from. */
+  /** Maps the name of each package that is loaded at runtime to the directory where its resolution starts. */
   private readonly runtimePackages = new Map<string, string>()
   /** Packages that are imported outside a `try` block. */
   private readonly needed = new Set<string>()
@@ -91,7 +92,8 @@ export class AssetCollector {
     for (const path of found) this.read.set(path, new Set([explicitReader]))
   }
 
-  /** Records a string that looks like a path. It is included only if it is inside the project and within the limits. */
+  /** Records a path that a module might read. The path is included only if it is inside the project and its files
+   * fit within the asset limits. */
   readonly mayRead = (path: string, by: string): void => {
     if (!isInside(this.project, path)) return
     if (!this.read.has(path)) this.guessed.add(path)
@@ -166,7 +168,7 @@ export class AssetCollector {
     }
     this.packages.set(name, folder)
     if (this.needed.has(name)) return
-    // An optional native accelerator must not restrict the function's platforms.
+    // A native package that is only imported in a `try` block is optional, so it does not restrict the platforms.
     const file = importer.replace(/\?.*$/s, "")
     if (!importer.startsWith("\0") && Syntax.isGuarded(readFile(file).toString(), file, specifier)) return
     this.needed.add(name)
@@ -183,7 +185,7 @@ export class AssetCollector {
     return first?.filter((platform) => rest.every((set) => set.includes(platform))).sort()
   }
 
-  /** `source` is either a file to read or generated content. */
+  /** Adds an asset. `source` is either the path of a file or the asset's contents. */
   private add(path: string, source: string | Uint8Array): void {
     if (this.files.has(path)) return
     const stat = typeof source === "string" ? Fs.statSync(source) : undefined
@@ -222,7 +224,8 @@ export class AssetCollector {
       .flatMap((name) => this.listFiles(Path.join(path, name), [...around, real]))
   }
 
-  /** Lists files, but returns none if they exceed the limits or include an invalid symlink. */
+  /** Lists the files under `path`. Returns an empty list if they exceed the asset limits or include an invalid
+   * symlink. */
   private listIfWithinLimits(path: string): ReadonlyArray<string> {
     try {
       const files = this.listFiles(path)
@@ -251,8 +254,8 @@ export class AssetCollector {
     }
   }
 
-  /** Returns all assets. `bundle` bundles an asset that has imports of its own, and `used` is called for each file
-   * read. */
+  /** Returns all assets. Calls `bundle` for each asset that has imports of its own, and `used` for each file that a
+   * module reads. */
   async finish(
     bundle: (file: string, place: string) => Promise<Uint8Array>,
     used: (file: string) => void
@@ -270,7 +273,7 @@ export class AssetCollector {
         done.add(file)
         used(file)
         const place = ModulePaths.toDeployedPath(this.entryFolder, file)
-        // Directories that packages read are treated as data, as is any file that fails to bundle.
+        // Copy a file unchanged if it is in a directory that a package reads, or if bundling it fails.
         const alone = (file !== path && isInPackage(by)) || isSelfContained(file, file === path)
         this.add(place, alone ? file : await bundle(file, place).catch(() => file))
         if (!isInPackage(by) && !isGuess) this.isNeeded = true
@@ -286,7 +289,8 @@ export class AssetCollector {
   }
 }
 
-/** Checks whether a file works unbundled. Relative imports do if its whole directory is included. */
+/** Checks whether a file can run without being bundled. A file with relative imports qualifies only if its whole
+ * directory is included. */
 const isSelfContained = (file: string, isOne: boolean): boolean =>
   !sources.includes(Path.extname(file)) ||
   Syntax.dependencies(readFile(file).toString(), file).every((name) =>

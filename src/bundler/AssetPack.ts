@@ -1,6 +1,6 @@
 /** Packs a function's assets deterministically into content-addressed parts and an `AssetIndex`.
  *
- * Packages get separate parts, so editing the function's code does not require uploading them again. */
+ * Packages are stored in separate parts, so they are not uploaded again when only the function's code changes. */
 import { createHash } from "node:crypto"
 import * as Path from "node:path"
 import * as AssetIndex from "../functions/AssetIndex.ts"
@@ -8,7 +8,7 @@ import type { File } from "./AssetCollector.ts"
 import { fileError } from "./Diagnostic.ts"
 
 export interface AssetPack {
-  /** Deployed in place of the bundle. */
+  /** The encoded `AssetIndex`, which is deployed in place of the bundle. */
   readonly index: Uint8Array
   readonly parts: ReadonlyMap<string, Uint8Array>
   readonly files: number
@@ -47,7 +47,8 @@ class Parts {
   }
 }
 
-/** Returns enough of the entry's parent directories to keep paths such as `../shared/page.html` inside the pack. */
+/** Returns the entry's directory within the pack, nested deeply enough that paths such as `../shared/page.html` stay
+ * inside the pack. */
 const entryPrefix = (entryFolder: string, files: ReadonlyArray<File>): string => {
   const depth = Math.max(...files.map(({ path }) => path.split("/").filter((name) => name === "..").length))
   return depth === 0 ? "" : entryFolder.split(Path.sep).filter((name) => name !== "").slice(-depth).join("/")

@@ -45,7 +45,7 @@ export interface Bundled {
   readonly warnings: ReadonlyArray<Problem>
   /** The code packed with its assets, if it has any. */
   readonly parcel?: AssetPack.AssetPack
-  /** Whether the function requires `parcel`, or may work with `code` alone. */
+  /** True if the function requires `parcel`. False if it may work with `code` alone. */
   readonly isNeeded?: boolean
 }
 
@@ -55,8 +55,9 @@ const isBare = (specifier: string): boolean => !/^(?:\.{0,2}\/|\.\.?$|[A-Za-z]:)
 
 const unresolvedSpecifier = ({ message }: Diagnostic): string => /resolve '([^']+)'/.exec(message)?.[1] ?? ""
 
-/** An unresolved import may be optional if it is deferred, guarded, or a `require` inside a package. The startup
- * check decides. */
+/** Checks whether an unresolved import may be optional: it is inside a function or a `try` block, or it is a
+ * `require` call in a package. If the function needs the import in order to start, the deploy's startup check
+ * fails. */
 const isOptional = async (log: Diagnostic): Promise<boolean> => {
   const { id, loc } = log
   const isInPackage = id?.includes("/node_modules/") === true
@@ -128,7 +129,7 @@ const bundleEntry = async (target: BuildTarget, warnings: Array<Problem>): Promi
     found.push(fromDiagnostic(target.entry, log))
   }
   if (problems.length > 0) throw new BundleError({ problems: problems.slice(0, maxProblems) })
-  // An app may call `listen` and export nothing. The startup check validates the handler itself.
+  // An app may call `listen` and export nothing. The handler is validated later, when the function starts.
   const mayHaveHandler = chunk.exports.some((name) => name === "default" || name === "handler") ||
     /\blisten\b/.test(chunk.code)
   if (!mayHaveHandler) throw fileError(target.entry, "has no default export: export a function, { fetch } or an app")

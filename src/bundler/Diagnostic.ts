@@ -4,7 +4,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { stripVTControlCharacters } from "node:util"
 
-/** Line and column are 1-based, or 0 if unknown. */
+/** A problem in a source file. `line` and `column` start at 1, and are 0 if the position is unknown. */
 export const Problem = Schema.Struct({
   file: Schema.String,
   line: Schema.Finite,
@@ -70,7 +70,7 @@ const toProblem = (entry: string, diagnostic: Diagnostic): Problem => ({
 const isDiagnostics = (cause: unknown): cause is { readonly errors: ReadonlyArray<Diagnostic> } =>
   typeof cause === "object" && cause !== null && "errors" in cause && Array.isArray(cause.errors)
 
-/** Rolldown wraps the errors that our plugins throw. */
+/** Extracts the problems from an error that one of Shoal's plugins threw and rolldown passed on. */
 const ownProblems = (error: Diagnostic): ReadonlyArray<Problem> | undefined =>
   Schema.is(BundleError)(error) ? error.problems : undefined
 

@@ -1,6 +1,7 @@
 /** Resolves a path to a function's entry file and default name.
  *
- * For a directory, it tries `exports`, `main` and the start script in package.json, then conventional file names. */
+ * A directory's entry file comes from `exports`, `main` or the start script in package.json. Conventional file
+ * names such as `index.ts` are the fallback. */
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import { fileError } from "./Diagnostic.ts"
@@ -15,8 +16,8 @@ const listed = "index.ts, index.js, handler.ts, handler.js, main.ts, main.js, se
 /** Export conditions, with `import` preferred to `require`. */
 const conditions = [new Set(["node", "import", "module-sync", "default"]), new Set(["node", "require", "default"])]
 
-/** Derives a function name: `examples/hello_world.ts` becomes `hello-world`. It is empty if no valid characters
- * remain. */
+/** Derives a function name from a path: `examples/hello_world.ts` becomes `hello-world`. Returns an empty string if
+ * the name has no valid characters. */
 export const nameOf = (path: string): string => {
   const base = Path.basename(Path.resolve(path)).replace(/\.[^.]*$/, "")
   const named = /^(index|handler|main)$/.test(base) ? Path.basename(Path.dirname(Path.resolve(path))) : base
@@ -25,7 +26,8 @@ export const nameOf = (path: string): string => {
 
 const isFile = (path: string): Promise<boolean> => Fs.stat(path).then((found) => found.isFile(), () => false)
 
-/** `server` may mean `server.ts` or `server/index.js`, and `server.js` may mean `server.ts` in an unbuilt project. */
+/** Lists the files that a path may refer to. For example, `server` may mean `server.ts` or `server/index.js`, and
+ * `server.js` may mean `server.ts` if the project has not been built. */
 const candidatePaths = (path: string): ReadonlyArray<string> => [
   path,
   ...sources.map((extension) => path + extension),

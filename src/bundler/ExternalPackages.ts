@@ -27,7 +27,7 @@ export const nameOf = (specifier: string): string => specifier.split("/", specif
 export const findPackageRoot = (module: string): string | undefined =>
   /^.*[\\/]node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/s.exec(module)?.[0]
 
-/** Resolves a package's directory the way Node.js would from `from`. */
+/** Finds a package's directory as Node.js would, searching upward from the directory `from`. */
 export const find = (name: string, from: string): string | undefined => {
   for (let folder = from;; folder = Path.dirname(folder)) {
     const found = Path.join(folder, "node_modules", name)
@@ -97,7 +97,8 @@ const resolveInLayout = (placed: ReadonlyMap<string, string>, at: string, name: 
   }
 }
 
-/** Maps target paths to source directories so that every package resolves the same dependency versions as before. */
+/** Lays out the deployed `node_modules` tree so that every package resolves the same dependency versions as it does
+ * locally. Returns a map from deployed paths to source directories. */
 export const layOut = (roots: ReadonlyMap<string, string>): ReadonlyMap<string, string> => {
   const placed = new Map([...roots.keys()].sort().map((name) => [`node_modules/${name}`, roots.get(name) ?? ""]))
   for (const [at, folder] of placed) {

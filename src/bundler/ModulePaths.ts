@@ -1,7 +1,8 @@
 /** Keeps `__dirname`, `import.meta.url`, `require.resolve` and `createRequire` working after bundling, and reports
- * the files they reach.
+ * the files that modules access through them.
  *
- * Packages are placed by name and version, so the bundle contains no local paths. Edits preserve line numbers. */
+ * A package's deployed path is built from its name and version, so the bundle contains no local paths. Rewriting a
+ * module preserves its line numbers. */
 import * as Fs from "node:fs"
 import { createRequire, isBuiltin } from "node:module"
 import * as Path from "node:path"
@@ -13,7 +14,7 @@ const runtime = "shoal:place"
 const required = "shoal:required:"
 const runtimeBinding = "__shoalPlace"
 
-/** Split in two so that it is not rewritten when Shoal itself is bundled. */
+/** This expression is assembled from two strings so that it is not rewritten when Shoal itself is bundled. */
 const bundleUrl = ["import", "meta.url"].join(".")
 
 const runtimeCode = `import { fileURLToPath } from "node:url"
@@ -45,9 +46,9 @@ export const toDeployedPath = (entryFolder: string, path: string): string => {
 
 export interface Options {
   readonly entryFolder: string
-  /** The output directory, which is empty for the main bundle. */
+  /** The output directory, relative to the main bundle. An empty string for the main bundle itself. */
   readonly at: string
-  /** Called for each path that a module reads. `isWholeDirectory` means that it explicitly uses the whole directory. */
+  /** Called for each path that a module reads. `isWholeDirectory` is true if the module uses the entire directory. */
   readonly reads: (path: string, by: string, isWholeDirectory?: boolean) => void
 }
 

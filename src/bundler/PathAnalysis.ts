@@ -8,9 +8,9 @@ import * as Syntax from "./Syntax.ts"
 
 export interface PathValue {
   readonly path: string
-  /** False if an unknown segment follows. */
+  /** False if `path` is only a prefix, because the rest of the expression could not be evaluated. */
   readonly whole: boolean
-  /** Whether the whole directory is wanted, even if it contains the module itself. */
+  /** Whether to include the entire directory, even if it contains the module being analyzed. */
   readonly isWholeDirectory?: boolean
 }
 
@@ -151,7 +151,7 @@ const evaluate = (node: Syntax.Node, scope: Scope): Value => {
         : undefined
     case "LogicalExpression":
     case "ConditionalExpression":
-      // Typically a setting with a default, so use whichever branch is known.
+      // Such an expression is usually a setting with a default, so use the first branch that can be evaluated.
       return [node["left"], node["right"], node["consequent"], node["alternate"]].filter(Syntax.isNode)
         .map((side) => evaluate(side, scope)).find((value) => value !== undefined)
     case "TemplateLiteral": {
@@ -168,7 +168,7 @@ const evaluate = (node: Syntax.Node, scope: Scope): Value => {
   }
 }
 
-/** Maps variables that are declared once and never reassigned to their initializers. */
+/** Returns the initializer of each variable that is declared once and never reassigned. */
 export const valuesOf = (program: Syntax.Node): ReadonlyMap<string, Syntax.Node> => {
   const values = new Map<string, Syntax.Node>()
   const changed = new Set<string>()
@@ -185,7 +185,8 @@ export const valuesOf = (program: Syntax.Node): ReadonlyMap<string, Syntax.Node>
 
 const pathExpressionTypes = new Set(["CallExpression", "NewExpression", "BinaryExpression", "TemplateLiteral"])
 
-/** Compilers such as Emscripten append these file names to a directory that is computed at runtime. */
+/** Matches the names of files that code from compilers such as Emscripten loads from a directory computed at
+ * runtime. */
 const companion = /^[^\\/]+\.(?:wasm|data|mem)$/
 
 /** Detects uses of a whole directory, such as `express.static(__dirname)` and `path.resolve(__dirname)`. */

@@ -10,8 +10,8 @@ import * as ModulePaths from "./ModulePaths.ts"
 import * as PathAnalysis from "./PathAnalysis.ts"
 import * as Syntax from "./Syntax.ts"
 
-/** Patches `node:fs` so that reads under the working directory try the function's assets first, whichever package
- * makes them. */
+/** Generates code that patches `node:fs` to look in the function's assets first for any path under the working
+ * directory. The patch also applies to files that packages read. */
 const runtimeCode = (folders: ReadonlyArray<string>): string =>
   `import fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"
@@ -74,7 +74,7 @@ export const find = (program: Syntax.Node): References => {
     if (receiver === "target" || setting === "view engine") packages.add(text)
     if (receiver === "render" && index === 0 && /\.\w+$/.test(text)) packages.add(Path.extname(text).slice(1))
     if (/^(?:join|resolve)$/.test(receiver) && index > 0) return
-    // A path may be stored in a variable before it is used, so accept one anywhere.
+    // A path may be stored in a variable before it is used, so accept any string that looks like a path.
     const isPath = /[\\/]|\.\w+$/.test(text)
     if (isPath || setting === "views" || (takesDirectory.test(receiver) && index === 0)) paths.add(Path.normalize(text))
   })

@@ -4,7 +4,8 @@ import type { OutputChunk } from "rolldown"
 
 const isPackage = (source: string): boolean => source.includes("node_modules/")
 
-/** Drops names, and reduces package code to one segment per line. */
+/** Shrinks the mappings by dropping symbol names and merging consecutive segments of a line that map to the same
+ * package file. */
 export const thin = (mappings: string, sources: ReadonlyArray<string>): string => {
   const packages = sources.map(isPackage)
   return encode(

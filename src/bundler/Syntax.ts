@@ -31,7 +31,7 @@ export const isNode = (value: unknown): value is Node =>
 const childrenOf = (node: Node): ReadonlyArray<Node> =>
   Object.values(node).flatMap((value) => Array.isArray(value) ? value.filter(isNode) : isNode(value) ? [value] : [])
 
-/** Returns undefined on a syntax error, which rolldown reports later. */
+/** Parses a module. Returns undefined if there is a syntax error, which rolldown reports later. */
 export const parse = (source: string, file: string): Node | undefined => {
   const { errors, program } = parseSync(file.replace(/\?.*$/s, ""), source)
   return errors.length === 0 && isNode(program) ? program : undefined
@@ -123,7 +123,7 @@ export const isGuarded = (source: string, file: string, specifier: string): bool
   return !isOpen
 }
 
-/** Applies the edits. If they are nested, the outer one wins. */
+/** Applies the edits to `source`. An edit that is nested inside another edit is skipped. */
 export const edit = (source: string, edits: ReadonlyArray<Edit>): string => {
   let changed = ""
   let at = 0
