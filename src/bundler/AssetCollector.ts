@@ -193,7 +193,7 @@ export class AssetCollector {
     if (this.bytes > AssetIndex.maxBytes || this.files.size >= AssetIndex.maxFiles) {
       throw fileError(
         typeof source === "string" ? source : this.entryFolder,
-        `does not fit: a function is limited to ${
+        `cannot be included: a function is limited to ${
           AssetIndex.maxBytes / 1024 / 1024
         } MiB and ${AssetIndex.maxFiles} files; ` +
           "remove unused files, or download them at runtime"

@@ -38,7 +38,7 @@ const parseJson = (file: string, text: string): unknown => {
   try {
     return JSON.parse(text)
   } catch (cause) {
-    throw fileError(file, `is not JSON${cause instanceof Error ? `: ${cause.message}` : ""}`)
+    throw fileError(file, `is not valid JSON${cause instanceof Error ? `: ${cause.message}` : ""}`)
   }
 }
 

@@ -132,7 +132,9 @@ const bundleEntry = async (target: BuildTarget, warnings: Array<Problem>): Promi
   // An app may call `listen` and export nothing. The handler is validated later, when the function starts.
   const mayHaveHandler = chunk.exports.some((name) => name === "default" || name === "handler") ||
     /\blisten\b/.test(chunk.code)
-  if (!mayHaveHandler) throw fileError(target.entry, "has no default export: export a function, { fetch } or an app")
+  if (!mayHaveHandler) {
+    throw fileError(target.entry, "has no default export: export a function, an app, or an object with a fetch method")
+  }
   return toBytes(chunk)
 }
 

@@ -64,7 +64,7 @@ const readEntryHints = async (folder: string): Promise<EntryHints> => {
   try {
     manifest = JSON.parse(text.replace(/^\ufeff/, ""))
   } catch (cause) {
-    throw fileError(file, `is not JSON${cause instanceof Error ? `: ${cause.message}` : ""}`)
+    throw fileError(file, `is not valid JSON${cause instanceof Error ? `: ${cause.message}` : ""}`)
   }
   if (typeof manifest !== "object" || manifest === null) return { main: [], start: [] }
   const exported = "exports" in manifest ? manifest.exports : undefined
@@ -85,7 +85,9 @@ export const entryOf = async (path: string): Promise<string> => {
     return found
   }
   if (!stat.isDirectory()) {
-    if (!sources.includes(Path.extname(path))) throw fileError(path, `is not one of ${sources.join(", ")}`)
+    if (!sources.includes(Path.extname(path))) {
+      throw fileError(path, `is not a supported source file: use one of the extensions ${sources.join(", ")}`)
+    }
     return path
   }
   const { main: named, start } = await readEntryHints(path)
@@ -97,7 +99,7 @@ export const entryOf = async (path: string): Promise<string> => {
   throw fileError(
     path,
     named.length === 0
-      ? `has none of ${listed} and no package.json with an entry point`
+      ? `has no entry file: set "main" in its package.json, or add one of ${listed}`
       : `has no ${named[0]}, the entry point listed in its package.json: build it first`
   )
 }

@@ -94,8 +94,8 @@ describe("Bundler", () => {
       assert.match(messages[1] ?? "", /file\.ts:1:8 Could not resolve '\.\/nope\.ts'$/)
       assert.match(messages[2] ?? "", /package\.ts:2:15 Could not resolve 'no-such-package'/)
       assert.match(messages[3] ?? "", /nothing\.ts has no default export/)
-      assert.match(messages[4] ?? "", /text\.txt is not one of/)
-      assert.match(messages[5] ?? "", /empty has none of/)
+      assert.match(messages[4] ?? "", /text\.txt is not a supported source file/)
+      assert.match(messages[5] ?? "", /empty has no entry file/)
       assert.match(messages[6] ?? "", /missing\.ts does not exist/)
     }).pipe(Effect.scoped))
 
