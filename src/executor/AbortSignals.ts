@@ -1,8 +1,8 @@
-/** Captures the private `AbortController` of a `Request`, so that aborting a call also aborts requests derived from
- * it.
+/** Captures the private `AbortController` of a `Request`, so that aborting a call also aborts any copies of its
+ * request.
  *
- * Passing in our own signal would cost a third of a call's time, so the global class is swapped while the request
- * is constructed. */
+ * Passing a signal to the constructor would account for a third of a call's time. Instead, the global
+ * `AbortController` is replaced while the request is being constructed. */
 
 let captured: AbortController | undefined
 
@@ -21,7 +21,8 @@ const makeCapturing = (Plain: typeof AbortController): typeof AbortController =>
 
 const CapturingController = makeCapturing(AbortController)
 
-/** `controller` is undefined if this version of Node.js does not use the global class. */
+/** Creates a request and captures its controller. `controller` is undefined if Node.js did not use the global
+ * `AbortController`. */
 export const withController = (
   make: () => Request
 ): { readonly request: Request; readonly controller: AbortController | undefined } => {
@@ -36,7 +37,8 @@ export const withController = (
   }
 }
 
-/** Makes clones follow the original request's signal. Node.js only does so for a signal that was passed in. */
+/** Patches `clone` so that aborting a request also aborts its clones. Node.js does this only for requests created
+ * with a `signal`. */
 export const install = (): void => {
   const clone: (this: Request) => Request = Reflect.get(Request.prototype, "clone")
   Request.prototype.clone = function(this: Request): Request {

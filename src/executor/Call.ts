@@ -1,4 +1,5 @@
-/** The state of one call inside a worker thread. Invariants: F1 (the first of `end` and `fail` ends the stream). */
+/** The state of one call inside a worker thread. Invariants: F1 (the stream is closed by `end` or `fail`, whichever
+ * is called first). */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Mux from "../functions/protocol/Mux.ts"
 import * as LogCapture from "./LogCapture.ts"
@@ -30,9 +31,9 @@ export class Call {
   readonly stream: Mux.MuxStream
   readonly body: RequestBody | undefined
   readonly context: Context
-  /** Created when the call first prints. */
+  /** The call's log capture state, created when the call first writes output. */
   printing: LogCapture.OutputState | undefined
-  /** Names the pending operation in the timeout message. */
+  /** Describes what the call is waiting for. The timeout message includes this text. */
   awaits = "the handler's promise"
   /** Receives the call's unhandled rejections, for adapters that respond through a callback. */
   onLost: ((error: unknown) => void) | undefined

@@ -1,4 +1,4 @@
-/** Starts calls in batches of a few milliseconds, yielding to the event loop in between.
+/** Starts calls in batches that each run for a few milliseconds, and yields to the event loop between batches.
  *
  * Running a large burst in one go would delay the first response and make the worker miss pings. The batch size
  * adapts to recent call durations. Invariants: M5 (the queue is bounded by the connection's stream limit). */
@@ -34,7 +34,7 @@ export class CallBatcher {
     }
     this.#ran++
     job()
-    // Scheduled afterward, so that it does not delay the first call.
+    // Schedule the next batch last, so that scheduling does not delay the first call.
     if (begins) setImmediate(this.#turn)
   }
 

@@ -1,8 +1,8 @@
-/** Encodes a call's head as lines of text, which is much faster than JSON: nine fixed lines, then two per header.
- * PURE.
+/** Encodes a call's metadata as nine fixed lines of text, followed by two lines per header. This is much faster than
+ * JSON. PURE.
  *
- * Both ends always run the same release. HTTP forbids newlines in these fields, so any from another node are
- * replaced with spaces. */
+ * The encoder and decoder always run the same Shoal release. HTTP forbids newlines in these fields, but a forwarded
+ * call could still contain them, so they are replaced with spaces. */
 import type * as Executor from "../functions/protocol/Executor.ts"
 
 const line = (text: string): string => text.includes("\n") ? text.replaceAll("\n", " ") : text

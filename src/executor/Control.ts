@@ -48,7 +48,8 @@ export type ToAgent =
     readonly message: string
   }
 
-/** The stream head that checks for background work, and the trailer sent back if there is none. */
+/** A stream opened with the `isIdle` head asks whether the worker has background work. If not, the response trailer
+ * is `idle`. */
 export const isIdle = "{\"isIdle\":true}"
 export const idle = "idle"
 
@@ -63,7 +64,7 @@ export type FromWorker =
 export interface WorkerData {
   /** The Unix socket to listen on. */
   readonly path: string
-  /** The nice value while booting. It is 0 if a call is waiting for this worker. */
+  /** The thread's `nice` level while it boots. The level is 0 if a call is waiting for this worker. */
   readonly nice: number
   /** See `WorkerSource`. */
   readonly sources: Readonly<Record<string, string>>

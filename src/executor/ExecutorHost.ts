@@ -14,7 +14,7 @@ import type { SocketDirectory } from "./SocketDirectory.ts"
 import { WriteBuffer } from "./WriteBuffer.ts"
 
 export interface Options {
-  /** Removed by whichever process exits last. */
+  /** The socket directory. The node process removes it on shutdown, and the host removes it if the node dies. */
   readonly folder: SocketDirectory
   readonly env: Readonly<Record<string, string>>
   readonly onLine: (worker: ExecutorWorker, line: Control.Line) => void
@@ -80,7 +80,7 @@ export class ExecutorWorker {
     })
   }
 
-  /** Terminates the thread. An earlier reason takes precedence. */
+  /** Terminates the thread. If an exit reason has already been recorded, `reason` is ignored. */
   kill(reason: Executor.ExitReason): void {
     if (this.#gone) return
     this.reason ??= reason

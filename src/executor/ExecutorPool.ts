@@ -1,7 +1,8 @@
 /** Starts and stops function instances, which run as worker threads in executor host processes.
  *
- * Spares are booted in advance, so a start only has to import the bundle. A version suspected of crashing its host
- * gets a host of its own. Invariants: F1, F2, M5 (instances, starts, spares, hosts and suspects are bounded). */
+ * Spare workers boot in advance, so starting an instance only requires importing its bundle. A version suspected of
+ * crashing its host gets a dedicated host. Invariants: F1, F2, M5 (the numbers of instances, pending starts,
+ * spares, hosts and suspected versions are bounded). */
 import * as Path from "node:path"
 import * as Executor from "../functions/protocol/Executor.ts"
 import type * as Control from "./Control.ts"
@@ -12,15 +13,16 @@ import * as NodeCheck from "./NodeCheck.ts"
 import { SocketDirectory } from "./SocketDirectory.ts"
 
 export interface Options {
-  /** The number of prewarmed workers. Default: 1, or 2 during a burst of starts. */
+  /** The number of prewarmed workers. Default: 1, or 2 while instances are starting in quick succession. */
   readonly spares?: number | undefined
-  /** A burst ends after this long without a start. Default: 5,000. */
+  /** The extra spare worker is stopped once no instance has started for this long. Default: 5,000. */
   readonly restMs?: number
-  /** The heap limit of spares, in MiB. Functions that need more start cold. Default: 128. */
+  /** The heap limit of spare workers, in MiB. A function that needs more memory must wait for a new worker. Default:
+   * 128. */
   readonly spareMemoryMb?: number
-  /** Includes instances that are still starting. Default: 64. */
+  /** The maximum number of instances, including those that are still starting. Default: 64. */
   readonly maxInstances?: number
-  /** Up to 256 more starts can queue. Default: 4. */
+  /** How many instances may start at the same time. Up to 256 more can wait in a queue. Default: 4. */
   readonly concurrentStarts?: number
   /** The time limit for loading a bundle. Default: 10,000. */
   readonly initTimeoutMs?: number
@@ -33,14 +35,16 @@ export interface Options {
 
 const MaxWaiting = 256
 const MaxSuspects = 256
-/** A start that takes longer than this is probably waiting for I/O, so it releases its concurrency slot. */
+/** An instance that takes longer than this to start is probably waiting for I/O, so it stops counting toward
+ * `concurrentStarts`. */
 const SlotTimeoutMs = 1000
-/** How long a suspected version stays isolated. */
+/** How long a version that may have crashed its host is run in a dedicated host. */
 const QuarantineMs = 5 * 60_000
 const MaxBackoffMs = 5000
 /** This many consecutive failures indicate a problem with the machine rather than with one function. */
 const MaxFailures = 5
-/** Replacing a spare immediately would slow down the new instance's first calls. */
+/** The delay before a used spare worker is replaced. Replacing it immediately would slow down the new instance's
+ * first calls. */
 const RefillMs = 50
 
 interface Settings {
@@ -78,7 +82,7 @@ export class ExecutorPool implements Executor.Executor {
   #failures = 0
   #hasBooted = false
   #isBurst = false
-  /** Pending until `restMs` after the last start. */
+  /** Fires once no instance has started for `restMs`. */
   #burstTimer: NodeJS.Timeout | undefined
   #timer: NodeJS.Timeout | undefined
   #closed = false
@@ -107,7 +111,8 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   get isAble(): boolean {
-    // Without spares, only a call can test the executor, and a node that is not ready receives no calls.
+    // With no spare workers, nothing boots until a call arrives. Assume that the executor works, or the node would
+    // never become ready.
     return this.#settings.spares === 0 || (this.#hasBooted && this.#failures < MaxFailures)
   }
 
@@ -270,7 +275,7 @@ export class ExecutorPool implements Executor.Executor {
     return this.#shared
   }
 
-  /** Spawns a worker in the shared host, or in a new one if that is full. */
+  /** Spawns a worker in the shared host. If the shared host is full, starts a new host first. */
   async #spawn(memoryMb: number, nice?: number): Promise<ExecutorHost.ExecutorWorker> {
     const host = this.#sharedHost()
     try {
@@ -327,7 +332,7 @@ export class ExecutorPool implements Executor.Executor {
     return false
   }
 
-  /** Boots workers for waiting starts and missing spares. */
+  /** Boots enough workers to serve the waiting instances and replenish the spares. */
   #refill(): void {
     const wanted = (): number => this.#wanted + this.#workerWaiters.length
     while (!this.#closed && this.#spares.length + this.#booting < wanted()) {
@@ -391,7 +396,7 @@ export class ExecutorPool implements Executor.Executor {
 const startError = (reason: Executor.StartReason, message: string): Executor.StartError =>
   new Executor.StartError({ reason, message })
 
-/** Spawns a worker in a host that exits with its last worker. */
+/** Spawns a worker in a dedicated host, and stops the host when its last worker exits. */
 const spawnDedicated = async (
   host: ExecutorHost.ExecutorHost,
   memoryMb: number

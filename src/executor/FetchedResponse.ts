@@ -83,7 +83,8 @@ export const install = (): void => {
   }
 }
 
-/** Lists a response's headers, dropping any copied from a fetched response that do not describe this body. */
+/** Lists a response's headers. Encoding and length headers copied from a fetched response are omitted if they no
+ * longer match the body. */
 export const headersOf = ({ body, headers }: Response): Array<[string, string]> => {
   const pairs = [...headers]
   if (!hasFetched) return pairs

@@ -1,8 +1,9 @@
-/** Distinguishes a `node:http` listener, `(req, res)`, from a fetch handler, `(request, env)`.
+/** Distinguishes a `node:http` listener, `(req, res)`, from a fetch handler, `(request, env)`. PURE.
  *
- * Names alone cannot decide this, because a fetch handler may call its environment `res` or read `env.end`. A function
- * that looks like a listener is therefore also checked for a way to respond as one: `env` holds only strings, so only
- * a listener calls methods on its second argument, and a listener that calls none must pass the argument on. PURE. */
+ * Parameter names are not enough, because a fetch handler may name its environment `res` or read `env.end`. This
+ * module therefore also checks how the second argument is used. `env` holds only strings, so only a listener calls
+ * methods on that argument. A listener that calls no such methods must pass the argument to other code in order to
+ * respond. */
 
 const parameters = /^(?:async\b)?\s*(?:function\b)?[\s*\w$]*\(\s*(\{[^}]*\}|[^,(){}]*),\s*([\w$]+)/
 const responseName = /^_*(?:res|resp|response)\d*(?:\$\d+)?$/i
@@ -17,8 +18,8 @@ const requestMember = /\.(?:headers\.(?:get|has)|json|text|formData|arrayBuffer|
 const createsResponse = /\bnew Response\b|\bResponse\.(?:json|redirect)\(/
 const endsStream = /\.(?:end|pipe)(?:\.bind|\.call|\.apply)?\(|\bpipeline\b|\btoWeb\b/
 
-/** Returns whether the function with this source text is a listener. `moduleSource` is only read for a function that
- * leaves the response to other code. */
+/** Returns whether the function with this source text is a listener. `moduleSource` is read only if the function
+ * passes its second argument to other code. */
 export const isListener = (source: string, moduleSource: () => string): boolean => {
   const [head, first, second] = parameters.exec(source) ?? []
   if (head === undefined || first === undefined || second === undefined) return false

@@ -1,4 +1,5 @@
-/** Resolves the variables that a function's host process starts with, dropping those this machine cannot honor. */
+/** Determines the environment variables for a function's host process, omitting any that cannot take effect on this
+ * machine. */
 import * as Fs from "node:fs"
 import * as ProcessVariables from "../functions/ProcessVariables.ts"
 

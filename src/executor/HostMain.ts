@@ -22,12 +22,13 @@ const MiB = 1024 * 1024
 const MaxMessage = 4096
 const MaxChildren = 1000
 const ThreadFiles = 8
-/** By default, V8 lets each busy thread accumulate over 100 MiB of short-lived garbage. */
+/** Limits the young generation, because by default V8 lets each busy thread accumulate over 100 MiB of short-lived
+ * garbage. */
 const YoungGenerationMb = 24
 
 interface Entry {
   readonly worker: Worker
-  /** Undefined for a spare. */
+  /** Tracks the instance's memory use. Undefined for a spare worker. */
   memory: MemoryWatch.MemoryWatch | undefined
   /** The IDs of the function's running child processes. */
   readonly children: Set<number>
@@ -63,7 +64,7 @@ const describe = (error: unknown): string => {
 
 const openFiles = OpenFiles.limit()
 
-/** Checks whether another thread would leave functions too few file descriptors. */
+/** Checks whether starting another thread would leave too few file descriptors for functions. */
 const isFull = (): boolean => {
   const open = OpenFiles.countSync()
   if (open === undefined) return workers.size > 0
@@ -114,8 +115,8 @@ const spawn = ({ id, memoryMb, nice, path }: Extract<Control.ToHost, { readonly 
   worker.stderr.resume()
 }
 
-/** Only Linux can verify this. Trusting the ID elsewhere is harmless, since the function could kill the process
- * itself. */
+/** Checks that `pid` is a child of this process. Outside Linux, the check always passes, which is harmless because
+ * the function could kill that process directly anyway. */
 const isChild = (pid: number): boolean => {
   if (process.platform !== "linux") return true
   try {
@@ -126,7 +127,7 @@ const isChild = (pid: number): boolean => {
   }
 }
 
-/** Kills a child process, and its process group if it leads one. */
+/** Kills a child process. If the child is a process group leader, kills the whole group. */
 const endProcess = (pid: number): void => {
   if (!isChild(pid)) return
   for (const target of [-pid, pid]) {
@@ -211,8 +212,8 @@ const receive = (message: Control.ToHost): void => {
 }
 
 process.on("disconnect", () => setTimeout(killGroup, OrphanMs))
-// Service managers signal every process of a service. Ignore that, because the node drains its calls and then kills
-// this host.
+// Service managers signal every process in a service. Ignore these signals, because the node kills this host after
+// draining its calls.
 for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1"] as const) process.on(signal, () => {})
 process.on("message", receive)
 process.title = "shoal executor host"

@@ -6,7 +6,7 @@ import * as AbortSignals from "./AbortSignals.ts"
 import type { Call } from "./Call.ts"
 import * as LazyPrototype from "./LazyPrototype.ts"
 
-/** Other methods need the real class to validate and normalize them. */
+/** Requests with any other HTTP method use the native `Request` class, which validates and normalizes the method. */
 const commonMethods = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
 /** Matches URLs that need no normalization: no dot segments and no characters to escape. */
 const plain = /^(?:\/(?!\.|%2e)[\w\-.~:@,+;=%]*)+(?:\?[\w\-.~:@,+;=%/?&]*)?$/i

@@ -1,7 +1,7 @@
 /** A lightweight `Response` for text bodies with plain headers.
  *
- * Constructing and streaming a real response would dominate a short call, so one is only created if code reads more
- * than the status. */
+ * Constructing and streaming a native `Response` would take up most of a short call, so it is created only if the
+ * function reads something other than the status. */
 import * as LazyPrototype from "./LazyPrototype.ts"
 
 const RealResponse = globalThis.Response
@@ -17,14 +17,14 @@ const token = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/
 /** Matches Latin-1 text with no line breaks or surrounding whitespace. */
 const fieldValue = /^(?:[!-~\x80-\xff](?:[\t -~\x80-\xff]*[!-~\x80-\xff])?)?$/
 const textType = "text/plain;charset=UTF-8"
-/** This header needs a real response, so that `FetchedResponse` can check it. */
+/** A response with this header is never lazy, because `FetchedResponse` must check the header's value. */
 const lengthName = "content-length"
 
 const isPlainObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype
   && Object.getOwnPropertySymbols(value).length === 0
 
-/** Returns undefined if the real class must validate the headers. */
+/** Normalizes simple headers. Returns undefined if they need validation by the native `Response` class. */
 const headersOf = (given: unknown, type: string | undefined): Array<[string, string]> | undefined => {
   const pairs: Array<[string, string]> = []
   let typed = type === undefined
@@ -81,7 +81,7 @@ class LazyResponse {
   }
 }
 
-/** Returns undefined if the real class must validate the options. */
+/** Extracts the status and headers. Returns undefined if the options need validation by the native `Response` class. */
 const settingsOf = (init: unknown, type: string | undefined): Omit<Plain, "text"> | undefined => {
   if (init !== undefined && !isPlainObject(init)) return undefined
   const { headers, status = 200, statusText } = init ?? {}

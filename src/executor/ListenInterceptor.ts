@@ -57,7 +57,8 @@ export const install = (): void => {
   Reflect.set(prototype, "listen", listenOrKeep)
 }
 
-/** Waits for the first server to call `listen`. Many apps connect to a database first. */
+/** Waits for the function to call `listen` on a server. This can take a while, because many apps connect to a
+ * database first. */
 export const first = async (timeoutMs: number): Promise<Net.Server | undefined> => {
   if (pending.length === 0) {
     await new Promise<void>((resolve) => {
@@ -68,7 +69,8 @@ export const first = async (timeoutMs: number): Promise<Net.Server | undefined> 
   return pending[0]?.server
 }
 
-/** Stops intercepting and opens the pending ports, once it is clear that the handler is not one of these servers. */
+/** Stops intercepting `listen` and performs the deferred calls. Used when the function's handler turns out not to be
+ * a server. */
 export const release = (): void => {
   isIntercepting = false
   for (const { open } of pending.splice(0)) open()

@@ -1,11 +1,12 @@
-/** Measures a worker's event loop time and encodes it for the gateway. It runs between batches of calls, so an idle
- * worker does no work.
+/** Measures how busy a worker's event loop is, and encodes load reports for the gateway. Samples are taken between
+ * batches of calls, so an idle worker needs no timer.
  *
- * A report is three big-endian u32 values: calls started, microseconds per call, and utilization in thousandths. */
+ * A report consists of three big-endian u32 values: calls started, microseconds per call, and utilization in
+ * thousandths. */
 import * as Frame from "../functions/protocol/Frame.ts"
 
 const SampleMs = 25
-/** The weight that earlier samples keep at each new one. */
+/** The weight of earlier samples is multiplied by this factor whenever a sample is added. */
 const Decay = 0.7
 
 export interface Report {
@@ -29,7 +30,8 @@ export class LoadMeter {
   #busyMs = 0
   #calls = 0
 
-  /** Call this when a call reaches an idle worker, so that background work during a pause is not charged to it. */
+  /** Excludes background work done while the worker was idle from the cost of the next call. Use it when a call
+   * reaches an idle worker. */
   resume(): void {
     const pauseMs = performance.now() - this.#at
     if (pauseMs < 10 * SampleMs) return
@@ -37,7 +39,7 @@ export class LoadMeter {
     if (active - this.#active < pauseMs / 2) this.#active = active
   }
 
-  /** Returns a report if a sample is due or `isNeeded` is set. The next report overwrites it. */
+  /** Returns a report if a sample is due or `isNeeded` is set. The returned buffer is reused for the next report. */
   report(started: number, isNeeded: boolean): Uint8Array | undefined {
     const now = performance.now()
     if (now - this.#at >= SampleMs && started > this.#started) this.#sample(started, now)
@@ -49,7 +51,7 @@ export class LoadMeter {
   #sample(started: number, now: number): void {
     const { active } = performance.eventLoopUtilization()
     const busyMs = Math.max(0, active - this.#active)
-    // The first call pays for lazy initialization, so it is not representative.
+    // The first call includes lazy initialization, so its duration is not representative.
     if (started > 1) {
       this.#busyMs = this.#busyMs * Decay + busyMs
       this.#calls = this.#calls * Decay + started - this.#started

@@ -20,7 +20,7 @@ export const currentCall = new AsyncLocalStorage<{
 export type Sink = (line: Control.Line) => void
 type Level = Control.Line["level"]
 
-/** Kept per call, so that output from concurrent calls does not mix. */
+/** Each call has its own output state, so that output from concurrent calls is not interleaved. */
 export interface OutputState {
   /** The current `console.group` indentation. */
   indent: string
@@ -77,7 +77,7 @@ class Writer {
     this.#send({ callId, level, text: cut })
   }
 
-  /** Reports dropped lines without waiting for another line to carry the count. */
+  /** Reports the number of dropped lines now. Normally, that number is attached to the next log line. */
   readonly reportDropped = (): void => {
     clearTimeout(this.#reportTimer)
     this.#reportTimer = undefined

@@ -1,15 +1,17 @@
 /** Decides from heap and buffer samples whether an instance has exceeded its memory limit. PURE.
  *
  * `resourceLimits` ignores buffers, and V8 may abort the whole process at its heap limit, so instances are stopped
- * slightly earlier. Samples include uncollected garbage, hence the slack and the need for several in a row. */
+ * slightly earlier. Because samples include uncollected garbage, an instance is normally stopped only after several
+ * consecutive samples exceed the limit by a margin. */
 
 const MiB = 1024 * 1024
-/** The margin between the function's limit and V8's. */
+/** How far V8's heap limit is set above the function's memory limit. */
 export const heapSlack = 32 * MiB
 /** V8 accumulates about this much buffer garbage before collecting it. */
 const bufferSlack = 96 * MiB
 const maxSamplesOver = 5
-/** The busy time needed between samples. Sampling itself wakes the thread, and must not trigger another sample. */
+/** The thread must be busy for this long before it is sampled again. Otherwise, the work of sampling would trigger
+ * another sample. */
 const minBusyMs = 1
 
 export interface MemoryWatch {
@@ -19,13 +21,12 @@ export interface MemoryWatch {
   over: number
   /** The event loop's total busy time at the last sample, in milliseconds. */
   active: number
-  /** Whether a sample is pending. */
   isPending: boolean
 }
 
 export const make = (limit: number): MemoryWatch => ({ limit, over: 0, active: 0, isPending: false })
 
-/** Returns true, and marks a sample as pending, if one is due. */
+/** Returns whether a sample is due and, if so, marks the sample as pending. */
 export const requestSample = (self: MemoryWatch, active: number): boolean => {
   if (self.isPending || (active - self.active < minBusyMs && self.over === 0)) return false
   self.active = active

@@ -1,6 +1,7 @@
-/** Buffers a request body in the worker, and returns flow control credit as the function reads or discards it.
+/** Buffers a request body in the worker. As the function reads or discards the body, the gateway is allowed to send
+ * more.
  *
- * Invariants: M5 (at most one window is buffered). */
+ * Invariants: M5 (at most one flow control window of data is buffered). */
 import type * as Mux from "../functions/protocol/Mux.ts"
 
 /** Receives the next chunk, or undefined at the end of the body. */

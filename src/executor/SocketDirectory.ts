@@ -11,7 +11,7 @@ import * as SystemError from "../os/SystemError.ts"
 /** The directory could not be created, so nothing was started. Retry after fixing TMPDIR. */
 export class SocketDirectoryError extends Error {}
 
-/** Socket paths are limited to about 104 bytes, and our own names take 40. */
+/** Socket paths are limited to about 104 bytes, and Shoal's directory and socket names take up to 40 of them. */
 const maxBytes = 60
 
 const ownerFile = "owner"
@@ -30,13 +30,13 @@ const claim = (folder: string): string => {
   try {
     Fs.writeFileSync(Path.join(folder, ownerFile), `${process.pid} ${pidNamespace()}`)
   } catch {
-    // Sockets still work on a full disk.
+    // The owner file is optional, and sockets still work when the disk is full.
   }
   return folder
 }
 
-/** Falls back to the directory's age if its owner cannot be checked. An owner that is still running then creates a
- * new one. */
+/** Checks whether the process that created a directory has exited. If that cannot be determined, a directory older
+ * than a day counts as abandoned. This is safe because a running node recreates its directory. */
 const isAbandoned = async (folder: string, now: number): Promise<boolean> => {
   const stats = await Fs.promises.lstat(folder)
   if (!stats.isDirectory() || stats.uid !== process.geteuid?.()) return false

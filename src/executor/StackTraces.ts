@@ -14,7 +14,7 @@ interface Map3 {
 }
 
 const maxCached = 2000
-/** Larger files are not mapped, because reading them would count against the function's memory. */
+/** Larger files are not source mapped, because reading them would count toward the function's memory limit. */
 const maxBytes = 48 * 1024 * 1024
 const mark = "//# sourceMappingURL="
 

@@ -1,13 +1,14 @@
-/** Handles a function's uncaught errors, unless it has installed its own listeners.
+/** Handles a function's uncaught errors, unless the function has installed its own listeners.
  *
- * An unhandled rejection is logged. An uncaught exception may have corrupted shared state, so it fails its call and
- * retires the instance. While the function is loading, either one fails the start. Invariants: F1, F2. */
+ * An unhandled rejection is logged. An uncaught exception may have corrupted shared state, so the current call
+ * fails and the instance stops accepting calls. If either occurs while the function is loading, the instance fails
+ * to start. Invariants: F1, F2. */
 import process from "node:process"
 import * as LogCapture from "./LogCapture.ts"
 import * as StackTraces from "./StackTraces.ts"
 
 export interface Owner {
-  /** Fails the start, or returns false if the function has already loaded. */
+  /** Reports the error as a startup failure. Returns false if the function has already loaded. */
   readonly failStart: (error: unknown) => boolean
   /** Stops the instance once its calls have finished. */
   readonly retire: (cause: string) => void

@@ -1,7 +1,7 @@
 /** The entry point of a worker thread, which boots as a spare and then runs one function.
  *
- * The first stream on its socket loads the function, and later streams carry calls. It avoids Effect to boot
- * quickly. Invariants: F2. */
+ * The first stream on the worker's socket loads the function, and later streams carry calls. To boot quickly, the
+ * worker does not import Effect. Invariants: F2. */
 import * as Module from "node:module"
 import * as Net from "node:net"
 import * as Os from "node:os"
@@ -87,7 +87,7 @@ const start = async (stream: Mux.MuxStream, head: Control.StartHead, flush: () =
     StackTraces.follow(bundlePath)
     const module = await importModule(bundlePath)
     const found = await HandlerDetection.find(module, head)
-    // Wait one event loop turn, so that an unhandled rejection during loading fails the start.
+    // Wait one event loop turn, so that an unhandled rejection during loading is reported as a startup failure.
     await new Promise((resolve) => setImmediate(resolve))
     if (stream.finished) return
     handler = found
@@ -103,7 +103,7 @@ const lowerPriority = (nice: number): void => {
   try {
     Os.setPriority(0, nice)
   } catch {
-    // Not permitted, so keep the host's priority.
+    // If changing the priority is not permitted, keep the host's priority.
   }
 }
 
@@ -111,7 +111,8 @@ const serve = (socket: Net.Socket): void => {
   const outgoing = new WriteBuffer(socket, () => mux)
   let meter: LoadMeter | undefined
   const batcher = new CallBatcher.CallBatcher((started, queued) => {
-    // A response implies that its call started, but calls that are waiting for I/O must be reported.
+    // The gateway knows that a call has started once it gets the response. Force a report if any started call has not
+    // finished yet.
     const report = meter?.report(started, mux.inflight > queued)
     if (report !== undefined) mux.send(Frame.Load, 0, report)
     mux.flush()
@@ -160,8 +161,8 @@ const nothing: Control.StartHead = { name: "", version: "", bundlePath: "", env:
 await HandlerDetection.find({ default: (request: Request) => request }, nothing)
 ListenInterceptor.install()
 IdleHeap.shrink()
-// Accept one connection, then close the server to unlink the socket. Half-open mode defers cleanup until after a
-// failover.
+// Accept one connection, then close the server to unlink the socket. If the node dies, `allowHalfOpen` postpones socket
+// cleanup so that it does not compete for CPU with a failover.
 const server = Net.createServer({ allowHalfOpen: true }, (socket) => {
   server.close()
   serve(socket)

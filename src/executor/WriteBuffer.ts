@@ -5,7 +5,8 @@ import type * as Mux from "../functions/protocol/Mux.ts"
 
 /** Batching starts above this many in-flight calls. */
 const batchThreshold = 2
-/** Batching continues for this many flushes, because the in-flight count dips briefly even under load. */
+/** After the load drops, batching continues for this many flushes, because the number of calls dips briefly even
+ * under heavy load. */
 const cooldownFlushes = 16
 
 export class WriteBuffer {

@@ -1,9 +1,11 @@
 /** The index that is stored in place of the bundle when a function has assets. PURE.
  *
- * The index is a small ES module that lists parts by SHA-256 and describes each file as slices of those parts. The
- * version hash covers the index, and therefore every asset. The manifest needs no new field, so 0.1.0 nodes store
- * such versions intact. If they run one, the module throws an explanatory error. Indexes are untrusted, and
- * decoding never throws. */
+ * Asset data is stored in blobs called parts. The index is a small ES module that lists the parts by SHA-256 digest
+ * and describes each file as byte ranges within them. The version hash depends on the index, so it changes whenever
+ * an asset does.
+ *
+ * The manifest needs no new field, so 0.1.0 nodes store such versions intact. If a 0.1.0 node tries to run the
+ * index, the module throws an explanatory error. Indexes are untrusted input, and decoding never throws. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { Digest } from "./Manifest.ts"
@@ -13,7 +15,7 @@ export const maxPartBytes = 4 * 1024 * 1024
 export const maxBytes = 256 * 1024 * 1024
 export const maxFiles = 10_000
 export const maxParts = 256
-/** The index is parsed in one piece, so its size is limited too. */
+/** Maximum size of the index itself, which is parsed entirely in memory. */
 export const maxIndexBytes = 2 * 1024 * 1024
 const maxPathLength = 1000
 

@@ -106,8 +106,8 @@ const isGroup = (contract: Contract): contract is RpcGroup.RpcGroup<Rpc.Any> => 
 
 /** Options for `client`. */
 export interface ClientOptions {
-  /** The URL of any node. Defaults to `SHOAL_SERVER`, which is set inside every function, and then to
-   * `http://127.0.0.1:8080`. */
+  /** The URL of any node. Defaults to `SHOAL_SERVER`, which is set inside every function. If that variable is unset,
+   * the default is `http://127.0.0.1:8080`. */
   readonly server?: string | undefined
   /** Customizes the HTTP client, for example to add headers or retries. */
   readonly transformClient?: ((client: HttpClient.HttpClient) => HttpClient.HttpClient) | undefined

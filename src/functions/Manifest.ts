@@ -51,7 +51,8 @@ export const Limits = Schema.Struct({
   memoryMb: Schema.Finite.check(between(16, 16_384, "MiB")),
   /** Maximum concurrent calls per instance. */
   concurrency: Schema.Finite.check(between(1, 10_000, "calls")),
-  /** Maximum instances per node. The default value grows with the core count unless `maxInstances` is set. */
+  /** Maximum instances per node. If this is left at its default and `maxInstances` is unset, nodes with more cores
+   * may run more instances. */
   instances: Schema.Finite.check(between(1, 256, "instances")),
   /** Maximum request body size, in bytes. */
   bodyBytes: Schema.Finite.check(between(0, 1024 * 1024 * 1024, "bytes")),
@@ -59,7 +60,8 @@ export const Limits = Schema.Struct({
   idleMs: Schema.Finite.check(between(1_000, 86_400_000, "milliseconds")),
   /** Instances to keep running across the cluster, even when idle. */
   minInstances: Schema.optionalKey(Schema.Finite.check(between(0, 10_000, "instances"))),
-  /** Set when a deploy explicitly requests the default number of `instances`, to make that number a hard limit. */
+  /** A hard limit on instances per node. It is present only if a deploy explicitly set `instances` to its default
+   * value. */
   maxInstances: Schema.optionalKey(Schema.Finite.check(between(1, 256, "instances")))
 })
 export type Limits = typeof Limits.Type

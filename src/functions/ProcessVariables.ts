@@ -80,7 +80,7 @@ const checkCertificates = (value: string): string | undefined =>
     ? "NODE_EXTRA_CA_CERTS: expected the path of a file on each node, not the certificate itself"
     : undefined
 
-/** Explains each value that cannot take effect. */
+/** Returns a warning for each value that cannot take effect. */
 export const warnings = (
   { NODE_EXTRA_CA_CERTS = "", NODE_OPTIONS = "", TZ = "" }: Environment
 ): ReadonlyArray<string> =>

@@ -11,8 +11,8 @@ import * as Schema from "effect/Schema"
 import * as Manifest from "./Manifest.ts"
 import type * as Link from "./protocol/Link.ts"
 
-/** The version failed to start. Nothing was changed, so a retry is safe. It is likely to help only for `capacity`
- * and `closed`, which are problems with the node rather than the function. */
+/** The version failed to start. Nothing was changed, so a retry is safe. Retrying is likely to help only if `reason`
+ * is `capacity` or `closed`, which indicate a problem with the node rather than the function. */
 export class NotStarted extends Schema.TaggedError<NotStarted>()("NotStarted", {
   manifest: Manifest.Manifest,
   /** An `Executor.StartReason`. */
@@ -26,15 +26,15 @@ export class NotStarted extends Schema.TaggedError<NotStarted>()("NotStarted", {
   node: Schema.optional(Schema.String)
 }) {}
 
-/** Starts the version, then calls `publish` with the startup time to make it live. With `remote`, the check runs
- * locally only if that node cannot run it. */
+/** Starts the version, then makes it live by calling `publish` with the startup time. If `remote` is given, the
+ * check runs on that node, and falls back to this node if the remote node is unavailable. */
 export type Starter = <A, E, R>(
   manifest: Manifest.Manifest,
   publish: (tookMs: number, node?: string) => Effect.Effect<A, E, R>,
   remote?: { readonly node: string; readonly check: Effect.Effect<Link.StartupResult | undefined> }
 ) => Effect.Effect<A, E | NotStarted, R>
 
-/** Longer than the executor's own startup timeout. */
+/** The time limit for a check. It must exceed the executor's own startup timeout. */
 const timeout = "18 seconds"
 
 const timedOut: Link.StartupResult = {
@@ -61,7 +61,7 @@ export class StartupChecks {
     if (waiting !== undefined) Deferred.doneUnsafe(waiting, Exit.succeed(outcome))
   }
 
-  /** Cancels the check of an admin request whose client has disconnected. */
+  /** Cancels an admin request's startup check after the client has disconnected. */
   gone(question: number): void {
     const client = this.clients.get(question)
     if (client !== undefined) Deferred.doneUnsafe(client, Exit.succeed(abandoned))
@@ -86,7 +86,7 @@ export class StartupChecks {
     })
   }
 
-  /** Starts a version and leaves up to `instances` of it warm. */
+  /** Starts up to `instances` instances of a version and leaves them running. */
   warm(manifest: Manifest.Manifest, instances: number): Effect.Effect<Link.StartupResult> {
     return this.start(
       { manifest, instances },

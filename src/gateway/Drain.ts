@@ -17,7 +17,8 @@ import type { Log } from "./Log.ts"
 export const announceMs = 2000
 /** Grace period for idle connections that never received `Connection: close` and may be about to be reused. */
 const idleMs = 1000
-/** Grace period when another process has taken over the socket. It outlasts the advertised keep-alive timeout. */
+/** Grace period for idle connections after another process has taken over the socket. It exceeds the advertised
+ * keep-alive timeout. */
 const handoverIdleMs = 2 * advertisedKeepAliveMs
 /** How long to wait for replacement nodes to pre-warm this node's functions. */
 const warmMs = 5000
@@ -43,7 +44,7 @@ export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
   await Promise.race([parts.prewarm.idle, pause(warmMs)])
   dispatcher.draining = true
   await peers.announceLeave(announceMs)
-  // Closes nothing, but starts the idle clock of each connection.
+  // This closes no connections. It only starts measuring how long each has been idle.
   connectionLimit.closeIdle(Infinity)
   await linger(parts, lingerMs)
   listeners.stop()

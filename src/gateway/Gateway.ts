@@ -32,7 +32,7 @@ export interface Tuning {
   /** Route lookup timeout, after which the call runs locally. The control plane gives up on its peers after 50 ms,
    * so this fires only if the control plane itself is stalled. */
   readonly locateMs: number
-  /** A lookup that takes this long to grant a lease is repeated once. */
+  /** If a lookup takes at least this long and grants a lease, the lookup is repeated once to confirm the result. */
   readonly doubtMs: number
   /** Lookup interval while another node is starting the version. */
   readonly waitMs: number
@@ -50,7 +50,7 @@ export interface Tuning {
   readonly pingAfterIdleMs: number
   /** Age at which a cached route is refreshed in the background. */
   readonly freshMs: number
-  /** Sweep interval under load, which determines the precision of timeouts. */
+  /** How often deadlines are checked under load. This determines the precision of timeouts. */
   readonly sweepMs: number
   /** Maximum number of versions in the route cache. */
   readonly routes: number
@@ -58,8 +58,8 @@ export interface Tuning {
   readonly calls: number
 }
 
-/** How long calls on an inherited socket wait for the node to become ready. This outlasts the join, because the
- * cluster may have newer function versions. */
+/** How long calls on an inherited socket wait for the node to become ready. This allows enough time to join the
+ * cluster, which may have newer function versions. */
 const holdMs = 30_000
 
 export const tuning: Tuning = {
@@ -88,7 +88,8 @@ export interface Options {
   readonly link: Link.GatewayPort
   readonly log: Log
   readonly tuning?: Partial<Tuning>
-  /** Returns the admin tokens of the cluster keys, primary first. Undefined without a key. */
+  /** Returns the admin token of each cluster key, starting with the primary key. Undefined if the cluster has no
+   * key. */
   readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
   readonly clients?: Router.Settings | undefined
   /** Transport for data connections. Defaults to unencrypted TCP. */
@@ -99,13 +100,14 @@ export interface Options {
 export interface Gateway {
   /** The bound addresses, including any ports that the OS assigned. */
   readonly addresses: { readonly http: Address; readonly data: Address }
-  /** Returns the address that clients use, which `takeAddress` changes. Its descriptor can be passed to a child
-   * process, except on Windows. */
+  /** Returns the listener that clients connect to, which changes after `takeAddress`. Except on Windows, its file
+   * descriptor can be passed to a child process. */
   readonly served: () => Listener
-  /** Starts accepting on a listening socket shared by another process, and gives that address to new instances.
-   * Idempotent. Rejects if the socket cannot be used. */
+  /** Starts accepting connections on a socket shared by another process. New instances receive the socket's address
+   * as `SHOAL_SERVER`. Safe to call more than once. Rejects if the socket cannot be used. */
   takeAddress(descriptor: number): Promise<Listener>
-  /** Leaves new connections to the other process on the shared socket. Call this before draining. */
+  /** Stops accepting connections on the shared socket, so that the other process receives them all. Call this before
+   * draining. */
   yieldAddress(): void
   /** Shuts down gracefully: `/readyz` returns 503, responses close their connections, and peers stop forwarding. The
    * listener closes after `lingerMs` (default 0). Resolves when all accepted calls have finished. Safe to call more

@@ -25,7 +25,8 @@ export interface Options extends Omit<Settings, "keys"> {
 
 export class GatewayThread {
   readonly #inbox = Link.makeInbox<Link.ToControl>()
-  /** The control plane's end of the link. It shares the worker's port, so link messages stay in order with all others. */
+  /** The control plane's end of the link. It uses the worker's message port, so link messages and thread commands
+   * arrive in order. */
   readonly link: Link.ControlPort = {
     post: (message) => this.#post({ _tag: "Link", message }),
     onMessage: this.#inbox.onMessage
@@ -123,7 +124,7 @@ export class GatewayThread {
     return this.#exited.promise
   }
 
-  /** Does nothing if the thread has exited. */
+  /** Posts a message to the thread, or does nothing if the thread has exited. */
   #post(message: ToGatewayThread): void {
     this.#worker.postMessage(message)
   }

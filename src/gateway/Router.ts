@@ -239,7 +239,7 @@ export class Router {
     dispatcher.begin(call)
   }
 
-  /** Fails a request that never becomes a call, and records its span. */
+  /** Responds with an error to a request that was never dispatched, and records a trace span for the request. */
   #reject(
     exchange: Exchange.Exchange<Exchange.ResponseSink>,
     arrivedAt: number,

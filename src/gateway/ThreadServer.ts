@@ -53,7 +53,7 @@ export type FromGatewayThread =
   | { readonly _tag: "Refused"; readonly refused: Tcp.Refused }
   | { readonly _tag: "Drained" }
 
-/** Niceness relative to the control plane. Functions run at 10. */
+/** How far this thread's `nice` level is above the control plane's. For comparison, functions run at level 10. */
 const niceness = 3
 
 export const serve = (port: MessagePort): void => {

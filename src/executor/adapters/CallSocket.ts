@@ -59,7 +59,8 @@ export class CallSocket extends Duplex {
     })
     call.stream.onWritable = () => this.#writable()
     call.onAbort(() => this.destroy())
-    // Errors are reported through the call, and the server's own listener is not always attached.
+    // Ignore socket errors, which are already reported as call failures. The server does not always have its own error
+    // listener attached.
     this.on("error", () => {})
   }
 
@@ -74,7 +75,7 @@ export class CallSocket extends Duplex {
     else this.#settle.reject(error)
   }
 
-  /** Sends a response that the app returned instead of writing. */
+  /** Sends a response that the app returned as a value instead of writing it to the socket. */
   async reply(returned: unknown): Promise<void> {
     await ResponseWriter.send(this.#call, returned)
     this.#settle.resolve()
@@ -161,8 +162,8 @@ export class CallSocket extends Duplex {
     this.#settle.reject(new StackTraces.UsageError("the app closed the connection before its response was complete"))
   }
 
-  /** Completes the write in a later turn, like a real socket. The server assumes that it cannot complete within the
-   * same tick. */
+  /** Completes the pending write asynchronously, as a real socket would. `node:http` assumes that a write never
+   * completes in the same tick. */
   #writable(): void {
     const resume = this.#resume
     this.#hasCredit = true

@@ -50,7 +50,8 @@ const serverOf = async (app: unknown): Promise<Http.Server | undefined> => {
   if (app instanceof Http.Server) return app
   if (isFunction(app)) return Http.createServer({ maxHeaderSize }, app)
   if (typeof app !== "object" || app === null) return undefined
-  // HTTPS and HTTP/2 servers cannot accept a plain connection, so move their listeners to an HTTP server.
+  // HTTPS and HTTP/2 servers cannot accept a plain HTTP/1.1 connection, so attach their request listeners to a new HTTP
+  // server.
   if (isEmitter(app) && app.listeners("request").length > 0) {
     const server = Http.createServer({ maxHeaderSize })
     for (const listener of app.listeners("request")) server.on("request", (...values) => listener.apply(app, values))
@@ -84,7 +85,7 @@ const run = async (response: Http.ServerResponse, listener: () => unknown): Prom
   }
 }
 
-/** Returns undefined if `app` is not a recognized app. */
+/** Creates a handler for `app`, or returns undefined if `app` is not a supported server, listener or framework. */
 export const find = async (app: unknown): Promise<Handler | undefined> => {
   const server = await serverOf(app)
   if (server === undefined) return undefined

@@ -5,7 +5,7 @@
  *
  * Invariants: M5 (a decoder buffers at most one frame of `MaxPayload` bytes). */
 
-/** A frame with any other version closes the connection. */
+/** The frame format version. Receiving a frame with any other version closes the connection. */
 export const Version = 1
 export const HeaderBytes = 12
 /** Maximum payload size in bytes. Bodies are split into smaller frames of `DataBytes`. */
@@ -22,8 +22,8 @@ export const Error = 5
 export const Credit = 6
 export const Ping = 7
 export const Pong = 8
-/** Head, data and end in a single frame. Used only between a gateway and its own workers, which run the same
- * release. */
+/** A frame that combines `Head`, `Data` and `End`. It is used only between a gateway and its own workers, which run
+ * the same release. */
 export const Whole = 9
 /** A worker's load report to its gateway. It belongs to no stream. */
 export const Load = 10

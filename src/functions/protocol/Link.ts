@@ -32,7 +32,7 @@ export interface Split {
   readonly to: string
   /** The canary's share of calls, in basis points. */
   readonly share: number
-  /** The key for this step's call statistics. A new key restarts the counts. */
+  /** The key under which calls are counted during this rollout step. Changing the key resets the counts. */
   readonly stage: string
 }
 
@@ -44,18 +44,20 @@ export interface Function {
   readonly split?: Split | undefined
 }
 
-/** The nodes that receive a share of all calls on a different Shoal release during an upgrade. */
+/** The nodes that run the new Shoal release during an upgrade, and the share of calls that they receive. */
 export interface Canaries {
   /** Names of the canary nodes that are ready. */
   readonly nodes: ReadonlyArray<string>
   /** The canaries' share of calls, in basis points. At 10,000, no other node receives calls. */
   readonly share: number
-  /** The canaries' Shoal version. It seeds the affinity hash, so a key stays on the canaries as their share grows. */
+  /** The canaries' Shoal version. It is hashed with each affinity key, so keys assigned to the canaries stay there
+   * as their share grows. */
   readonly release: string
-  /** The key for this step's call statistics. If absent, canary and baseline are not compared. */
+  /** The key under which calls are counted during this upgrade step. If absent, the canaries are not compared with
+   * the baseline. */
   readonly stage?: string | undefined
-  /** True once the release is promoted. All nodes that run it then count as ready and receive new instances, while
-   * the others leave. */
+  /** True once the release is promoted. From then on, every node on that release counts as ready and can receive new
+   * instances, and the remaining nodes leave the cluster. */
   readonly isPromoted: boolean
 }
 
@@ -73,8 +75,9 @@ export interface Functions {
   readonly piece?: number | undefined
 }
 
-/** Whether the requesting node may start a version. `granted`: it holds the lease, or no node responded. `wait`:
- * another node is starting the version, so retry shortly. `none`: the version is already warm on `nodes`. */
+/** Whether the requesting node may start a version. `granted` means that it may, because it holds the lease or no
+ * node responded. `wait` means that another node is starting the version. `none` means that the version is already
+ * running on `nodes`. */
 export type Lease = "granted" | "wait" | "none"
 
 /** The result of a startup check. `lines` holds the function's last log lines. */
@@ -103,7 +106,7 @@ export interface PoolLoad {
   readonly isActive: boolean
 }
 
-/** A node's headroom and the versions that it runs. */
+/** A node's spare capacity and the versions that it runs. */
 export interface NodeLoad {
   readonly spareCores: number
   readonly freeMb: number
@@ -126,11 +129,11 @@ export type ToControl =
   | { readonly _tag: "Bundle"; readonly id: number; readonly digest: string }
   /** Verifies a bundle after a failed start and refetches it if it is corrupt. The response is `Repaired`. */
   | { readonly _tag: "Repair"; readonly id: number; readonly digest: string }
-  /** Registers this node as warm for the version and releases the start lease. */
+  /** Records that this node has a running instance of the version, and releases the start lease. */
   | { readonly _tag: "Started"; readonly version: string }
   /** Removes this node's route after the version's last instance stops. */
   | { readonly _tag: "Stopped"; readonly version: string }
-  /** Extends the lease. Sent every 100 ms during a start. */
+  /** Extends the start lease. Sent every 100 ms while an instance is starting. */
   | { readonly _tag: "LeaseRenew"; readonly version: string }
   /** Releases the lease after a failed or canceled start. */
   | { readonly _tag: "LeaseEnd"; readonly version: string }
@@ -147,7 +150,8 @@ export type ToControl =
   }
   /** Acknowledges bytes of a streaming admin response. */
   | { readonly _tag: "Taken"; readonly question: number; readonly bytes: number }
-  /** The client of an admin request has disconnected, so work that has had no effect yet may be canceled. */
+  /** The client of an admin request has disconnected. The request may be canceled if it has not changed anything
+   * yet. */
   | { readonly _tag: "Gone"; readonly question: number }
   /** Acknowledges all catalog updates up to and including `piece`. */
   | { readonly _tag: "Follows"; readonly piece: number }
@@ -207,7 +211,7 @@ export type ToGateway =
   | { readonly _tag: "TryEnd"; readonly trial: number; readonly live: boolean }
   /** Requests the node's load. The response is `Measured`. */
   | { readonly _tag: "Measure" }
-  /** Replaces the node's reservations. */
+  /** Sets how many instances of each function this node must keep running. */
   | { readonly _tag: "Reserve"; readonly reserved: NodeLoad["reserved"] }
   /** The node is leaving: fail `/readyz`, close connections after their responses, and finish in-flight calls. */
   | { readonly _tag: "Draining" }

@@ -59,11 +59,12 @@ export interface MuxStream {
   /** Sends or queues data. Returns false if the window is exhausted, in which case wait for `onWritable`. */
   write(chunk: Uint8Array): boolean
   end(trailer?: Uint8Array): void
-  /** Sends a complete response, in one frame if it is short. The client must run the same release. */
+  /** Sends a complete response, using a single frame if the response is short. The client must run the same Shoal
+   * release. */
   answer(reply: TextMessage): void
   error(code: string, message: string): void
   cancel(): void
-  /** Returns credit for data passed to `onData`. Without credit, the peer stalls after one window. */
+  /** Acknowledges bytes received through `onData`. The peer stops sending once `Window` bytes are unacknowledged. */
   consumed(bytes: number): void
   /** Once true, callbacks no longer fire and writes are dropped. */
   readonly finished: boolean
@@ -108,7 +109,7 @@ const WholeChars = 4096
 /** Buffered output is flushed automatically at this size. */
 const PendingBytes = 128 * 1024
 const MaxErrorText = 4096
-/** Credit is returned in batches, so small bodies need no credit frames. */
+/** Received bytes are acknowledged in batches of this size, so small bodies need no `Credit` frames. */
 const CreditStep = Window / 4
 
 export class Mux {
@@ -208,8 +209,8 @@ export class Mux {
     this.#options.write(chunks)
   }
 
-  /** Fails every stream with `code`, or with `unsent` if it was never flushed, and stops all I/O. The owner must
-   * close the socket. */
+  /** Stops all I/O and fails every stream with `code`. Streams that were never flushed fail with `unsent` instead.
+   * The caller must close the socket. */
   closeAll(code: string, message: string = code, unsent: string = code): void {
     if (this.#closed) return
     // Buffered responses are still useful to the peer, but buffered requests are not.
@@ -253,7 +254,7 @@ export class Mux {
     this.#queued(Frame.HeaderBytes + length, true)
   }
 
-  /** Ensures that the arena has enough contiguous space and returns its offset. */
+  /** Ensures that the output buffer has `bytes` of contiguous free space, and returns the offset of that space. */
   #reserve(bytes: number): number {
     if (this.#arenaEnd + bytes > this.#arena.length) {
       this.#sealArena()
@@ -325,9 +326,9 @@ export class Mux {
     else this.#accept(id, parts.head, parts)
   }
 
-  /** Responds to the first ping in a chunk immediately, because later frames may block the event loop. A missing
-   * pong therefore proves that they were not read. Further pings in the chunk share one pong, so a flood cannot
-   * fill the write queue. */
+  /** Answers the first ping in a chunk immediately, because later frames may block the event loop. A missing pong
+   * therefore proves that those frames were not read. Further pings in the chunk share one pong, so a flood of
+   * pings cannot fill the write queue. */
   #pinged(token: Uint8Array): void {
     if (this.#answeredPing) {
       this.#pongDue = Frame.readU32(token, 0)

@@ -1,8 +1,8 @@
 /** A hash table of open streams, keyed by ID. PURE.
  *
- * A `Map` performs poorly under this much churn. V8 links each discarded backing table to its successor, so one
- * table promoted to the old generation keeps all later ones, and their streams, alive until the next full garbage
- * collection. */
+ * A `Map` performs poorly when entries are added and removed this often, because V8 links each discarded backing
+ * table to its successor. Once a table is promoted to the old generation, all later tables and their streams stay
+ * in memory until the next full garbage collection. */
 
 export interface Numbered<A> {
   readonly id: number

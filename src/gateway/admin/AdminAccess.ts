@@ -1,7 +1,7 @@
 /** Authenticates requests to `/system/*`.
  *
- * Three tokens are accepted: a cluster key's, the node's local token and the dashboard's. Unless the node requires a token, local
- * programs that connect directly need none. */
+ * A request may present a token derived from a cluster key, the node's local token, or a dashboard token. Local
+ * programs that connect directly need no token, unless the node runs with `--admin-auth required`. */
 import * as Crypto from "node:crypto"
 import type { Socket } from "node:net"
 import * as LocalToken from "../../config/LocalToken.ts"
@@ -11,20 +11,21 @@ import * as AdminGuard from "./AdminGuard.ts"
 import * as DashboardAccess from "./DashboardAccess.ts"
 
 export interface Settings {
-  /** The seed of dashboard tokens. Default: a random one. */
+  /** The secret from which dashboard tokens are derived. Defaults to a random value. */
   readonly pageToken?: string | undefined
-  /** Present with `--admin-auth required`: every request then needs a token. */
+  /** Set if the node runs with `--admin-auth required`, in which case every request needs a token. */
   readonly localToken?: LocalToken.LocalToken | undefined
 }
 
 export interface Options extends Settings {
   readonly bound: ReadonlySet<string>
-  /** Returns the tokens of the installed cluster keys, primary first. Undefined without a key. */
+  /** Returns the admin token of each cluster key, starting with the primary key. Undefined if the cluster has no
+   * key. */
   readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
   readonly metrics: Pick<GatewayMetrics, "reject">
 }
 
-/** Connections that may wait for their owner to be looked up. */
+/** The maximum number of connections that can be queued for the reverse proxy check. */
 const maxLookups = 256
 
 const bearer = ({ request }: Exchange): string | undefined =>
@@ -58,13 +59,14 @@ export class AdminAccess {
     this.#ifDirect(exchange, proceed)
   }
 
-  /** Whether the request presents a token that the keyring does not accept, or no longer does. */
+  /** Whether the cluster has a key and the request's token is invalid, for example because its key has been removed. */
   isRevoked(exchange: Exchange): boolean {
     return this.#options.keyTokens !== undefined && exchange.request.headers.authorization !== undefined &&
       !this.#hasValidToken(exchange)
   }
 
-  /** Issues a dashboard token for an allowed request. It expires with the key that authorized the request, or else the primary key. */
+  /** Issues a dashboard token, which is valid until the cluster key that authorized the request is removed. If the
+   * request used no key, the token is tied to the primary key. */
   pageToken(exchange: Exchange): string {
     return DashboardAccess.derive(this.#seed, this.#keyOf(bearer(exchange)) ?? this.#options.keyTokens?.()[0])
   }
@@ -83,7 +85,8 @@ export class AdminAccess {
       (keyTokens === undefined ? equals(token, this.#seed) : this.#keyOf(token) !== undefined)
   }
 
-  /** The CLI's handshake is routine, so it does not count as a rejection. */
+  /** Responds that a token is required. The CLI triggers this response in its normal handshake, which the rejection
+   * metric excludes. */
   #demand(exchange: Exchange, localToken: LocalToken.LocalToken): void {
     const { request } = exchange
     const cause = request.headers.authorization === undefined
@@ -113,7 +116,8 @@ export class AdminAccess {
     })
   }
 
-  /** Lookups run one at a time, so that a flood cannot occupy the thread pool. */
+  /** Checks whether a proxy owns the connection. Checks run one at a time, so that a flood of connections cannot
+   * exhaust the thread pool. */
   #lookUp({ localAddress, localPort, remoteAddress, remotePort }: Socket): Promise<string | undefined> {
     this.#lookups++
     const lookup = this.#lastLookup.then(async () => {

@@ -1,7 +1,9 @@
-/** Decides whether a request without a token may use `/system/*`. Only local programs that connect directly may. PURE.
+/** Decides whether a request may use `/system/*` without a token. Only local programs that connect directly are
+ * allowed to. PURE.
  *
- * A web page reveals itself by its `Origin`, a DNS rebinding attack by its `Host`, and some proxies by their headers. Other proxies
- * look exactly like a local program, so the gateway also checks which process owns the connection. */
+ * The `Origin` header identifies web pages, the `Host` header exposes DNS rebinding attacks, and forwarding headers
+ * identify some proxies. Other proxies look exactly like a local program, so the gateway also checks which process
+ * owns the connection. */
 import { isLoopback } from "../../membership/Loopback.ts"
 
 export interface Request {
@@ -14,7 +16,7 @@ export interface Request {
 
 const proxyHeader = /^(?:forwarded|via|x-real-ip|x-forwarded-.*)$/
 
-/** Explains why the headers mark a request as coming from a web page or a proxy, if they do. */
+/** Returns a rejection reason if the headers show that the request came from a web page or through a proxy. */
 export const indirection = (headers: Request["headers"]): string | undefined => {
   for (const name in headers) {
     // Pages served by functions share the node's origin, and browsers omit `Origin` from same-origin reads.

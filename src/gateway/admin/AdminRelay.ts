@@ -9,7 +9,7 @@ import { AdminAccess, type Options as AccessOptions } from "./AdminAccess.ts"
 import * as DashboardAccess from "./DashboardAccess.ts"
 import * as DashboardCall from "./DashboardCall.ts"
 
-/** Large enough for a base64-encoded bundle inside JSON. */
+/** The default request size limit, which fits a JSON body that contains a base64-encoded bundle. */
 const defaultMaxBytes = 24 * 1024 * 1024
 const maxRequests = 16
 /** Maximum concurrent streaming responses, such as log tails. */
@@ -135,7 +135,8 @@ export class AdminRelay {
     })
   }
 
-  /** Fetches the control plane's metrics as text, which is empty on timeout. */
+  /** Fetches the control plane's metrics and passes them to `use`. If the request fails or times out, passes an
+   * empty string. */
   measure(exchange: Exchange.Exchange, use: (text: string) => void): void {
     const question = {
       _tag: "Admin",

@@ -1,7 +1,7 @@
-/** The dashboard's access to the admin API: its token, and the CORS headers that let it read responses.
+/** Provides the token and CORS headers that the dashboard needs to use the admin API.
  *
- * Only the token grants access. The dashboard's origin is `null`, like that of any sandboxed page, so any such page may read that it
- * was refused. */
+ * The dashboard's origin is `null`, like that of every sandboxed page, so the CORS headers apply to all such pages.
+ * Without the token, however, a page receives only an error response. */
 import * as Crypto from "node:crypto"
 import type * as Exchange from "../http/Exchange.ts"
 
@@ -25,14 +25,16 @@ const permission = [
   "7200"
 ]
 
-/** Generates the seed of a node's dashboard tokens. An upgrade passes it on, so that open dashboards keep working. */
+/** Generates the seed for a node's dashboard tokens. The seed is preserved across upgrades, so that open dashboards
+ * keep working. */
 export const make = (): string => Crypto.randomBytes(24).toString("base64url")
 
-/** Derives the dashboard token for a cluster key, so that removing the key revokes it. Without a key, the seed is the token. */
+/** Derives a dashboard token from a cluster key, so that removing the key revokes the token. Without a key, the seed
+ * is the token. */
 export const derive = (seed: string, keyToken: string | undefined): string =>
   keyToken === undefined ? seed : Crypto.createHmac("sha256", keyToken).update(seed).digest("base64url").slice(0, 32)
 
-/** Lets a sandboxed page read the response. Returns true if the request was a preflight, which is now answered. */
+/** Adds CORS headers for sandboxed pages. If the request is a preflight request, responds to it and returns true. */
 export const handleCors = (exchange: Exchange.Exchange): boolean => {
   const { headers, method } = exchange.request
   if (headers.origin !== "null") return false

@@ -19,7 +19,7 @@ const isText = (value: unknown): value is string => typeof value === "string"
 
 const methods = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
 
-/** Also checks the normalized path, because `..` could escape `/function/`. */
+/** Checks that a path is under `/function/`, both as written and after resolving `..` segments. */
 const isOfFunction = (path: string): boolean =>
   /^\/function\/[!-~]*$/.test(path) && new URL(path, "http://node").pathname.startsWith("/function/")
 

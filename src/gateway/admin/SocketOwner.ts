@@ -1,7 +1,9 @@
-/** Finds out from Linux's `/proc` whether a reverse proxy owns the other end of a loopback connection. Best effort.
+/** Uses Linux's `/proc` to check, on a best-effort basis, whether a reverse proxy owns the other end of a loopback
+ * connection.
  *
- * The answer is exact where the node may list the proxy's descriptors, as root can. Otherwise only the socket's user is known, and
- * the socket counts as the proxy's if that user is a service account. Nothing is cached, because proxies replace their workers. */
+ * The result is exact if the node can list the proxy's file descriptors, for example when it runs as root.
+ * Otherwise, a socket is attributed to the proxy if both belong to the same service account. Nothing is cached,
+ * because proxies replace their worker processes. */
 import * as Fs from "node:fs"
 import { endianness } from "node:os"
 import { setImmediate as yieldToLoop } from "node:timers/promises"
@@ -14,7 +16,7 @@ export interface Connection {
   readonly remotePort: number | undefined
 }
 
-/** Process names. Varnish calls its worker `cache-main`. */
+/** The process names of known proxies. `cache-main` is Varnish's worker process. */
 const proxyName = /^(?:nginx|openresty|angie|haproxy|caddy|traefik|envoy|varnishd|cache-main|hitch|stunnel4?|pound)$/
 
 /** System users, systemd's dynamic users and `nobody`. */
@@ -22,7 +24,8 @@ const isServiceAccount = (uid: number): boolean => (uid > 0 && uid < 1000) || (u
 
 const hiddenOrGone = new Set(["ENOENT", "ESRCH", "EACCES", "EPERM", "ENOTDIR"])
 
-/** Other errors, such as running out of descriptors, must not make a proxy invisible. */
+/** Ignores errors for missing or inaccessible files. Other errors are rethrown, because ignoring them could leave a
+ * proxy undetected. */
 const ignoreHidden = (cause: unknown): undefined => {
   if (hiddenOrGone.has(SystemError.codeOf(cause) ?? "")) return undefined
   throw cause
@@ -36,7 +39,8 @@ const read = (file: string): string => {
   }
 }
 
-/** Synchronous reads of `/proc` are far cheaper than the thread pool. Batches keep them from delaying function calls. */
+/** Synchronous reads of `/proc` are much cheaper than asynchronous reads. They run in batches to avoid delaying
+ * function calls. */
 const batchSize = 64
 
 interface Process {
@@ -54,10 +58,10 @@ const listProcesses = async (proc: string): Promise<ReadonlyArray<Process>> => {
   return processes
 }
 
-/** The effective user. */
+/** Returns the effective user ID of a process. */
 const userOf = ({ directory }: Process): number => Number(/^Uid:\s+\d+\s+(\d+)/m.exec(read(`${directory}/status`))?.[1])
 
-/** Whether the process has the socket open. Undefined if its descriptors are hidden. */
+/** Returns whether the process has the socket open, or undefined if its file descriptors cannot be read. */
 const holds = async ({ directory }: Process, inode: string): Promise<boolean | undefined> => {
   const descriptors = await Fs.promises.readdir(`${directory}/fd`).catch(ignoreHidden)
   if (descriptors === undefined) return undefined
@@ -87,10 +91,12 @@ interface Owner {
   readonly inode: string
 }
 
-/** The kernel may skip a row when the table changes during a read. */
+/** The socket table is read up to this many times, because the kernel may skip a row if the table changes during a
+ * read. */
 const tableReads = 3
 
-/** `unknown`: the peer's socket is outside this network namespace, or the system has no socket tables. */
+/** Finds the owner of the peer's socket. Returns `unknown` if the socket is in another network namespace or `/proc`
+ * lists no sockets. */
 const findOwner = async (connection: Connection, proc: string): Promise<Owner | "closed" | "unknown"> => {
   const local = endpoint(connection.localAddress, connection.localPort)
   const remote = endpoint(connection.remoteAddress, connection.remotePort)
@@ -116,8 +122,9 @@ const isHeldByAny = async (processes: ReadonlyArray<Process>, { inode, uid }: Ow
   return false
 }
 
-/** Names the proxy that owns the peer's socket, if any. A closed socket has no owner and is attributed to any running proxy:
- * otherwise a proxy's client could get a request through by hanging up right after sending it. */
+/** Returns the name of the proxy that owns the peer's socket, if any. A closed socket has no owner, so it is
+ * attributed to any running proxy. Otherwise, a client could bypass this check by disconnecting right after sending
+ * its request. */
 export const findProxy = async (connection: Connection, proc = "/proc"): Promise<string | undefined> => {
   const processes = await listProcesses(proc)
   const proxies = processes.filter(({ name }) => proxyName.test(name))

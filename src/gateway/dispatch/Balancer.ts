@@ -1,17 +1,19 @@
-/** Balances one version's calls across nodes, and starts it on more nodes when those that run it are saturated.
+/** Balances one version's calls across nodes, and starts the version on more nodes when its current nodes are
+ * saturated.
  *
- * Peers report their load in response heads, so balancing adds no messages. `ScalingPolicy` makes the decisions.
+ * Peers include their load in each response, so balancing needs no extra messages. `ScalingPolicy` makes the
+ * decisions.
  *
- * Invariants: M5 (one scale-out at a time, and reports and attempts expire). */
+ * Invariants: M5 (only one scale-out runs at a time, and old load reports and start attempts are discarded). */
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as Hop from "../forward/Hop.ts"
 import { type PeerPool, suspectLoad } from "../forward/PeerPool.ts"
 import * as RouteCache from "./RouteCache.ts"
 import * as ScalingPolicy from "./ScalingPolicy.ts"
 
-/** How long new nodes get to take effect before more are added. */
+/** How long to wait after a scale-out before adding more nodes, so that the new nodes can take on load. */
 const settleMs = 200
-/** How long to wait for a node to start the version, and before asking the same node again. */
+/** How long to wait for a node to start the version. The same node is not asked again during this time. */
 const attemptMs = 10_000
 
 export interface Options {
@@ -33,7 +35,8 @@ interface LocalPool {
 
 export class Balancer {
   readonly reports = new Map<string, ScalingPolicy.Report>()
-  /** When a client last called the version through this node. Only such nodes scale it out. */
+  /** When a client last called the version through this node. Only nodes with recent client calls initiate a
+   * scale-out. */
   calledAt = -Infinity
   readonly #options: Options
   readonly #pool: LocalPool
@@ -69,7 +72,7 @@ export class Balancer {
     return this.#picked = RouteCache.pick(routes, this.#pool.manifest.version, { load: this.#responseMs, tried })
   }
 
-  /** Picks a peer that would complete a call sooner than this node, and within `withinMs`. */
+  /** Picks a peer that is expected to complete a call within `withinMs` and sooner than this node would. */
   offload(withinMs = suspectLoad): Link.NodeRef | undefined {
     if (!this.#pool.policy.isHot) return undefined
     const { load, manifest: { version } } = this.#pool
@@ -79,7 +82,7 @@ export class Balancer {
     return ms < withinMs && ScalingPolicy.prefersPeer(load, ms) ? node : undefined
   }
 
-  /** Drops expired state, and adds nodes if the warm ones are saturated. */
+  /** Discards expired state, and scales out if the nodes that run the version are saturated. */
   sweep(now: number): void {
     for (const [id, at] of this.#attempts) if (now - at > attemptMs) this.#attempts.delete(id)
     let isSaturated = this.#pool.policy.isSaturated
@@ -103,7 +106,7 @@ export class Balancer {
 
   readonly #responseMs: RouteCache.Load = (node) => {
     const load = this.#options.load(node)
-    // The connection's load, which includes other functions, breaks ties.
+    // Break ties by the total number of calls in flight to the peer, across all functions.
     return load < 0 || load >= suspectLoad ? load : ScalingPolicy.responseMs(this.#estimate(node)) + load / 1000
   }
 

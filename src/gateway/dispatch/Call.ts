@@ -30,11 +30,11 @@ export interface CallInfo {
   readonly origin?: string | undefined
   readonly base?: string | undefined
   readonly client?: string | undefined
-  /** During a rollout, the statistics key of the baseline or canary version. */
+  /** During a rollout, the key under which the call is counted for the baseline or canary version. */
   readonly counted?: string | undefined
   /** See `Hop.Request`. */
   readonly starts?: boolean | undefined
-  /** The canary nodes when the call arrived. `wantsCanary` is true if the call was assigned to them. */
+  /** The canary nodes at the time the call arrived. `wantsCanary` is true if the call was assigned to them. */
   readonly canaries?: Canaries | undefined
   readonly wantsCanary?: boolean | undefined
 }
@@ -72,7 +72,7 @@ export abstract class Call {
   offered = false
   /** The peer that the call was forwarded to. */
   node: string | undefined
-  /** That peer's load, which includes this call. */
+  /** The load report for the peer that received this call. Its `inflight` count includes the call. */
   report: ScalingPolicy.Report | undefined
   isOnCanary = false
   #owed = 0
@@ -111,14 +111,15 @@ export abstract class Call {
   /** Called when the call is assigned to a local instance. */
   accept(): void {}
 
-  /** Writes response data, and withholds flow control credit while the destination is full. */
+  /** Writes response data. While the destination's buffer is full, the data is not acknowledged, which slows down
+   * the sender. */
   deliver(chunk: Uint8Array): void {
     if (this.done) return
     if (this.data(chunk)) this.upstream?.consumed(chunk.length)
     else this.#owed += chunk.length
   }
 
-  /** Returns the withheld credit once the destination is writable again. */
+  /** Acknowledges outstanding response data once the destination is writable again, so that the sender resumes. */
   drained(): void {
     const owed = this.#owed
     this.#owed = 0
@@ -134,6 +135,6 @@ export abstract class Call {
   abstract finish(trailer: Uint8Array): void
   /** Responds with a platform error, or aborts the response if it has already started. */
   abstract fail(reason: CallError.Reason, detail: CallError.Detail): void
-  /** Returns the call to its entry node without running it. */
+  /** Tells the node that forwarded the call that this node will not run it. */
   abstract refuse(refusal: DispatchState.Refusal): void
 }

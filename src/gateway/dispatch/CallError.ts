@@ -94,7 +94,7 @@ export const status = (reason: Reason): number => kinds[reason].status
 export interface Detail {
   /** Must be safe to show to any client. */
   readonly message?: string | undefined
-  /** The nodes that a looping call passed through. */
+  /** The nodes that the call passed through, for `loop` errors. */
   readonly path?: ReadonlyArray<string> | undefined
   /** True if the request method is safe to repeat. */
   readonly idempotent?: boolean | undefined

@@ -16,7 +16,8 @@ export interface Canaries {
   /** Statistics keys for the baseline (`former`) and the canaries (`next`). */
   readonly former: string | undefined
   readonly next: string | undefined
-  /** Accumulated share in basis points. The canaries get a call each time it reaches 10,000. */
+  /** A counter that grows by the canaries' share, in basis points, on each call. Whenever it reaches 10,000, a call
+   * goes to the canaries. */
   owed: number
 }
 
@@ -46,7 +47,7 @@ export const make = (
   }
 }
 
-/** Decides whether a call goes to the canaries. After promotion, all cold starts do. */
+/** Decides whether a call goes to the canaries. After promotion, every call that needs a new instance goes to them. */
 export const takes = (self: Canaries, key: string | undefined, local: () => Local): boolean => {
   const { isPromoted, release, share } = self.config
   if (self.isHere) return false
@@ -63,8 +64,8 @@ const isOwed = (self: Canaries, share: number): boolean => {
   return true
 }
 
-/** Picks the less loaded of a version's top two canaries by rendezvous hash, which limits cold starts. `load`
- * returns -1 for an unavailable node. */
+/** Ranks the canaries by rendezvous hash and picks the less loaded of the top two. Using only two nodes per version
+ * limits cold starts. `load` returns -1 for an unavailable node. */
 export const pick = (
   { nodes }: Canaries,
   version: string,

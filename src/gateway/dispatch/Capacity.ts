@@ -1,4 +1,5 @@
-/** The gateway's side of placement: measures the node's load and holds its share of each function's `minInstances`. */
+/** Measures the node's load for placement decisions, and keeps the node's share of each function's `minInstances`
+ * running. */
 import * as Os from "node:os"
 import process from "node:process"
 import type * as Link from "../../functions/protocol/Link.ts"
@@ -16,7 +17,7 @@ export const measurePools = ({ now, pools }: Dispatcher): ReadonlyArray<Link.Poo
   [...pools.values()].filter(({ slots }) => slots.length > 0).map((pool) => {
     const { load: { queueMs, utilization }, manifest: { name, version }, queue, slots, usedAt } = pool
     const inflight = slots.reduce((sum, slot) => sum + slot.inflight, 0)
-    // Creating a pool also sets `usedAt`, but to a time before its instances started.
+    // Creating a pool also sets `usedAt`, so it indicates a call only if it was set after an instance started.
     const wasCalled = now() - usedAt < activeMs && slots.some(({ idleSince }) => idleSince <= usedAt)
     const isActive = inflight > 0 || wasCalled || pool.minimum > 0
     return { name, version, instances: slots.length, inflight, queued: queue.size, utilization, queueMs, isActive }
@@ -41,7 +42,7 @@ export class Capacity {
     const cores = Os.availableParallelism()
     const busy = pools.reduce((sum, pool) => sum + pool.instances * pool.utilization, 0)
     this.#hostCores ??= Os.cpus().length || cores
-    // Accounts for other programs when the host is oversubscribed.
+    // Reduce the spare capacity if the machine is overloaded, for example by other programs.
     const contention = Math.max(1, (Os.loadavg()[0] ?? 0) / this.#hostCores)
     return {
       spareCores: Math.max(cores / 10, cores - busy) / contention,
@@ -55,7 +56,7 @@ export class Capacity {
     }
   }
 
-  /** Applies reservations to the live versions. Call this without arguments when the catalog changes. */
+  /** Sets the minimum instance count of each live version. Call this without arguments when the catalog changes. */
   reserve(reserved: Link.NodeLoad["reserved"] = this.#reserved): void {
     if (reserved.length === 0 && this.#reserved.length === 0) return
     for (const pool of this.#dispatcher.pools.values()) pool.minimum = 0

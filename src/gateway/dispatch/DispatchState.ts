@@ -1,13 +1,14 @@
 /** The state machine that decides where a call runs. `Dispatcher` carries out its actions. PURE.
  *
- * A call prefers a warm local instance, unless a peer is clearly less loaded, and then a peer from the route cache.
- * Otherwise a lookup decides whether to forward it, start the version locally, or wait for another node's start. A
- * node at capacity asks a peer to start the version. Peers never forward a call again, so only a bug can reach the
- * hop limit.
+ * A call runs on a warm local instance unless a peer is clearly less loaded. The next choice is a peer from the
+ * route cache. Failing that, a lookup decides whether to forward the call, start the version locally, or wait for
+ * another node to start it. A node at capacity asks a peer to start the version. A forwarded call is never
+ * forwarded again, so exceeding the hop limit indicates a bug.
  *
  * A call is retried only if its body can be replayed and it is either idempotent or known not to have started.
  *
- * Invariants: F1 (every event produces an action, and forwards and lookups per call are bounded). */
+ * Invariants: F1 (every event produces an action, and each call has a limited number of forwarding attempts and
+ * lookups). */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as CallError from "./CallError.ts"
 
@@ -18,7 +19,8 @@ export const maxDepth = 16
 export const maxForwards = 4
 /** Maximum attempts on canary nodes before a call falls back to the baseline. */
 export const maxCanaryAttempts = 2
-/** Maximum lookups per call, excluding polls of another node's lease, which the call's deadline bounds. */
+/** Maximum lookups per call. Lookups made while another node is starting the version do not count, and continue
+ * until the call times out. */
 export const maxLookups = 3
 /** Maximum retries per call after losing an instance. */
 export const maxLosses = 2
@@ -41,7 +43,7 @@ export interface DispatchState {
   /** True if the call came directly from a client rather than from a peer. */
   readonly entry: boolean
   readonly idempotent: boolean
-  /** True if the entry node allows a cold start here. */
+  /** True if the node that forwarded the call allows this node to start an instance for it. */
   readonly starts: boolean
   /** True while the call should go to a canary node. */
   wantsCanary: boolean
@@ -91,11 +93,11 @@ export const isIdempotent = (method: string): boolean =>
 /** The state machine's view of local capacity and peers. */
 export interface RoutingView {
   readonly local: () => Local
-  /** Whether a call that no node can take may wait in the local queue. */
+  /** Whether a call may wait in the local queue when no node can run it immediately. */
   readonly canQueue?: () => boolean
   /** Picks a peer that would complete the call sooner than the local instances. */
   readonly offload?: () => Link.NodeRef | undefined
-  /** Picks a peer that is known to be warm. */
+  /** Picks a peer that is known to have a running instance. */
   readonly pick: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
   /** Picks any available peer, warm or not. */
   readonly pickAny: (tried: ReadonlyArray<string>) => Link.NodeRef | undefined
@@ -110,7 +112,8 @@ export type Action =
   | { readonly _tag: "Run" }
   /** Queue the call locally, starting another instance if needed. */
   | { readonly _tag: "Join" }
-  /** Start the version locally and queue the call. After repeated refusals, this happens without a lease. */
+  /** Start the version locally and queue the call. If peers have repeatedly refused the call, no start lease is
+   * required. */
   | { readonly _tag: "Start" }
   /** Look up warm nodes and, if `lease` is set, request a start lease. */
   | { readonly _tag: "Locate"; readonly lease: boolean }
@@ -118,7 +121,7 @@ export type Action =
   | { readonly _tag: "Wait" }
   /** Send the call to a peer. `starts` allows a cold start there. */
   | { readonly _tag: "Forward"; readonly node: Link.NodeRef; readonly starts: boolean }
-  /** Return the call to its entry node for a retry. */
+  /** Refuse the call, so that the node that forwarded it can retry elsewhere. */
   | { readonly _tag: "Refuse"; readonly refusal: Refusal }
   | { readonly _tag: "Fail"; readonly reason: CallError.Reason }
 
@@ -296,7 +299,7 @@ const onLocated = (self: DispatchState, lease: Link.Lease, routing: RoutingView)
   if (lease === "granted" && local === "none") return start
   self.awaiting = lease === "wait"
   if (self.awaiting) self.lookups = Math.max(0, self.lookups - 1)
-  // The lease holder may not know about its lease yet, so wait before trying it again.
+  // The node that was granted the lease may not have been notified yet, so wait before forwarding to it again.
   if (lease === "wait" && self.missed) {
     self.missed = false
     return wait
@@ -319,13 +322,13 @@ const onRefused = (self: DispatchState, event: Event & { readonly _tag: "Refused
   }
   if (event.refusal === "not-warm") {
     self.missed = true
-    // Reaching the lease holder too early does not count as an attempt.
+    // Do not count an attempt that reached the lease holder before it began starting the version.
     if (self.awaiting) self.forwards--
     return place(self, routing)
   }
   self.tried.push(event.node)
   const action = place(self, routing)
   if (action._tag !== "Locate" || event.refusal !== "busy") return action
-  // All known warm peers are busy, so scale out to this node.
+  // All peers known to run the version are busy, so try to run the call on this node.
   return fallBack(self, routing.local(), routing)
 }

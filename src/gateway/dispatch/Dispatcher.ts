@@ -20,7 +20,8 @@ export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
   readonly maxCalls: number
 }
 
-/** A longer gap between sweeps means that our own event loop stalled, so ping responses may be waiting unread. */
+/** If sweeps are further apart than this, the gateway's event loop has stalled, and ping responses may not have been
+ * read yet. */
 const lateMs = 120
 /** Queued calls move only to peers that can start them within about this time. */
 const shortQueueMs = 40
@@ -141,7 +142,7 @@ export class Dispatcher implements CallLifecycle {
     }
   }
 
-  /** Rejects calls that have waited too long for instances at their concurrency limit. */
+  /** Rejects queued calls that have waited too long because every instance is at its concurrency limit. */
   #shed(pool: Pool, now: number): void {
     for (const call of pool.findExpired(now)) {
       if (call.info.entry) this.fail(call, "concurrency")
@@ -149,7 +150,7 @@ export class Dispatcher implements CallLifecycle {
     }
   }
 
-  /** Marks versions that have left the catalog. Their instances stop once they are idle. */
+  /** Marks versions that were removed from the catalog. Their instances are stopped once idle. */
   retire(kept: Pick<ReadonlySet<string>, "has">): void {
     for (const [version, pool] of this.pools) pool.retired = !kept.has(version)
   }
@@ -199,7 +200,7 @@ export class Dispatcher implements CallLifecycle {
   }
 
   #refuse(call: Call, refusal: DispatchState.Refusal): void {
-    // A forwarded call can arrive before our own lease does, so wait for the pending lookup.
+    // A peer can forward a call before this node learns that it holds the start lease, so wait for the pending lookup.
     if (refusal === "not-warm" && call.pool.locating !== undefined) {
       call.pool.locating.push(call)
       return

@@ -36,7 +36,7 @@ export class Forwarder {
     this.#load = options.peers.load
   }
 
-  /** Creates a version's view of the peers. */
+  /** Creates the interface that a version's pool uses to select peers. */
   makePeers(version: string): Peers {
     const { now, peers, routes, self } = this.#options
     return {
@@ -174,14 +174,14 @@ export class Forwarder {
     this.#retry(call, { _tag: "Refused", node: node.id, refusal, replayable }, refusal === "failing")
   }
 
-  /** Retries the idempotent calls on an unresponsive peer. Others wait until it recovers or disconnects. */
+  /** Reroutes idempotent calls away from an unresponsive peer. Other calls wait until the peer recovers or
+   * disconnects. */
   rerouteFrom(node: string): void {
     this.#lifecycle.calls.forEach((call) => {
       if (call.node !== node || call.upstream === undefined || call.replied) return
       if (!call.dispatchState.idempotent || !call.replayable) return
       call.upstream.cancel()
-      // An overloaded machine is unresponsive too, so this does not count against a canary. Crashes are detected
-      // separately.
+      // The peer may just be overloaded, so do not count this as a canary error. Crashes are detected separately.
       this.#onPeerLost(call, { id: node }, { sent: true, isFault: false })
     })
   }
@@ -196,13 +196,14 @@ export class Forwarder {
     this.#retry(call, { _tag: "PeerLost", node, sent, replayable }, isFault ?? sent)
   }
 
-  /** Retries a call. A fault on a canary counts against it, even though the client never sees an error. */
+  /** Retries a call. If a canary caused the failure, records an error for the canaries even though the client may
+   * never see it. */
   #retry(call: Call, event: DispatchState.Event, isFault: boolean): void {
     const { arrivedAt, info: { canaries }, isOnCanary } = call
     this.#options.metrics.retried++
     this.#lifecycle.release(call)
     this.#lifecycle.step(call, event)
-    // If the retry ended the call, `settle` has already counted it.
+    // If the call failed instead of being retried, `settle` has already counted the error.
     if (!isFault || !isOnCanary || canaries?.next === undefined || call.done) return
     this.#options.metrics.functions.count(canaries.next, this.#options.now() - arrivedAt, true)
   }

@@ -11,7 +11,8 @@ interface Entry {
   readonly live: Link.Version | undefined
   /** The canary version during a rollout. */
   readonly next: Link.Version | undefined
-  /** Accumulated share in basis points. The canary gets a call each time it reaches 10,000. */
+  /** A counter that grows by the canary's share, in basis points, on each call. Whenever it reaches 10,000, a call
+   * goes to the canary. */
   owed: number
   readonly function: Link.Function
 }
@@ -43,7 +44,7 @@ export const update = (self: FunctionIndex, { functions, removed }: Omit<Link.Fu
 const byVersion = (each: Link.Function, version: string | undefined): Link.Version | undefined =>
   version === undefined ? undefined : each.manifests.find((manifest) => manifest.version === version)
 
-/** The selected version and, during a rollout, its statistics key. */
+/** The selected version and, during a rollout, the key under which its calls are counted. */
 export interface Chosen {
   readonly manifest: Link.Version
   readonly counted: string | undefined

@@ -1,4 +1,4 @@
-/** Runs calls on local instances, and supplies each `InstancePool` with bundles and capacity. */
+/** Runs calls on local instances. It also fetches bundles and frees up capacity on behalf of each `InstancePool`. */
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { LogThrottle } from "../../membership/LogThrottle.ts"
@@ -25,7 +25,7 @@ export interface Options {
 
 /** How long to wait after a stream error for the instance's exit reason. */
 const exitReasonMs = 200
-/** How long a cold start waits for another function to give up an instance. */
+/** How long a cold start waits for another function's instance to stop and free up capacity. */
 const reclaimMs = 2000
 
 export class LocalDispatch implements Owner<Call> {
@@ -84,7 +84,8 @@ export class LocalDispatch implements Owner<Call> {
     else call.body.attach(stream)
   }
 
-  /** Retries a blocked instance's unread idempotent calls. Others wait until it recovers or is killed. */
+  /** Retries the idempotent calls that a blocked instance has not read yet. Other calls wait until the instance
+   * recovers or is killed. */
   stuck(slot: Slot): void {
     this.#lifecycle.calls.forEach((call) => {
       const { idempotent, losses } = call.dispatchState
@@ -168,7 +169,8 @@ export class LocalDispatch implements Owner<Call> {
     }
   }
 
-  /** Takes an instance from the function that has scaled up the most, so that it cannot lock others out. */
+  /** Stops one instance of the busy function that has the most instances, so that no function can monopolize the
+   * node. */
   async #reclaim(): Promise<boolean> {
     const hot = [...this.#lifecycle.pools.values()].filter(({ policy }) => policy.isHot)
     const [largest] = hot.sort((a, b) => b.slots.length - a.slots.length)

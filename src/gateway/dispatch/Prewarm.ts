@@ -1,8 +1,9 @@
 /** Pre-warms this node's recently used functions on upgraded nodes once a release is promoted.
  *
- * Each node hashes to its own target, so a function that was warm on several nodes tends to remain so.
+ * The target is chosen by a hash that includes this node's ID, so a function that ran on several old nodes tends to
+ * start on several upgraded nodes.
  *
- * Invariants: M5 (one start at a time, and one per version and target). */
+ * Invariants: M5 (requests are sent one at a time, and only once per version and target). */
 import { hash } from "../../swim/TextHash.ts"
 import * as Hop from "../forward/Hop.ts"
 import type { PeerPool } from "../forward/PeerPool.ts"
@@ -28,7 +29,7 @@ export class Prewarm {
     this.#options = options
   }
 
-  /** Resolves when all requested starts have succeeded or failed. */
+  /** Resolves when all pre-warm requests have succeeded or failed. */
   get idle(): Promise<void> {
     return this.#last
   }

@@ -1,7 +1,7 @@
-/** An LRU cache of the nodes on which each function version is warm. PURE.
+/** An LRU cache of the nodes that have a running instance of each function version. PURE.
  *
- * Entries are hints. A node is evicted when it turns out to be cold, and an entry older than `freshMs` stays in use
- * while it is refreshed.
+ * Entries may be out of date. A node is removed when it turns out to have no instance, and an entry older than
+ * `freshMs` stays in use while it is being refreshed.
  *
  * Invariants: M5 (at most `capacity` versions with `maxNodes` nodes each). */
 import type * as Link from "../../functions/protocol/Link.ts"
@@ -48,7 +48,7 @@ export const nodes = (self: RouteCache, version: string): ReadonlyArray<Link.Nod
 export const add = (self: RouteCache, version: string, node: Link.NodeRef, now: number): void =>
   set(self, version, [node, ...nodes(self, version).filter(({ id }) => id !== node.id)], now)
 
-/** Removes a node that turned out to be cold. */
+/** Removes a node that turned out to have no instance of the version. */
 export const forget = (self: RouteCache, version: string, id: string): void => {
   const route = self.routes.get(version)
   if (route === undefined) return

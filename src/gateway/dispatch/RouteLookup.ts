@@ -1,4 +1,5 @@
-/** Looks up warm nodes and start leases through the control plane, and fills the route cache. Calls to the same version share a lookup. */
+/** Asks the control plane which nodes run a version, requests start leases, and fills the route cache. Concurrent
+ * calls to the same version share one lookup. */
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { ControlLink } from "../ControlLink.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
@@ -65,7 +66,7 @@ export class RouteLookup {
     if (RouteCache.isStale(this.#options.routes, version, now) && pool.locating === undefined) this.#refresh(pool)
   }
 
-  /** Looks for warm peers in the background, for a busy version that has only run locally. */
+  /** Searches in the background for peers that run a busy version, if the route cache lists none. */
   discover(pool: Pool, now: number): void {
     const { routes } = this.#options
     if (now - pool.discoveredAt < routes.freshMs || RouteCache.nodes(routes, pool.manifest.version).length > 0) return
@@ -92,15 +93,16 @@ export class RouteLookup {
         // The lookup timed out. Start locally unless another node is known to hold the lease.
         return done(now < pool.leasedUntil ? "wait" : "granted")
       }
-      // A slow grant usually means that the control plane reached no peer in time, as when all nodes make their first
-      // lookup at once. It should be connected by now, and one retry avoids a cold start on every node.
+      // If the lease was granted slowly, the control plane probably timed out while connecting to its peers. It should
+      // be connected by now, so retry once. Otherwise, nodes that make their first lookup at the same time would all
+      // start the version.
       if (response.lease === "granted" && lease && !again && now - sentAt >= doubtMs) {
         return this.#request(pool, lease, done, true)
       }
       if (response.lease === "wait") pool.leasedUntil = now + this.#options.leaseMs
       const nodes = response.nodes.filter((node) => node.id !== self)
-      // An empty result may only mean that no replica responded, so keep the cached routes. Stale ones are evicted on
-      // refusal.
+      // An empty result may just mean that no replica responded, so keep the cached routes. A stale route is removed
+      // when its node refuses a call.
       if (lease || nodes.length > 0) RouteCache.set(routes, version, nodes, now)
       done(response.lease)
     })

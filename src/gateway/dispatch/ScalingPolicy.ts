@@ -1,23 +1,24 @@
 /** Decides when a function version gains or loses instances, which node runs a call, and when to shed load. PURE.
  *
- * A pool grows only when its instances are busy and calls are waiting for them. Neither signal is enough alone: one
- * sequential client keeps an instance busy, and a burst queues briefly on an idle one. Thresholds are relative to
- * the cost of a call, so they hold for any call duration.
+ * A pool grows only when its instances are busy and calls are waiting for them. Neither signal is enough on its
+ * own: a single sequential client can keep an instance busy, and a short burst can queue calls on a mostly idle
+ * instance. Thresholds scale with the event loop time per call, so they work for both short and long calls.
  *
- * Invariants: M5 (each step is bounded, and no step is taken while an instance is starting). */
+ * Invariants: M5 (each scaling step is bounded, and no step is taken while an instance is starting). */
 import { hash } from "../../swim/TextHash.ts"
 
-/** A pool may grow above this utilization. */
+/** A pool may grow when its utilization exceeds this value. */
 const highUtilization = 0.7
-/** A pool shrinks only as far as keeps its utilization below this. The gap prevents oscillation. */
+/** A shrinking pool keeps enough instances to stay below this utilization. The gap between the two thresholds
+ * prevents oscillation. */
 const lowUtilization = 0.5
 const shrinkAfterMs = 15_000
-/** Cheaper calls are limited by the gateway, so more instances would not help. */
+/** For calls that take less time than this, the gateway is the bottleneck, so more instances would not help. */
 const minCostMs = 0.2
-/** Capacity grows by at most this multiple of itself per step. */
+/** Each scaling step adds at most this many times the current capacity. */
 const maxGrowth = 3
 const maxNewNodes = 8
-/** How long a queue may stay over its target before new calls are shed. */
+/** How long the expected queue time may exceed its target before new calls are rejected. */
 const burstMs = 1000
 /** Load reports older than this are ignored. */
 const staleMs = 1000
@@ -42,9 +43,9 @@ export interface Load {
 export interface Sample extends Omit<Load, "calls" | "saturated"> {
   readonly now: number
   readonly starting: number
-  /** The most instances that the node can run. */
+  /** The maximum number of instances of the version on this node. */
   readonly limit: number
-  /** True if calls are waiting because of the concurrency limit rather than for an event loop. */
+  /** True if calls are waiting because of the concurrency limit, not because the instances' event loops are busy. */
   readonly isCapped?: boolean
 }
 
@@ -61,7 +62,7 @@ export interface ScalingPolicy {
   demand: number
   peak: number
   peakSince: number
-  /** When the queue was last short. */
+  /** When the expected queue time was last within its target. */
   shortAt: number
   /** True while calls should be balanced across nodes. */
   isHot: boolean
@@ -89,13 +90,14 @@ const clamp = (value: number, min: number, max: number): number => Math.max(min,
 /** The longest that a call should wait under sustained load. */
 export const queueTargetMs = (costMs: number): number => Math.max(500, 10 * costMs)
 
-/** How many unstarted calls an instance may hold: enough to keep it busy, while the rest can still go elsewhere. */
+/** Returns how many calls may be waiting inside an instance. A small backlog keeps the instance busy, and leaves the
+ * remaining calls free to run elsewhere. */
 export const backlogLimit = (costMs: number): number =>
   costMs === 0 ? 8 : costMs >= 25 ? 1 : Math.max(2, Math.ceil(6 / costMs))
 
 type Queue = Pick<Load, "costMs" | "instances" | "waiting">
 
-/** The expected wait as a multiple of the target. */
+/** Returns the expected queue time divided by `queueTargetMs`. */
 const queueRatio = ({ costMs, instances, waiting }: Queue): number =>
   waiting * costMs / Math.max(1, instances) / queueTargetMs(costMs)
 
@@ -105,7 +107,7 @@ export const sheds = (self: ScalingPolicy, queue: Queue): boolean => self.isOver
 /** Records a sample. Returns the number of instances to start or, if negative, to stop. */
 export const observe = (self: ScalingPolicy, sample: Sample): number => {
   const { instances, limit, now, starting, utilization, waiting } = sample
-  // One busy sample says little about a long gap before it.
+  // Limit the weight of a busy sample after a long gap, because the pool may have been idle for most of that time.
   const elapsed = utilization > self.utilization ? Math.min(50, now - self.at) : now - self.at
   self.at = now
   self.utilization += (utilization - self.utilization) * (1 - Math.exp(-elapsed / 60))
@@ -125,7 +127,8 @@ export const observe = (self: ScalingPolicy, sample: Sample): number => {
   return starting > 0 ? 0 : clamp(limit - instances, 0, wanted)
 }
 
-/** Accumulates queueing delay while the instances are busy, and returns true once chance cannot explain it. */
+/** Accumulates queueing delay while the instances are busy. Returns true once the delay is too large to be a random
+ * spike. */
 const isPressed = (self: ScalingPolicy, { costMs, isCapped, now, waiting }: Sample, elapsed: number): boolean => {
   if (self.utilization < highUtilization || (costMs < minCostMs && isCapped !== true)) {
     self.delayMs = 0
@@ -133,12 +136,13 @@ const isPressed = (self: ScalingPolicy, { costMs, isCapped, now, waiting }: Samp
     return false
   }
   self.delayMs += waiting * elapsed
-  // Cheap calls look expensive until their code is optimized, so watch them for longer.
+  // Short calls run slowly until V8 has optimized their code, so wait longer before scaling up.
   const sustainMs = costMs < 1 && isCapped !== true ? 1000 : 60
   return waiting > 0 && self.delayMs >= clamp(50 * costMs, 300, 5000) && now - self.busySince >= sustainMs
 }
 
-/** Removes the instances that a whole period's peak demand did not need. The idle timeout stops the last one. */
+/** Returns the change in instance count that fits the peak demand of the last `shrinkAfterMs`. At least one instance
+ * is kept, and only the idle timeout stops it. */
 const shrink = (self: ScalingPolicy, { instances, now, starting }: Sample): number => {
   self.peak = Math.max(self.peak, self.demand)
   if (starting > 0) self.peakSince = now
@@ -153,7 +157,7 @@ const shrink = (self: ScalingPolicy, { instances, now, starting }: Sample): numb
 export const responseMs = ({ calls, costMs, instances }: Pick<Load, "calls" | "costMs" | "instances">): number =>
   Math.max(minCostMs, costMs) * Math.max(1, (calls + 1) / Math.max(1, instances))
 
-/** Whether a peer is enough faster than this node to pay for the hop. */
+/** Whether a peer would respond sooner than this node, even with the overhead of forwarding. */
 export const prefersPeer = (local: Load, peerMs: number): boolean =>
   local.calls >= local.instances && peerMs * 1.2 + minCostMs < responseMs(local)
 
@@ -163,7 +167,7 @@ export interface Report {
   at: number
   /** Calls that this gateway has in flight to the peer. */
   inflight: number
-  /** Calls that the peer had from other sources when it reported. */
+  /** The number of calls that the peer was handling for other sources at the time of its report. */
   others: number
 }
 
@@ -173,7 +177,8 @@ export const estimate = ({ at, inflight, load, others }: Report, typical: Load, 
     return { ...typical, calls: inflight, waiting: Math.max(0, inflight - typical.instances), saturated: false }
   }
   const costMs = load.costMs || typical.costMs
-  // Discount other calls as the report ages, or a peer that was once busy would never be tried again.
+  // Assume that the peer's other calls finish over time. Otherwise, a peer that was once busy would never be tried
+  // again.
   const drained = (now - at) * load.instances / Math.max(minCostMs, costMs) / 4
   return { ...load, costMs, calls: inflight + Math.max(0, others - drained) }
 }
@@ -188,5 +193,6 @@ export const nodesToAdd = (loads: ReadonlyArray<Load>, limit: number): number =>
   return clamp(Math.ceil(excess / limit), 0, Math.min(maxNewNodes, maxGrowth * loads.length))
 }
 
-/** Orders the nodes that a version spreads to, highest first. Gateways that scale out at once pick the same nodes. */
+/** Scores a node as a scale-out target, where higher is better. The score is deterministic, so all gateways pick the
+ * same nodes. */
 export const rank = (version: string, node: string): number => hash(`${node} ${version}`)

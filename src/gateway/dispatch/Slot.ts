@@ -1,8 +1,8 @@
 /** Tracks the load and responsiveness of one instance.
  *
- * A function may block its thread until it times out. To detect this, the pool pings a busy instance before sending
- * it another call. While that ping is unanswered, later calls are known to be unread. No pings are sent in the
- * background. */
+ * A function may block its thread until the call times out. To detect this, the pool pings a busy instance before
+ * sending it another call. As long as the ping is unanswered, the instance cannot have read any call sent after it.
+ * No pings are sent in the background. */
 import type * as Executor from "../../functions/protocol/Executor.ts"
 
 /** A busy instance that has been silent this long is pinged before its next call. */
@@ -29,9 +29,9 @@ export class Slot {
   /** True if a call timed out, so the instance must answer a ping or be killed. */
   doomed = false
   stuck = false
-  /** True if the instance gets no new calls, so that it can be stopped. */
+  /** True if the instance is being drained before it is stopped. */
   surplus = false
-  /** True once the blocked event loop has been logged. */
+  /** True once the gateway has logged that the instance's event loop is blocked. */
   noted = false
   /** True if the instance is being killed for not responding. */
   killed = false
@@ -60,7 +60,7 @@ export class Slot {
     return this.doomed && this.pingedAt !== 0 && this.#silence(now) >= deadMs
   }
 
-  /** Whether a call sent at this time is known to be unread. */
+  /** Whether the instance has definitely not read a call that was sent at `sentAt`. */
   ignored(sentAt: number): boolean {
     return this.pingedAt !== 0 && sentAt >= this.pingedAt
   }

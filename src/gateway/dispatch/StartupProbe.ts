@@ -31,7 +31,7 @@ export class StartupProbe {
   readonly #options: Options
   /** Maps each pending check to its version. */
   readonly #open = new Map<number, string>()
-  /** Starts in progress, keyed by version. */
+  /** Abort controllers for the instances that are starting, keyed by version. */
   readonly #starts = new Map<string, AbortController>()
   /** Checks waiting for a permit, in FIFO order. */
   readonly #waiting = new Map<number, (hasTurn: boolean) => void>()
@@ -101,8 +101,8 @@ export class StartupProbe {
       return { ...refused(reason, message), lines, tookMs: Math.round(dispatcher.now() - began) }
     }
     let started = await pool.warm(hooks)
-    // Retry once: another function may have crashed the shared process, or another deploy may have canceled the shared
-    // start.
+    // Retry once, because another function may have crashed the host process, or a concurrent deploy of the same
+    // version may have canceled the startup.
     if (Executor.isStartError(started) && retryableReasons.has(started.reason)) started = await pool.warm(hooks)
     if (this.#starts.get(manifest.version) === ending) this.#starts.delete(manifest.version)
     if (Executor.isStartError(started)) return failed(started.reason, started.message)

@@ -18,14 +18,16 @@ export interface Request {
   readonly hops: number
   /** The nodes that the call has passed through, in order. */
   readonly path: ReadonlyArray<string>
-  /** True if the body is too large to replay. The sender withholds it until it receives the `accepted` head. The
-   * real response head then starts the response data, prefixed with its length (u32, big-endian). */
+  /** True if the body is too large to replay. The sender withholds the body until it receives the `accepted` head.
+   * The function's response head is then sent at the start of the response data, prefixed with its length (u32,
+   * big-endian). */
   readonly large: boolean
   /** See `Executor.CallHead`. Not sent by 0.1.0 nodes. */
   readonly origin?: string | undefined
   readonly base?: string | undefined
   readonly client?: string | undefined
-  /** Allows the receiver to cold start the version. 0.1.0 nodes ignore this and refuse the call. */
+  /** Allows the receiver to start an instance for this call. Nodes on 0.1.0 ignore this field and refuse the call if
+   * they have no instance. */
   readonly starts?: boolean | undefined
 }
 
@@ -69,7 +71,7 @@ const copiedUpTo = 4096
 
 const written = (end: number): Uint8Array => end <= copiedUpTo ? scratch.subarray(0, end) : scratch.slice(0, end)
 
-/** Encodes a request head. The next encode may overwrite the result, so copy it if you keep it. */
+/** Encodes a request head into a shared buffer. Copy the result if you need it after the next head is encoded. */
 export const encodeRequest = (request: Request): Uint8Array => written(write(JSON.stringify(request), 0))
 
 const parse = (bytes: Uint8Array): Readonly<Record<string, unknown>> | undefined => {
@@ -127,7 +129,8 @@ const readReplyHead = (read: unknown): ReplyHead | undefined => {
   return isPairs(headers) ? { status, headers } : undefined
 }
 
-/** Wraps an instance's raw response head with execution details. The next encode may overwrite the result. */
+/** Wraps an instance's raw response head with execution details. The result is valid only until the next head is
+ * encoded. */
 export const encodeReply = (told: ExecutionInfo, replyHead: Uint8Array, load?: Load): Uint8Array => {
   const start = write(`{"told":${JSON.stringify(told)},${load === undefined ? "" : encodeLoad(load)}"reply":`, 0)
   const end = start + replyHead.length
@@ -141,7 +144,8 @@ export const encodeReply = (told: ExecutionInfo, replyHead: Uint8Array, load?: L
   return written(end + 1)
 }
 
-/** Uses integers because they convert to text much faster. Nodes before 0.3.0 neither send nor read this field. */
+/** Encodes the load as integers, which convert to text much faster than fractions. Nodes before 0.3.0 neither send
+ * nor read this field. */
 const encodeLoad = ({ calls, costMs, instances, saturated, utilization, waiting }: Load): string => {
   const [micros, percent] = [Math.round(costMs * 1000), Math.round(utilization * 100)]
   return `"load":[${instances},${calls},${waiting},${micros},${percent},${Number(saturated)}],`
@@ -174,8 +178,8 @@ export const leaving = encoder.encode("{\"leaving\":true}")
 
 export const isLeaving = (bytes: Uint8Array): boolean => parse(bytes)?.["leaving"] === true
 
-/** A control message asking a peer to pre-warm a version. The stream ends when the start finishes. 0.2.0 nodes
- * ignore `count` and start one instance, and 0.1.0 nodes respond with an error. */
+/** Encodes a request for a peer to pre-warm a version. The peer ends the stream once the version has started. Nodes
+ * on 0.2.0 ignore `count` and start one instance, and nodes on 0.1.0 respond with an error. */
 export const encodePrewarm = (version: string, count?: number): Uint8Array =>
   encoder.encode(JSON.stringify({ warm: version, count }))
 
@@ -184,7 +188,7 @@ export const decodePrewarm = (bytes: Uint8Array): { readonly version: string; re
   return isText(warm, 128) ? { version: warm, count: isCount(count) ? count : 1 } : undefined
 }
 
-/** Tells the sender of a large call to send its body. */
+/** Tells the forwarding node to send the large request body that it has withheld. */
 export const accepted = encoder.encode("{\"accepted\":true}")
 
 /** Prefixes a head with its length so that it can be sent as data. */

@@ -1,19 +1,20 @@
 /** Detects an unresponsive peer on a data connection. PURE.
  *
- * Any received data proves liveness, and gateways answer pings even when their functions are slow. Pings are sent
- * only while calls are in flight and the connection is quiet. A peer that misses one becomes doubtful and then
- * silent, with timeouts that adapt to its round-trip time. Timestamps come from `ActiveClock`, which excludes local
- * event loop stalls. */
+ * Any received data proves that the peer is alive, and gateways answer pings even when their functions are slow.
+ * Pings are sent only while calls are in flight and no data is arriving. If a pong is late, new calls are first
+ * queued and then rerouted. The timeouts adapt to the peer's round-trip time. Timestamps come from `ActiveClock`,
+ * which excludes local event loop stalls. */
 
 /** How long a connection with calls in flight may be quiet before it is pinged. */
 export const quietMs = 30
 /** Maximum ping interval during long calls. */
 export const longestQuietMs = 1000
-/** When a pong is this overdue, new calls are queued. */
+/** When a pong is overdue by this long, new calls are queued. */
 export const doubtMs = 20
-/** When a pong is this overdue, calls are sent to other nodes. */
+/** When a pong is overdue by this long, calls are sent to other nodes. */
 export const silentMs = 70
-/** The expected response time before the first sample. It allows for the round trips of connecting. */
+/** The round-trip time to assume until it has been measured. It includes the time needed to establish the
+ * connection. */
 export const firstMs = 230
 /** Upper bound on the expected response time. */
 export const slowestMs = 1000
@@ -23,11 +24,12 @@ export const lostMs = 10_000
 export interface PeerLiveness {
   /** When data was last received. */
   heardAt: number
-  /** When the first call after `heardAt` was sent. Older than `heardAt` if there has been none. */
+  /** When the first call after `heardAt` was sent. If no call has been sent since then, this is no later than
+   * `heardAt`. */
   calledAt: number
   /** When the pending ping was sent. */
   pingedAt: number | undefined
-  /** Quiet time before the next ping. */
+  /** How long the connection may go without receiving data before the next ping, in milliseconds. */
   pause: number
   silent: boolean
   /** Smoothed round-trip time, as in TCP (RFC 6298). Undefined before the first sample. */

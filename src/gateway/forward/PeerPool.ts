@@ -18,7 +18,7 @@ import * as PeerLiveness from "./PeerLiveness.ts"
 export const maxWaiting = 1024
 /** A load penalty that makes suspect or slow peers the last choice. */
 export const suspectLoad = 1e6
-/** A local event loop stall counts as at most this much peer silence. */
+/** A stall in the local event loop counts toward a peer's ping timeout by at most this much. */
 const pauseMs = 30
 
 export interface Options {
@@ -57,7 +57,7 @@ class Peer {
   readonly retired = new Set<DataSocket.DataSocket>()
   waiting: Array<Waiting> = []
   liveness: PeerLiveness.PeerLiveness
-  /** The boot ID under which the peer announced that it is leaving. */
+  /** The peer's boot ID at the time it announced that it was leaving. */
   leaving: number | undefined
 
   constructor(member: Link.Member, now: number) {
@@ -71,7 +71,7 @@ export class PeerPool {
   readonly #peers = new Map<string, Peer>()
   readonly #logThrottle = new LogThrottle()
   readonly #clock = new PeerLiveness.ActiveClock(pauseMs)
-  /** When set, idle peers are pinged before use, so that no call is sent to one that has just stopped. */
+  /** When set, idle peers are pinged before use, so that no call is sent to a peer that has just stopped. */
   pingsIdlePeers = false
   #closed = false
 
@@ -173,7 +173,8 @@ export class PeerPool {
     else if (connection.ready && liveness.pingedAt === undefined) this.#ping(peer, connection, at)
   }
 
-  /** Stops sending calls to a leaving peer. `confirm` runs once it has received those already sent. */
+  /** Stops sending calls to a peer that is leaving. `confirm` runs once the peer has received every call that was
+   * already sent. */
   leave({ bootId, id }: Link.NodeRef, confirm: () => void): void {
     const peer = this.#peers.get(id)
     if (peer === undefined) return confirm()

@@ -24,7 +24,7 @@ export interface Request {
   readonly peer: string
 }
 
-/** Caches origins by host, since nearly all calls use the same few. */
+/** Caches origins by host, since nearly all calls use the same few hosts. */
 const origins = { http: new Map<string, string>(), https: new Map<string, string>() }
 const maxOrigins = 64
 
@@ -100,7 +100,7 @@ export const of = (request: Request, trust: Trust): Caller | undefined => {
   let proxies = 0
   while (proxies < chain.for.length && trust.proxy(client)) {
     const named = addressOf(chain.for[chain.for.length - 1 - proxies] ?? "")
-    // A proxy may obfuscate its client (RFC 7239 6.3), in which case earlier entries cannot be trusted.
+    // A proxy may hide its client's address (RFC 7239 6.3), in which case earlier entries cannot be trusted.
     if (!/^[\d.]+$|^[\dA-Fa-f:.%]*:[\dA-Fa-f:.%]*$/.test(named)) break
     client = named
     proxies++

@@ -10,7 +10,7 @@ import * as CallError from "../dispatch/CallError.ts"
 import * as Caller from "./Caller.ts"
 import type { ClientConnection, Exchange, ResponseSink } from "./Exchange.ts"
 
-/** Limits on draining an unread body to keep the connection alive. */
+/** Size and time limits for discarding an unread request body so that the connection can be reused. */
 export const restBytes = 1024 * 1024
 const restMs = 30_000
 /** Limits on draining input after our side has closed: total size, total time and idle time. */
@@ -21,7 +21,8 @@ const pollMs = 1000
 
 /** Delays between probes of a half-closed client. */
 const probeDelaysMs = [100, 150, 750, 4000, 15_000, 60_000] as const
-/** HTTP/1.0 has no interim responses to probe with, so a half-closed client is dropped after this long. */
+/** A half-closed HTTP/1.0 connection is closed after this long. It cannot be probed, because HTTP/1.0 has no 1xx
+ * responses. */
 const halfCloseTimeoutMs = 5000
 
 interface Refusal {
@@ -72,7 +73,8 @@ export class Connection implements ClientConnection {
   readonly #options: Options
   /** True after a parse error, which makes the remaining input unusable. */
   broken = false
-  /** True if the connection exceeds the limit. It is closed after its first request is rejected. */
+  /** True if this connection was accepted beyond the connection limit. Its first request is rejected, and it is then
+   * closed. */
   surplus = false
   #lingering = false
   #idleSince = Infinity
@@ -142,7 +144,8 @@ export class Connection implements ClientConnection {
     else answer.once("finish", then)
   }
 
-  /** Switches to a lingering close. By default, Node.js closes both directions at once. */
+  /** Makes the socket keep reading input after the response has been sent. By default, Node.js closes both
+   * directions at once. */
   #close(): void {
     this.#options.socket.destroySoon = () => this.#linger()
   }
@@ -179,7 +182,8 @@ export class Connection implements ClientConnection {
     return closes
   }
 
-  /** Closes our side, then drains input until the client disconnects or reaches a limit. */
+  /** Closes the sending side of the socket, then discards input until the client disconnects or a size or time limit
+   * is reached. */
   #linger(): void {
     const { socket } = this.#options
     if (this.#lingering) return

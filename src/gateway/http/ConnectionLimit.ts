@@ -137,7 +137,8 @@ export class ConnectionLimit {
     else client.surplus = true
   }
 
-  /** Evicts the longest-idle connections, plus a few extra to amortize the scan. */
+  /** Closes the connections that have been idle the longest. It closes a few more than necessary, so that scans are
+   * less frequent. */
   #evictIdle(): void {
     const now = this.#options.now()
     if (now < this.#nextScanAt) return

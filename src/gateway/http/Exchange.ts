@@ -17,7 +17,7 @@ export class Response extends NodeHttp.ServerResponse {
     return this
   }
 
-  /** Node.js does not emit `close` for a pipelined response that is still queued. */
+  /** Also emits `close` for a pipelined response that is still queued, which Node.js does not do. */
   override destroy(error?: Error): this {
     const queued = this.socket === null && !this.destroyed && !this.writableFinished
     super.destroy(error)
@@ -179,7 +179,8 @@ export class Exchange<A extends ResponseSink = Response> {
     if (request.headers.expect !== undefined && request.httpVersionMinor > 0) response.writeContinue?.()
   }
 
-  /** Buffers the body and passes it to `then`, as undefined if it is empty. Responds with 413 if it exceeds `limit`. */
+  /** Buffers the body and passes it to `then`. An empty body is passed as undefined. Responds with 413 if the body
+   * exceeds `limit`. */
   readBody(limit: number, then: (body: Uint8Array | undefined) => void): void {
     const { request } = this
     const chunks: Array<Uint8Array> = []

@@ -17,9 +17,9 @@ export interface PlainRequest {
   readonly bodyLength: number
 }
 
-/** Excludes fragments and characters that must be percent-encoded. */
+/** Matches the request line, unless the URL has a fragment or characters that must be percent-encoded. */
 const firstLine = /^(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (\/function\/[\w!$%&'()*+,\-./:;=?@~]*) HTTP\/1\.1\r\n/
-/** Names must start with a letter, because objects reorder numeric keys. */
+/** Matches a header line. The name must start with a letter, because JavaScript objects reorder numeric keys. */
 const field = /([A-Za-z][A-Za-z0-9-]*):[ \t]*([!-~\x80-\xff](?:[\t -~\x80-\xff]*[!-~\x80-\xff])?)[ \t]*\r\n/y
 
 /** Headers that affect framing or that `node:http` treats specially. */

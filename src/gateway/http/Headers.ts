@@ -109,7 +109,8 @@ export const reply = (pairs: ReadonlyArray<readonly [string, string]>, into: Arr
     }
     if (hopByHop.has(lower) || isOurs(lower) || own?.has(lower) === true) continue
     if (lower === "service-worker-allowed" && !isOwnScope(value)) continue
-    // The fast path skips validation for the gateway's own spelling, `Server-Timing`.
+    // Lowercase this name so that its value is validated. The fast path assumes that `Server-Timing` comes from the
+    // gateway.
     into.push(lower === "server-timing" ? lower : name, value)
   }
   return { length }

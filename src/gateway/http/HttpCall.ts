@@ -134,7 +134,7 @@ export class HttpCall extends Call.Call {
     const length = whole?.length ?? 0
     if (!this.#sendHead(length, Hop.decodeTrailer(trailer))) return
     if (whole === undefined || length === 0) response.end()
-    // A string is concatenated with the head, which is cheaper than a vectored write.
+    // A string body is sent in the same write as the headers, which is cheaper than writing two buffers.
     else if (length <= joinedBytes) response.end(latin1(whole), "latin1")
     else response.end(whole)
   }
@@ -154,7 +154,8 @@ export class HttpCall extends Call.Call {
       return this.#driver.settle(this, "ok")
     }
     response.on("drain", drained)
-    // These chunks were credited when they were buffered, and total at most one window.
+    // Ignore backpressure here. These chunks have already been acknowledged, and they total at most one flow control
+    // window.
     for (const chunk of held) this.#write(chunk)
     // Flush the head as Latin-1, because `flushHeaders` would encode it as UTF-8.
     if (held.length === 0) response.write("", "latin1")

@@ -12,7 +12,8 @@ import * as Headers from "./Headers.ts"
 const headMs = 60_000
 /** Idle time before TCP keepalive probes start. */
 const probeMs = 60_000
-/** Exceeds the idle timeout of common load balancers, so that they close the connection first. */
+/** The idle connection timeout. It is longer than that of common load balancers, so that the load balancer closes
+ * the connection first. */
 export const keepAliveMs = 620_000
 /** The keep-alive timeout advertised to clients. It is short so that they stop reusing a connection before a
  * draining node closes it. */
@@ -87,7 +88,8 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
   const server: Server = NodeHttp.createServer<typeof Http.IncomingMessage, typeof Exchange.Response>({
     ServerResponse: Exchange.Response,
     ...connections,
-    // This would cost two timers per request. `ConnectionLimit` closes idle connections instead.
+    // Node's keep-alive timeout would create two timers per request, so `ConnectionLimit` closes idle connections
+    // instead.
     keepAliveTimeout: 0,
     headersTimeout: headMs,
     requestTimeout: 0,

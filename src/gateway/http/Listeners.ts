@@ -1,6 +1,6 @@
-/** Manages the gateway's listening sockets: its own, and one inherited from the process that it replaces.
+/** Manages the gateway's own listening socket and, after an upgrade, the socket inherited from the previous process.
  *
- * During an upgrade, both processes share one accept queue, so the handover loses no connections. */
+ * During an upgrade, both processes share one accept queue, so no connections are lost in the handover. */
 import * as Net from "node:net"
 import * as SystemError from "../../os/SystemError.ts"
 import * as HttpServer from "./HttpServer.ts"
@@ -107,7 +107,8 @@ export class Listeners {
     return listen(this.#options.server, "http", http)
   }
 
-  /** Starts accepting on an inherited socket as well. Idempotent. Rejects with `ListenError`. */
+  /** Starts accepting connections on an inherited socket as well. Safe to call more than once. Rejects with
+   * `ListenError` on failure. */
   take(descriptor: number): Promise<Listener> {
     if (this.#taken?.descriptor !== descriptor) this.#taken = { descriptor, address: this.#take(descriptor) }
     return this.#taken.address
@@ -128,14 +129,15 @@ export class Listeners {
     }
   }
 
-  /** Leaves new connections to the other process on the shared socket. */
+  /** Stops accepting connections on the shared socket, so that the other process receives them all. */
   yield(): void {
     this.isShared = this.isYielded = true
     this.stop()
   }
 
-  /** Stops accepting clients but keeps their connections. The `close` of `node:http` would drop idle ones even if a
-   * request is in transit. After `take`, the node's original listener stays open for local functions. */
+  /** Stops accepting new connections but keeps existing connections open. `http.Server.close` would drop idle
+   * connections even if a request were in transit. After `take`, the node's original listener stays open for local
+   * functions. */
   stop(): void {
     if (this.#serving.listening) Net.Server.prototype.close.call(this.#serving)
   }

@@ -1,4 +1,4 @@
-/** Caches parsed response heads, since a function usually returns the same few. PURE.
+/** Caches parsed response heads, since most of a function's responses have the same status and headers. PURE.
  *
  * Invariants: M5 (at most `maxKnown` heads of `maxBytes` each). */
 import * as Hop from "../forward/Hop.ts"

@@ -11,7 +11,8 @@ const maxKnown = 1000
 
 const familyOf = (address: string): "ipv4" | "ipv6" => address.includes(":") ? "ipv6" : "ipv4"
 
-/** By default, trusts loopback proxies but not their forwarded host, which many pass through unchecked. */
+/** By default, loopback proxies are trusted, but the host that they forward is not, because many proxies pass that
+ * header on unchecked. */
 export const trust = (trusted: Trusted | undefined): Caller.Trust => {
   const list = new Net.BlockList()
   const trustsLoopback = trusted?.includes("loopback") ?? true

@@ -63,7 +63,7 @@ export class CallTracing implements Tracing {
   rejected(request: Rejection): void {
     const { arrivedAt: at, callId, method, reason, traceparent } = request
     const parent = parentOf(traceparent)
-    // The client chose the function name, so it stays out of the span name.
+    // Omit the function name from the span name, because a client could send any number of distinct names.
     const span = this.#begin({
       name: verbOf(method),
       kind: "server",

@@ -13,7 +13,8 @@ import type { Telemetry } from "./Telemetry.ts"
 
 /** How often metrics are sampled. */
 const sampleMs = 1000
-/** Series stay registered after their function is removed, so per-function series stop being added at this count. */
+/** No more per-function series are added once this many series exist, because a series stays registered after its
+ * function is removed. */
 const maxSeries = 4096
 /** Limits how long the final flush can delay shutdown. */
 const flushTimeout = "1 second"
