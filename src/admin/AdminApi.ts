@@ -55,7 +55,8 @@ const error = [
   refused(503)
 ] as const
 
-/** `limit` enables pagination. `after` takes the previous page's `x-shoal-next` header. */
+/** Pagination parameters: `limit` is the page size, and `after` is the value of the previous page's `x-shoal-next`
+ * header. */
 const query = { limit: Schema.optionalKey(Schema.Finite), after: Schema.optionalKey(Schema.String) }
 const paged = <S extends Schema.Top>(item: S) =>
   HttpApiSchema.WithHeaders(Schema.Array(item), { "x-shoal-next": Schema.optionalKey(Schema.String) })
@@ -286,7 +287,7 @@ export class Api
 
 /** Returns the OpenAPI 3.1 document that nodes serve at `/system/openapi.json`. */
 export const document = (): OpenApi.OpenAPISpec => {
-  // Named schemas give generated clients one model per shape instead of one per use.
+  // Name the schemas so that client generators emit each type once, instead of once for every endpoint that uses it.
   const names = new Map(
     Object.entries<unknown>(Schemas).flatMap(([name, shape]) =>
       Schema.isSchema(shape) ? [[shape.ast, name] as const] : []

@@ -7,18 +7,19 @@ import type { Starter } from "../functions/StartupCheck.ts"
 
 export interface Request {
   readonly method: string
-  /** Excludes the query string. */
+  /** The request path, without the query string. */
   readonly path: string
   readonly query: string
   readonly body: Uint8Array | undefined
-  /** Echoed in error responses. */
+  /** The call ID to include in error responses. */
   readonly callId?: string | undefined
 }
 
 export interface Reply {
   readonly status: number
   readonly contentType: string
-  /** A stream is sent with backpressure and interrupted if the client disconnects. A defect aborts the response. */
+  /** A streamed body is sent with backpressure and interrupted if the client disconnects. If the stream dies with a
+   * defect, the response is aborted. */
   readonly body: Uint8Array | Stream.Stream<Uint8Array>
   readonly headers?: Readonly<Record<string, string>> | undefined
   /** The allowed methods, for a 405 response. */

@@ -1,6 +1,7 @@
 /** Routes admin requests to handlers, using the methods and paths that `AdminApi` declares.
  *
- * `HttpApiBuilder` is not used because handlers validate their own input: clients rely on the JSON errors and on 405 responses. */
+ * `HttpApiBuilder` is not used, because clients rely on Shoal's own JSON error format and on 405 responses. Each
+ * handler validates its own input. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as HttpApi from "effect/http-api/HttpApi"
@@ -39,7 +40,7 @@ type Failure =
   | KeysUnready
 
 export interface RouteRequest extends Request {
-  /** Path parameters. Those that the path does not have are empty. */
+  /** Path parameters. A parameter that the route does not declare is an empty string. */
   readonly params: Readonly<Record<"name" | "version" | "digest", string>>
   readonly starter: Starter | undefined
 }
@@ -49,7 +50,7 @@ type Handler<R> = (request: RouteRequest) => Effect.Effect<Reply, Failure, R>
 /** Handlers keyed by `group.endpoint`. An endpoint without a handler is not served. */
 export type Handlers<R = never> = Partial<Record<Endpoint | "openApi" | "metrics", Handler<R> | undefined>>
 
-/** The routes that every server has. */
+/** The routes that both nodes and agents serve. */
 export const common: Handlers = {
   openApi: () => AdminError.json(200, document()),
   metrics: () =>
@@ -66,7 +67,7 @@ const compilePath = (path: string): RegExp => {
 }
 
 const buildRoutes = <R>(handlers: Readonly<Record<string, Handler<R> | undefined>>, fallback?: Handler<R>) => {
-  // These two are not part of the OpenAPI document.
+  // These two endpoints are not part of the OpenAPI document.
   const endpoints = [
     { id: "openApi", method: "GET", path: "/system/openapi.json" },
     { id: "metrics", method: "GET", path: "/metrics" }
@@ -131,7 +132,7 @@ export const make = Effect.fnUntraced(
   }
 )
 
-/** Responds with the page that `query` selects, or with the whole list if it has no `limit`. */
+/** Responds with the page that `query` selects, or with the whole list if the query has no `limit`. */
 export const paginate = Effect.fnUntraced(function*<A>(
   query: string,
   items: ReadonlyArray<A>,

@@ -31,7 +31,8 @@ export interface Options {
 const DeployBody = Schema.fromJsonString(Schemas.Deploy)
 const RemoveBody = Schema.fromJsonString(Schemas.Remove)
 
-/** Validates the requested rollout. Returns undefined if there is none, or no baseline to compare the canary with. */
+/** Validates the requested rollout. Returns undefined if no rollout was requested or the function has no live
+ * version to use as the baseline. */
 const prepareRollout = Effect.fnUntraced(function*(
   { alias, rollout, service }: typeof Schemas.Deploy.Type,
   { rollouts }: Options

@@ -14,9 +14,9 @@ import * as Schemas from "./GossipSchemas.ts"
 
 type Member = Membership["Service"]
 
-/** Larger bodies are not parsed, because parsing would delay gossip. */
+/** Larger request bodies are rejected, because parsing them would block the thread that runs gossip. */
 export const maxBodyBytes = 64 * 1024
-/** The same limits as for `--tag`. */
+/** Tags set through the API have the same limits as tags set with `--tag`. */
 const maxTagBytes = 256
 const tagName = /^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$/
 
@@ -47,7 +47,8 @@ const readJoin = reader(Schemas.Join, `{ "addresses": ["127.0.0.1:7946"] }`)
 const toLines = (values: ReadonlyArray<unknown>): Uint8Array =>
   utf8.encode(values.map((value) => `${JSON.stringify(value)}\n`).join(""))
 
-/** Blank lines keep the connection open and reveal clients that have disconnected. */
+/** Streams values as newline-delimited JSON. Blank lines are sent periodically to keep the connection open and to
+ * detect disconnected clients. */
 const ndjson = <A>(values: Stream.Stream<A>): Effect.Effect<Reply> =>
   Effect.succeed({
     status: 200,
@@ -88,7 +89,7 @@ const ask = Effect.fnUntraced(function*(member: Member, request: Request): Effec
     Fanout.prepare(member, { ...query, payload, timeout }, Effect.succeed),
     ({ message, reason }) => reason === "no-match" ? noMatch(message) : tooLarge(message)
   )
-  // As a stream, a slow query does not occupy one of the few slots for admin requests.
+  // The response is streamed so that a slow query does not count toward the limit on concurrent admin requests.
   const body = Stream.fromEffect(Effect.map(run, (results) => toLines([results])))
   return { status: 200, contentType: "application/json", body }
 })
@@ -123,7 +124,7 @@ export const make = (member: Member): Handlers => ({
   "gossip.events": ({ query }) => {
     const names = new URLSearchParams(query).getAll("name")
     if (!names.every(Feed.isValidName)) return Effect.fail(badRequest(Feed.nameRule))
-    // Aborting the response tells a slow client that it has missed events.
+    // If the client falls too far behind, abort the response so that the client knows it has missed events.
     const events = Stream.orDie(Feed.read(member, names.length === 0 ? [Feed.anyName] : names))
     return ndjson(Stream.map(events, ({ name, origin, payload }) => ({ name, origin, payload })))
   },

@@ -4,7 +4,7 @@ import * as Schema from "effect/Schema"
 const Texts = Schema.Record(Schema.String, Schema.String)
 const Names = Schema.Array(Schema.String)
 
-/** The default payload is an empty string. */
+/** A request to send an event. `payload` defaults to an empty string. */
 export const Publish = Schema.Struct({ name: Schema.String, payload: Schema.optionalKey(Schema.Json) })
 export const Published = Schema.Struct({ name: Schema.String })
 export const UserEvent = Schema.Struct({ name: Schema.String, origin: Schema.String, payload: Schema.Json })
@@ -28,7 +28,8 @@ export const Tags = Schema.Struct({ tags: Texts })
 
 export const Join = Schema.Struct({ addresses: Schema.NonEmptyArray(Schema.String) })
 
-/** A `snapshot` lists every member and replaces the client's state. Other events have one member. */
+/** A membership change. A `snapshot` event contains the complete member list. Other events contain only the member
+ * that changed. */
 export const Change = Schema.Struct({
   event: Schema.String,
   members: Schema.Array(

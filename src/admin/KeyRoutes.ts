@@ -27,7 +27,7 @@ const applyStep = Effect.fnUntraced(function*(keys: KeysService, step: Step) {
 })
 
 const installKey = Effect.fnUntraced(function*(keys: KeysService, body: Uint8Array | undefined) {
-  // The schema's message could quote the key.
+  // Discard the validation error, which could contain the key.
   const decoded = yield* Effect.mapError(
     decodeBody(KeyBody, body, ""),
     () => badRequest(`expected JSON such as { "key": "BASE64" }`)

@@ -29,7 +29,7 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.
   const replication = yield* catalog.redundancy
   const body: Schemas.Status = {
     self,
-    // A reign outlasts a failed master until the next election, and there is no master in between.
+    // The view keeps a failed master's reign until the next election, so `master` is reported as null in the meantime.
     reign: reign === undefined ? null : { epoch: reign.epoch, master: ClusterView.master(view)?.id ?? null },
     role,
     replicas,
@@ -49,7 +49,7 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.
 const maxRollouts = 100
 
 interface RuntimeState {
-  /** Keyed by version. */
+  /** The nodes that have a running instance, keyed by version. */
   readonly warm: ReadonlyMap<string, Warm>
   /** Rollouts in progress, keyed by function name. */
   readonly releases: ReadonlyMap<string, RolloutState.RolloutState>

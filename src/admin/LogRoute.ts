@@ -52,7 +52,8 @@ export const parse = (query: string, now: number): Result.Result<Query, string> 
 
 /** The number of events to encode before yielding to the event loop. */
 const batchSize = 256
-/** A disconnected client is only detected on a write, so followed streams send blank lines. */
+/** How often to send a blank line in follow mode. A disconnected client can only be detected by writing to its
+ * connection. */
 const keepAliveInterval = "15 seconds"
 
 /** Clients that follow the same log share event batches, so each batch is encoded once. */
@@ -87,7 +88,8 @@ const reply = Effect.fnUntraced(function*(logs: Logs["Service"], query: string) 
   const last = events.filter(({ event }) => event === "line").length - tail
   let lines = 0
   const shown = last <= 0 ? events : events.filter(({ event }) => event !== "line" || ++lines > last)
-  // Release the history as it is sent, because a client may stay connected for days.
+  // Remove past events from the array as they are sent. Otherwise they would stay in memory until the client
+  // disconnects.
   const history = Stream.fromPull(Effect.succeed(Effect.suspend(() => {
     const piece = shown.splice(0, batchSize)
     return piece.length === 0 ? Cause.done() : Effect.succeed([piece] as const)

@@ -17,7 +17,7 @@ export interface Options {
   /** Makes the node leave the cluster and stop. */
   readonly leave: Effect.Effect<void>
   readonly membership?: Pick<Membership["Service"], "forget">
-  /** Supplies the tags of all members, since the view lacks those of agents. */
+  /** Used to look up the tags of agents, which the cluster view does not include. */
   readonly gossip?: Membership["Service"]
 }
 

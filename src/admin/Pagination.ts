@@ -11,7 +11,7 @@ export interface Page<A> {
   readonly next: string | undefined
 }
 
-/** Carries the URL-encoded cursor for the next page. */
+/** The response header that contains the URL-encoded cursor for the next page. */
 export const header = "X-Shoal-Next"
 
 const maxCursor = 1000

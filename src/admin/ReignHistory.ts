@@ -1,5 +1,6 @@
-/** Derives the recent masters, and the cause of each change, from a node's cluster views. Invariants: M5
- * (`maxReigns`). PURE. */
+/** Derives the recent masters, and the cause of each change, from a node's cluster views. PURE.
+ *
+ * Invariants: M5 (at most `maxReigns` entries are kept). */
 import type * as ClusterView from "../cluster/state/ClusterView.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import type * as Schemas from "./Schemas.ts"

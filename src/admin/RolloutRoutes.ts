@@ -21,7 +21,7 @@ const defaults = { holdMs: 60_000, calls: 100 }
 const deadlineMs = 3_600_000
 const manualDeadlineMs = 86_400_000
 
-/** Rounds away floating-point error: 0.07 * 100 is 7.000000000000001. */
+/** Converts a percentage to basis points. Rounding removes floating-point error: 0.07 * 100 is 7.000000000000001. */
 const fromPercent = (percent: number): number => Math.round(percent * perPercent * 1e6) / 1e6
 
 /** Applies defaults to the requested steps and validates the resulting plan. */

@@ -1,4 +1,5 @@
-/** Request and response schemas of the admin API. Clients depend on every field, so fields may only be added. PURE. */
+/** Request and response schemas of the admin API. Existing clients depend on these fields, so never remove or change
+ * a field. PURE. */
 import * as Schema from "effect/Schema"
 import * as AssetIndex from "../functions/AssetIndex.ts"
 import * as Manifest from "../functions/Manifest.ts"
@@ -21,9 +22,9 @@ export const Member = Struct({
   /** Unix time in milliseconds. */
   startedAt: Finite,
   release: NullOr(String),
-  /** Absent before 0.3.0. */
+  /** Nodes older than 0.3.0 omit this field. */
   tags: optionalKey(Record(String, String)),
-  /** Null for a membership-only member, such as an agent. */
+  /** Null for a member that only takes part in gossip, such as an agent. */
   metadata: NullOr(Struct({
     http: String,
     rpc: String,
@@ -43,13 +44,14 @@ export const Reign = Struct({
   at: Finite,
   /** The previous master, or null if the node knew of none. */
   former: NullOr(String),
-  /** `first`: this node founded the cluster. `joined`: the master predates this node. `handover`, `failed`, `left`,
-   * `restarted`: what happened to the previous master. `met`: two partitions merged, each with its own master. */
+  /** Why the master changed. `first` means that this node founded the cluster, and `joined` that it joined a cluster
+   * that already had a master. `handover`, `failed`, `left` and `restarted` say what the previous master did. `met`
+   * means that two partitions merged, each with its own master. */
   cause: Schema.Literals(["first", "joined", "handover", "failed", "left", "restarted", "met"])
 })
 export type Reign = typeof Reign.Type
 
-/** How well the retained versions are replicated. */
+/** The replication status of all stored function versions. */
 export const Replication = Struct({
   /** The number of copies that each version should have. */
   target: Finite,
@@ -59,9 +61,9 @@ export const Replication = Struct({
   unavailable: Finite,
   /** Up to three affected versions, as `NAME@VERSION`. */
   examples: Array(String),
-  /** Nodes older than 0.3.0, which do not report their copies. */
+  /** Nodes older than 0.3.0, which do not report which versions they store. */
   unverified: Array(String),
-  /** Problems that block repair, as `NODE: cause`. */
+  /** Problems that prevent missing copies from being restored, each formatted as `NODE: cause`. */
   problems: Array(String)
 })
 export type Replication = typeof Replication.Type
@@ -81,7 +83,7 @@ export const Status = Struct({
   functions: Finite,
   /** The number of warm versions, summed over all nodes. */
   routes: Finite,
-  /** Absent until the node has first counted the copies. */
+  /** Absent until the node has completed its first replication check. */
   replication: optionalKey(Replication),
   /** Up to 100 rollouts in progress, keyed by function name, or null if there are none. */
   rollout: NullOr(Schema.Record(String, Share)),
@@ -108,7 +110,7 @@ export const Listed = Struct({
   name: String,
   image: String,
   namespace: String,
-  /** The version that serves calls that name no alias. */
+  /** The version that handles a call when the caller does not specify an alias. */
   version: NullOr(String),
   aliases: Record(String, NullOr(String)),
   replicas: Finite,
@@ -166,7 +168,7 @@ const Stepwise = Struct({
   to: String,
   phase: RolloutState.RolloutState.fields.phase,
   paused: NullOr(Schema.Literals(RolloutState.pauses)),
-  /** The canary's current share. */
+  /** The percentage of traffic that the canary currently receives. */
   share: Finite,
   shares: Array(Finite),
   holdMs: Finite,
@@ -220,7 +222,8 @@ export const Upgrade = Struct({
     name: String,
     replaces: String,
     version: String,
-    /** `asked`: starting. `ready`: running calls. `serving`: has taken over the old node's address. */
+    /** A node is `asked` while it starts, `ready` once it can handle calls, and `serving` once it has taken over the
+     * old node's address. */
     state: Schema.Literals(["asked", "ready", "serving", "failed"]),
     /** When the node entered this state. */
     at: String,
@@ -271,7 +274,7 @@ export const Deploy = Struct({
   env: optionalKey(Manifest.Environment),
   limits: optionalKey(Manifest.PartialLimits),
   alias: optionalKey(Manifest.Alias),
-  /** The node to run the startup check on. Defaults to the one with the most headroom. */
+  /** The node to run the startup check on. Defaults to the node with the most spare capacity. */
   node: optionalKey(String),
   rollout: optionalKey(Steps)
 })
@@ -286,7 +289,7 @@ export const Deployed = Struct({
   started: optionalKey(Struct({ node: String, tookMs: Finite })),
   /** The rollout that the deploy started, or null if the version was already serving. */
   rollout: optionalKey(NullOr(Rollout)),
-  /** Settings that were accepted but have no effect. */
+  /** Warnings about settings that were accepted but could not be applied as requested. */
   warnings: optionalKey(Array(String))
 })
 export type Deployed = typeof Deployed.Type
@@ -323,7 +326,8 @@ export const Remove = Struct({ functionName: String })
 export const Removed = Struct({ name: String, removed: Boolean })
 export type Removed = typeof Removed.Type
 
-/** An erased version. The `unconfirmed` nodes did not respond in time and erase it when they reconnect. */
+/** Confirms that a version was erased. Nodes in `unconfirmed` did not respond in time and will erase the version
+ * when they reconnect. */
 export const Erased = Struct({ ...Removed.fields, version: String, unconfirmed: Schema.Array(String) })
 export type Erased = typeof Erased.Type
 
@@ -361,7 +365,7 @@ export const Finding = Struct({
   check: String,
   isWell: Boolean,
   text: String,
-  /** How to fix the problem, or null if there is none. */
+  /** How to fix the problem, or null if no action is needed. */
   remedy: NullOr(String)
 })
 export type Finding = typeof Finding.Type

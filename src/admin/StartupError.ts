@@ -13,14 +13,16 @@ export interface Diagnosis {
   readonly remedy: string | undefined
 }
 
-/** Stack frames. Node prints the opening brace of the error's properties after the last one. */
+/** Patterns for stack frames. The last frame may end in `{`, because Node prints the error's properties after the
+ * stack. */
 const namedFrame = /^ +at .*? \((.+):(\d+):(\d+)\)(?: \{)?$/
 const anonymousFrame = /^ +at (?:async )?(.+):(\d+):(\d+)(?: \{)?$/
 /** Frames below Node's module loader do not belong to the function. */
 const loader = /node:internal\/modules/
 /** Causes are included because a message such as `fetch failed` is useless by itself. */
 const cause = /^ +\[cause\]: (?:Error: )?(.*?):?(?: \{)?$/
-/** Bundles are named by digest. A location inside one is of no use to the author. */
+/** Matches a bundle's file name, which is a digest. Locations in bundled code are of no use to the function's
+ * author. */
 const bundle = /(?:^|\/)[0-9a-f]{64}$/
 
 /** Finds the error's location, preferring the function's own code to its dependencies. */
@@ -54,7 +56,7 @@ export const extractMessage = (stack: string): string => {
   return [error.trim(), ...causes].join(": ")
 }
 
-/** `reason` and `detail` come from the executor's `StartError`. */
+/** Diagnoses a startup failure. `reason` and `detail` come from the executor's `StartError`. */
 export const of = (failure: {
   readonly manifest: { readonly limits: Manifest.Limits }
   readonly reason: string

@@ -39,7 +39,8 @@ const pluralize = (count: number, name: string): string => `${count} ${name}${co
 const failedNodes = ({ nodes }: Upgrade) => nodes.filter(({ state }) => state === "failed")
 const isReady = ({ state }: Upgrade["nodes"][number]): boolean => state === "ready" || state === "serving"
 
-/** The verdict `errors` covers failed calls, nodes that did not start, and the rollback of a release that kept crashing. */
+/** Explains a verdict. The reason `errors` can mean that calls failed, that new nodes did not start, or that a
+ * release kept crashing and was rolled back. */
 const reasonOf = (upgrade: Upgrade, { numbers, outcome, reason }: NonNullable<Upgrade["verdict"]>): string => {
   if (reason === "errors") {
     if (outcome === "promoted") return `${upgrade.from} kept crashing`
@@ -108,7 +109,7 @@ export const describeNext = (upgrade: Upgrade, time: (iso: string) => string): s
   }
 }
 
-/** Lists the available operator actions, most likely first. */
+/** Lists the actions available to the operator, starting with the most likely choice. */
 export const choices = (upgrade: Upgrade): ReadonlyArray<Choice> => {
   const { final, from, paused, phase, share, shares, to, verdict } = upgrade
   const nextShare = shares.find((one) => one > share)

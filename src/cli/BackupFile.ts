@@ -12,7 +12,7 @@ import { CommandError } from "./Failure.ts"
 
 export const count = (amount: number, noun: string): string => `${amount} ${noun}${amount === 1 ? "" : "s"}`
 
-/** Collects the contents of an archive as it is read. */
+/** Records which functions and versions an archive contains while the archive is being read. */
 export class Inventory {
   readonly functions = new Map<string, { readonly versions: number; readonly missing: ReadonlyArray<string> }>()
   createdAt = ""
@@ -85,7 +85,8 @@ export const open = Effect.fnUntraced(function*(file: string) {
   )
 })
 
-/** Starts an owner-only file that replaces `file` on `commit`. If the scope closes first, nothing is left behind. */
+/** Creates a temporary file that only its owner can read. `commit` renames it to `file`. If the scope closes before
+ * `commit`, the temporary file is deleted. */
 export const create = Effect.fnUntraced(function*(file: string) {
   const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
     Effect.tryPromise({
@@ -102,7 +103,7 @@ export const create = Effect.fnUntraced(function*(file: string) {
   )
   return {
     append: (bytes: Uint8Array): Effect.Effect<void, CommandError> => attempt(() => handle.appendFile(bytes)),
-    /** Returns the size of the file. */
+    /** Flushes the file, moves it into place and returns its size in bytes. */
     commit: Effect.uninterruptible(Effect.gen(function*() {
       yield* attempt(() => handle.sync())
       yield* attempt(() => Fs.rename(temporary, target))

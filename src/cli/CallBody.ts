@@ -48,8 +48,8 @@ const peek = (stream: Readable): Effect.Effect<Uint8Array, UsageError> =>
     stream.once("error", ({ message }) => resume(Effect.fail(new UsageError({ message: `--data: ${message}` }))))
   })
 
-/** For compatibility with 0.1.0, `@word` is sent as text if no such file exists. A missing path is more likely to be
- * a typo. */
+/** Decides what happens when `@NAME` matches no file. A name that looks like a path is probably mistyped and causes
+ * an error. Anything else is sent as text, as in 0.1.0. */
 const looksLikePath = (name: string): boolean => /[\\/]|\.\w{1,8}$/.test(name)
 
 export const read = Effect.fnUntraced(function*(data: string): Effect.fn.Return<CallBody, UsageError, Session> {

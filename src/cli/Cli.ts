@@ -1,7 +1,8 @@
 /** Wraps `effect/cli`, which no other file imports.
  *
- * Unlike the library's defaults, invalid usage produces a one-line `UsageError`, the help shows defaults and
- * environment variables, and the only built-in flags are --help, --version and --completions. */
+ * The wrapper changes three of the library's defaults: invalid usage produces a one-line `UsageError`, the help
+ * shows default values and environment variables, and the only built-in flags are --help, --version and
+ * --completions. */
 import * as Argument from "effect/cli/Argument"
 import * as CliConfig from "effect/cli/CliConfig"
 import type * as CliError from "effect/cli/CliError"
@@ -32,7 +33,8 @@ export interface FlagText {
   readonly env?: string
 }
 
-/** Declares an optional string flag. `default` only appears in the help; the command must apply it. */
+/** Declares an optional string flag. `default` is only displayed in the help, so the command must apply the default
+ * value itself. */
 export const text = (spec: FlagText): Flag.Flag<string | undefined> =>
   Flag.map(Flag.optional(describeFlag(spec)), Option.getOrUndefined)
 
@@ -139,7 +141,8 @@ const formatSuggestion = (suggestions: ReadonlyArray<string>): string =>
 
 const firstLine = (text: string): string => text.split("\n", 1)[0] ?? ""
 
-/** Stubs the platform services, which string flags never use, to avoid loading the real ones. */
+/** Stubs for the platform services that the parser requires. String flags never use these services, so the real
+ * implementations need not be loaded. */
 const environment = Layer.mergeAll(
   FileSystem.layerNoop({}),
   Path.layer,

@@ -193,7 +193,7 @@ export const failure = (
 ): CommandError => {
   const remedy = functionFailures.has(error.reason) && error.callId !== undefined
     ? `\`shoal logs --call ${error.callId}\` shows the cause.`
-    : error.retryable === true && error.reason !== "not-ready" // That error includes its own advice.
+    : error.retryable === true && error.reason !== "not-ready" // A `not-ready` message already says what to do.
     ? "Try again, or use another node with --server URL."
     : remedies[error.reason]
   return new CommandError({

@@ -1,7 +1,9 @@
-/** Authenticates client commands, with the cluster key's token if a key was given and with the node's local token otherwise.
+/** Authenticates client commands. If the user supplied a cluster key, the token is derived from that key. Otherwise,
+ * the node's local token is used.
  *
- * Tokens go to `/system/*` only, never to a function. A local token is never cached: a node proves before each request that it
- * knows the token, so a process that takes over its port learns nothing. */
+ * Tokens are sent only to `/system/*`, never to a function. The local token is not cached: before each request, the
+ * node must prove that it already knows the token. A process that takes over the node's port therefore cannot
+ * obtain the token. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { IncomingMessage } from "node:http"
@@ -9,7 +11,7 @@ import type { CommandError, UsageError } from "./Failure.ts"
 import type * as KeyOption from "./KeyOption.ts"
 import { Session } from "./Session.ts"
 
-/** The token of the key that the command was given, if any. */
+/** The token derived from the cluster key, if the user supplied a key. */
 export const Credentials: Context.Reference<string | undefined> = Context.Reference<string | undefined>(
   "shoal/cli/Credentials",
   { defaultValue: () => undefined }
@@ -22,14 +24,15 @@ interface Request {
   readonly headers?: Readonly<Record<string, string>>
 }
 
-/** A request without side effects. */
+/** A request without side effects, which is sent only to locate the node's token file. */
 const probe = { method: "GET", path: "/system/token" } as const
 
 const newNonce = (): string => Buffer.from(crypto.getRandomValues(new Uint8Array(16))).toString("hex")
 
 type Send<R> = (request: R | typeof probe) => Effect.Effect<IncomingMessage, CommandError>
 
-/** Sends a request without a token. `token` is set if the node refused it and pointed to a token that this user can read. */
+/** Sends a request without a token. The result includes `token` if the node rejected the request and named a token
+ * file that this user can read. */
 const challenge = Effect.fnUntraced(function*<R extends Request>(
   request: R,
   send: (request: R) => Effect.Effect<IncomingMessage, CommandError>
@@ -37,27 +40,28 @@ const challenge = Effect.fnUntraced(function*<R extends Request>(
   const nonce = newNonce()
   const response = yield* send({ ...request, headers: { ...request.headers, "x-shoal-challenge": nonce } })
   if (response.statusCode !== 403) return { response }
-  // The socket forgets its addresses when it closes.
+  // Copy the addresses now, because they are unavailable once the socket closes.
   const { localAddress = "", remoteAddress, remotePort } = response.socket
   const { accept } = yield* Effect.promise(() => import("../config/LocalToken.ts"))
   const socket = { localAddress, remoteAddress, remotePort }
   return { response, token: accept(nonce, { headers: response.headers, socket }) }
 })
 
-/** Finds the local token of the node that `send` reaches, if it has one that this user can read. */
+/** Returns the node's local token, or undefined if the node has no token file that this user can read. */
 export const findLocalToken = (send: Send<never>): Effect.Effect<string | undefined, CommandError> =>
   Effect.map(challenge(probe, send), ({ response, token }) => {
     response.destroy()
     return token
   })
 
-/** Larger bodies, and streams, are sent only once the token is known. */
+/** The largest body that may be sent twice. For larger bodies and streams, the token is looked up before the request
+ * is sent. */
 const maxResendBytes = 1024 * 1024
 
 const canResend = ({ body = "" }: Request): boolean =>
   (typeof body === "string" || body instanceof Uint8Array) && body.length <= maxResendBytes
 
-/** Sends a request with the token that it needs. */
+/** Sends a request, adding a bearer token if the route requires authentication. */
 export const authenticate = Effect.fnUntraced(function*<R extends Request>(
   request: R,
   send: Send<R>
@@ -76,7 +80,7 @@ export const authenticate = Effect.fnUntraced(function*<R extends Request>(
   return yield* sendWith(token)
 })
 
-/** Runs a command with the token of the key that was given to it. */
+/** Runs a command with `Credentials` derived from the cluster key, if the user supplied a key. */
 export const authorized = <A, E, R>(
   flags: KeyOption.Flags,
   command: Effect.Effect<A, E, R>

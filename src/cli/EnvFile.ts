@@ -1,5 +1,5 @@
-/** Parses env files. Values match dotenv's, but a line that dotenv would silently skip is an error, and a value that is probably not
- * what its author meant gets a warning. Messages never quote a value. */
+/** Parses env files into the same values as dotenv. Unlike dotenv, the parser rejects malformed lines and warns
+ * about likely mistakes, such as an unquoted `#`. Messages never include a value, because it may be a secret. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -21,7 +21,7 @@ export interface Parsed {
 
 interface Value {
   readonly text: string
-  /** An offset on the value's last line. */
+  /** The index in the source text of the value's closing quote, or of the end of the line if the value is unquoted. */
   readonly end: number
   readonly warning?: string
 }
@@ -35,7 +35,8 @@ const lineEnd = (source: string, from: number): number => {
   return end === -1 ? source.length : end
 }
 
-/** Finds the last quote that only a comment follows, looking no further than the first unescaped one. */
+/** Returns the index of the closing quote, which must be followed by a comment or the end of the line. The search
+ * stops at the first unescaped quote. If several quotes qualify, the last is used. */
 const closingQuote = (source: string, start: number): number | undefined => {
   const quote = source.charAt(start)
   const trailer = /[^\S\n]*(?:[#\n]|$)/y
@@ -60,7 +61,7 @@ const bareValue = (source: string, start: number): Value => {
     : { text: text.trim(), end }
 }
 
-/** Returns undefined if the quote is never closed. */
+/** Parses a value that starts with a quote. Returns undefined if the quote is never closed. */
 const quotedValue = (source: string, start: number): Value | undefined => {
   const quote = source.charAt(start)
   const end = closingQuote(source, start)
@@ -101,7 +102,7 @@ export const parse = (text: string): Result.Result<Parsed, Diagnostic> => {
   return Result.succeed({ variables: Object.fromEntries(variables), warnings })
 }
 
-/** Reads a file's variables, and prints its warnings when running in a command. */
+/** Reads the variables in an env file. Warnings are printed if a `Session` is available. */
 export const read = Effect.fn("EnvFile.read")(function*(file: string) {
   const bytes = yield* Effect.tryPromise({
     try: () => buffer(createReadStream(file, { end: maxBytes })),
@@ -112,7 +113,7 @@ export const read = Effect.fn("EnvFile.read")(function*(file: string) {
     return yield* new CommandError({ message: `${file} exceeds the 16 MiB limit for env files` })
   }
   const text = TextFile.decode(bytes)
-  // UTF-16 without a byte order mark decodes as UTF-8 full of NULs.
+  // A UTF-16 file without a byte order mark can pass as valid UTF-8, but the decoded text contains NUL characters.
   if (text === undefined || text.slice(0, 2).includes("\0")) {
     return yield* new CommandError({ message: `${file} is not UTF-8 text: save it as UTF-8` })
   }

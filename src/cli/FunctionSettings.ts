@@ -43,7 +43,7 @@ export interface Settings {
   readonly inputs: ReadonlyArray<string>
 }
 
-/** A validation error at an offset in the file. */
+/** A validation error. `at` is the index in the file's text where the problem was found. */
 class ValidationError {
   readonly at: number
   readonly message: string

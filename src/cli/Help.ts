@@ -41,7 +41,7 @@ const list = (rows: ReadonlyArray<Row>, width: number): ReadonlyArray<string> =>
   })
 }
 
-/** Hides commands that have no description. `isRoot` adds the global flags. */
+/** Renders the help, omitting commands that have no description. Global flags are included if `isRoot` is set. */
 export const render = (doc: Doc, style: Table.Style & { readonly isRoot: boolean }): string => {
   const width = Math.min(style.width ?? maxWidth, maxWidth)
   const section = (title: string, lines: ReadonlyArray<string>): ReadonlyArray<string> =>

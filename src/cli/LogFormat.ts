@@ -1,10 +1,12 @@
-/** The logfmt output of a node. Functions can log any text, so control characters are escaped before they reach a terminal. */
+/** Formats a node's log as logfmt. Functions can log any text, so control characters are escaped before they reach a
+ * terminal. */
 import * as Logger from "effect/Logger"
 
 const control = /[\p{Cc}\u2028\u2029]/gu
 const value = /=("(?:[^"\\]|\\.)*"|[^ ]*)/gs
 
-/** Effect leaves values without spaces unquoted, but logfmt only interprets escapes inside quotes. */
+/** Escapes control characters and quotes the values that contain them, because logfmt only interprets escapes inside
+ * quotes. */
 const escape = (line: string): string =>
   line.search(control) === -1 ? line : line
     .replace(value, (field, text: string) =>

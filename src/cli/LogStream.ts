@@ -1,4 +1,5 @@
-/** Streams the cluster's logs from one node. When following, fails over to another node and drops duplicate lines. */
+/** Streams the cluster's logs through one node. In follow mode, a lost connection is reopened on another node, and
+ * lines that were already received are skipped. */
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -64,7 +65,7 @@ const readFromNode = (
   server: URL,
   { path, silence, use }: {
     readonly path: string
-    /** The idle timeout, or undefined when not following. */
+    /** The idle timeout, which is only set in follow mode. */
     readonly silence: Duration.Input | undefined
     readonly use: (json: string) => Effect.Effect<void, CommandError>
   }

@@ -1,8 +1,8 @@
 /** Runs a command in this process: provides the `Session`, handles signals, reports errors and exits.
  *
  * The exit code is 0 on success or graceful shutdown, 1 on failure and 2 on invalid usage. The first SIGINT,
- * SIGTERM or SIGHUP interrupts the command and waits for its finalizers, as does the parent's exit when run by npm.
- * A second signal exits immediately. */
+ * SIGTERM or SIGHUP interrupts the command and lets its finalizers run. A second signal ends the process
+ * immediately. Under npm, the command is also interrupted when the parent process exits. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
@@ -29,9 +29,9 @@ export interface Options {
 const sameSignalMillis = 250
 
 export const run = (options: Options): void => {
-  process.on("SIGUSR1", () => {}) // Log rotation tools send this signal, which would start Node's debugger.
+  process.on("SIGUSR1", () => {}) // Log rotation tools send SIGUSR1, which by default starts Node's debugger.
   const state = { serving: false, signals: 0, firstAt: 0 }
-  const launch = process.env[LaunchInfo.variable] // Read it before the node unsets it.
+  const launch = process.env[LaunchInfo.variable] // Read now, because the node unsets this variable.
   const interactive = process.stdout.isTTY
   const color = interactive && (process.env.NO_COLOR ?? "") === "" && process.env.TERM !== "dumb"
   const session: Session["Service"] = {
@@ -138,7 +138,7 @@ export const conclude = (
   return { code: 1, line: `shoal: internal error; this is a bug in Shoal\n${Cause.pretty(exit.cause)}` }
 }
 
-/** Extracts the user-facing error, if any. Bugs yield undefined. */
+/** Returns the user-facing error, or undefined if the command succeeded or failed unexpectedly. */
 const findExpectedError = (exit: Exit.Exit<void, unknown>): UsageError | CommandError | undefined => {
   if (exit._tag === "Success") return undefined
   const error = exit.cause.reasons.find(Cause.isFailReason)?.error

@@ -7,7 +7,7 @@ import { Session } from "./Session.ts"
 const initialDelay = "700 millis"
 const clear = "\r\u001b[K"
 
-/** A function is called again for each redraw. */
+/** The text of the progress line, or a function that returns the current text on each redraw. */
 type Label = string | (() => string)
 
 export const during = <A, E, R>(label: Label, work: Effect.Effect<A, E, R>): Effect.Effect<A, E, R | Session> =>

@@ -22,9 +22,9 @@ export const Status = Schema.Struct({
   ...pick(Schemas.Status, "self", "replicas", "members", "functions", "routes", "releases").fields,
   reign: Schema.optional(Schemas.Status.fields.reign),
   role: Schema.NullOr(Schema.String),
-  /** Absent before 0.3.0. */
+  /** Nodes older than 0.3.0 omit this field. */
   replication: Schema.optional(pick(Schemas.Replication, "target", "underReplicated", "unavailable")),
-  /** Active rollouts by function name. Always null before 0.2.0. */
+  /** Active rollouts by function name. Nodes older than 0.2.0 always send null. */
   rollout: Schema.optional(Schema.NullOr(Schema.Record(Schema.String, pick(Schemas.Rollout, "share"))))
 })
 export type Status = typeof Status.Type
@@ -35,7 +35,7 @@ export const Functions = Schema.Array(Function)
 
 const hasTags = Schema.is(pick(Schemas.Member, "tags"))
 
-/** Before 0.3.0, tags appear only in the metadata. */
+/** Returns a member's tags. Nodes older than 0.3.0 report tags only inside `metadata`. */
 export const tagsOf = ({ metadata, tags }: Member): Readonly<Record<string, string>> =>
   tags ?? (hasTags(metadata) ? metadata.tags : undefined) ?? {}
 
@@ -58,7 +58,7 @@ export const members = (list: ReadonlyArray<Member>, style: Table.Style): string
   )
 }
 
-/** A status line about missing copies, if there are any. */
+/** Returns a status line if any function version is stored on too few nodes. */
 const missingCopies = ({ replication }: Status): ReadonlyArray<readonly [string, string]> => {
   if (replication === undefined) return []
   const { target, unavailable, underReplicated } = replication

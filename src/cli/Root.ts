@@ -1,4 +1,5 @@
-/** Lists the commands in help order. Flags and help are in `definitions/`; implementations load on demand to keep startup fast. */
+/** Lists the commands in the order that the help shows them. Their flags and help text are in `definitions/`, and
+ * their implementations are loaded on demand to keep startup fast. */
 import { Command, run as runCommand, type RunOptions } from "./Cli.ts"
 import {
   backup,

@@ -53,8 +53,8 @@ export interface Bundled extends Artifact {
 
 /** The bundler, which is loaded only when deploying. */
 export interface BundlerModule {
-  /** Bundles a function without the `external` packages and with `files` as assets. Errors give the file, line and
-   * column. */
+  /** Bundles a function. Packages in `external` are left out of the bundle, and `files` are added as assets. Errors
+   * give the file, line and column. */
   readonly bundle: (
     path: string,
     options?: { readonly external?: ReadonlyArray<string>; readonly files?: ReadonlyArray<string> }
@@ -87,7 +87,7 @@ export class Session extends Context.Service<Session, {
   readonly printError: (text: string) => Effect.Effect<void>
   readonly loadNode: (dataDir: string) => Effect.Effect<NodeModule>
   readonly loadBundler: Effect.Effect<BundlerModule>
-  /** Marks the command as long-running, so that stopping it with a signal exits with 0. */
+  /** Marks the command as long-running, so that the exit code is 0 when a signal stops it. */
   readonly serving: Effect.Effect<void>
   /** Exits immediately, skipping finalizers. */
   readonly abandon: Effect.Effect<void>

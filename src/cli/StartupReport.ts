@@ -1,5 +1,5 @@
-/** Decodes and formats the result of the startup check that runs before a version goes live. 0.1.0 nodes do not
- * report one. PURE. */
+/** Decodes and formats the result of the startup check that runs before a version goes live. Nodes running 0.1.0 do
+ * not report this result. PURE. */
 import type * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 

@@ -1,7 +1,7 @@
 /** Uploads a function's assets before a deploy, sending only the parts that the cluster lacks.
  *
- * 0.1.0 nodes do not support assets. On those, optional assets are skipped with a warning, and required assets fail
- * the deploy. */
+ * Nodes running 0.1.0 do not support assets. A deploy to such a node fails if the function requires its assets, and
+ * otherwise skips them with a warning. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -21,7 +21,7 @@ const ErrorResponse = Schema.Struct({ message: Schema.String })
 
 const unsupportedMessage = "this node's version of Shoal does not support function assets; upgrade it and deploy again"
 
-/** Returns the reason if the cluster does not accept assets. */
+/** Returns an error message if the response shows that the cluster does not accept assets. */
 const findRejection = (reply: Client.BufferedResponse): string | undefined => {
   if (reply.status === 404) return unsupportedMessage
   if (reply.status !== 409) return undefined

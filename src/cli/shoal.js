@@ -13,7 +13,7 @@ const at = (path) => new URL(path, import.meta.url)
 const isClone = existsSync(at("./main.ts"))
 const [major, minor] = process.versions.node.split(".").map(Number)
 
-// Client commands are not blocked: only a node needs Unix sockets, process groups and directory fsync.
+// Client commands are allowed on Windows, because only nodes need Unix sockets, process groups and directory fsync.
 if (process.platform === "win32" && ["up", "dev"].includes(process.argv[2])) {
   fail("nodes run on Linux and macOS; on Windows, use WSL 2: https://learn.microsoft.com/windows/wsl/install")
 }

@@ -7,7 +7,7 @@ import * as TextFile from "../os/TextFile.ts"
 import * as NodeSettings from "./NodeSettings.ts"
 import { SettingsError } from "./SettingsError.ts"
 
-/** Returns undefined if no path is given. */
+/** Reads and parses the file. Returns undefined if no path is given. */
 export const read = (path: string | undefined): Effect.Effect<NodeSettings.File | undefined, SettingsError> =>
   Effect.gen(function*() {
     if (path === undefined || path === "") return undefined

@@ -46,7 +46,8 @@ export const isIPv4 = (host: string): boolean => {
   return parts.length === 4 && parts.every((part) => /^\d{1,3}$/.test(part) && Number(part) <= 255)
 }
 
-/** Allows at most one `::`. An embedded IPv4 address counts as two groups. */
+/** Whether `host` is an IPv6 address. At most one `::` is allowed, and an embedded IPv4 address counts as two
+ * groups. */
 export const isIPv6 = (host: string): boolean => {
   const halves = host.split("::")
   if (halves.length > 2) return false

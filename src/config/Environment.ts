@@ -14,8 +14,8 @@ import * as KeySettings from "./KeySettings.ts"
 import * as NodeSettings from "./NodeSettings.ts"
 import { SettingsError } from "./SettingsError.ts"
 
-/** SHOAL_KEY is unset so that functions and event handlers cannot inherit it. It is saved here in case the layer is
- * rebuilt. */
+/** The value of SHOAL_KEY, kept in case the layer is built again. The variable itself is unset so that functions and
+ * event handlers cannot inherit it. */
 let savedKey: string | undefined
 
 type Variables = Readonly<Record<string, string | undefined>>
@@ -52,8 +52,8 @@ const provided: Effect.Effect<Variables, SettingsError> = Effect.gen(function*()
   return found
 }).pipe(Effect.mapError(({ message }) => new SettingsError({ reason: "file", message })))
 
-/** Builds services with the same settings as `shoal up`. SHOAL_LOG_LEVEL applies to them and to the Shoal layers
- * that depend on them. */
+/** Reads the same settings as `shoal up` and passes them to `run`. SHOAL_LOG_LEVEL applies to the services that
+ * `run` builds and to any Shoal layer that depends on those services. */
 export const use = <A, E, R>(
   run: (config: Config) => Effect.Effect<Context.Context<A>, E, R>
 ): Effect.Effect<Context.Context<A>, E | SettingsError, R> =>

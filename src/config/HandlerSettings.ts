@@ -69,7 +69,7 @@ const parseTimeout = (given: RawValue | undefined): Result.Result<number, string
     : Result.fail(`${given.from}: "${given.text}" must be a duration of up to a day, such as 30s or 10m`)
 }
 
-/** Parses `EVENT[,EVENT]=COMMAND`. A Serf handler may omit the events to run on all of them. */
+/** Parses `EVENT[,EVENT]=COMMAND`. A Serf-style handler that lists no events runs for every event. */
 const handler = ({ from, text }: RawValue, form: Handler.Handler["form"]): Result.Result<Handler.Handler, string> => {
   const at = text.indexOf("=")
   if (at === -1 && form === "serf") return handler({ from, text: `*=${text}` }, form)

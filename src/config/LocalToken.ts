@@ -1,8 +1,10 @@
-/** A node's local admin token: a secret in an owner-only file, and the handshake by which the CLI finds it.
+/** Manages a node's local admin token, which is stored in a file that only its owner can read, and lets the CLI
+ * locate that file.
  *
- * The CLI knows a node's address but not its data directory. It sends a random challenge, and the node's 403 response names the
- * file and proves that it knows the contents. The proof covers the address that the CLI connected to, so a process on another port
- * cannot obtain the token by naming the file or by relaying the challenge. */
+ * The CLI knows a node's address but not its data directory, so it sends a random challenge. The node's 403
+ * response contains the path of the token file and an HMAC that proves the node knows the token. The HMAC input
+ * includes the address that the CLI connected to, so a process on another port cannot obtain the token by naming
+ * the file or by relaying the challenge. */
 import * as Crypto from "node:crypto"
 import * as Fs from "node:fs/promises"
 import type { IncomingHttpHeaders } from "node:http"
@@ -14,12 +16,12 @@ import * as SystemError from "../os/SystemError.ts"
 import * as TextFile from "../os/TextFile.ts"
 
 export interface LocalToken {
-  /** An absolute path. */
+  /** The absolute path of the token file. */
   readonly file: string
   readonly token: string
 }
 
-/** A request or a response, as its receiver sees it. */
+/** An incoming HTTP request or response. */
 interface Message {
   readonly headers: IncomingHttpHeaders
   readonly socket: Partial<Pick<Socket, "localAddress" | "localPort" | "remoteAddress" | "remotePort">>
@@ -32,7 +34,7 @@ export const fileIn = (dataDir: string): string => Path.resolve(dataDir, fileNam
 const read = (file: string): string | undefined =>
   /^[A-Za-z0-9_-]{32,100}$/.exec(TextFile.readSync(file)?.trim() ?? "")?.[0]
 
-/** Reads the token of a data directory, creating it on first use, and restricts the file to its owner. */
+/** Reads the token file in `dataDir`, creating the file if necessary, and makes it accessible only to its owner. */
 export const open = async (dataDir: string): Promise<LocalToken> => {
   const file = fileIn(dataDir)
   const { mode } = await Fs.stat(file).catch(async (cause: unknown) => {
@@ -69,7 +71,7 @@ const prove = (
 ): string =>
   Crypto.createHmac("sha256", token).update(`${host.replace(/^::ffff:/, "")} ${port} ${challenge}`).digest("base64url")
 
-/** Builds the response headers that answer a local client's challenge. Empty for any other request. */
+/** Builds the response headers for a challenge from a local client. Returns no headers for any other request. */
 export const offer = ({ file, token }: LocalToken, { headers, socket }: Message): ReadonlyArray<string> => {
   const challenge = headers["x-shoal-challenge"]
   if (typeof challenge !== "string" || !isSameMachine(socket)) return []
@@ -77,7 +79,8 @@ export const offer = ({ file, token }: LocalToken, { headers, socket }: Message)
   return ["X-Shoal-Token-File", Buffer.from(file).toString("base64url"), "X-Shoal-Token-Proof", proof]
 }
 
-/** Returns the token that a response points to, provided that this user can read it and the responder already knows it. */
+/** Reads the token from the file named in a response. Returns undefined if the file is unreadable or the response
+ * does not prove that the server knows the token. */
 export const accept = (challenge: string, { headers, socket }: Message): string | undefined => {
   const named = headers["x-shoal-token-file"]
   if (typeof named !== "string" || !isSameMachine(socket)) return undefined

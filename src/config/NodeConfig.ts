@@ -59,11 +59,11 @@ export interface NodeConfig {
    * subnets such as `10.0.0.0/8`, `loopback` or `none`. By default, loopback proxies are trusted for everything
    * except the host. */
   readonly trustProxy?: ReadonlyArray<string> | undefined
-  /** With `required`, the admin API demands a token on loopback too, and the node keeps one in the owner-only file `admin-token` in
-   * its data directory. Use it in production. Default: `optional`, where local programs that connect directly need no token. */
+  /** Whether local admin API requests need a token. With `optional` (the default), programs that connect directly
+   * over loopback need no token. With `required`, which is recommended in production, every request needs a token,
+   * and the node stores a token in the `admin-token` file in its data directory. */
   readonly adminAuth?: "optional" | "required" | undefined
-  /** Enables cluster upgrades. Default: disabled. Applies only to a node that has its own process, as with `shoal
-   * up`. */
+  /** Enables cluster upgrades. Default: disabled. The node must run in its own process, as it does with `shoal up`. */
   readonly releases?: Releases | undefined
 }
 
@@ -91,8 +91,8 @@ export interface Releases {
     readonly calls: number
     /** Whether each step waits for manual promotion. */
     readonly byHand: boolean
-    /** Time limit for promotion, in milliseconds. The upgrade then pauses if it lacks traffic, and otherwise rolls
-     * back. */
+    /** Time limit for promotion, in milliseconds. When it expires, the upgrade is rolled back, or paused if there
+     * was too little traffic to evaluate the canary. */
     readonly deadlineMs: number
   }
   /** How to start upgraded nodes. Default: detected from the environment. */

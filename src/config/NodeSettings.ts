@@ -37,15 +37,15 @@ export interface Setting {
   readonly env: string
   readonly metavar: string
   readonly description: string
-  /** Describes the default in the help. */
+  /** The default value, as shown in the help. */
   readonly default?: string
   /** The flag is repeatable, and its environment variable is a comma-separated list. */
   readonly repeated?: true
-  /** The environment variable is separated by newlines instead of commas. */
+  /** Values in the environment variable are separated by newlines instead of commas. */
   readonly lines?: true
 }
 
-/** All `shoal up` settings, in help order. */
+/** All `shoal up` settings, in the order that the help shows them. */
 export const settings = {
   name: {
     flag: "name",
@@ -457,7 +457,7 @@ const choice = <const A extends string>(input: Input, key: Key, options: Readonl
     : Result.succeed(found)
 }
 
-/** Member metadata is limited to 512 bytes, which must also hold the addresses. */
+/** The size limit for all tags combined. Tags share the 512 bytes of member metadata with the node's addresses. */
 const tagBytes = 256
 
 const tagsOf = (input: Input): Result.Result<Record<string, string>, string> => {

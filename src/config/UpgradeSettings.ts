@@ -89,14 +89,14 @@ const keys = [
 /** A base64-encoded Ed25519 public key in SPKI format: a fixed prefix followed by 32 bytes. */
 const keyPattern = /^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$/
 
-/** Returns undefined if no release source is configured. */
+/** Parses the upgrade settings. Returns undefined if no release source is configured. */
 export const resolve = (
   find: Find,
   readText: (path: string) => string | undefined
 ): Result.Result<Releases | undefined, string> =>
   Result.gen(function*() {
     const given = find("releases")
-    if (given?.text === "none") return undefined // Overrides all other upgrade settings.
+    if (given?.text === "none") return undefined // Upgrades are disabled, so the other settings are ignored.
     if (given === undefined) {
       const lone = keys.map(find).find((one) => one !== undefined)
       return lone === undefined ? undefined : yield* Result.fail(

@@ -21,7 +21,8 @@ const percent = (share: number): string => `${(share * 100).toFixed(2)}%`
 
 export type DiagramMember = Pick<Schemas.Member, "id" | "role" | "status" | "release">
 
-/** Highlights the nodes that run `arriving`, the target version of an upgrade. */
+/** Draws the diagram. During an upgrade, `arriving` is the target version, and the nodes that run it are
+ * highlighted. */
 export const view = (members: ReadonlyArray<DiagramMember>, isBusy: boolean, arriving?: string): Element => {
   const byId = new Map(members.map((member) => [member.id, member]))
   return h(

@@ -27,8 +27,8 @@ const unlock = (text: string): void => {
   void Polling.refresh()
 }
 
-/** The token input is not a password field, because browsers would save it and autofill it into pages that functions
- * serve. */
+/** Renders the login form. The input is not a password field, because browsers would save the token and autofill it
+ * into pages served by functions. */
 const renderLogin = (): Element =>
   h(
     "form",

@@ -14,7 +14,7 @@ export const example = `export default (request) => {
 `
 
 const maxBytes = 16 * 1024 * 1024
-/** Allows time for the node's startup check. */
+/** Long enough for the node to run the startup check. */
 const timeoutMs = 60_000
 
 const texts = (value: unknown): ReadonlyArray<string> =>

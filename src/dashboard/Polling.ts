@@ -12,7 +12,8 @@ let timer: ReturnType<typeof setTimeout> | undefined
 let isPolling = false
 let failures = 0
 
-/** Builds a cursor just before the first name with this prefix. `~` sorts after every valid name character. */
+/** Builds a pagination cursor that sorts just before all names with this prefix. `~` sorts after every valid name
+ * character. */
 const after = (from: string): string =>
   from === ""
     ? ""
@@ -42,7 +43,8 @@ const updateRates = (before: Cluster | undefined, now: Cluster): void => {
     const former = totals.get(name)
     if (before === undefined || calls === undefined || former === undefined) continue
     const known = rates.get(name) ?? []
-    // Totals drop when a node leaves, so reuse the previous rate.
+    // The total decreases when a node leaves. In that case, repeat the previous rate instead of showing a negative
+    // rate.
     const rate = calls.total < former ? known.at(-1) ?? 0 : (calls.total - former) * 1000 / (now.at - before.at)
     rates.set(name, [...known, rate].slice(-maxRates))
   }

@@ -58,7 +58,7 @@ const ofYear = new Intl.DateTimeFormat("en", { ...time, day: "numeric", month: "
 
 const ofMinute = new Intl.DateTimeFormat("en", { ...time, second: "2-digit" })
 
-/** Formats a recent time with seconds, and an older one with its date. */
+/** Formats a time of day with seconds. A time at least 20 hours ago is shown with its date and without seconds. */
 export const moment = (at: number, now: number): string => (now - at < 20 * 3_600_000 ? ofMinute : ofYear).format(at)
 
 /** Formats a time, adding the date if it is at least 20 hours old. */
@@ -118,7 +118,7 @@ export const size = (bytes: number): string =>
 export const functionName = (file: string): string =>
   file.replace(/\.[^.]*$/, "").toLowerCase().replace(/[^a-z0-9]+/g, "-").slice(0, 63).replace(/^-+|-+$/g, "")
 
-/** A warning about versions that lack copies, if there are any. */
+/** Returns a warning if any function version is stored on too few nodes. */
 export const missingCopies = (replication: Schemas.Replication | undefined): string | undefined => {
   if (replication === undefined) return undefined
   const { target, unavailable, underReplicated } = replication

@@ -131,7 +131,8 @@ const upgrade = (release: Schemas.Upgrade, { members }: Cluster): ReadonlyArray<
   ]
 }
 
-/** Renders nothing unless there is an unfinalized upgrade, an available release or a source error. */
+/** Renders the panel, but only if an upgrade has not been finalized, a new release is available or the release
+ * source cannot be read. */
 export const view = (cluster: Cluster): Child => {
   const { release: status } = cluster
   if (status === undefined) return false

@@ -32,7 +32,8 @@ const HeaderJson = Schema.fromJsonString(
 const RecordJson = Schema.fromJsonString(SavedFunction)
 const EndJson = Schema.fromJsonString(Schema.Struct({ entries: Schema.Int }))
 
-/** The archive cannot be used, and reading it again will not help. `message` is a predicate, such as "is truncated". */
+/** The archive cannot be used, and reading it again will not help. `message` is worded to follow the file name, as
+ * in "is truncated". */
 export class ArchiveError extends Schema.TaggedError<ArchiveError>()("ArchiveError", {
   reason: Schema.Literals(["not-a-backup", "newer-format", "truncated", "corrupt"]),
   message: Schema.String
@@ -55,7 +56,7 @@ const checksum = (bytes: Uint8Array): Effect.Effect<string, never, Digest.Digest
 const toJson = <A>(schema: Schema.Codec<A, string>, value: A): Uint8Array =>
   new TextEncoder().encode(Result.getOrThrow(Schema.encodeResult(schema)(value)))
 
-/** The schema's own message is left out because it could quote a secret. */
+/** Decodes a JSON entry. The validation error is discarded because it could contain a secret. */
 const fromJson = <A>(
   schema: Schema.Codec<A, string>,
   bytes: Uint8Array,

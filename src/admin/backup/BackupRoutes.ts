@@ -1,6 +1,7 @@
 /** The admin routes for backup and restore, loaded on first use.
  *
- * A backup is one streamed response. A restore takes one request per blob and one per function, so each fits the gateway's body limit. */
+ * A backup is streamed in a single response. A restore sends each blob and each function in a separate request, to
+ * stay within the gateway's body size limit. */
 import * as Clock from "effect/Clock"
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
@@ -22,7 +23,8 @@ import type { Reply } from "../AdminHandler.ts"
 import * as Archive from "./Archive.ts"
 import { Restore, type Restored, type SavedFunction } from "./BackupSchemas.ts"
 
-/** Streams the archive. A blob that no node has aborts the response, unless the query has `allowMissing=true`. */
+/** Streams the archive. If a blob cannot be found on any node, the response is aborted unless the query has
+ * `allowMissing=true`. */
 export const backup = Effect.fnUntraced(function*(query: string) {
   const catalog = yield* Catalog
   const allowMissing = new URLSearchParams(query).get("allowMissing") === "true"
@@ -31,7 +33,7 @@ export const backup = Effect.fnUntraced(function*(query: string) {
     return yield* unavailable("unavailable", "this node has not joined its cluster yet, so the backup would be empty")
   }
   const rollouts = new Map(yield* catalog.values(RolloutRecord.kind))
-  // A function whose only aliased version was erased cannot be restored.
+  // Skip functions whose aliases all point to erased versions, because such functions cannot be restored.
   const records = (yield* catalog.list).filter((record) => Object.keys(CatalogState.targets(record)).length > 0)
   const functions = yield* Effect.forEach(records, (record) =>
     Effect.sync((): SavedFunction => {
@@ -52,7 +54,8 @@ export const backup = Effect.fnUntraced(function*(query: string) {
   })
   yield* Effect.annotateLogs(Effect.logInfo("backup started"), { functions: functions.length })
   const body = Archive.write({ createdAt: yield* DateTime.now, functions, load }).pipe(
-    // Slices of a Node Buffer share its memory, so each one posted to the gateway would clone the whole blob.
+    // Convert to Uint8Array. `Buffer.slice` does not copy, so posting a slice to the gateway thread would clone the
+    // whole blob.
     Stream.map((bytes) => new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)),
     Stream.onEnd(recordSuccess),
     Stream.orDie
@@ -67,7 +70,8 @@ export const receiveBundle = Effect.fnUntraced(function*(digest: string, body: U
 
 const noCalls = { calls: 0, errors: 0 }
 
-/** Restores a rollout as history. One that was in progress is not resumed: its canary may have failed since the backup. */
+/** Restores a rollout record, marking it as ended. An unfinished rollout is not resumed, because its canary may have
+ * failed after the backup was taken. */
 const restoreRollout = Effect.fnUntraced(function*(name: Manifest.FunctionName, saved: RolloutState.RolloutState) {
   const { verdict: _, ...undecided } = saved
   const ended = RolloutState.isOver(saved)
@@ -80,7 +84,7 @@ const RestoreBody = Schema.fromJsonString(Restore)
 
 export const restore = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
   const catalog = yield* Catalog
-  // The schema's message could quote an environment variable.
+  // Discard the validation error, which could contain the value of an environment variable.
   const { dryRun = false, function: snapshot, overwrite = false, rollout } = yield* Effect.mapError(
     decodeBody(RestoreBody, body, ""),
     () => badRequest("expected the JSON of a function record from a backup (functions/NAME/record/SHA256)")

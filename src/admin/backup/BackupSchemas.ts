@@ -3,7 +3,7 @@ import * as Schema from "effect/Schema"
 import * as Snapshot from "../../catalog/Snapshot.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
 
-/** One function as a backup stores it, with its most recent rollout. */
+/** A function and its most recent rollout, as stored in a backup. */
 export const SavedFunction = Schema.Struct({
   function: Snapshot.Snapshot,
   rollout: Schema.optionalKey(RolloutState.RolloutState)
@@ -12,9 +12,9 @@ export type SavedFunction = typeof SavedFunction.Type
 
 export const Restore = Schema.Struct({
   ...SavedFunction.fields,
-  /** Moves the aliases of a function that already exists. */
+  /** Whether to point the aliases of an existing function at the versions in the backup. */
   overwrite: Schema.optionalKey(Schema.Boolean),
-  /** Reports the outcome without changing the function. */
+  /** Whether to only report what the outcome would be, without changing the function. */
   dryRun: Schema.optionalKey(Schema.Boolean)
 })
 export type Restore = typeof Restore.Type
@@ -22,7 +22,7 @@ export type Restore = typeof Restore.Type
 export const Restored = Schema.Struct({
   name: Schema.String,
   outcome: Snapshot.Outcome,
-  /** After a dry run, the bundles that the cluster needs and no node has. */
+  /** The digests of the bundles that must be uploaded because no node has them. Only filled in by a dry run. */
   missing: Schema.Array(Schema.String)
 })
 export type Restored = typeof Restored.Type

@@ -1,4 +1,4 @@
-/** Reports deploys and removals that lost to a concurrent deploy. */
+/** Reports deploys and removals that were overridden by a concurrent deploy. */
 import * as Effect from "effect/Effect"
 import type { FunctionRecord } from "../../catalog/CatalogState.ts"
 import * as Conflicts from "../../catalog/Conflicts.ts"
@@ -9,7 +9,7 @@ type Conflict = Conflicts.Conflict & { readonly name: string }
 
 const check = "conflicts"
 const maxListed = 3
-/** Records examined between two turns of the event loop. */
+/** The number of records to examine before yielding to the event loop. */
 const batchSize = 256
 
 const short = (version: string): string => version.slice(0, 12)

@@ -40,10 +40,11 @@ export interface Options {
 const probeTimeout = "2 seconds"
 const concurrency = 16
 
-/** Needs no subscriber, because the receiver's membership service acknowledges it. */
+/** The message that tests UDP delivery. The receiving node acknowledges it automatically, so no subscriber is
+ * needed. */
 const probe = Broadcast.define({ name: "shoal/probe", schema: Schema.String })
 
-/** The maximum overhead of a probe datagram, in bytes. */
+/** Bytes reserved in a probe datagram for everything other than the payload. */
 const overheadBytes = 256
 
 export const make = Effect.fnUntraced(function*({ keys, membership, probes, requiresToken }: Options) {
@@ -72,7 +73,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
     const peer = PeerAddress.peerOf(member)
     if (peer === undefined) return yield* Effect.fail("no known address")
     const client = yield* clients(peer)
-    yield* client.ClockRead() // keeps connection setup out of the measurement
+    yield* client.ClockRead() // Connect first, so that connection setup is not measured.
     const before = yield* Clock.currentTimeMillis
     const theirs = yield* client.ClockRead()
     const after = yield* Clock.currentTimeMillis
@@ -86,7 +87,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
         onSuccess: (clock) => ({ clock, silent: undefined }),
         onFailure: (error) => toUnreachable(error)
       }),
-      // An older node that rejects the request is still reachable.
+      // An older node rejects this RPC as unknown, which still shows that the node is reachable.
       Effect.catchCause((cause) =>
         Effect.succeed(
           Cause.pretty(cause).includes("Unknown request tag")

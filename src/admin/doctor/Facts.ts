@@ -10,15 +10,15 @@ export interface Peer {
   readonly clock: { readonly ahead: number; readonly within: number } | undefined
   /** Whether a small and a full-size datagram were acknowledged. */
   readonly datagrams: { readonly short: boolean; readonly long: boolean }
-  /** Whether a message of several full-size TCP packets failed to get there and back. */
+  /** Whether the peer failed to echo a message large enough to fill several TCP packets. */
   readonly dropsFullPackets?: boolean
-  /** Free bytes in its data directory, if it reported them. */
+  /** Free space in the peer's data directory, in bytes, if known. */
   readonly freeDisk?: number | undefined
   /** The peer's unreachable listeners, such as `data 10.0.0.2:7948`. */
   readonly closed: ReadonlyArray<string>
 }
 
-/** Values that the operating system does not report are undefined. */
+/** The resources of this machine. Values that the operating system does not report are undefined. */
 export interface Machine {
   /** Free space in the data directory, in bytes. */
   readonly disk: { readonly folder: string; readonly free: number } | undefined
@@ -36,7 +36,7 @@ export interface Keys {
 export interface Facts {
   readonly self: string
   readonly master: string | undefined
-  /** Whether the node has reached another member, or had none to join. */
+  /** True if the node has reached another member or has no seed addresses to join. */
   readonly hasJoined: boolean
   readonly members: ReadonlyArray<
     { readonly id: string; readonly status: Status; readonly release: string | undefined }
@@ -48,6 +48,6 @@ export interface Facts {
   readonly replication: Replication
   /** Whether the node runs with `--admin-auth required`. */
   readonly requiresToken?: boolean | undefined
-  /** Undefined if the cluster has no key. */
+  /** The keys installed on each node, or undefined if the cluster has no key. */
   readonly keys: ReadonlyArray<Keys> | undefined
 }

@@ -6,7 +6,7 @@ import type { Facts, Peer } from "./Facts.ts"
 type Finding = Schemas.Finding
 type Check = (facts: Facts) => Finding
 
-/** More skew than this puts log lines and node start times in the wrong order. */
+/** The largest acceptable clock skew. Skew makes log lines and node start times appear in the wrong order. */
 const maxSkewMs = 1000
 const mib = 1024 * 1024
 export const minDiskBytes = 256 * mib
@@ -217,7 +217,8 @@ const key: Check = ({ keys }) => {
     : pass("key", `all nodes use ${first}`)
 }
 
-/** A passing check with a remedy is a warning. */
+/** Checks whether the admin API requires a token. A finding that passes but includes a remedy is displayed as a
+ * warning. */
 const adminApi: Check = ({ keys, requiresToken }) => {
   if (requiresToken === true) return pass("admin API", "every request needs a token")
   if (keys === undefined) return pass("admin API", "local programs do not need a token")

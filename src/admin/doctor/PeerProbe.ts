@@ -1,4 +1,4 @@
-/** Checks that full-size packets reach another node, and how much disk space it has left. */
+/** Checks that full-size packets reach another node, and reads that node's free disk space. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -23,12 +23,12 @@ export const make: Effect.Effect<(member: MemberView) => Effect.Effect<Measured>
       const padding = "x".repeat(echoBytes)
       const [disk, echo] = yield* Effect.all([
         attempt(Effect.flatMap(clients(peer), (client) => client.ProbeDisk())),
-        // A dropped packet stalls its connection, so the echo must not share one with heartbeats.
+        // The echo uses a separate connection, because dropped packets would otherwise block heartbeats too.
         attempt(Effect.flatMap(clients({ ...peer, lane: "probe" }), (client) => client.ProbeEcho({ padding })))
       ], { concurrency: 2 })
       return {
         freeDisk: Exit.isSuccess(disk) ? disk.value ?? undefined : undefined,
-        // An older node that rejects the request has received all of it.
+        // An older node rejects this RPC as unknown, which still shows that the whole request arrived.
         dropsFullPackets: Exit.isFailure(echo) && !Cause.pretty(echo.cause).includes("Unknown request tag")
       }
     })

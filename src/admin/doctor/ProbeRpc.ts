@@ -1,11 +1,11 @@
-/** The requests with which `doctor` examines another node. Nodes older than 0.3.0 do not know them. */
+/** The RPCs that `shoal doctor` uses to examine another node. Nodes older than 0.3.0 do not support them. */
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
 
-/** Enough to fill several packets on any network, including one with jumbo frames. */
+/** The size of the echo payload, which is large enough to fill several packets even on a network with jumbo frames. */
 export const echoBytes = 32 * 1024
 
 export class ProbeRpc extends RpcGroup.make(

@@ -25,7 +25,7 @@ export const agent = Effect.fn("Agent.agent")(function*(flags: AgentFlags) {
   const { env, hostname, version } = session
   const file = yield* configuration(flags.config ?? env["SHOAL_CONFIG"])
   const keys = yield* KeyOption.read(flags, env, file?.values)
-  // SHOAL_HTTP and the file's `http` may belong to a node on the same machine, so a flag always overrides them.
+  // Ignore SHOAL_HTTP and the configuration file's `http` setting, which may be meant for a node on the same machine.
   const http = flags.http ?? (env["SHOAL_AGENT_HTTP"] || undefined)
   // An agent has no default data directory.
   const resolved = NodeSettings.resolve({
@@ -99,7 +99,8 @@ const line = (event: Exclude<Line["event"], "ready">, member: Member): Line => (
   ...MembersFile.describe(member)
 })
 
-/** Converts a change to output events. A snapshot, which also follows a buffer overflow, lists every member. */
+/** Converts a membership change to output events. A snapshot, which arrives at startup and after a buffer overflow,
+ * produces one event per member. */
 const lines = (change: Change): ReadonlyArray<Line> => {
   if (change._tag === "Snapshot") return change.members.map((member) => line("known", member))
   if (change._tag === "ItemChanged") return []

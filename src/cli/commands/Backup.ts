@@ -1,4 +1,5 @@
-/** `shoal backup FILE`: downloads the cluster's archive from one node, verifying it on the way to disk. */
+/** `shoal backup FILE`: downloads a backup of the cluster from one node, and verifies the archive while writing it
+ * to disk. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Stream from "effect/Stream"
@@ -17,7 +18,7 @@ export interface Flags extends Inspect.Flags {
 
 const idleTimeout = "2 minutes"
 
-/** Explains the 404 of a node that predates these routes. */
+/** Replaces the 404 error from a node older than 0.3.0 with advice to upgrade. */
 export const explainOldNode = (error: CommandError): CommandError =>
   error.answer?.["component"] === "admin" && error.answer["reason"] === "not-found"
     ? new CommandError({
@@ -38,7 +39,8 @@ const failed = (server: URL, reason: string, problem: string): CommandError =>
   })
 
 const download = Effect.fnUntraced(function*(server: URL) {
-  // Always ask for everything available, so that the error can name every incomplete version.
+  // Always let the node skip missing code, so that the download finishes and all incomplete versions can be reported
+  // together.
   const request = { method: "GET", path: "/system/backup?allowMissing=true" } as const
   const timedOut = (): CommandError => failed(server, "no-answer", "timed out")
   const response = yield* Effect.timeoutOrElse(Client.open(server, request), {

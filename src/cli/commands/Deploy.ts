@@ -1,5 +1,5 @@
-/** `shoal deploy`: bundles functions locally, so that compile errors never reach the cluster, and sends them to a
- * node. */
+/** `shoal deploy`: bundles functions and sends them to a node. Bundling happens locally, so code that fails to
+ * compile never reaches the cluster. */
 import * as ByteSize from "effect/ByteSize"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -58,7 +58,7 @@ export interface Bundle extends Artifact {
 /** The response to a deploy request. */
 export const Deployed = Schema.Struct({
   ...pick(Schemas.Deployed, "name", "version", "started", "warnings").fields,
-  /** Set for a canary deploy. Null if the version is already live. */
+  /** The rollout that a canary deploy started, or null if the version was already live. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
 })
 export type Deployed = typeof Deployed.Type
@@ -84,7 +84,7 @@ export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, externa
   return bundle
 })
 
-/** Bundles every path up front, so that a compile error or duplicate name fails before anything is deployed. */
+/** Bundles every path up front, so that compile errors and duplicate names are reported before anything is deployed. */
 export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
   paths: ReadonlyArray<string>,
   { external, name, remedy }: {
@@ -227,7 +227,8 @@ const attempt = <A, R>(deploying: Effect.Effect<A, CommandError, R>) =>
     )
   )
 
-/** Reports on multiple deploys: prints every result in path order with --json, and only the failures otherwise. */
+/** Reports the results of deploying several functions. With --json, all results are printed in argument order.
+ * Otherwise, only failures are printed. */
 const reportResults = Effect.fnUntraced(
   function*(results: ReadonlyArray<Result.Result<unknown, CommandError>>, json: boolean) {
     const session = yield* Session

@@ -21,7 +21,7 @@ interface MessageFlags extends Inspect.Flags {
   readonly jsonPayload: boolean
 }
 
-/** Posts `body`, or gets the path if there is none, and prints the response. */
+/** Sends a POST request, or a GET request if `body` is undefined, and prints the response. */
 const call = Effect.fnUntraced(function*<A, I>(
   flags: Inspect.Flags,
   { body, path, waitMs = 0 }: { readonly path: string; readonly body: unknown; readonly waitMs?: number },
@@ -63,7 +63,7 @@ export const event = Effect.fn("Gossip.event")(function*(flags: MessageFlags) {
   yield* call(flags, { path: "/system/events", body }, Schemas.Published, ({ name }) => [`sent event ${name}`])
 })
 
-/** Prefixes every line with its member, so that the output can be filtered. */
+/** Prefixes every line with the name of the responding member, so that the output is easy to filter. */
 const renderResponses = ({ responses }: typeof Schemas.QueryResults.Type): List =>
   responses.flatMap(({ member, value }) =>
     (typeof value === "string" ? value : Formatter.formatJson(value)).split(/\r?\n/)
@@ -101,10 +101,12 @@ export const tags = Effect.fn("Gossip.tags")(
   function*(flags: Inspect.Flags & { readonly set: List; readonly delete: List }) {
     const isChange = flags.set.length + flags.delete.length > 0
     const body = isChange ? { set: yield* parseTags(flags.set), delete: flags.delete } : undefined
-    yield* call(flags, { path: "/system/tags", body }, Schemas.Tags, ({ tags }) =>
-      Object.entries(tags).map((pair) =>
-        pair.join("=")
-      ))
+    yield* call(
+      flags,
+      { path: "/system/tags", body },
+      Schemas.Tags,
+      ({ tags }) => Object.entries(tags).map((pair) => pair.join("="))
+    )
   }
 )
 

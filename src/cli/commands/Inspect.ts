@@ -51,7 +51,7 @@ const makeCommand = <A, I>(
 
 const listMembers = makeCommand("/system/members", Report.Members, Report.members)
 
-/** Filters locally, because nodes before 0.3.0 ignore filters. */
+/** Lists the members. Filters are applied on the client, because nodes older than 0.3.0 ignore them. */
 export const members = Effect.fnUntraced(function*(flags: Flags & MemberFilter.Filters) {
   const matches = yield* Effect.mapError(
     Effect.fromResult(MemberFilter.parse(flags)),

@@ -1,8 +1,8 @@
-/** `shoal key`: generates and rotates cluster keys. Only `generate` prints a key; the other subcommands use
+/** `shoal key`: generates and rotates cluster keys. Only `generate` prints a key; the other subcommands print
  * fingerprints.
  *
- * A rotation consists of `install`, `use` and `remove`. The node rejects any step that would partition the cluster.
- * A step that misses some members fails with their names and is safe to repeat. */
+ * A rotation consists of `install`, `use` and `remove`. Without --force, the node rejects any step that would
+ * partition the cluster. If a step fails on some members, the error lists them, and the step is safe to repeat. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Result from "effect/Result"
@@ -51,7 +51,8 @@ export const generate = Effect.fn("Key.generate")(function*(flags: {
   yield* session.print(`wrote a ${bits}-bit key to ${out}, readable only by you\n`)
 })
 
-/** Prints the given key's token without contacting a node, or else the local token of the node at `--server`. */
+/** Prints an admin token. If the user supplied a cluster key, the token is derived from the key without contacting a
+ * node. Otherwise, the local token of the node at `--server` is printed. */
 export const token = Effect.fn("Key.token")(function*(flags: Flags) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)

@@ -27,7 +27,8 @@ export interface Flags extends Backup.Flags {
 
 interface Row {
   readonly name: string
-  /** `repaired`: the function was unchanged, but had lost code. `missing`: the backup has no usable version of it. */
+  /** `repaired` means that the function already matched the backup, but its code had to be uploaded again. `missing`
+   * means that the backup has no usable version of the function. */
   readonly outcome: Snapshot.Outcome | "repaired" | "missing"
   /** The live version in the backup. */
   readonly live: string | null
@@ -45,7 +46,8 @@ interface Run {
   current?: { readonly request: Restore; readonly preview: Restored } | undefined
 }
 
-/** Every request is idempotent, so brief failures such as a change of master are retried. */
+/** Sends a request and retries transient failures, such as during a change of master. All restore requests are
+ * idempotent. */
 const send = (server: URL, request: Client.Request): Effect.Effect<unknown, CommandError> =>
   Client.json(server, request, "60 seconds").pipe(
     Effect.retry({ while: ({ retryable }) => retryable === true, times: 3, schedule: Schedule.exponential(250) }),
@@ -92,7 +94,8 @@ const finish = Effect.fnUntraced(function*(run: Run) {
   }
 })
 
-/** Keeps the node from collecting the first bundles of a slow upload before the last ones arrive. */
+/** Repeats the dry run periodically, so that the node does not garbage-collect a function's uploaded bundles while
+ * the rest are still being uploaded. */
 const keepUploads = (run: Run): Effect.Effect<never> =>
   Effect.suspend(() =>
     run.current === undefined ? Effect.void : Effect.ignore(post(run.server, { ...run.current.request, dryRun: true }))
@@ -112,7 +115,8 @@ const apply = (run: Run, event: Archive.Event): Effect.Effect<void, CommandError
   }
 }
 
-/** Returns the functions to restore, or fails if the backup cannot supply them. */
+/** Returns the names of the functions to restore. Fails if a function is not in the backup, or is incomplete and
+ * --allow-missing is not set. */
 const select = Effect.fnUntraced(function*(inventory: BackupFile.Inventory, { allowMissing, file, names }: Flags) {
   const all = [...inventory.functions.keys()]
   const unknown = names.filter((name) => !inventory.functions.has(name))
@@ -134,7 +138,7 @@ const select = Effect.fnUntraced(function*(inventory: BackupFile.Inventory, { al
   })
 })
 
-/** Adds how far the restore got to an error. */
+/** Extends an error with the number of functions processed so far and the names of the remaining functions. */
 const stopped = ({ rows, selected }: Run, error: CommandError): CommandError => {
   const remaining = [...selected].slice(rows.length)
   const { reason = "failed", remedy, retryable = false } = error

@@ -38,7 +38,8 @@ const parseMillis = Effect.fnUntraced(function*(flag: string, text: string | und
   return yield* new UsageError({ message: `--${flag}: "${text}" is not a duration; use a value such as 30s, 5m or 2h` })
 })
 
-/** Parses the canary flags into a rollout plan. Returns undefined for an immediate deploy. */
+/** Parses the canary flags into a rollout plan. Returns undefined if the new version should receive all traffic
+ * immediately. */
 export const parsePlan = Effect.fnUntraced(function*(flags: StepFlags) {
   const { byHand = false, calls, deadline, hold, share } = flags
   if (share === undefined) {
@@ -144,7 +145,7 @@ export interface Flags extends Inspect.Flags {
 
 const actions = ["status", "promote", "pause", "resume", "abort"]
 
-/** Allows time for every node to acknowledge the change. */
+/** Long enough for every node to acknowledge the change. */
 const requestTimeout = "30 seconds"
 
 export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {

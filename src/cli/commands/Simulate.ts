@@ -176,7 +176,7 @@ const progressLine = ({ progress }: Experiment): string => {
   return `run ${Math.min(done + 1, runs)} of ${runs}: ${(at / 1000).toFixed(1)} s, ${agreed}${failed}`
 }
 
-/** Runs the experiment in slices, showing progress on stderr if `live` is set. */
+/** Runs the experiment, yielding between steps. Shows progress on stderr if `live` is set. */
 const drive = Effect.fnUntraced(function*(experiment: Experiment, live: boolean) {
   const session = yield* Session
   let shown = -progressIntervalMs

@@ -1,5 +1,5 @@
-/** `shoal upgrade` (alias `shoal release`): shows and controls cluster upgrades. --follow switches nodes as they are
- * replaced. */
+/** `shoal upgrade` (alias `shoal release`): shows and controls cluster upgrades. With --follow, the command
+ * reconnects to another node if the upgrade stops the node that it is polling. */
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -28,7 +28,7 @@ type Upgrade = Schemas.Upgrade
 
 const path = "/system/release"
 const actions = ["status", ...Schemas.ReleaseCommand.fields.action.literals]
-/** Allows time to replicate the upgrade record. */
+/** Long enough for the cluster to replicate the upgrade record. */
 const requestTimeout = "30 seconds"
 
 const nodeColor = (state: string): Table.Color | undefined =>
@@ -107,7 +107,8 @@ export const describe = (status: Status, style: Table.Style): string => {
 }
 
 const pollInterval = "1 second"
-/** The cluster may be briefly unreachable while its nodes are being replaced. */
+/** How many times to request the status before giving up. The cluster may be briefly unreachable while nodes are
+ * being replaced. */
 const maxAttempts = 30
 
 /** Creates an effect that fetches the status, retrying and failing over to other nodes. */

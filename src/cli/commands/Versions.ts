@@ -33,7 +33,7 @@ type ActiveRollout = typeof ActiveRollout.Type
 const render = (described: FunctionDetails, running: ActiveRollout | undefined, style: Table.Style): string => {
   const { aliases, name, previous, versions } = described
   const usersOf = (version: string) => [
-    // Hide the `rollout` alias, which outlives the rollout.
+    // Hide the `rollout` alias, because it still exists after the rollout has ended.
     ...Object.entries(aliases).filter(([alias, current]) => current === version && alias !== "rollout")
       .map(([alias]) => alias).sort(),
     ...(running?.to === version ? [`${running.share}% of traffic`] : [])

@@ -166,7 +166,7 @@ interface StartOptions {
   readonly releases: string | undefined
   readonly count: number
   readonly port: number
-  /** Whether --port was given explicitly, which makes it an error if that port is in use. */
+  /** Whether the user passed --port. If so, startup fails when the port is in use instead of choosing a free port. */
   readonly isPortRequired: boolean
   readonly logLevel: string
   readonly key: Secret | undefined
@@ -230,8 +230,8 @@ const startNodes = (options: StartOptions) =>
     return [first, ...(yield* Effect.all(others, { concurrency: "unbounded" }))]
   })
 
-/** Drops SHOAL_* variables, which are meant for a single node. Passes the key in the environment to keep it out of
- * process lists. */
+/** Builds a node's environment. Inherited SHOAL_* variables are dropped because they would give every node the same
+ * settings. The cluster key is passed as a variable to keep it out of process lists. */
 const environment = (env: Readonly<Record<string, string | undefined>>, key: Secret | undefined) => ({
   ...Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("SHOAL_"))),
   ...(key === undefined ? {} : { SHOAL_KEY: format(key) })
@@ -245,7 +245,7 @@ const httpPorts = ({ count, isPortRequired, port }: StartOptions): Effect.Effect
     return wanted.map((candidate, index) => refused[index] === undefined ? candidate : 0)
   })
 
-/** Returns the reason if the port cannot be bound. */
+/** Returns an error message if the port cannot be bound. */
 const checkPort = (port: number): Effect.Effect<string | undefined> =>
   port > 65_535 ? Effect.succeed("the port is out of range") : Effect.callback((resume) => {
     const host = "127.0.0.1"

@@ -26,7 +26,7 @@ export const prepare = (entry: string): Effect.Effect<string> => {
     yield* pruneCache(cache)
     const building = yield* attempt(() => fs.mkdtemp(path.join(cache, "building-")))
     yield* Effect.onError(build(entry, building), () => remove(building))
-    // A concurrent `shoal dev` may have won the race with an identical bundle.
+    // The rename fails if another `shoal dev` process has just cached the same bundle.
     yield* Effect.catch(attempt(() => fs.rename(building, folder)), () => remove(building))
     return (yield* exists(bundled)) ? bundled : entry
   }).pipe(Effect.orElseSucceed(() => entry))

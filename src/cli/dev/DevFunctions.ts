@@ -1,7 +1,7 @@
 /** Redeploys a function in `shoal dev` whenever one of its source files changes.
  *
- * Saving during a deploy cancels it and starts a new one. If a version fails to compile or start, the previous one
- * keeps serving. */
+ * If a file is saved during a deploy, the deploy is restarted. If the new version fails to compile or start, the
+ * previous version keeps serving. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
@@ -25,7 +25,8 @@ export interface Dependencies {
 
 /** Editors may save in several steps, so wait this long before reporting a compile error. */
 const errorDebounce = "250 millis"
-/** Failed builds are retried without a save, in case a missing package has been installed. */
+/** Failed builds are retried at this interval even if no file changes, because the user may have installed a missing
+ * package. */
 const retryInterval = "1 second"
 
 /** Deploys a function, shows the result and returns whether the version is live. */
@@ -54,7 +55,7 @@ const toBrokenEvent = (name: string, error: CommandError): DevView.Event => {
   return { event: "broken", name, reason, message: error.message, node, source, lines, serving }
 }
 
-/** Returns the bytes to compare to detect a change in the code or assets. */
+/** Returns bytes that change whenever the function's code or assets change. */
 const contentOf = ({ code, parcel }: Deploy.Bundle): Uint8Array => parcel?.index ?? code
 
 /** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
@@ -64,7 +65,8 @@ export const follow = Effect.fnUntraced(
     const { name } = first
     const last: { content: Uint8Array | undefined; isLive: boolean } = { content: contentOf(first), isLive }
     let reported = ""
-    /** Newly discovered inputs may have changed between being read and being watched. */
+    /** Forces another build when the set of input files changes, because a new input may have been edited before it
+     * was watched. */
     let isNew = yield* watch.follow([path, ...first.inputs])
     let isSaved = false
     while (true) {

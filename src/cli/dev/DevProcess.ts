@@ -51,11 +51,11 @@ const keptColumns = 500
 /** How long to wait for remaining output after the process exits. */
 const flushDelay = "200 millis"
 
-/** Keeps the total shutdown time of `shoal dev` under 5 seconds. */
+/** How long a node may take to stop before it is killed. Chosen so that `shoal dev` exits within 5 seconds. */
 const stopTimeout = "4 seconds"
 
-/** Also accepts the earlier `listening` event, so that other nodes can start without waiting for this one to be
- * ready. */
+/** The line in which a node prints its addresses. The `listening` event is accepted as well as `ready`, so that the
+ * other nodes can be started sooner. */
 const ReadyLine = Schema.fromJsonString(Schema.Struct({
   event: Schema.Literals(["listening", "ready"]),
   name: Schema.String,
@@ -66,7 +66,7 @@ const ReadyLine = Schema.fromJsonString(Schema.Struct({
   pid: Schema.optional(Schema.Finite)
 }))
 
-/** Replacement nodes are not our children, so their exit must be detected by polling. */
+/** Replacement nodes are not children of this process, so their exit must be detected by polling. */
 const pollInterval = "100 millis"
 
 /** Starts a node. The caller is responsible for stopping it. */
@@ -93,7 +93,7 @@ export const start = (options: Options): Effect.Effect<DevProcess, CommandError>
       Deferred.doneUnsafe(ready, Effect.fail(startFailure(options.name, how, lines)))
       Deferred.doneUnsafe(ended, Effect.succeed(how))
     }
-    /** Tracks each replacement in turn until none is running. */
+    /** Switches to the replacement process and waits for it to exit, repeating if that process is replaced too. */
     const replaced = Effect.gen(function*() {
       for (let next = successors.shift(); next !== undefined; next = successors.shift()) {
         const mark = yield* Effect.promise(() => next.mark)

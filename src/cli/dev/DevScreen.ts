@@ -38,7 +38,7 @@ export const make = (json: boolean): Effect.Effect<DevScreen, never, Session> =>
       if (event.event === "saved" || event.event === "deployed" || event.event === "broken") {
         saves.set(event.name, event)
       }
-      // The table already shows pending saves.
+      // The table already shows that a new version is starting.
       if (event.event === "saved" && draws) return Effect.void
       return json
         ? session.print(`${Formatter.formatJson(event)}\n`)

@@ -11,7 +11,7 @@ import { CommandError } from "../Failure.ts"
 import type * as DevScreen from "./DevScreen.ts"
 import * as NextRelease from "./NextRelease.ts"
 
-/** Upgrade settings paced for a live demo. */
+/** Upgrade settings with short canary steps, so that the demo finishes quickly. */
 export const settings = (releases: string): Readonly<Record<string, string>> => ({
   releases,
   "release-policy": "any",
@@ -91,7 +91,8 @@ export const run = Effect.fn("DevUpgrade.run")(function*(options: Options) {
   if (first === undefined) return yield* new CommandError({ message: "all nodes have exited" })
   const body = Formatter.formatJson({ service: probe, bundle: Buffer.from(code).toString("base64") })
   yield* Client.json(first, { method: "POST", path: "/system/functions", body, contentType: "application/json" })
-  // A reused data directory remembers the previous upgrade, so pick a version above that one.
+  // A reused data directory may record an earlier upgrade, so the new version must be higher than that upgrade's
+  // versions.
   const { release: last } = yield* statusOf(servers)
   const version = NextRelease.versionAfter(running, last === null ? [] : [last.from, last.to])
   const stats: CallStats = { calls: 0, lost: 0, slowestMs: 0 }

@@ -33,7 +33,7 @@ export type Event =
   }
   /** A source file changed, and the new version is starting. */
   | { readonly event: "saved"; readonly name: string }
-  /** A version went live after starting on `node` in `tookMs`. */
+  /** A version went live. Its startup check ran on `node` and took `tookMs` milliseconds. */
   | {
     readonly event: "deployed"
     readonly name: string
@@ -42,7 +42,7 @@ export type Event =
     readonly node?: string
     readonly tookMs?: number
   }
-  /** The latest save failed to compile or start. The version in `serving` is still live. */
+  /** The most recently saved code failed to compile or start. The version in `serving` is still live. */
   | {
     readonly event: "broken"
     readonly name: string
@@ -261,7 +261,7 @@ export const describe = (event: Event): string => {
   }
 }
 
-/** The status of a function's latest save. */
+/** The deploy status of a function's most recently saved code. */
 export type Save = Extract<Event, { readonly event: "saved" | "deployed" | "broken" }>
 
 /** Renders the live view: the current master, the node table and the watched functions. */

@@ -15,7 +15,7 @@ const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
       })
   })
 
-/** Returns the next patch version above `version` and all `others`. */
+/** Takes the highest of `version` and `others`, and increments its patch number. */
 export const versionAfter = (version: string, others: ReadonlyArray<string> = []): string => {
   const highest = [version, ...others].map(SemVer.parseUnsafe).reduce((a, b) => SemVer.isGreaterThan(b, a) ? b : a)
   return `${highest.major}.${highest.minor}.${highest.patch + 1}`
@@ -29,7 +29,8 @@ const rootOf = (folder: string): Effect.Effect<string, CommandError> =>
   })
 
 const isCode = (name: string): boolean => /\.(?:m?js|json)$/.test(name)
-/** Dependencies are already bundled, and type declarations are not needed at runtime. */
+/** Whether to skip a file when copying. Dependencies are already bundled, and type declarations are not needed at
+ * runtime. */
 const isLeftOut = (name: string): boolean => /(?:^|[/\\])(?:node_modules|\.git)(?:$|[/\\])|\.d\.ts$/.test(name)
 
 /** Replaces the version in all three quote styles, since minifiers may use any of them. */
@@ -55,7 +56,7 @@ export interface Options {
   readonly entry: string
   readonly running: string
   readonly version: string
-  /** The release source directory. The copy appears there atomically. */
+  /** The directory that nodes check for new releases. The finished copy is moved into it atomically. */
   readonly releases: string
 }
 

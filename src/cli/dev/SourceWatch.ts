@@ -1,7 +1,8 @@
-/** Detects changes to source files, whether an editor saves in place, by renaming or in several steps.
+/** Detects changes to source files, whether an editor overwrites a file, renames a temporary file over it or writes
+ * it in several steps.
  *
- * Changes are found by polling and reported once the files are stable. File system events only trigger an earlier
- * poll, because they are unreliable for network mounts, replaced directories and symlinks. */
+ * Changes are found by polling and reported once the files stop changing. File system events are unreliable for
+ * network mounts, replaced directories and symlinks, so they are only used to trigger an early poll. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -21,7 +22,7 @@ const minPollMs = 250
 const maxPollMs = 2000
 const pauseFactor = 20
 
-/** Files are considered stable once two scans this far apart match. */
+/** The delay between two scans. The files are considered stable if both scans give the same result. */
 const settleMs = 20
 /** How long to wait for a missing or empty file, which is probably still being written. */
 const missingGraceMs = 300
