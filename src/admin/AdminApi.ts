@@ -148,7 +148,7 @@ export class GossipGroup extends HttpApiGroup.make("gossip").add(
     success: GossipSchemas.Join.pipe(HttpApiSchema.status(202)),
     error
   })
-    .annotateMerge(summary("Start joining the members at these addresses"))
+    .annotateMerge(summary("Join the cluster in the background through the given addresses"))
 ) {}
 
 const deploy = {
@@ -246,7 +246,7 @@ export class KeysGroup extends HttpApiGroup.make("keys").add(
     payload: Schemas.KeyStep,
     success: Schema.Array(Schemas.Outcome),
     error
-  }).annotateMerge(summary("Encrypt with an installed key"))
+  }).annotateMerge(summary("Make an installed key the primary key"))
 ) {}
 
 /** Endpoints that support the dashboard at `/ui`. */

@@ -97,7 +97,9 @@ const ask = Effect.fnUntraced(function*(member: Member, request: Request): Effec
 const changeTags = Effect.fnUntraced(function*(member: Member, request: Request) {
   const { delete: deleted = [], set = {} } = yield* readTags(request)
   if (!Object.keys(set).every((key) => tagName.test(key))) {
-    return yield* badRequest("a tag name is a letter or digit, followed by up to 62 letters, digits or . _ / -")
+    return yield* badRequest(
+      "a tag name must be 1 to 63 letters, digits, dots, underscores, slashes or hyphens, and start with a letter or digit"
+    )
   }
   const apply = (meta: Uint8Array) => ({
     ...Object.fromEntries(Object.entries(tagsOf(meta)).filter(([key]) => !deleted.includes(key))),

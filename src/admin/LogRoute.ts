@@ -37,7 +37,7 @@ export const parse = (query: string, now: number): Result.Result<Query, string> 
   if (Option.isNone(from)) {
     return Result.fail("since: expected a time such as 2026-01-31T12:00:00Z, or a duration such as 10m")
   }
-  if (tail !== undefined && !/^\d{1,9}$/.test(tail)) return Result.fail("tail: expected a whole number of lines")
+  if (tail !== undefined && !/^\d{1,9}$/.test(tail)) return Result.fail("tail: expected a non-negative integer")
   return Result.succeed({
     filter: {
       ...(name === undefined ? {} : { function: name }),

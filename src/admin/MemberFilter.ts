@@ -11,7 +11,7 @@ export const parseTags = (pairs: ReadonlyArray<string>): Result.Result<Texts, st
     const at = pair.indexOf("=")
     if (at < 1) return Result.fail(`tag "${pair.slice(0, 100)}" is not KEY=VALUE, such as zone=a`)
     const key = pair.slice(0, at)
-    if (tags.has(key)) return Result.fail(`tag "${key.slice(0, 100)}" is given twice`)
+    if (tags.has(key)) return Result.fail(`tag "${key.slice(0, 100)}" was specified more than once`)
     tags.set(key, pair.slice(at + 1))
   }
   return Result.succeed(Object.fromEntries(tags))

@@ -29,7 +29,7 @@ export const of = <A>(
     return after === null ? Result.succeed({ items, next: undefined }) : Result.fail("after: requires a limit")
   }
   if (!/^\d{1,4}$/.test(limit) || Number(limit) < 1 || Number(limit) > Schemas.maxPage) {
-    return Result.fail(`limit: expected a whole number from 1 to ${Schemas.maxPage}`)
+    return Result.fail(`limit: expected an integer from 1 to ${Schemas.maxPage}`)
   }
   if (after !== null && after.length > maxCursor) return Result.fail("after: not a valid cursor")
   const from = after === null ? 0 : findFirstIndex(items, (item) => nameOf(item) > after)

@@ -62,7 +62,7 @@ export const runCommand = Effect.fnUntraced(function*(rollouts: Service, name: s
     return yield* AdminError.badRequest("share: only valid with `promote`")
   }
   if (share !== undefined && !(share > 0 && share <= 100)) {
-    return yield* AdminError.badRequest("share: expected more than 0 and at most 100")
+    return yield* AdminError.badRequest("share: must be greater than 0 and at most 100")
   }
   const command: RolloutState.Command = action === "promote"
     ? { _tag: action, share: share === undefined ? undefined : fromPercent(share) }

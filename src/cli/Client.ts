@@ -178,7 +178,7 @@ export const explain = ({ callId = "", component, message, reason }: PlatformErr
 
 const remedies: Readonly<Record<string, string>> = {
   forbidden:
-    "Pass the cluster key with --key-file FILE or SHOAL_KEY, or connect directly from the node's machine as its user or root.",
+    "Pass the cluster key with --key-file FILE or SHOAL_KEY, or connect directly from the node's machine, as root or as the user that runs the node.",
   "not-found": "`shoal functions` lists what is deployed."
 }
 
@@ -236,7 +236,7 @@ const unreachable = (server: URL, error: NodeJS.ErrnoException): Effect.Effect<n
       reason: "unreachable",
       message: `cannot reach ${server.origin}: ${reasonOf(error)}`,
       remedy: other === undefined
-        ? "Start a node with `shoal up` or `shoal dev`, or specify another node with --server URL or SHOAL_SERVER. An agent needs --http."
+        ? "Start a node with `shoal up` or `shoal dev`, or specify another node with --server URL or SHOAL_SERVER. An agent only accepts commands if it was started with --http."
         : `Another node is running on this machine; use --server ${other} or set SHOAL_SERVER.`
     })
   })

@@ -70,7 +70,7 @@ const quotedValue = (source: string, start: number): Value | undefined => {
   if (next === -1) return undefined
   const bare = bareValue(source, start)
   if (next > bare.end) {
-    const warning = `spans several lines and has text after its closing ${quote}, which is ignored`
+    const warning = `spans several lines and the text after its closing ${quote} is ignored`
     return { text: source.slice(start + 1, next), end: next, warning }
   }
   return bare.text.length > 1 && bare.text.endsWith(quote)
@@ -87,7 +87,10 @@ export const parse = (text: string): Result.Result<Parsed, Diagnostic> => {
     if (/^\s*(?:#|$)/.test(content)) continue
     const [prefix = "", name] = assignment.exec(content) ?? []
     if (name === undefined) {
-      return Result.fail({ line, message: "expected NAME=VALUE, with a name of letters, digits and _" })
+      return Result.fail({
+        line,
+        message: "expected NAME=VALUE, where NAME contains only letters, digits and underscores"
+      })
     }
     const first = content.charAt(prefix.length)
     const value = (/["'`]/.test(first) ? quotedValue : bareValue)(source, at + prefix.length)

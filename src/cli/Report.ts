@@ -122,7 +122,7 @@ export const load = ({ limits, load = [], name, version, warm }: typeof Load.Typ
   const running = load.reduce((sum, pool) => pool.version === version ? sum + pool.instances : sum, 0)
   return running >= (limits.minInstances ?? 0)
     ? table
-    : `${table}\n${running} of at least ${limits.minInstances} instances are running; if this persists, check \`shoal logs\``
+    : `${table}\n${running} of the required ${limits.minInstances} instances are running; if this persists, check \`shoal logs\``
 }
 
 export const shortVersion = (version: string): string => version.slice(0, 12)

@@ -53,7 +53,7 @@ export const resolve = (
     const serf = given("eventHandler").filter(({ text }) => text !== "")
     const limitMs = yield* parseTimeout(given("handlerTimeout").at(-1))
     const from = [...on, ...serf][maxHandlers]?.from
-    if (from !== undefined) return yield* Result.fail(`${from}: more than ${maxHandlers} event handlers`)
+    if (from !== undefined) return yield* Result.fail(`${from}: at most ${maxHandlers} event handlers are allowed`)
     const handlers = yield* Result.all([
       ...on.map((one) => handler(one, "shoal")),
       ...serf.map((one) => handler(one, "serf"))

@@ -93,7 +93,7 @@ export const settings = {
     flag: "keep-alive",
     env: "SHOAL_KEEP_ALIVE",
     metavar: "DURATION",
-    description: "Idle timeout for HTTP connections; must exceed your load balancer's",
+    description: "Idle timeout for HTTP connections; must exceed your load balancer's idle timeout",
     default: "620s"
   },
   fastHttp: {
@@ -108,8 +108,8 @@ export const settings = {
     env: "SHOAL_TRUST_PROXY",
     metavar: "ADDRESS",
     description:
-      "Trust X-Forwarded-For, -Proto and -Host from this IP address or subnet, or loopback or none; repeatable",
-    default: "loopback, without -Host",
+      "Trust X-Forwarded-For, -Proto and -Host from this proxy: an IP address, a subnet, `loopback` or `none`; repeatable",
+    default: "loopback, except for X-Forwarded-Host",
     repeated: true
   },
   rpc: {
@@ -472,7 +472,7 @@ const tagsOf = (input: Input): Result.Result<Record<string, string>, string> => 
     }
     tags[key] = text.slice(at + 1)
     size += new TextEncoder().encode(text).length
-    if (size > tagBytes) return Result.fail(`${from}: more than ${tagBytes} bytes of tags`)
+    if (size > tagBytes) return Result.fail(`${from}: the tags exceed the limit of ${tagBytes} bytes`)
   }
   return Result.succeed(tags)
 }
@@ -500,7 +500,7 @@ const proxies = (input: Input): Result.Result<ReadonlyArray<string> | undefined,
   const wrong = given.find(({ text }) => text !== "loopback" && text !== "none" && !isNetwork(text))
   if (wrong !== undefined) {
     return Result.fail(
-      `${wrong.from}: "${wrong.text}" is not an IP address, a network such as 10.0.0.0/8, loopback or none`
+      `${wrong.from}: "${wrong.text}" is not an IP address, a subnet (such as 10.0.0.0/8), "loopback" or "none"`
     )
   }
   return Result.succeed(given.length === 0 ? undefined : given.map(({ text }) => text))

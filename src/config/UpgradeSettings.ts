@@ -50,14 +50,14 @@ export const settings = {
     flag: "release-calls",
     env: "SHOAL_RELEASE_CALLS",
     metavar: "N",
-    description: "Minimum number of canary calls per step; 0 upgrades without traffic",
+    description: "Minimum number of canary calls per step; use 0 to upgrade a cluster that has no traffic",
     default: "100"
   },
   releaseDeadline: {
     flag: "release-deadline",
     env: "SHOAL_RELEASE_DEADLINE",
     metavar: "DURATION",
-    description: "Time limit for promotion; the upgrade then pauses if it lacks traffic, and otherwise rolls back",
+    description: "Time limit for promotion; when it expires, roll back, or pause if there was too little traffic",
     default: "1h"
   },
   infrastructure: {
@@ -131,7 +131,7 @@ const parseSource = ({ from, text }: RawValue): Result.Result<string, string> =>
       if (url === null || url.hostname === "") return fail(`"${text}" is not a URL`)
       if (url.username !== "" || url.password !== "") {
         return fail(
-          "remove the user name and password from the URL, because it is visible to all nodes and appears in logs"
+          "remove the user name and password from the URL, because the URL is visible to all nodes and appears in logs"
         )
       }
       return Result.succeed(text)
@@ -202,7 +202,7 @@ const parsePlan = (find: Find): Result.Result<RolloutState.Plan, string> =>
     const holdMs = yield* parseDuration(find("releaseHold"), 60_000)
     const calls = find("releaseCalls")
     if (calls !== undefined && !/^(0|[1-9]\d{0,8})$/.test(calls.text)) {
-      return yield* Result.fail(`${calls.from}: "${calls.text}" is not a whole number`)
+      return yield* Result.fail(`${calls.from}: "${calls.text}" is not a non-negative integer`)
     }
     const totalHoldMs = percents.length * holdMs
     const deadline = find("releaseDeadline")

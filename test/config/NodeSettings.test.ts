@@ -162,13 +162,13 @@ describe("NodeSettings", () => {
     [{ on: ["member-failed="] }, {}, /^--on: "member-failed=" is not EVENT=COMMAND/],
     [{ on: ["failed=./alert.sh"] }, {}, /^--on: unknown event "failed"; use member-join, .*query\[:NAME] or \*/],
     [{}, { SHOAL_ON: "*=a\nfailed=b" }, /^SHOAL_ON: unknown event "failed"/],
-    [{ on: Array.from({ length: 33 }, () => "*=a") }, {}, /^--on: more than 32 event handlers/],
+    [{ on: Array.from({ length: 33 }, () => "*=a") }, {}, /^--on: at most 32 event handlers/],
     [{ eventHandler: [`query:${"x".repeat(65)}=uptime`] }, {}, /^--event-handler: the name .* exceeds 64 bytes/],
     [{ eventHandler: ["user:=a"] }, {}, /^--event-handler: unknown event "user:"/],
     [{ eventHandler: [`user:${"x".repeat(65)}=a`] }, {}, /^--event-handler: the name .* exceeds 64 bytes/],
     [{ handlerTimeout: "0s" }, {}, /^--handler-timeout: "0s" must be a duration of up to a day/],
     [{ tag: ["zone"] }, {}, /^--tag: "zone" is not KEY=VALUE/],
-    [{ tag: [`a=${"x".repeat(300)}`] }, {}, /^--tag: more than 256 bytes/],
+    [{ tag: [`a=${"x".repeat(300)}`] }, {}, /^--tag: the tags exceed the limit of 256 bytes/],
     [{ label: "two words" }, {}, /^--label: /],
     [{ release: "" }, {}, /^--release: /]
   ]

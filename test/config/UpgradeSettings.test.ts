@@ -78,7 +78,7 @@ describe("UpgradeSettings", () => {
     [{ releaseShares: "50%,10%" }, /^--release-shares: "50%,10%" must be in increasing order/],
     [{ releaseShares: "100%" }, /^--release-shares: expected 1 to 20 steps below 100%/],
     [{ releaseHold: "soon" }, /^--release-hold: "soon" must be a duration/],
-    [{ releaseCalls: "-1" }, /^--release-calls: "-1" is not a whole number/],
+    [{ releaseCalls: "-1" }, /^--release-calls: "-1" is not a non-negative integer/],
     [{ releaseDeadline: "40s" }, /^--release-deadline: the deadline must exceed the total hold time of all steps/],
     [{ infrastructure: "podman" }, /^--infrastructure: "podman" is not one of processes, .*command:COMMAND/],
     [{ infrastructure: "command:" }, /^--infrastructure: /]

@@ -111,7 +111,10 @@ describe("a planned handover", () => {
     const server = cluster.node("n3").http
     const done = await shoal(["handover", "--to", "n2", "--server", server])
     assert.strictEqual(done.code, 0, done.stderr)
-    assert.match(done.stdout, /^n2 is master in reign \d+, handed over by n1 in \d+ ms; writes waited \d+ ms\n$/)
+    assert.match(
+      done.stdout,
+      /^n2 is master in reign \d+, handed over by n1 in \d+ ms; writes were paused for \d+ ms\n$/
+    )
     const json = await shoal(["handover", "--to", "n1", "--json", "--server", server])
     assert.containsAllKeys(JSON.parse(json.stdout), ["from", "to", "epoch", "tookMs", "closedMs"])
     const refusals = [["n1", /n1 is already the master/], ["n9", /n9 is not a member/]] as const

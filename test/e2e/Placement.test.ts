@@ -70,7 +70,7 @@ describe("placement", () => {
     assert.include(stderr, "minInstances is 500, but the cluster has room for only 4")
     await waitUntil("four instances run", async () => (await hosts("hello")).length === 4)
     const { stdout } = await shoal(["functions", "hello", ...server])
-    assert.match(stdout, /^n3 +\w{12} +2 +\d+% +0 +0 +0\.0 ms\n4 of at least 500/m)
+    assert.match(stdout, /^n3 +\w{12} +2 +\d+% +0 +0 +0\.0 ms\n4 of the required 500/m)
     assert.include((await entry().call("/metrics")).body, `shoal_function_instances{function="hello"} 2`)
   })
 })

@@ -17,15 +17,15 @@ const short = (version: string): string => version.slice(0, 12)
 const describe = ({ alias, lost, name, serving }: Conflict): string => {
   const target = alias === Manifest.live ? name : `${name}:${alias}`
   const loser = lost === undefined ? "removal" : `deploy of ${short(lost)}`
-  return `${target} serves ${short(serving)} and a concurrent ${loser} lost`
+  return `${target} serves ${short(serving)}, which overrode a concurrent ${loser}`
 }
 
 const remedyFor = ({ alias, lost, name, serving }: Conflict): string => {
-  if (alias !== Manifest.live) return `Deploy or roll back ${name} to dismiss this.`
+  if (alias !== Manifest.live) return `Deploy or roll back ${name} to clear this conflict.`
   const other = lost === undefined
     ? `remove the function again with \`shoal remove ${name}\``
     : `switch with \`shoal rollback ${name}@${short(lost)}\``
-  return `Keep the winner with \`shoal rollback ${name}@${short(serving)}\`, or ${other}.`
+  return `Keep the current version with \`shoal rollback ${name}@${short(serving)}\`, or ${other}.`
 }
 
 export const examine = Effect.fnUntraced(function*(

@@ -149,7 +149,7 @@ const replication: Check = (
     return fail(
       "replication",
       `no reachable node has the code of ${pluralize(unavailable, "version")}, such as ${details}`,
-      "Start a node that has the code, deploy it again, or erase the version with `shoal remove NAME@VERSION`."
+      "Start a node that has the code, redeploy the function, or erase the version with `shoal remove NAME@VERSION`."
     )
   }
   if (underReplicated > 0) {
@@ -163,7 +163,7 @@ const replication: Check = (
     "replication",
     unverified.length === 0
       ? `every version is on ${pluralize(target, "disk")}`
-      : `not verified on ${formatList(unverified)}: nodes before 0.3.0 do not report their copies`
+      : `not verified on ${formatList(unverified)}: nodes older than 0.3.0 do not report which versions they store`
   )
 }
 
@@ -204,7 +204,7 @@ const key: Check = ({ keys }) => {
     return fail(
       "key",
       "nodes use different keys",
-      `Run \`shoal key list\`, then \`shoal key use\` with the one that all nodes should use.`
+      `Run \`shoal key list\`, then \`shoal key use\` with the ID of the key that all nodes should use.`
     )
   }
   const old = [...held].filter((id) => id !== first)
@@ -212,7 +212,9 @@ const key: Check = ({ keys }) => {
     ? fail(
       "key",
       `${formatList(old)} is still installed alongside ${first}`,
-      `Finish the key rotation: \`shoal key remove ${old[0]}\`, or \`shoal key use\` it first.`
+      `Finish the key rotation: run \`shoal key remove ${old[0]}\` if that is the old key, or \`shoal key use ${
+        old[0]
+      }\` if it is the new key.`
     )
     : pass("key", `all nodes use ${first}`)
 }
@@ -223,7 +225,7 @@ const adminApi: Check = ({ keys, requiresToken }) => {
   if (requiresToken === true) return pass("admin API", "every request needs a token")
   if (keys === undefined) return pass("admin API", "local programs do not need a token")
   return {
-    ...pass("admin API", "no token is needed on a loopback listener, where a proxy could expose it"),
+    ...pass("admin API", "loopback requests need no token, so a local proxy could expose the API"),
     remedy: "Start the node with --admin-auth required."
   }
 }

@@ -36,6 +36,6 @@ export const handover = Effect.fn("Handover.handover")(function*(flags: Flags) {
   yield* session.print(
     `${done.to} is master in reign ${done.epoch}, handed over by ${
       done.from ?? "no node"
-    } in ${done.tookMs} ms; writes waited ${done.closedMs} ms\n`
+    } in ${done.tookMs} ms; writes were paused for ${done.closedMs} ms\n`
   )
 })

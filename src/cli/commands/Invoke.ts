@@ -73,7 +73,9 @@ const parseHeaders = Effect.fnUntraced(function*(lines: ReadonlyArray<string>) {
   for (const line of lines) {
     const [, name = "", value = ""] = /^([!#$%&'*+.^_`|~0-9A-Za-z-]+):[ \t]*([\t\x20-\x7e\x80-\xff]*)$/.exec(line) ?? []
     if (name === "") {
-      return yield* new UsageError({ message: `--header: "${line}" is not a header such as "X-Team: shop"` })
+      return yield* new UsageError({
+        message: `--header: "${line}" is not a valid header; use NAME: VALUE, such as "X-Team: shop"`
+      })
     }
     const key = name.toLowerCase()
     if (reservedHeaders.has(key)) {

@@ -61,7 +61,7 @@ export const token = Effect.fn("Key.token")(function*(flags: Flags) {
     return yield* new CommandError({
       message: `no key was given, and ${server.origin} has no token file that this user can read`,
       remedy: "Pass the cluster key with --key-file FILE or SHOAL_KEY. For a node with --admin-auth required, " +
-        "you can instead run this on its machine, as its user or root."
+        "you can instead run this command on the node's machine, as root or as the user that runs the node."
     })
   }
   yield* session.print(`${flags.json ? Formatter.formatJson({ token }, { space: 2 }) : token}\n`)

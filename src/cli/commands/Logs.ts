@@ -47,7 +47,7 @@ const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, since, 
     return yield* new UsageError({ message: `--level: "${level}" is not one of ${Line.levels.join(", ")}` })
   }
   if (tail !== undefined && !/^\d{1,9}$/.test(tail)) {
-    return yield* new UsageError({ message: `--tail: "${tail}" is not a number of lines` })
+    return yield* new UsageError({ message: `--tail: "${tail}" is not a non-negative integer` })
   }
   // Relative times use the client's clock.
   const from = since === undefined ? Option.none() : Since.parse(since, yield* Clock.currentTimeMillis)

@@ -90,7 +90,7 @@ const finish = Effect.fnUntraced(function*(run: Run) {
   })
   const isWritten = outcome === "restored" || outcome === "overwritten"
   if (isWritten && request.rollout !== undefined && !RolloutState.isOver(request.rollout)) {
-    run.warnings.push(`the rollout of ${name} is not resumed; its canary is available as ${name}:rollout`)
+    run.warnings.push(`the rollout of ${name} will not be resumed; its canary is available as ${name}:rollout`)
   }
 })
 

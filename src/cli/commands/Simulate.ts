@@ -60,7 +60,7 @@ const parseInteger = (
   const value = Number(text)
   return /^\d+$/.test(text) && value >= min && value <= max
     ? Effect.succeed(value)
-    : Effect.fail(new UsageError({ message: `--${flag}: "${text}" is not a whole number from ${min} to ${max}` }))
+    : Effect.fail(new UsageError({ message: `--${flag}: "${text}" is not an integer from ${min} to ${max}` }))
 }
 
 /** Parses a loss rate such as `0.2` or `20%`. */

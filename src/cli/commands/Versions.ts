@@ -142,10 +142,14 @@ export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
   if (flags.json) return yield* session.print(`${Formatter.formatJson(value)}\n`)
   const { unconfirmed, version } = yield* Inspect.decode(Erased, value, "the removal")
   yield* session.print(
-    `erased ${name}@${Report.shortVersion(version)}; code that no other version uses is deleted in about 10 minutes\n`
+    `erased ${name}@${
+      Report.shortVersion(version)
+    }; code that no other version uses will be deleted in about 10 minutes\n`
   )
   if (unconfirmed.length === 0) return
-  yield* session.printError(`shoal: ${unconfirmed.join(", ")} did not confirm and will erase it after reconnecting\n`)
+  yield* session.printError(
+    `shoal: ${unconfirmed.join(", ")} did not respond and will erase the version after reconnecting\n`
+  )
 })
 
 /** Formats a failed startup check the same way as `shoal deploy` does. */

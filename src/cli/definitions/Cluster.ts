@@ -9,7 +9,7 @@ export const members = Command.make(
     status: texts({
       flag: "status",
       metavar: "STATUS",
-      description: "List only alive, suspect, dead or left members; repeatable"
+      description: "Filter by status: alive, suspect, dead or left; repeatable"
     }),
     name: texts({ flag: "name", metavar: "NAME", description: "List only this member; repeatable" }),
     ...client
@@ -99,7 +99,7 @@ export const forget = Command.make("forget", {
 )
 
 export const handover = Command.make("handover", {
-  to: text({ flag: "to", metavar: "NODE", description: "Member to make the new master" }),
+  to: text({ flag: "to", metavar: "NODE", description: "Member that should become master" }),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Handover.ts"), (_) => _.handover(flags))).pipe(
   Command.withDescription("Move the master role to another member, without interrupting calls"),

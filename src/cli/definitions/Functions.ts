@@ -4,7 +4,7 @@ import { client, loadAndRun, runClient, suggestNames } from "./Shared.ts"
 
 export const functions = Command.make(
   "functions",
-  { name: optionalArgument("name", "Function whose instances and load to show"), ...client },
+  { name: optionalArgument("name", "Show the instances and load of this function"), ...client },
   (flags) => runClient(flags, () => import("../commands/Inspect.ts"), (_) => _.functions(flags))
 ).pipe(Command.withDescription("List the deployed functions, or show one function's load"))
 
@@ -79,7 +79,7 @@ export const deploy = Command.make("deploy", {
   deadline: text({
     flag: "deadline",
     metavar: "DURATION",
-    description: "Time limit for promotion; the rollout then pauses if it lacks traffic, and otherwise rolls back",
+    description: "Time limit for promotion; when it expires, roll back, or pause if there was too little traffic",
     default: "1h, 24h with --by-hand"
   }),
   ...client

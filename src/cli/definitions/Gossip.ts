@@ -7,7 +7,7 @@ const load = () => import("../commands/Gossip.ts")
 const message = {
   name: Argument.String("name").pipe(Argument.withDescription("Name that handlers subscribe to")),
   payload: optionalArgument("payload", "Text that handlers receive on stdin"),
-  jsonPayload: toggle("json-payload", "Parse the payload as JSON, for programs that expect a schema")
+  jsonPayload: toggle("json-payload", "Send the payload as a JSON value instead of a string")
 }
 
 export const event = Command.make(
@@ -21,8 +21,8 @@ export const event = Command.make(
 
 export const query = Command.make("query", {
   ...message,
-  tag: texts({ flag: "tag", metavar: "KEY=VALUE", description: "Ask only members with this tag; repeatable" }),
-  node: texts({ flag: "node", metavar: "NAME", description: "Ask only this member; repeatable" }),
+  tag: texts({ flag: "tag", metavar: "KEY=VALUE", description: "Query only members with this tag; repeatable" }),
+  node: texts({ flag: "node", metavar: "NAME", description: "Query only this member; repeatable" }),
   timeout: text({ flag: "timeout", metavar: "DURATION", description: "How long to wait for responses", default: "5s" }),
   ...client
 }, (flags) => runClient(flags, load, (_) => _.query(flags))).pipe(

@@ -23,7 +23,7 @@ const keyList = Command.make(
 ).pipe(Command.withDescription("List the installed keys, and how many members use each"))
 
 const keyInstall = Command.make("install", {
-  newKey: optionalArgument("key", "New key; --from FILE keeps it out of process lists"),
+  newKey: optionalArgument("key", "New key; visible in process lists, so prefer --from FILE"),
   from: text({ flag: "from", metavar: "FILE", description: "File that holds the new key" }),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.install(flags))).pipe(
@@ -32,7 +32,7 @@ const keyInstall = Command.make("install", {
 
 const keyStep = {
   id: Argument.String("id").pipe(Argument.withDescription("Fingerprint of the key, from `shoal key list`")),
-  force: toggle("force", "Proceed even if it cuts off members that are not ready"),
+  force: toggle("force", "Proceed even if members that are not ready will be disconnected"),
   ...client
 }
 

@@ -126,7 +126,7 @@ const parseInteger = (flag: string, text: string, min: number, max: number): Eff
   const value = /^\d{1,6}$/.test(text) ? Number(text) : Number.NaN
   return value >= min && value <= max
     ? Effect.succeed(value)
-    : Effect.fail(new UsageError({ message: `${flag}: "${text}" is not a whole number from ${min} to ${max}` }))
+    : Effect.fail(new UsageError({ message: `${flag}: "${text}" is not an integer from ${min} to ${max}` }))
 }
 
 /** Creates the parent of the nodes' data directories. A temporary directory is removed when the scope closes. */

@@ -93,7 +93,7 @@ describe("shoal invoke", () => {
     const wrong: ReadonlyArray<readonly [ReadonlyArray<string>, RegExp]> = [
       [["--data", "@missing.json"], /no such file: missing\.json/],
       [["--data", `@${folder}`], /is a directory/],
-      [["--header", "no colon"], /is not a header such as/],
+      [["--header", "no colon"], /is not a valid header/],
       [["--header", "Content-Length: 3"], /is set automatically and cannot be overridden/],
       [["--method", "brew"], /not one of GET/]
     ]

@@ -17,7 +17,7 @@ describe("shoal logs", () => {
           Effect.map(Failure.render)
         )
       assert.match(yield* refused({ name: "<b>" }), /"<b>" is not a valid function name/)
-      assert.match(yield* refused({ tail: "x" }), /--tail: "x" is not a number of lines/)
+      assert.match(yield* refused({ tail: "x" }), /--tail: "x" is not a non-negative integer/)
       assert.match(yield* refused({ since: "yesterday" }), /--since: "yesterday" is neither/)
     }))
 })

@@ -67,8 +67,8 @@ describe("shoal simulate", () => {
   })
 
   const wrong: ReadonlyArray<readonly [ReadonlyArray<string>, RegExp]> = [
-    [["--nodes", "1"], /--nodes: "1" is not a whole number from 2 to/],
-    [["--runs", "many"], /--runs: "many" is not a whole number/],
+    [["--nodes", "1"], /--nodes: "1" is not an integer from 2 to/],
+    [["--runs", "many"], /--runs: "many" is not an integer/],
     [["--scenario", "cash"], /--scenario: "cash" is not one of crash, /],
     [["--profile", "moon"], /--profile: "moon" is not one of lan, wan, local/],
     [["--settings", "none"], /--settings: "none" is not one of shoal, lifeguard, swim/],

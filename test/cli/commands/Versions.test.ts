@@ -54,7 +54,7 @@ describe("shoal remove NAME@VERSION", () => {
     Effect.gen(function*() {
       const printed = JSON.stringify(yield* run((flags) => Remove.remove({ ...flags, name: "hello@b1b1b1" })))
       assert.include(printed, "erased hello@b1b1b1")
-      assert.include(printed, "n3 did not confirm")
+      assert.include(printed, "n3 did not respond")
     }))
 
   it.live("never takes a malformed version for the whole function", () =>
