@@ -1,7 +1,8 @@
-/** The actor that owns `ClusterState`. One fiber drains a bounded mailbox, steps the state and executes the outputs.
+/** The actor that owns `ClusterState`. One fiber takes messages from a bounded mailbox, applies each to the state
+ * and executes the resulting outputs.
  *
- * After a defect, it rebuilds the state from the reign, members and local registrations, and continues with the
- * next message. Invariants: R1, R2, R5. */
+ * After a defect, the actor rebuilds the state from the current reign, the member list and this node's routes, and
+ * continues with the next message. Invariants: R1, R2, R5. */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -39,7 +40,7 @@ import type * as Store from "./Store.ts"
 
 export class ClusterActor extends Context.Service<ClusterActor, {
   readonly self: Run
-  /** Waits while the mailbox is full. */
+  /** Enqueues a local event, waiting for space if the mailbox is full. */
   readonly post: (input: LocalEvent) => Effect.Effect<void>
   readonly tell: (input: Notification) => Effect.Effect<void, Busy>
   readonly ask: (question: Request) => Effect.Effect<Answer, Busy>
@@ -50,18 +51,19 @@ export class ClusterActor extends Context.Service<ClusterActor, {
   readonly view: Effect.Effect<ClusterView>
   readonly views: Stream.Stream<ClusterView>
   readonly calls: PeerCalls.PeerCalls
-  /** Lookup timeouts for a replica and for the version's home node. On a timeout, the caller may start the function. */
+  /** The timeouts for route lookups sent to a replica and to a version's home node. If a lookup times out, the
+   * caller may start the function locally. */
   readonly replicaAnswer: Deadline.Deadline<Found>
   readonly homeAnswer: Deadline.Deadline<Found>
   readonly replication: Replication.Replication
-  /** The current fingerprint of each handover part. */
+  /** Returns a fingerprint of each piece of state registered with `takesPart`. */
   readonly marks: Effect.Effect<Readonly<Record<string, string>>>
   /** Registers state that a successor must load during a handover. */
   readonly takesPart: (part: HandoverParts.Part) => Effect.Effect<void>
 }>()("shoal/cluster/ClusterActor") {}
 
 export interface Options {
-  /** Set if the node has seeds. It then waits up to 3 s for first contact before claiming a reign. */
+  /** Set if the node has seeds. Such a node waits 3 to 4 s to reach the cluster before it tries to become master. */
   readonly joining: boolean
   /** Called with the epoch of each accepted reign, for use in connection handshakes. */
   readonly onEpoch?: ((epoch: number) => void) | undefined
@@ -91,8 +93,8 @@ interface Shell {
   readonly parts: Map<string, HandoverParts.Part>
   state: ClusterState.ClusterState
   view: ClusterView
-  /** Whether `view` is out of date. It is rebuilt lazily and published once per batch, since a batch can change it
-   * many times. */
+  /** Whether `view` is out of date. A batch of messages can change the view many times, so the view is rebuilt
+   * lazily and published once per batch. */
   stale: boolean
   unpublished: boolean
   restarts: number
@@ -221,7 +223,7 @@ const loop = Effect.fnUntraced(function*(
   }
 })
 
-/** Outputs that a caller is waiting for run first. Reordering them is safe. */
+/** Whether a caller is waiting for this output. Such outputs are executed first, which does not affect correctness. */
 const isUrgent = ({ _tag }: Output): boolean => urgent.has(_tag)
 
 const urgent: ReadonlySet<Output["_tag"]> = new Set<Output["_tag"]>([
@@ -260,7 +262,7 @@ const restart = Effect.fnUntraced(function*(
   cause: Cause.Cause<Cause.Done>,
   follow: Effect.Effect<unknown>
 ): Effect.fn.Return<void, Cause.Done> {
-  // A failure means that the mailbox closed, and an interruption that the scope did.
+  // Without a defect, the loop ended because the mailbox or the scope was closed.
   if (!Cause.hasDies(cause)) return yield* Effect.fail(Cause.Done())
   shell.restarts++
   yield* Metric.update(Metrics.restarts, 1)
@@ -299,7 +301,7 @@ const feedMembership = (
   post: Post
 ): Effect.Effect<void> => {
   let startedAt: number | undefined
-  // Joining can advance this member's start time without emitting a change.
+  // Joining a cluster can increase this member's start time without emitting a membership event.
   const own = Effect.flatMap(membership.self, (member) => {
     if (member.startedAt === startedAt) return Effect.void
     startedAt = member.startedAt

@@ -5,8 +5,8 @@ import * as Reign from "./state/Reign.ts"
 const masterOf = (reign: typeof Reign.Wire.Type | undefined): string =>
   reign === undefined ? "no master is known" : `the last known master is ${reign.id} (epoch ${reign.epoch})`
 
-/** The request reached a node that is not the master. Nothing changed. Retry on the holder of `reign` if that reign
- * is newer. */
+/** The request reached a node that is not the master. Nothing changed. If `reign` names a newer master, send the
+ * request to that node. */
 export class NotMaster extends Schema.TaggedError<NotMaster>()("NotMaster", {
   reign: Schema.UndefinedOr(Reign.Wire)
 }) {

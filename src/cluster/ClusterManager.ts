@@ -36,10 +36,11 @@ export type { Route } from "./state/ClusterState.ts"
 /** Identifies a node process by member ID and boot ID. */
 export type NodeRef = Run
 
-/** The result of a route lookup.
+/** The result of looking up where a function version runs.
  *
- * `none`: the version is warm on `nodes`. `granted`: start it locally, because this node holds the lease or the
- * lookup timed out after 50 ms. `wait`: the node in `nodes` is starting it, so queue the call there. */
+ * If `lease` is `none`, the version is already warm on `nodes`. If it is `granted`, this node should start the
+ * version, because it obtained the start lease or the lookup timed out. If it is `wait`, the node in `nodes` is
+ * starting the version, and the call should be sent there. */
 export interface Located {
   readonly nodes: ReadonlyArray<NodeRef>
   readonly lease: "granted" | "wait" | "none"
@@ -54,13 +55,13 @@ export class ClusterManager extends Context.Service<ClusterManager, {
   readonly view: Effect.Effect<ClusterView.ClusterView>
   /** Emits the current view, then each change. A slow consumer receives only the latest view. */
   readonly views: Stream.Stream<ClusterView.ClusterView>
-  /** Records that this node runs a version. The master is notified in the background, and again in each new reign.
+  /** Records that this node runs a version. The current master, and any later master, is notified in the background.
    * @internal */
   readonly register: (version: string) => Effect.Effect<void>
   /** Records that this node no longer runs a version.
    * @internal */
   readonly deregister: (version: string) => Effect.Effect<void>
-  /** Looks up a version, falling back to `granted` after 50 ms.
+  /** Finds the nodes that run a version. If no response arrives within 50 ms, the result is `granted`.
    * @internal */
   readonly locate: (version: string) => Effect.Effect<Located>
   /** Renews a start lease. Call it every 100 ms while the version is starting.
@@ -71,37 +72,40 @@ export class ClusterManager extends Context.Service<ClusterManager, {
   readonly endLease: (version: string) => Effect.Effect<void>
   /** The number of live entries in this node's routing table. */
   readonly routes: Effect.Effect<number>
-  /** Lists the live routes, unordered and possibly without concurrent changes. A worker node knows only its own
-   * routes. */
+  /** Lists the live routes in no particular order. Changes made while the list is being built may be missing. A
+   * worker node knows only its own routes. */
   readonly routesOf: Effect.Effect<ReadonlyArray<ClusterState.Route>>
   /** Returns the current reign if this node is the master, and fails with `NotMaster` otherwise. */
   readonly mastership: Effect.Effect<Reign.Reign, NotMaster>
-  /** Returns the reign under which a write may start, waiting out any handover. Check `mastership` again before
-   * publishing the write.
+  /** Waits while a handover has paused writes, then returns the reign under which a write may start. Check
+   * `mastership` again before publishing the write.
    * @internal */
   readonly writable: Effect.Effect<Reign.Reign, NotMaster>
   /** Whether writes can start immediately.
    * @internal */
   readonly isOpen: Effect.Effect<boolean>
-  /** When this node last became master. A changed value means that another node was master in between.
+  /** The time at which this node last became master. If two reads differ, another node was master between them.
    * @internal */
   readonly tenure: Effect.Effect<number>
-  /** Asks the current master to hand over to `to`. Times out after 15 s. A rejected handover changes nothing. */
+  /** Asks the current master to transfer its role to the member `to`. Times out after 15 s. A rejected handover
+   * changes nothing. */
   readonly handover: (to: MemberId) => Effect.Effect<Handover.HandedOver, HandoverRefused | NoMaster>
-  /** Tries for up to 2 s to hand over if this node is master, and prevents it from becoming master again.
+  /** Prevents this node from becoming master. If it already is the master, spends up to 2 s trying to transfer the
+   * role to another node.
    * @internal */
   readonly retire: Effect.Effect<void>
   /** Registers state that a successor must load during a handover.
    * @internal */
   readonly takesPart: (part: Part) => Effect.Effect<void>
-  /** Rejects a control message with a lower reign, and learns a higher one. Invariants: R1.
+  /** Checks the reign of a control message. Fails unless this node already follows that reign or can switch to it.
+   * Invariants: R1.
    * @internal */
   readonly admit: (reign: Reign.Reign) => Effect.Effect<void, LowerReign | Malformed>
   /** Reports a reign found in a handshake, an error or a catalog.
    * @internal */
   readonly learn: (reign: Reign.Reign) => Effect.Effect<void>
-  /** Reports an epoch found in the catalog. Later claims exceed it, and a master with a lower epoch renews its
-   * reign.
+  /** Reports an epoch found in the catalog, so that this node's future reigns use a higher epoch. A master whose
+   * epoch is lower starts a new reign.
    * @internal */
   readonly observeEpoch: (epoch: number) => Effect.Effect<void>
   /** Runs `call` against the current master, which may be this node. The call must be idempotent: it is retried on
@@ -305,7 +309,7 @@ const writable = (actor: Actor): Effect.Effect<Reign.Reign, NotMaster> =>
         : Effect.fail(new NotMaster({ reign: answer._tag === "NotMaster" ? answer.reign : undefined }))
   )
 
-/** Exceeds the combined timeouts of a handover attempt. */
+/** Longer than all the timeouts within one handover attempt combined. */
 const handoverTimeout = "15 seconds"
 
 const handover = (
@@ -372,7 +376,8 @@ const nextReign = (actor: Actor, former: Reign.Reign): Effect.Effect<void> =>
     Effect.asVoid
   )
 
-/** Fails after a failover, because the old master may never respond. After a planned handover it still does. */
+/** Fails when a failover replaces the master, because the old master may never respond. Planned handovers are
+ * ignored, since the old master keeps responding. */
 const failOnFailover = (actor: Actor, master: Target): Effect.Effect<never, NotMaster> =>
   actor.views.pipe(
     Stream.filter(({ reign }) =>

@@ -18,7 +18,7 @@ import * as Reign from "./state/Reign.ts"
 /** Identifies a node process. */
 export const Run = Schema.Struct({ id: MemberIdSchema, bootId: Schema.Number })
 
-/** The counter up to which a process's withdrawn entries have been garbage collected. */
+/** Indicates that a process's withdrawn routing entries have been garbage collected up to `counter`. */
 const Collected = Schema.Struct({ ...Run.fields, counter: Schema.Number })
 
 export const Beat = Schema.Struct({ reign: Reign.Wire, witnesses: Schema.Array(MemberIdSchema) })
@@ -68,8 +68,8 @@ export class ClusterRpc extends RpcGroup.make(
     payload: { reign: Reign.Wire, brief: Schema.optionalKey(Schema.Boolean) },
     success: RpcSchema.Stream(Beat, Schema.Union([NotMaster, Malformed, Busy]))
   }),
-  /** Notifies another witness that contact with the master was lost or restored. `vote` supports the receiver's
-   * claim to that epoch. */
+  /** Notifies another witness that contact with the master was lost or restored. If `vote` is set, the sender also
+   * votes for the receiver to become master in that epoch. */
   Rpc.make("ClusterVerdict", {
     payload: { reign: Reign.Wire, lost: Schema.Boolean, vote: Schema.optionalKey(Schema.Number) },
     error: Schema.Union([Malformed, Busy])
@@ -86,7 +86,7 @@ export class ClusterRpc extends RpcGroup.make(
     success: Schema.Struct({ reign: Schema.UndefinedOr(Reign.Wire) }),
     error: Schema.Union([Malformed, Busy])
   }),
-  /** Requests support for a claim. */
+  /** Asks a node to support the caller's claim to the master role. */
   Rpc.make("ClusterSupport", {
     payload: { claim: Reign.Wire },
     success: Schema.Struct({
@@ -95,8 +95,8 @@ export class ClusterRpc extends RpcGroup.make(
     }),
     error: Schema.Union([Malformed, Busy])
   }),
-  /** Registers the caller's routes and returns the master's count of them. With `next`, they are meant for the
-   * successor of `reign`. */
+  /** Registers the caller's routes, and returns how many live routes the master has for the caller. If `next` is
+   * set, the routes are intended for the master that takes over after `reign`. */
   Rpc.make("ClusterRegister", {
     payload: { reign: Reign.Wire, entries: Columns.Columns, next: Schema.optionalKey(Schema.Boolean) },
     success: Schema.Struct({ live: Schema.Number }),
@@ -119,7 +119,7 @@ export class ClusterRpc extends RpcGroup.make(
   }),
   /** Carries handover messages between the master and its successor. */
   Rpc.make("ClusterHandover", { payload: { message: HandoverMessage }, error: Schema.Union([Malformed, Busy]) }),
-  /** Asks the master to hand over, and responds when the attempt ends. */
+  /** Asks the master to transfer its role. The response is sent when the handover succeeds or fails. */
   Rpc.make("ClusterTransfer", {
     payload: { to: MemberIdSchema },
     success: Schema.Struct({ reign: Reign.Wire, closedMs: Schema.Number }),

@@ -189,8 +189,8 @@ export const layerProtocol = Layer.effect(
   })
 )
 
-/** Resolves a lookup without the mailbox if possible. A connection's first request takes the slow path, which
- * records its epoch. */
+/** Resolves a lookup without going through the mailbox, if possible. The first request on a connection always takes
+ * the slow path, which records the caller's epoch. */
 const tryLookup = (
   actor: Actor,
   { live, version }: Lookups.Payload,
@@ -220,7 +220,7 @@ export const toFound = (where: Where, home: Member.Run): Found => {
   }
 }
 
-/** Requests a lease for `asker` from the home node if the table has no route. */
+/** Completes a lookup. If no node runs the version, requests a start lease for `asker` from the version's home node. */
 export const resolve = (
   actor: Actor,
   version: string,

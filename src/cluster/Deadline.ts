@@ -14,8 +14,8 @@ interface PendingCall {
   readonly late: () => void
 }
 
-/** Starts a call and returns a function that cancels it. Calls `done` once, possibly synchronously, with undefined
- * on failure. */
+/** Starts a call and returns a function that cancels it. `done` is called once, possibly synchronously, and receives
+ * undefined if the call failed. */
 export type CancelableCall<A> = (done: (answer: A | undefined) => void) => () => void
 
 export interface Deadline<A> {
@@ -60,7 +60,8 @@ export const make = Effect.fnUntraced(function*<A>(millis: number, fallback: A) 
       }
       const cancel = begin((answer) => end(answer === undefined ? fallbackExit : Exit.succeed(answer)))
       if (!over) {
-        // Start timing after `begin`, because local setup for a first call could use up the whole timeout.
+        // Start the timeout after `begin`, because one-time setup during the first call could take longer than the
+        // timeout.
         waiting.until = Alarm.monotonicMillis(clock) + millis
         all.add(waiting)
         some.openUnsafe()

@@ -22,10 +22,11 @@ export interface HandedOver {
 
 /** Controls how this node gives up the master role. */
 export class Handover extends Context.Service<Handover, {
-  /** Hands over to `to`. A rejection changes nothing, and its `detail` is returned to the requester. */
+  /** Transfers the master role to the member `to`. If the handover is rejected, nothing changes and the requester
+   * receives the error's `detail`. */
   readonly transfer: (to: MemberId) => Effect.Effect<HandedOver, HandoverRefused | NotMaster | Busy>
-  /** Runs on every node at shutdown. A master hands over to the highest-ranked node that accepts. After 2 seconds
-   * this is interrupted, leaving the remaining nodes to elect a master. */
+  /** Runs on every node at shutdown. A master transfers its role to the highest-ranked node that accepts it. The
+   * effect is interrupted after 2 seconds, in which case the remaining nodes elect a master. */
   readonly retire: Effect.Effect<void>
 }>()("shoal/cluster/Handover") {}
 

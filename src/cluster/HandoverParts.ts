@@ -7,7 +7,8 @@ import * as Effect from "effect/Effect"
 import type { Run } from "../swim/Member.ts"
 import type { Reign } from "./state/Reign.ts"
 
-/** A member's response to a reign announcement. It includes marks only if the member accepted the reign. */
+/** A member's response to a reign announcement. It includes the member's state fingerprints only if the member
+ * accepted the reign. */
 export interface Answer {
   readonly marks?: Readonly<Record<string, string>>
 }
@@ -27,9 +28,11 @@ export interface Part {
   readonly heard: (from: Run, reign: Reign, heard: AnnounceOutcome) => Effect.Effect<void>
   /** Waits until no write is in progress, without blocking new ones. */
   readonly calm: Effect.Effect<void>
-  /** Drains in-flight writes and returns the final mark. Called once new writes are paused. */
+  /** Waits for in-flight writes to finish and returns the final fingerprint. Called after new writes have been
+   * paused. */
   readonly close: Effect.Effect<string>
-  /** Copies the state of `from`. If `mark` is set, the master has paused writes and the copy must be complete. */
+  /** Copies the state from the master, `from`. If `mark` is set, the master has paused writes and the copy must be
+   * complete. */
   readonly load: (options: {
     readonly from: Run
     readonly mark: string | undefined
@@ -59,10 +62,10 @@ const heardOf = (name: string, answer: Answer | undefined): AnnounceOutcome => {
   return mark === undefined ? { _tag: "Answers" } : { _tag: "Obeys", mark }
 }
 
-/** Limits the wait, so that continuous writes cannot block a handover. */
+/** The longest that `calm` waits, so that continuous writes cannot block a handover. */
 const idleTimeout = "200 millis"
 
-/** Waits for a gap between writes, because replicating one would compete with the handover for CPU. */
+/** Waits until no write is in progress, because replicating a write would compete with the handover for CPU time. */
 export const calm = (parts: Parts): Effect.Effect<void> =>
   Effect.asVoid(Effect.timeoutOption(
     Effect.forEach(parts.values(), ({ calm }) => calm, { concurrency: "unbounded", discard: true }),

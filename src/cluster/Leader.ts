@@ -30,26 +30,31 @@ export { NameInUse, NoMajority, OtherVoters, TooManyElections } from "./leader/L
 
 /** Elects one of the members that campaign under a name. Most programs need only `run`. */
 export class Leader extends Context.Service<Leader, {
-  /** Joins the election `name` until the scope closes. A leader then resigns immediately. */
+  /** Takes part in the election `name` until the scope closes. If this member is the leader at that point, it
+   * resigns immediately. */
   readonly campaign: (name: string) => Effect.Effect<Campaign, never, Scope.Scope>
 }>()("shoal/cluster/Leader") {}
 
 /** The term that a leader's work runs in. */
 export interface ActiveTerm extends Term {
-  /** Interrupts the calling fiber if the term is over. A process that resumes after a pause may wake the work before the election
-   * notices; this consults the clock instead, so run it before each step with side effects. It needs no round trip. `layerNode` has no
-   * lease to check, and knows only what the node has already learned. */
+  /** Interrupts the calling fiber if the term has ended. Run it before each step that has side effects: when a
+   * paused process resumes, the work may continue before the election's timer fires. The check reads the local
+   * clock and does not wait for the network. With `layerNode` there is no lease, so the check detects only a change
+   * of master that the node already knows about. */
   readonly ensureLeading: Effect.Effect<void>
 }
 
 /** Runs `work` on the leader of the election `name`. Every member that runs this effect is a candidate.
  *
- * The work starts with each term of this member, in a scope of its own. When the term ends, the work is interrupted and the scope is
- * closed, which stops scoped fibers and releases resources. Work that completes keeps its scope and is not repeated until the next
- * term. Never completes. Fails when `work` fails and dies when `work` interrupts itself; another member then leads.
+ * Each time this member becomes leader, the work starts in a new scope. When the term ends, the work is interrupted
+ * and the scope is closed. If the work completes earlier, its scope stays open and it does not run again until the
+ * next term.
  *
- * The guarantees during crashes, partitions and pauses depend on the layer. Send `fence` with every write, so that the store can
- * reject a former leader. */
+ * The returned effect never succeeds. It fails if `work` fails and dies if `work` interrupts itself. In both cases,
+ * another member takes over.
+ *
+ * The guarantees during crashes, partitions and pauses depend on the layer. Send `fence` with every write, so that
+ * the store can reject writes from a former leader. */
 export const run = <E, R>(
   name: string,
   work: Effect.Effect<unknown, E, R> | ((term: ActiveTerm) => Effect.Effect<unknown, E, R>)
@@ -78,7 +83,7 @@ export const run = <E, R>(
   })) as Effect.Effect<never, E, Exclude<R, Scope.Scope> | Leader>
 
 interface RunningTerm {
-  /** Once false, stays false. */
+  /** Whether the term is still in progress. Once this returns false, it never returns true again. */
   readonly isCurrent: Effect.Effect<boolean>
   readonly stop: Effect.Effect<void>
 }
@@ -115,8 +120,8 @@ const startTerm = Effect.fnUntraced(function*<E, R>({ current, failed, name, ter
   return { isCurrent, stop }
 })
 
-/** Runs `run` for the lifetime of the layer. Work that fails is logged and restarts on the next leader, or here with a backoff from
- * 1 second to 1 minute. */
+/** Like `run`, but runs in the background for the lifetime of the layer. If the work fails, the error is logged and
+ * this member resigns. The member rejoins the election after a backoff that grows from 1 second to 1 minute. */
 export const layerRun = <E, R>(
   name: string,
   work: Effect.Effect<unknown, E, R> | ((term: ActiveTerm) => Effect.Effect<unknown, E, R>)
@@ -137,8 +142,9 @@ const restartBackoff = Schedule.min([Schedule.exponential("1 second"), Schedule.
 
 /** The settings of `layer`. */
 export interface Options {
-  /** How long a claim must go unopposed before the member becomes leader. Allow enough time for gossip to reach all
-   * members. Doubled above 32 members and tripled above 1,024. Default: 1 second. */
+  /** How long a member's claim to leadership must go unopposed before it takes effect. Allow enough time for gossip
+   * to reach all members. The value is doubled in clusters of more than 32 members, and tripled above 1,024.
+   * Default: 1 second. */
   readonly settle?: Duration.Input | undefined
 }
 
@@ -160,8 +166,8 @@ export interface VoterOptions {
   /** The names of three or five voters, or one for development. All members must use the same list, and every voter
    * must run this layer. Other members can lead but do not vote. */
   readonly voters: ReadonlyArray<string>
-  /** The lease duration, from 1 second to 10 minutes and identical on all members. Failover takes about this long.
-   * Interrupted work must stop within a tenth of it. Default: 5 seconds. */
+  /** The lease duration, from 1 second to 10 minutes. All members must use the same value. Failover takes about this
+   * long. When a term ends, the work must stop within a tenth of the lease duration. Default: 5 seconds. */
   readonly lease?: Duration.Input | undefined
 }
 
@@ -218,8 +224,8 @@ export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Laye
 
 /** Makes the master the leader of every election, for programs that embed a node. Failover takes less than a second.
  *
- * Run the work on every eligible node, because the master leads even if it has no work. Fences derive from the
- * epoch stored in the data directory. During a partition, each side has its own master. */
+ * Call `run` on every node that can become master, because the master wins even if it is not a candidate. Fencing
+ * tokens are derived from the epoch stored in the data directory. During a partition, each side has its own master. */
 export const layerNode: Layer.Layer<Leader, never, Roles> = Layer.effect(
   Leader,
   Effect.map(NodeElections.make, ({ campaign }) => Leader.of({ campaign }))

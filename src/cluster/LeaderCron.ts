@@ -17,13 +17,14 @@ import * as Leader from "./Leader.ts"
 
 /** One run of a job. */
 export interface Run extends Leader.ActiveTerm {
-  /** When the run was due. A repeated run has the same time, so it works as an idempotency key. */
+  /** When the run was due. The value is the same if the run is repeated after a failover, so it can serve as an
+   * idempotency key. */
   readonly scheduledAt: DateTime.Utc
 }
 
 /** The settings of `layer`. */
 export interface Options {
-  /** Names the job and its election; at most 59 bytes. */
+  /** The name of the job and of its election, at most 59 bytes long. */
   readonly name: string
   /** A cron expression in UTC, or a `Cron` with a time zone of its own. */
   readonly cron: string | Cron.Cron
@@ -31,7 +32,8 @@ export interface Options {
   readonly maxDelay?: Duration.Input | undefined
 }
 
-/** The wall clock may be adjusted during a sleep, so it is read again at least this often (ms). */
+/** The longest single sleep, in milliseconds. Waking regularly lets the scheduler notice adjustments to the wall
+ * clock. */
 const maxSleep = 60_000
 
 /** Runs `job` on the leader at every scheduled time, one run at a time and each in its own scope. A run that fails is logged and not
@@ -88,7 +90,8 @@ export const layer = <E, R>(
 
 const zero = 2n ** 63n
 
-/** Gossip keeps the highest value. Start times are stored negated: the earliest one wins, until any finished run replaces it. */
+/** Encodes a time for a gossip item, which keeps the highest value written. Callers negate member start times, so
+ * the item holds the earliest start time until the time of a finished run replaces it. */
 const encode = (time: number): Uint8Array => {
   const bytes = new Uint8Array(8)
   new DataView(bytes.buffer).setBigUint64(0, zero + BigInt(Math.trunc(time)))

@@ -1,6 +1,7 @@
-/** A fast path for route lookups, which function calls have to wait for.
+/** A fast path for route lookups, whose latency adds to that of function calls.
  *
- * It bypasses the RPC client and server but stays compatible with both. Cancellation is not sent to the peer. */
+ * It bypasses the RPC client and server but stays compatible with both. The peer is not notified when a lookup is
+ * canceled. */
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -53,7 +54,7 @@ const codecsOf = (codecFor: RpcSerialization.CodecFor): ReturnType<typeof makeCo
   return made
 }
 
-/** Counts down to avoid the RPC library's client IDs, which count up from 0. */
+/** These IDs count down so that they cannot collide with the RPC library's client IDs, which count up from 0. */
 let lastClient = 0
 
 /** Creates a lookup client for the lifetime of the connection. */

@@ -1,7 +1,7 @@
 /** The cluster manager's bounded queue, which is drained in batches.
  *
- * When it is full, local events wait because they are never resent, while requests fail with `Busy`. Timer events
- * are never lost. */
+ * When the queue is full, requests fail with `Busy`. Local events wait for space instead, because they would never
+ * be resent. Timer events are never lost. */
 import type * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -38,7 +38,7 @@ const policy = {
   SupportAnswered: "waits",
   RegisterAnswered: "waits",
   HandoverLost: "waits",
-  // Peer notifications, which are either resent or optional
+  // Notifications from peers, which are either resent or safe to drop
   VerdictReceived: "refused",
   Reregister: "refused",
   HandoverReceived: "refused",
@@ -66,7 +66,7 @@ export type LocalEvent = Extract<Unstamped, { readonly _tag: TagsWithPolicy<"wai
 export type Beat = Extract<LocalEvent, { readonly _tag: "BeatReceived" }>
 /** A one-way message that is rejected if the mailbox is full. */
 export type Notification = Exclude<Extract<Unstamped, { readonly _tag: TagsWithPolicy<"refused"> }>, TicketedInput>
-/** A request before the mailbox assigns its ticket. */
+/** A request that has not yet been assigned a ticket, the number that matches it to its reply. */
 export type Request = TicketedInput extends infer A ? A extends TicketedInput ? Omit<A, "ask"> : never : never
 
 export type Mail =
@@ -146,7 +146,7 @@ export class Mailbox {
     return Queue.sizeUnsafe(this.queue) + this.turn.length - this.at
   }
 
-  /** Waits for a batch, starting with any messages left over from a defect. */
+  /** Waits for the next batch. If a defect interrupted the previous batch, the rest of that batch comes first. */
   readonly awaitBatch: Effect.Effect<void, Cause.Done> = Effect.suspend(() =>
     this.at < this.turn.length ? Effect.void : Effect.map(Queue.takeAll(this.queue), (mails) => {
       this.turn = mails

@@ -47,7 +47,7 @@ export const role = Metric.gauge("shoal_cluster_role", {
   description: "Role of this node: 1 master, 2 replica, 3 worker"
 })
 
-/** Drops to 0 when the master is lost, until a new one is accepted. */
+/** Drops to 0 when this node loses contact with the master, and returns to 1 once it has a master again. */
 export const hasMaster = Metric.gauge("shoal_cluster_has_master", {
   description: "1 while this node follows a live master, else 0"
 })

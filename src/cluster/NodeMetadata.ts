@@ -20,14 +20,15 @@ const fields = (bytes: Uint8Array): Fields | undefined => {
   return Exit.isSuccess(exit) ? exit.value : undefined
 }
 
-/** Merges in application metadata. A JSON object contributes its unreserved fields and replaces the tags. Any other
- * value is stored under `metadata`, as text or base64. */
+/** Merges application metadata into the node's metadata. If `program` is a JSON object, its unreserved fields are
+ * copied and its `tags`, if any, replace the node's tags. Any other value is stored under `metadata`, as text or
+ * base64. */
 export const merge = (node: Uint8Array, program: Uint8Array): Uint8Array => {
   const known = fields(node) ?? {}
   const { tags = {} } = known
   const kept = Object.fromEntries(Object.entries(known).filter(([name]) => name === "tags" || own.includes(name)))
   const { tags: given, ...rest } = fields(program) ?? { metadata: textOf(program) }
-  // the first spread fixes the field order, which carries the feature level
+  // Spreading `kept` first preserves the field order, which encodes the feature level.
   return utf8.encode(JSON.stringify({ ...kept, ...rest, ...kept, tags: isTags(given) ? given : tags }))
 }
 

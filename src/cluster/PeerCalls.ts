@@ -1,5 +1,5 @@
-/** Sends the outputs of `ClusterState` as RPCs and posts the responses as inputs. Retries are left to the state
- * machine. */
+/** Sends the messages that `ClusterState` emits as RPCs, and posts the responses to the actor's mailbox. The state
+ * machine is responsible for retries. */
 import * as Cause from "effect/Cause"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -21,8 +21,8 @@ import type { Output, Support } from "./state/ClusterMessage.ts"
 import * as Columns from "./state/Columns.ts"
 import { limit, type Reign } from "./state/Reign.ts"
 
-/** The peer is unknown, timed out or disconnected. The call may have taken effect, but control messages are safe to
- * retry. */
+/** The peer is unknown, did not respond in time or closed the connection. The call may have taken effect, but
+ * control messages are safe to retry. */
 export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable", {
   id: Schema.String,
   reason: Schema.String
@@ -249,8 +249,8 @@ export const greeting = (self: Run): Reign => ({
 /** Connections that have been warmed up. */
 const warmedUp = new WeakSet<ClientCache.Connection>()
 
-/** Keeps a connection open. A new connection is warmed up with no-op failover calls, because the first use of each
- * is much slower. */
+/** Keeps a connection open. On a new connection, also makes a harmless call to each RPC that a failover uses,
+ * because the first call to an RPC is much slower than later calls. */
 const greet = (call: PeerCalls["call"], self: Run, to: Run, reign: Reign): Effect.Effect<void> =>
   Effect.ignore(call(to, messageTimeout, (client, connection) => {
     if (warmedUp.has(connection)) return Effect.void
@@ -259,7 +259,7 @@ const greet = (call: PeerCalls["call"], self: Run, to: Run, reign: Reign): Effec
       client.ClusterAnnounce({ reign }),
       client.ClusterVerdict({ reign, lost: false }),
       client.ClusterSupport({ claim: greeting(self) }),
-      // Only the master would accept these calls, and it is never a target here.
+      // These calls have no effect: only the master accepts them, and `to` is never the master.
       Effect.ignore(client.ClusterRegister({ reign, entries: Columns.ofOne([]) })),
       Effect.ignore(Stream.runHead(client.ClusterBeat({ reign }))),
       Effect.ignore(Stream.runHead(client.ClusterSubscribe({ reign })))
@@ -305,7 +305,8 @@ const register = (
     )
 }
 
-/** Runs an effect without awaiting its interruption, which can block on a stalled connection. */
+/** Runs an effect in a separate fiber. An interrupted caller does not wait for that fiber to stop, because a stalled
+ * connection can block the fiber. */
 export const runDetached = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Effect.flatMap(
     Effect.forkDetach(effect),

@@ -1,6 +1,8 @@
-/** Persists the epoch floor and the last accepted reign. Writes are coalesced and serialized.
+/** Persists the highest known epoch and the last accepted reign. Writes run one at a time, and queued writes are
+ * combined.
  *
- * A corrupt file is logged and ignored, since peers supply the epoch again. Invariants: R2 (across restarts). */
+ * A corrupt file is logged and ignored, since the node can learn the epoch from its peers. Invariants: R2 (across
+ * restarts). */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Semaphore from "effect/Semaphore"
@@ -38,7 +40,7 @@ export const fromBytes = (sealed: Uint8Array): Saved | undefined => {
 
 export interface ReignStore {
   readonly saved: Saved
-  /** Merges and saves the state, and returns whether it reached the disk. */
+  /** Saves the epoch and reign, keeping any higher values saved earlier. Returns whether the write succeeded. */
   readonly save: (saved: Saved) => Effect.Effect<boolean>
 }
 

@@ -38,7 +38,7 @@ export interface Changed {
 
 export interface Replication {
   readonly beats: PubSub.PubSub<Beat | Resigned>
-  /** Carries only changed heartbeats, for subscribers in brief mode. */
+  /** Carries only heartbeats that differ from the previous heartbeat, for subscribers that set `brief`. */
   readonly news: PubSub.PubSub<Beat | Resigned>
   readonly listeners: Heartbeats.Listeners
   readonly feed: PubSub.PubSub<Changed | Resigned>
@@ -52,7 +52,7 @@ export interface Replication {
 export type Streamed = Extract<Output, { readonly _tag: "Watch" | "Follow" | "Beat" | "Publish" }>
 
 const beatBuffer = 4
-/** How many updates a replica can fall behind before it sees a gap. */
+/** How many updates a replica can fall behind before it starts to miss updates. */
 const feedBuffer = 256
 const retryInterval = "100 millis"
 const quickRetry = "1 millis"
@@ -116,8 +116,8 @@ const stop = (handle: FiberHandle.FiberHandle): Effect.Effect<unknown> => FiberH
 /** Why the heartbeat stream ended. `refused` indicates that the process has exited. */
 type End = "refused" | "closed" | "silent" | "resigned"
 
-/** Follows the master's heartbeats. On a disconnect, checks whether the process exited, and retries rapidly before
- * slowing to 100 ms. */
+/** Subscribes to the master's heartbeats. After a disconnect, checks whether the master's process has exited and
+ * tries to reconnect, rapidly at first and then every 100 ms. */
 const watch = Effect.fnUntraced(function*(
   directory: PeerCalls.Directory,
   calls: PeerCalls.PeerCalls,
@@ -177,7 +177,8 @@ const listen = (
 const reportReign = (directory: PeerCalls.Directory, reign: Reign | undefined, from: Run): Effect.Effect<void> =>
   reign === undefined ? Effect.void : directory.post({ _tag: "ReignHeard", reign, from })
 
-/** A server interrupts its streams at shutdown. Any other cause is a bug. */
+/** Treats a failed stream as closed. An interruption is normal when the server shuts down, but any other cause is a
+ * bug and is logged. */
 const closedBy = (cause: Cause.Cause<never>, message: string): Effect.Effect<"closed"> =>
   Cause.hasInterruptsOnly(cause)
     ? Effect.succeed("closed")

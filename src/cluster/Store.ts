@@ -47,7 +47,7 @@ export class Store extends Context.Service<Store, {
   readonly list: (prefix: string) => Effect.Effect<ReadonlyArray<string>, StoreError>
   /** Returns the file's location on disk. */
   readonly location: (path: string) => string
-  /** An optional, faster way to read several files. `readEach` falls back to `read` without it. */
+  /** An optional, faster way to read several files. If a store does not provide it, `readEach` uses `read`. */
   readonly readSome?: (paths: ReadonlyArray<string>) => Effect.Effect<ReadonlyArray<Read>>
 }>()("shoal/cluster/Store") {}
 

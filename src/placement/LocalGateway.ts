@@ -1,4 +1,5 @@
-/** Gives placement access to this node's gateway. `LinkServer` connects it and relays the gateway's messages. */
+/** Lets the placement code communicate with this node's gateway. `LinkServer` sets up the connection and relays the
+ * gateway's messages. */
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -9,7 +10,7 @@ import type * as Link from "../functions/protocol/Link.ts"
 import { type StartupChecks, unavailable } from "../functions/StartupCheck.ts"
 
 export class Connection {
-  /** Undefined until the gateway is connected, and again once the node starts leaving. */
+  /** Undefined before the gateway connects and after the node starts leaving the cluster. */
   link: { readonly port: Link.ControlPort; readonly checks: StartupChecks } | undefined
   /** The live versions that set `minInstances`, by function name. */
   readonly minimums = new Map<string, Link.Version>()
@@ -17,7 +18,7 @@ export class Connection {
   isUpgrading = false
   #report = Deferred.makeUnsafe<Link.NodeLoad | null>()
 
-  /** The node's current load, or null if it accepts no instances. Callers must apply a timeout. */
+  /** The node's current load, or null if the node is not accepting new instances. Callers must apply a timeout. */
   readonly load: Effect.Effect<Link.NodeLoad | null> = Effect.suspend(() => {
     if (this.link === undefined) return Effect.succeed(null)
     const report = this.#report
@@ -54,7 +55,8 @@ export class Connection {
 
 export class LocalGateway extends Context.Service<LocalGateway, Connection>()("shoal/placement/LocalGateway") {}
 
-/** The node's connection, or a detached one on a node that was assembled without placement. */
+/** Returns the node's gateway connection, or an unconnected placeholder if the node was built without the placement
+ * layer. */
 export const current: Effect.Effect<Connection> = Effect.map(
   Effect.serviceOption(LocalGateway),
   (found) => found._tag === "Some" ? found.value : new Connection()

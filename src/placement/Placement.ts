@@ -1,4 +1,4 @@
-/** Decides which nodes run a function, based on their load reports. PURE.
+/** Decides which nodes run a function, based on the load that each node reports. PURE.
  *
  * Nodes receive instances in proportion to their headroom: spare CPU or free memory, whichever is scarcer. */
 import type { NodeLoad, PoolLoad, Version } from "../functions/protocol/Link.ts"
@@ -7,9 +7,9 @@ export interface Node extends NodeLoad {
   readonly id: string
 }
 
-/** The amount of free memory that counts as much as one spare core. */
+/** The amount of free memory, in megabytes, that is considered equivalent to one spare CPU core. */
 const mbPerCore = 512
-/** Costs within this factor of each other are treated as equal. */
+/** The preferred node is chosen unless its cost exceeds another node's by more than this factor. */
 const tolerance = 1.1
 
 const cost = (node: Node, { limits }: Version, added = 0): number =>
@@ -19,8 +19,8 @@ const cost = (node: Node, { limits }: Version, added = 0): number =>
 export const poolOf = (node: Node, version: string | undefined): PoolLoad | undefined =>
   node.pools.find((pool) => pool.version === version)
 
-/** Picks the node with the most headroom per instance. `pending` counts starts that the reports do not show yet, and
- * `preferred` wins a tie. */
+/** Picks the node with the most headroom per instance. `pending` counts the instances that are starting on each node
+ * but are not in its load report yet. The `preferred` node wins if the result is close. */
 export const choose = (
   nodes: ReadonlyArray<Node>,
   manifest: Version,
@@ -76,7 +76,9 @@ interface Budget {
   added: number
 }
 
-/** Reserves one instance. Prefers distinct nodes, then existing reservations, then running instances, then headroom. */
+/** Reserves one instance on the node that has the fewest instances of this function reserved so far. Ties go to a
+ * node that already had the reservation, then to a node that already runs the instance, then to the node with the
+ * most headroom. */
 const reserveOne = (budgets: ReadonlyArray<Budget>, manifest: Version): boolean => {
   const { limits, name, version } = manifest
   let best: { budget: Budget; rank: number; value: number } | undefined
@@ -87,7 +89,7 @@ const reserveOne = (budgets: ReadonlyArray<Budget>, manifest: Version): boolean 
     if (budget.node.isFull && !isRunning) continue
     const isKept = count < (budget.before.get(name) ?? 0)
     const rank = count * 3 + (isKept ? 0 : isRunning ? 1 : 2)
-    // Ignoring the load on existing reservations keeps them from moving as it changes.
+    // Ignore the load for an existing reservation, so that changes in load do not move it to another node.
     const value = isKept ? 0 : cost(budget.node, manifest, budget.added)
     if (best === undefined || (rank - best.rank || value - best.value) < 0) best = { budget, rank, value }
   }
@@ -100,14 +102,15 @@ const reserveOne = (budgets: ReadonlyArray<Budget>, manifest: Version): boolean 
   return true
 }
 
-/** Assigns each version's `minInstances` to nodes. Versions take turns, so a large minimum cannot crowd out the rest. */
+/** Distributes each version's `minInstances` across the nodes. Instances are assigned to versions round-robin, so
+ * that a version with a large minimum cannot use up all the capacity. */
 export const reserve = (nodes: ReadonlyArray<Node>, manifests: ReadonlyArray<Version>): Reservations => {
   const budgets = nodes.map((node): Budget => ({
     node,
     before: new Map(node.reserved),
     running: new Map(node.pools.map((pool) => [pool.version, pool.instances])),
     counts: new Map(),
-    // Leave half of each node for other functions.
+    // Leave half of each node's capacity for instances that start on demand.
     slots: Math.floor(node.maxInstances / 2),
     memoryMb: node.totalMb / 2,
     added: 0

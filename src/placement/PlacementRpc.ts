@@ -34,7 +34,8 @@ const NodeLoad = Schema.Struct({
 
 export class PlacementRpc extends RpcGroup.make(
   Rpc.make("PlacementLoad", { success: Schema.NullOr(NodeLoad) }),
-  /** Starts a version, which may not be in the catalog yet. `holder` has its bundle. */
+  /** Starts a version, which may not be in the catalog yet. `holder` names a node from which the bundle can be
+   * fetched. */
   Rpc.make("PlacementStart", {
     payload: { manifest: Manifest.Manifest, instances: Schema.Int, holder: Schema.String },
     success: Schema.Union([
@@ -47,7 +48,7 @@ export class PlacementRpc extends RpcGroup.make(
       })
     ])
   }),
-  /** Replaces the node's share of every function's `minInstances`. */
+  /** Sets how many instances of each function the node must keep running, replacing its previous reservations. */
   Rpc.make("PlacementReserve", { payload: { reserved: Reserved } })
 ) {}
 

@@ -1,5 +1,5 @@
-/** Carries out `Placement` decisions: starts deploys on the best node, pre-warms replacement instances and, on the
- * master, maintains `minInstances`.
+/** Carries out `Placement` decisions. It starts newly deployed versions on the best node and pre-warms replacement
+ * instances. On the master, it also maintains `minInstances`.
  *
  * Load is fetched for each decision and never cached. Nodes that are slow to respond or predate 0.3.0 are skipped.
  * Invariants: M5 (every request has a timeout). */
@@ -21,7 +21,7 @@ import * as Placement from "./Placement.ts"
 import { PlacementRpc } from "./PlacementRpc.ts"
 
 export interface DeployOptions {
-  /** The node to start on if it is available. */
+  /** The preferred node for starting the version. If that node is unavailable, another node is chosen. */
   readonly node?: string | undefined
   /** Whether the version is about to receive all of the function's traffic. */
   readonly goesLive: boolean
@@ -30,17 +30,17 @@ export interface DeployOptions {
 export class Placer extends Context.Service<Placer, {
   /** Fetches the load of every available node. */
   readonly survey: Effect.Effect<ReadonlyArray<Placement.Node>>
-  /** Extends a starter to use the whole cluster. */
+  /** Wraps a `Starter` so that it can start a new version on any node in the cluster. */
   readonly spread: (starter: Starter, options: DeployOptions) => Starter
-  /** Warns if the version's `minInstances` does not fit. */
+  /** Returns a warning if the cluster lacks the capacity for the version's `minInstances`. */
   readonly warnings: (manifest: Link.Version) => Effect.Effect<ReadonlyArray<string>>
-  /** Stops accepting placements and pre-warms this node's active functions on other nodes. */
+  /** Stops new instances from being placed on this node, and pre-warms its active functions on other nodes. */
   readonly handOver: Effect.Effect<void>
 }>()("shoal/placement/Placer") {}
 
 const loadMs = 500
 const startMs = 15_000
-/** The longest that pre-warming may delay a deploy or a leave. */
+/** The maximum time by which pre-warming may delay a deploy or a node's departure. */
 const prewarmMs = 7000
 const reconcileMs = 2000
 const remedy = "add nodes, raise --instances, or lower --memory or --min-instances"
@@ -94,14 +94,16 @@ const connect = Effect.gen(function*() {
 
 type Parts = Effect.Success<typeof connect>
 
-/** Chooses the node for a startup check, and prepares to match the live version's active instances. */
+/** Chooses the node that runs the startup check. Also returns an effect that pre-warms the new version wherever the
+ * live version has active instances. */
 const planDeploy = Effect.fnUntraced(function*(parts: Parts, manifest: Link.Version, options: DeployOptions) {
   const { catalog, cluster, pending, self, start } = parts
   const record = Option.getOrUndefined(yield* catalog.describe(manifest.name))
   const live = record && CatalogState.current(record, Manifest.live)?.version
   const releases = new Map((yield* cluster.view).members.map(({ id, meta }) => [String(id), meta?.release]))
   const nodes = (yield* parts.survey).filter((node) => !node.isFull)
-  // Staying on this node's release keeps a deploy from shifting traffic during an upgrade.
+  // Consider only nodes on the same release as this node, so that a deploy during an upgrade does not shift traffic
+  // between releases.
   const eligible = nodes.filter(({ id }) => releases.get(id) === releases.get(self))
   const warm = eligible.filter((node) => Placement.poolOf(node, live) !== undefined)
   const best = nodes.find(({ id }) => id === options.node) ??
@@ -141,7 +143,8 @@ const handOver = Effect.fnUntraced(function*({ catalog, gateway, load, self, sta
   yield* Effect.forEach(active.sort((a, b) => b.utilization - a.utilization), move, { concurrency: 8 })
 })
 
-/** Nodes report their own reservations, so a new master needs no state from the previous one. */
+/** Keeps the reservations for `minInstances` up to date while this node is master. Nodes report their own
+ * reservations, so a new master needs no state from its predecessor. */
 const maintainMinimums = Effect.fnUntraced(function*({ cluster, gateway, reserve, survey }: Parts) {
   let reported: ReadonlyMap<string, number> = new Map()
   while (true) {

@@ -1,4 +1,4 @@
-/** Key rotation over encrypted gossip, for agents, which have no RPC listener. */
+/** Sends key rotation commands over encrypted gossip. Agents need this because they have no RPC listener. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
@@ -17,7 +17,7 @@ const Command = Schema.TaggedUnion({
 })
 export type Command = typeof Command.Type
 
-/** Runs a command on a member, and fails with a description of the problem. Only `List` returns keys. */
+/** Runs a command on a member. On failure, the error is a description of the problem. Only `List` returns keys. */
 export type Remote<M> = (member: M, command: Command) => Effect.Effect<ReadonlyArray<KeyInfo>, string>
 
 export const perform = (

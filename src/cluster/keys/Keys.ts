@@ -1,8 +1,8 @@
-/** Applies key rotation steps to every live member. Steps are idempotent, so the caller can repeat one that partly
- * failed.
+/** Applies key rotation steps to every live member. Steps are idempotent, so the caller can repeat a step that
+ * failed on some members.
  *
- * Unless forced, a key is activated only if all members have it, and removed only if none encrypts with it. A
- * failed member blocks both steps, since it could return with its old keys. */
+ * Unless `force` is set, a key is activated only if all members have it, and removed only if no member encrypts
+ * with it. A failed member blocks both steps, since it could rejoin with its old keys. */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -74,7 +74,7 @@ const findKeyProblems = (step: Step, held: ReadonlyArray<MemberKeys>): ReadonlyA
   })
 }
 
-/** A failed member may rejoin with its old keyring. */
+/** Describes the failed members, which block a step because they could rejoin with their old keys. */
 const findFailedMembers = (step: Step, members: ReadonlyArray<ClusterView.MemberView>): ReadonlyArray<string> =>
   step._tag === "Install" || step.force ?
     [] :

@@ -23,7 +23,8 @@ export class KeyringDamaged extends Schema.TaggedError<KeyringDamaged>()("Keyrin
   }
 }
 
-/** Warns about keys that were probably encoded by mistake. They stay valid, because a cluster may already use them. */
+/** Warns about keys that appear to be incorrectly encoded. Such keys are still accepted, because a cluster may
+ * already use them. */
 export const check = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey.Secret>): Effect.fn.Return<void> {
   for (const problem of given.map(ClusterKey.checkEncoding)) {
     if (problem === undefined) continue

@@ -1,8 +1,8 @@
 /** The candidate's state machine in a voter election. PURE.
  *
- * A member leads while it holds leases from a majority. It times each lease from the request and gives it up early,
- * allowing for 5% clock drift and for work to stop. The oldest member campaigns first, but never displaces a
- * leader. Invariants: L1, L2. */
+ * A member leads while it holds leases from a majority of voters. The member measures each lease from the moment it
+ * sent the request, and treats the lease as expired early to allow for 5% clock drift and for its work to stop. The
+ * oldest member campaigns first, but never displaces an existing leader. Invariants: L1, L2. */
 import type { MemberId } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import * as Fence from "./Fence.ts"
@@ -34,16 +34,16 @@ export interface Ballot {
   time: number
   now: number
   wall: number
-  /** The current term's fence, or 0. `known` is the highest fence seen. */
+  /** The current term's fencing token, or 0 if there is none. `known` is the highest token seen so far. */
   fence: number
   known: number
-  /** When the candidacy began or, for a follower, when a majority became available. */
+  /** When this member became a candidate. For a follower, when a majority of voters became free to grant a lease. */
   since: number
   /** When the current attempt times out. */
   deadline: number
   /** The number of consecutive failed attempts. */
   tries: number
-  /** When to send the next request. `due` is when to step again. */
+  /** When to send the next request. `due` is when `step` must next be called. */
   next: number
   due: number
 }
@@ -56,15 +56,17 @@ export interface Observation {
   readonly older: number
 }
 
-/** Fractions of a lease: how long a leader trusts it, the renewal interval and the followers' poll interval. With 5%
- * clock drift, 0.9 would be safe. The remainder gives work time to stop. */
+/** Fractions of the lease duration: how long a leader relies on a lease, how often it renews the lease, and how
+ * often followers poll. With 5% clock drift, a lease is safe for 0.9 of its duration. Stepping down at 0.8 gives
+ * the work time to stop. */
 const trustedFraction = 0.8
 const renewal = 0.2
 const pollFraction = 0.5
 /** The delay between successive candidates, in milliseconds. */
 const spacing = 200
 const maxTurns = 5
-/** If the wall clock gains this many milliseconds on the monotonic clock, assume that the machine was suspended. */
+/** If the wall clock advances this many milliseconds more than the monotonic clock, the machine is assumed to have
+ * been suspended. */
 const suspendThreshold = 500
 
 export const make = (
@@ -92,7 +94,7 @@ export const recordVote = (self: Ballot, voter: MemberId, answer: LeaseResponse)
   if (at > self.time || !self.voters.includes(voter)) return
   self.others.delete(voter)
   if (Fence.isValid(fence)) self.known = Math.max(self.known, fence)
-  // Ignore grants from an earlier candidacy, which have been released.
+  // Ignore leases granted during an earlier candidacy, because this member has already released them.
   const isGranted = granted && self.state !== "follows" && at >= self.since
   self.votes.set(voter, {
     heard: self.time,
@@ -130,7 +132,7 @@ const advanceClock = (self: Ballot, { now, wall }: Observation): void => {
   self.wall = wall
 }
 
-/** Returns the lowest value that a majority of votes are at or below. */
+/** Returns the smallest number `n` such that `value(vote) <= n` for a majority of voters. */
 const majorityValue = (self: Ballot, value: (vote: Vote) => number): number => {
   const values = self.voters.map((voter) => {
     const vote = self.votes.get(voter)
@@ -139,7 +141,8 @@ const majorityValue = (self: Ballot, value: (vote: Vote) => number): number => {
   return values.sort((a, b) => a - b)[majority(values.length) - 1] ?? Infinity
 }
 
-/** Returns when the majority's leases expire, counting only those under `fence` if it is given. */
+/** Returns the time at which this member will no longer hold a majority of leases. If `fence` is given, only leases
+ * with that fencing token count. */
 const end = (self: Ballot, fence?: number): number =>
   -majorityValue(self, (vote) => fence === undefined || vote.fence === fence ? -vote.until : Infinity)
 
@@ -148,7 +151,8 @@ const ask = (self: Ballot, wish: LeaseAction, after: number): LeaseAction => {
   return wish
 }
 
-/** Periodic requests follow a grid that all ballots of a member share, so that they travel in one batch. */
+/** Schedules the next periodic request at a multiple of the period, so that the requests for all of this member's
+ * elections are sent in one batch. */
 const repeat = (self: Ballot, wish: LeaseAction, share: number): LeaseAction => {
   const period = Math.floor(share * self.lease)
   return ask(self, wish, (Math.floor(self.now / period) + 1) * period - self.now)
@@ -164,7 +168,7 @@ const candidate = (self: Ballot): LeaseAction => {
 const hold = (self: Ballot, { wall }: Observation): LeaseAction | undefined => {
   const { fence, time } = self
   if (time < end(self) && (fence === 0 || self.known > fence)) {
-    // Choose a fence above all known ones. The term starts once a majority has recorded it.
+    // Choose a fencing token higher than any seen so far. The term starts once a majority has recorded the token.
     self.fence = self.known = Fence.next({ known: self.known, bootId: self.candidate, wall })
     return Fence.isValid(self.fence) ? candidate(self) : withdraw(self)
   }

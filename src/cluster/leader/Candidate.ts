@@ -1,7 +1,8 @@
 /** The candidate's state machine in a gossip election. During a partition, each side elects its own leader. PURE.
  *
- * The highest claim wins while its holder is alive or suspect. After that, members claim in order of age and lead
- * if unopposed for `settle`. A member that was paused may have been replaced, so it steps down and starts over. */
+ * The member with the highest claim leads for as long as it is alive or suspect. When it is gone, the other members
+ * claim leadership, oldest first, and a claim succeeds if it is unopposed for `settle`. A member whose process was
+ * paused may have been replaced, so it steps down and starts over. */
 import type { BootId } from "../../swim/Member.ts"
 import * as Claim from "./Claim.ts"
 import * as Fence from "./Fence.ts"
@@ -25,23 +26,24 @@ export interface Candidate {
   readonly settle: number
   now: number
   wall: number
-  /** The earliest time at which this member may claim. */
+  /** The earliest time at which this member may claim leadership. */
   listens: number
   vacantSince: number | undefined
   seen: Claim.Claim | undefined
   own: { readonly claim: Claim.Claim; readonly at: number } | undefined
   /** Set while this member leads. */
   fence: number | undefined
-  /** Set if gossip rejected the claim because it has no free item key. */
+  /** Set if the claim could not be published because all gossip items are in use. */
   refused: boolean
 }
 
-/** A pause longer than this many milliseconds invalidates a claim. It is shorter than the failure detection time. */
+/** A member abandons its claim if its process is paused for more than this many milliseconds. Other members take
+ * longer than this to declare it dead. */
 export const maxPause = 2000
 /** The delay between successive candidates, in milliseconds. */
 const spacing = 200
 const maxTurns = 5
-/** Each power of this cluster size adds one `settle` period. */
+/** A claim needs one more `settle` period each time the cluster size grows by this factor. */
 const settleBase = 32
 
 export const make = (options: {
@@ -78,7 +80,7 @@ export const step = (self: Candidate, observation: Observation): Claim.Claim | u
     const { at, claim: own } = self.own
     if (!Claim.isHigher(claim, own)) return stand(self, Claim.isHigher(own, claim), now >= at + settle)
     self.own = undefined
-    self.listens = now + settle // Claim at most once per settle period.
+    self.listens = now + settle // Make at most one claim per settle period.
   }
   return follow(self, observation, settle)
 }

@@ -1,6 +1,6 @@
 /** Encodes a leadership claim as `fence u64 | resigned u8 | boot ID u48`. PURE.
  *
- * Encoded claims sort in claim order, because gossip keeps the higher of two values. */
+ * Gossip keeps whichever value sorts higher bytewise, so a higher claim must have a higher encoding. */
 import type { BootId } from "../../swim/Member.ts"
 import * as Fence from "./Fence.ts"
 

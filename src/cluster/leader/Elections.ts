@@ -32,13 +32,15 @@ export const make = Effect.fnUntraced(function*<M>(options: {
   readonly open: (name: string) => M
   /** Called when the first campaign starts. */
   readonly begin: (election: Election<M>) => Effect.Effect<void>
-  /** Re-evaluates an election that this member leads. After a pause, its timer may not have fired yet. */
+  /** Re-evaluates an election that this member leads. If the process was paused, the term may have expired before
+   * the election's timer could fire. */
   readonly refresh: (election: Election<M>) => Effect.Effect<void>
   /** Called after the last campaign and its work have ended. */
   readonly resign: (election: Election<M>) => Effect.Effect<void>
 }): Effect.fn.Return<Elections<M>> {
   const level = yield* LibraryLog.Level
-  /** Stores the state at once, so that no other fiber can run between a machine's decision and its publication. */
+  /** Stores the state synchronously, so that no other fiber can read the old state after the state machine has
+   * changed. */
   const publish: Elections<M>["publish"] = (election, state) => {
     const { hub, name, state: before } = election
     if (Leadership.equals(before, state)) return Effect.void

@@ -1,7 +1,8 @@
 /** Fencing tokens, which let a store reject writes from a former leader. PURE.
  *
- * The upper bits count terms. The lower 20 come from the boot ID, to distinguish the sides of a partition. A term
- * is at least the Unix time in seconds, so fences keep increasing after a full cluster restart. */
+ * The upper bits hold the term number. The lower 20 bits come from the boot ID, so that leaders on different sides
+ * of a partition get different tokens. `next` never picks a term number below the Unix time in seconds, so tokens
+ * keep increasing after a full cluster restart. */
 
 const slots = 2 ** 20
 /** The exclusive upper bound. Higher fences leave no room for a successor and are ignored. */
@@ -10,7 +11,7 @@ export const limit = 2 ** 53 - 2 * slots
 /** Builds a fence from a term number, such as an epoch. */
 export const ofTerm = (term: number, bootId: number): number => term * slots + bootId % slots
 
-/** Returns a fence above all known ones, including any from before a cluster restart. */
+/** Returns a token that is higher than `known` and higher than the tokens issued before a cluster restart. */
 export const next = (options: {
   readonly known: number
   readonly bootId: number

@@ -1,7 +1,7 @@
-/** Runs gossip elections, storing the highest claim of each in a gossip item.
+/** Runs gossip elections. Each election stores its highest claim in a gossip item.
  *
- * Candidates are stepped on every change and every 250 ms. A member that has left or has a name conflict stops
- * participating. */
+ * Elections are re-evaluated on every membership change and every 250 ms. A member that has left or has a name
+ * conflict stops participating. */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"

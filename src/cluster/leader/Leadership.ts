@@ -1,16 +1,16 @@
-/** Election state and the errors that explain a vacancy. PURE. */
+/** The state of an election, and the errors that explain why it has no leader. PURE. */
 import * as Schema from "effect/Schema"
 import { type MemberId, MemberIdSchema } from "../../swim/Member.ts"
 
-/** This member's time as leader. */
+/** A period during which this member is the leader. */
 export interface Term {
   /** A unique fencing token below 2^53 that increases with every term. Send it with each write, and have the store
    * reject tokens below the highest it has seen. */
   readonly fence: number
 }
 
-/** All 32 gossip items are in use, so this election has no leader. It keeps retrying. Use fewer names or
- * `layerVoters`. */
+/** All 32 gossip items are in use, so this election has no leader. The election retries automatically. Use fewer
+ * election names, or switch to `layerVoters`. */
 export class TooManyElections extends Schema.TaggedError<TooManyElections>()("TooManyElections", {
   election: Schema.String
 }) {
@@ -26,7 +26,7 @@ export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
   election: Schema.String,
   needed: Schema.Finite,
   answered: Schema.Array(MemberIdSchema),
-  /** The unresponsive voters. A `silent` voter is a live member, and an `absent` one is not. */
+  /** The voters that did not respond. `reason` is `silent` if the voter is a live member, and `absent` otherwise. */
   missing: Schema.Array(Schema.Struct({ voter: MemberIdSchema, reason: Schema.Literals(["absent", "silent"]) }))
 }) {
   override get message(): string {

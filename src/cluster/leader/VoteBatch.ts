@@ -2,8 +2,8 @@
  *
  *   batch = settings | name count | (length | UTF-8)* | row*
  *
- * PURE. Every number is a signed varint, and each cell holds its difference from the cell above. Rows from one member differ little,
- * so an election takes about 12 bytes. Decoding is total and linear in the input. */
+ * PURE. Every number is a signed varint, and each cell holds its difference from the cell above. Rows from one member are similar,
+ * so an election takes about 12 bytes. Decoding never throws and takes linear time. */
 import { id } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import type * as Voter from "./Voter.ts"
@@ -14,7 +14,8 @@ export interface Batch<A> {
   readonly entries: ReadonlyArray<A>
 }
 
-/** A 48-bit ID for an election. Colliding elections would share a lease: one of them would wait, and neither could have two leaders. */
+/** Hashes an election's key to a 48-bit ID. If two IDs collided, the elections would share a lease. One election
+ * would then have to wait for a leader, but neither could have two. */
 export const electionId = (key: string): number => TextHash.hash(key) * 2 ** 16 + (TextHash.hash(key, 1) >>> 16)
 
 const wishes = ["look", "hold", "release"] as const
@@ -68,7 +69,7 @@ interface Table {
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
-/** The top bit of each byte says that another follows. The first byte also holds the sign. */
+/** The top bit of each byte indicates that another byte follows. The first byte also holds the sign. */
 const more = 128
 const negative = 64
 
@@ -95,7 +96,7 @@ const encode = ({ names, rows, settings }: Table): Uint8Array => {
 
 const decode = (bytes: Uint8Array, columns: number): Table | undefined => {
   let offset = 0
-  /** Returns NaN past the end. */
+  /** Reads a varint, or returns NaN if the input is truncated. */
   const read = (): number => {
     const first = bytes[offset++] ?? NaN
     let value = first % negative

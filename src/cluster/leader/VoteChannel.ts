@@ -1,7 +1,8 @@
 /** Carries lease requests and responses between candidates and voters.
  *
- * Release 0.2.0 reads only one JSON message per election. A candidate uses that form until a voter's response says that the voter's
- * current run reads batches. A voter responds in the form of the request. */
+ * Release 0.2.0 does not support batches and expects a separate JSON message for each election. A candidate
+ * therefore sends JSON until the voter reports that it supports batches. A voter responds in the same format as the
+ * request. */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -35,7 +36,8 @@ const Answer = Broadcast.define({
     granted: Schema.Boolean,
     holder: Schema.optionalKey(MemberIdSchema),
     left: Schema.Finite,
-    /** The voter's boot ID, if it reads batches. After a rollback, its next run may not. */
+    /** Set to the voter's boot ID if it supports batches. Support is tracked per process, because the voter could be
+     * rolled back to an older release. */
     batches: Schema.optionalKey(Schema.Finite)
   })
 })
@@ -61,9 +63,11 @@ const binary = <A>(
 const Asks = binary("shoal/leader/asks", VoteBatch.encodeAsks, VoteBatch.decodeAsks)
 const Answers = binary("shoal/leader/answers", VoteBatch.encodeAnswers, VoteBatch.decodeAnswers)
 
-/** About as many entries as fit a default datagram. A batch that turns out too large is split. */
+/** Roughly the number of entries that fit in a datagram of the default size. A batch that turns out to be too large
+ * is split. */
 const batchSize = 80
-/** Unacknowledged requests per voter and election. Beyond that, only releases are sent. */
+/** The maximum number of unacknowledged requests per voter and election. At the limit, only `release` requests are
+ * sent. */
 const maxWaiting = 4
 const concurrently = { concurrency: "unbounded", discard: true } as const
 
@@ -124,7 +128,7 @@ export const make = Effect.fnUntraced(function*(
     if (!votes()) return undefined
     return theirs === settings ? onAsk(ask, from) : Voter.refuse(ask)
   }
-  // A reader that fell behind starts again.
+  // Resubscribe if the stream fails because this consumer fell behind.
   const read = <A>(kind: Broadcast.Broadcast<A>, handle: (value: A, from: MemberId) => Effect.Effect<unknown>) =>
     Effect.eventually(Stream.runForEach(messages(kind), ({ origin, value }) => handle(value, origin)))
   return {

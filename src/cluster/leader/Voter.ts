@@ -43,11 +43,12 @@ export interface Voter {
   /** No lease is granted before this time. */
   readonly silentUntil: number
   readonly leases: Map<number, Lease>
-  /** The highest fence among evicted elections. */
+  /** The highest fencing token of any election that was evicted from `leases`. */
   floor: number
 }
 
-/** At this limit, a voter evicts an expired lease or ignores the request. */
+/** The maximum number of elections that a voter tracks. At the limit, it evicts an expired lease, or ignores the
+ * request if no lease has expired. */
 export const maxElections = 1024
 
 export const make = (options: { readonly lease: number; readonly now: number }): Voter => ({
@@ -92,7 +93,7 @@ export const judge = (
   return { ...answer, granted: true, fence: lease.fence }
 }
 
-/** The fraction of a lease that a departed member has to stop its work. */
+/** How long a member that left the cluster is given to stop its work, as a fraction of the lease duration. */
 const leaveFraction = 0.25
 
 /** Shortens the leases of a member that left and can no longer release them. */

@@ -57,7 +57,7 @@ export const make = Effect.fnUntraced(function*(
   const wakes = yield* Queue.sliding<void>(1)
   const wake = () => void Queue.offerUnsafe(wakes, undefined)
   const alarm = Alarm.make({ clock, scope, ring: wake })
-  // Batches carry whole milliseconds, and consecutive candidate numbers pack best.
+  // Batches can encode only integers, so times are rounded. Candidate numbers are consecutive to keep batches small.
   const times = () => ({ now: Math.floor(now()), wall: Math.floor(clock.currentTimeMillisUnsafe()) })
   let lastCandidate = Math.floor(random.nextDoubleUnsafe() * maxFirstCandidate)
   const ballots = new Map<number, Ballot.Ballot>()

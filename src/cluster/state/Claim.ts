@@ -1,8 +1,9 @@
 /** Decides when this node claims the master role and whether the claim succeeds. PURE.
  *
- * The highest-ranked eligible node claims if there is no master, most witnesses have lost it, or gossip reports it
- * gone. A master also claims when it discovers a rival. The epoch is persisted first, usually in advance so that
- * failover need not wait for the disk. Invariants: R2 (a claim exceeds every known epoch). */
+ * The highest-ranked eligible node claims the role if there is no master, if most witnesses have lost contact with
+ * the master, or if gossip reports that the master failed or left. A master also makes a new claim when it
+ * discovers another master. A claim's epoch must be saved first. This usually happens in advance, so that failover
+ * need not wait for the disk. Invariants: R2 (a claim's epoch is higher than every known epoch). */
 import type { Output } from "./ClusterMessage.ts"
 import type { Claim, ElectionState } from "./ElectionState.ts"
 import * as State from "./ElectionState.ts"
@@ -10,7 +11,7 @@ import * as Reign from "./Reign.ts"
 import * as Role from "./Role.ts"
 import * as Topology from "./Topology.ts"
 
-/** The outcome of a claim: the reign to accept, which may be a rival's. */
+/** The outcome of a claim: the reign to accept, which may belong to a competing master. */
 export interface Decision {
   readonly reign: Reign.Reign
   readonly reason: string
@@ -45,7 +46,7 @@ const ask = (
   claim.phase = "asking"
   claim.deadline = now + State.supportTimeout
   const living = State.others(self, topology).filter((run) => !Reign.isHeldBy(self.reign, run))
-  // Only witnesses vote on a witnessed claim.
+  // If the witnesses detected the master's failure, only they vote on the claim.
   const to = claim.basis === "witnessed" ? living.filter((run) => self.witnesses.includes(run.id)) : living
   for (const { id } of to) {
     claim.asked.add(id)
@@ -69,7 +70,7 @@ const isOlder = (self: ElectionState, topology: Topology.Topology): boolean => {
   return own !== undefined && other !== undefined && Role.compareAge(own, other) < 0
 }
 
-/** Returns an epoch above every one received, persisted or supported. */
+/** Returns an epoch higher than any that this node has seen, saved or voted for. */
 export const nextEpoch = (self: ElectionState): number =>
   1 + Math.max(self.floor, self.pending?.epoch ?? 0, self.supported?.epoch ?? 0)
 
@@ -137,13 +138,13 @@ const claimBasis = (self: ElectionState, topology: Topology.Topology, now: numbe
   }
   if (!Topology.isActive(topology, reign)) {
     if (State.hearsMaster(self, topology, now) || now < State.earliestClaimAt(self)) return undefined
-    // Give a new reign a grace period, because the report that its holder is dead may be stale.
+    // Give a new master a grace period, because the report that it is dead may be out of date.
     return self.holderSeen || now - self.reignSince >= State.unknownGrace ? "departed" : undefined
   }
   return hasMajorityVerdict(self) ? "witnessed" : undefined
 }
 
-/** Whether the holder is known to have died, left or restarted. */
+/** Whether the master of the given reign is known to have failed, left or restarted. */
 const hasDeparted = (topology: Topology.Topology, holder: Reign.Reign): boolean => {
   const node = topology.nodes.get(holder.id)
   if (node === undefined) return false
@@ -183,7 +184,7 @@ export const progress = (
   const answered = claim.phase === "unwritten" || (claim.phase === "asking" && claim.answers.size >= claim.asked.size)
   if (!answered && now < claim.deadline) return undefined
   if (claim.phase !== "asking" && claim.basis === "meeting" && self.pending !== undefined) {
-    // Yield, or there would be two masters for as long as the disk is full.
+    // Defer to the other master. Otherwise there would be two masters until this node can write to disk again.
     if (Topology.isActive(topology, self.pending)) {
       return { reign: self.pending, reason: "this node cannot save a new epoch to disk" }
     }

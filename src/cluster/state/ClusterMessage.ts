@@ -7,11 +7,11 @@ import type { Message, Need } from "./HandoverMessage.ts"
 import type { Reign } from "./Reign.ts"
 import type { Collected, Entry } from "./RoutingTable.ts"
 
-/** A response to a claim. `hearing`: the current master is still sending heartbeats. `refused`: the claim's epoch is
- * too low. */
+/** A response to a claim to the master role. `hearing` means that the responder still considers the current master
+ * alive. `refused` means that the claim's epoch is too low or that another candidate has priority. */
 export type Support = "supported" | "hearing" | "refused" | "unreachable"
 
-/** A lookup result or referral. `to` lists the nodes to try in order. */
+/** The result of a route lookup, or an instruction to ask the nodes in `to`, in order. */
 export type Where =
   | { readonly _tag: "Known"; readonly nodes: ReadonlyArray<Run> }
   | { readonly _tag: "AskReplica"; readonly to: ReadonlyArray<Run>; readonly live: number }
@@ -50,20 +50,20 @@ export type Answer =
   | { readonly _tag: "NotMaster"; readonly reign: Reign | undefined }
   | { readonly _tag: "LowerReign"; readonly reign: Reign }
 
-/** A numbered routing table update. An empty one carries only the digest. */
+/** A numbered routing table update. An update without changes still carries the table's size and hash. */
 export interface Delta {
   readonly reign: Reign
   readonly sequence: number
   readonly entries: ReadonlyArray<Entry>
   readonly erased: ReadonlyArray<Run>
-  /** Watermarks up to which withdrawn entries can be dropped. */
+  /** For each process, the counter up to which its withdrawn entries can be dropped. */
   readonly collected: ReadonlyArray<Collected>
   /** The size and hash describe the master's table after this update. */
   readonly size: number
   readonly hash: number
 }
 
-/** Advance support for an expected claim. */
+/** A vote for the likely next master, sent before that node asks for it. */
 export interface Vote {
   readonly run: Run
   readonly epoch: number
@@ -103,7 +103,7 @@ export type Input =
     readonly from: Run
     readonly reign: Reign
     readonly lost: boolean
-    /** The epoch for which the sender supports this node in advance. */
+    /** If set, the sender votes for this node to become master in this epoch. */
     readonly vote: number | undefined
   }
   | {
@@ -130,7 +130,7 @@ export type Input =
     readonly from: Run
     readonly reign: Reign | undefined
     readonly entries: ReadonlyArray<Entry>
-    /** Set if the entries are meant for the successor of `reign`. */
+    /** Set if the entries are intended for the master that takes over after `reign`. */
     readonly next?: boolean | undefined
   }
   | {
@@ -192,9 +192,9 @@ export type Input =
   | { readonly _tag: "WriteAsked"; readonly now: number; readonly ask: number }
   | { readonly _tag: "HandoverAsked"; readonly now: number; readonly ask: number; readonly to: MemberId }
   | { readonly _tag: "HandoverReceived"; readonly now: number; readonly from: Run; readonly message: Message }
-  /** The other party's process is no longer listening at its address. */
+  /** The other node in the handover is no longer listening at its address. */
   | { readonly _tag: "HandoverLost"; readonly now: number; readonly run: Run }
-  /** All handover parts have drained their writes. */
+  /** All in-flight writes to the state being handed over have finished. */
   | { readonly _tag: "PartsClosed"; readonly now: number; readonly attempt: number; readonly marks: Need["marks"] }
   | {
     readonly _tag: "PartsLoaded"
@@ -222,14 +222,14 @@ export type Output =
     readonly floor: number
     readonly reign: Reign | undefined
     readonly claim: number | undefined
-    /** Waits briefly for a gap between writes before responding. */
+    /** If set, the actor first waits briefly for in-flight writes to finish. */
     readonly calm?: true
   }
   /** Publishes the reign through gossip. */
   | { readonly _tag: "SetItem"; readonly reign: Reign }
   | { readonly _tag: "Announce"; readonly to: ReadonlyArray<Run>; readonly reign: Reign }
   | { readonly _tag: "Contest"; readonly to: Run; readonly reign: Reign }
-  /** Subscribes to the target's heartbeats, or unsubscribes if it is undefined. */
+  /** Subscribes to the target's heartbeats, or unsubscribes if `target` is undefined. */
   | { readonly _tag: "Watch"; readonly target: Run | undefined; readonly reign: Reign | undefined }
   | { readonly _tag: "Beat"; readonly reign: Reign; readonly witnesses: ReadonlyArray<MemberId> }
   | {
@@ -252,12 +252,12 @@ export type Output =
   }
   | { readonly _tag: "SendReregister"; readonly to: Run; readonly reign: Reign }
   | { readonly _tag: "Publish"; readonly delta: Delta }
-  /** Starts a new subscription to the target's routing table, or unsubscribes if it is undefined. */
+  /** Starts a new subscription to the target's routing table, or unsubscribes if `target` is undefined. */
   | { readonly _tag: "Follow"; readonly target: Run | undefined; readonly reign: Reign | undefined }
   | { readonly _tag: "SendHandover"; readonly to: Run; readonly message: Message }
-  /** Drains the handover parts and collects their marks. */
+  /** Waits for in-flight writes to finish, then collects a fingerprint of each handover part. */
   | { readonly _tag: "CloseParts"; readonly attempt: number }
-  /** Loads the handover parts from the master. Marks are available once it has paused writes. */
+  /** Loads the handover parts from the master. `marks` is empty until the master has paused writes. */
   | {
     readonly _tag: "LoadParts"
     readonly from: Run

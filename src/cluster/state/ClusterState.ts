@@ -32,7 +32,7 @@ export interface Options {
   readonly reign: Reign.Reign | undefined
   /** Registrations carried over from before a defect. */
   readonly registrations?: Registrations.Registrations | undefined
-  /** Handover state carried over from before a defect, since a grant cannot be revoked. */
+  /** Handover state carried over from before a defect, because a committed handover cannot be undone. */
   readonly succession?: HandoverDriver.HandoverDriver | undefined
   /** Set when rebuilding the state after a defect. */
   readonly rebuilt?: boolean | undefined
@@ -86,7 +86,7 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
   const { now } = input
   if (!self.started) {
     self.started = true
-    // Gossip the persisted reign, so that the current master learns it must exceed it.
+    // Gossip the saved reign, so that a master with a lower epoch learns that it needs a higher epoch.
     if (self.election.reign !== undefined) out.push({ _tag: "SetItem", reign: self.election.reign })
   }
   if (now - self.election.expected > ElectionState.lateness && !HandoverDriver.isOpen(self.succession)) {
@@ -247,7 +247,7 @@ const applyElection = (
   }
 }
 
-/** Processes a message's reign and returns whether it is now the current one. Invariants: R1. */
+/** Passes a message's reign to the election, and returns whether this node now follows that reign. Invariants: R1. */
 const admit = (
   self: ClusterState,
   reign: Reign.Reign | undefined,
@@ -307,7 +307,8 @@ const applyRegistration = (
   }
 }
 
-/** Logs a reign's first registration, which marks the end of a failover for other nodes. */
+/** Logs the first route registration that a new master accepts, which shows when other nodes recovered from the
+ * failover. */
 const logFirst = (self: ClusterState, from: Run, now: number, out: Array<Output>): void => {
   const { reign, reignSince } = self.election
   if (reign === undefined || Reign.equals(self.servedUnder, reign)) return
@@ -365,8 +366,8 @@ const maxTargets = 3
 
 const toRun = ({ bootId, id }: Run): Run => ({ id, bootId })
 
-/** Resolves a lookup without changing state. Returns undefined if it needs a lease or a re-registration. `from` is
- * the remote caller. */
+/** Resolves a lookup without changing the state. Returns undefined if a start lease is needed or the caller must
+ * register its routes again. `from` is set for remote callers. */
 export const tryLookup = (
   self: ClusterState,
   version: string,
@@ -389,7 +390,7 @@ const where = (self: ClusterState, version: string, asker: Run, now: number): Wh
   const known = tryLookup(self, version)
   if (known !== undefined) return known
   const homes = Rendezvous.order(version, Topology.keepers(self.topology), maxTargets)
-  // This node acts as the home if all higher-ranked ones fail.
+  // Try only the nodes that rank ahead of this node. If none responds, this node grants the lease itself.
   const others = homes.slice(0, homes.findIndex((home) => home.id === self.self.id) >>> 0)
   return others.length === 0 ? lease(self, version, asker, now) : { _tag: "AskHome", to: others.map(toRun) }
 }
@@ -433,7 +434,7 @@ const applyLookup = (
 const isForgotten = (self: ClusterState, { live, run }: { readonly run: Run; readonly live: number }): boolean =>
   live > 0 && RoutingTable.liveOf(self.replica.table, run) === 0
 
-/** Asks a node to register again. */
+/** Asks a node to register its routes again if they are missing from this table. */
 const requestReregistration = (self: ClusterState, { from, live, now }: Of<"Query">, out: Array<Output>): void => {
   const { reign } = self.election
   if (self.role === "worker" || reign === undefined || !isForgotten(self, { run: from, live })) return
@@ -471,7 +472,7 @@ const settleRole = (self: ClusterState, now: number, out: Array<Output>): void =
     self.role = role
     self.changed = true
   }
-  // A handover target replicates the table regardless of its rank.
+  // The target of a handover replicates the routing table even if it is only a worker.
   const follows = role === "worker" && HandoverDriver.isFollowing(self.succession)
   Replica.assume(self.replica, follows ? "replica" : role, reign, now, out)
   if (reign !== undefined && !Reign.equals(reign, self.registeredUnder)) {

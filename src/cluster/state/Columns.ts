@@ -9,8 +9,8 @@ import type { Entry } from "./RoutingTable.ts"
 // Schema checks halve the codec's speed, so the receiver validates ranges instead.
 /* oxlint-disable effecttsgo/schema-number */
 
-/** One process's entries, with digest versions first. Each entry has a counter, and `withdrawn` lists the indexes
- * that are not live. */
+/** One process's routing entries. Versions that are hashes come first, packed in `digests`, followed by those in
+ * `versions`. Each entry has a counter, and `withdrawn` lists the indexes of the entries that are not live. */
 export const Columns = Schema.Struct({
   digests: Schema.Uint8Array,
   versions: Schema.Array(Schema.String),

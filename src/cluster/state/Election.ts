@@ -1,9 +1,10 @@
 /** Decides which reign this node follows, and detects master failure. PURE.
  *
- * The oldest other nodes act as witnesses and receive the master's heartbeats. When a majority loses contact, the
- * highest-ranked eligible node claims the next epoch. Without enough witnesses, gossip decides. A node that can
- * still reach its master accepts a rival only after a handover or a witness majority. Heartbeats override gossip,
- * which may be stale after a partition. Invariants: R1, R2 (the reign only increases). */
+ * The oldest nodes other than the master act as witnesses and receive its heartbeats. When a majority of witnesses
+ * lose contact, the highest-ranked eligible node claims the master role. If there are too few witnesses, failover
+ * waits for gossip to declare the master dead. A node that can still reach its master switches to a new master only
+ * after a handover or a majority vote of the witnesses. Heartbeats take precedence over gossip, which may be stale
+ * after a partition. Invariants: R1, R2 (the reign only increases). */
 import type { MemberId, Run } from "../../swim/Member.ts"
 import * as Claim from "./Claim.ts"
 import type { Answer, Output, Support, Vote } from "./ClusterMessage.ts"
@@ -17,7 +18,8 @@ export const observeEpoch = (self: ElectionState, epoch: number): void => {
   if (Number.isSafeInteger(epoch) && epoch < Reign.limit - 1) self.floor = Math.max(self.floor, epoch)
 }
 
-/** Renews this master's reign if the catalog has a higher epoch, which would otherwise override its writes. */
+/** Makes this master start a new reign if the catalog contains a higher epoch. Otherwise, existing records would
+ * take precedence over the master's writes. */
 export const renewAbove = (self: ElectionState, epoch: number): void => {
   observeEpoch(self, epoch)
   if (State.isMaster(self) && self.reign !== undefined && self.reign.epoch < epoch) self.renewing = true
@@ -113,7 +115,7 @@ const obey = (
   if (State.isMaster(self) || wasMaster) out.push({ _tag: "Announce", to: State.others(self, topology), reign })
 }
 
-/** Accepts the reign created by a handover, on either side. */
+/** Accepts the reign created by a handover. Called on both the old and the new master. */
 export const grant = (
   self: ElectionState,
   topology: Topology.Topology,
@@ -199,8 +201,8 @@ const sendVerdict = (self: ElectionState, topology: Topology.Topology, lost: boo
   out.push({ _tag: "SendVerdict", to, reign, lost, vote: lost ? vote(self, topology, to) : undefined })
 }
 
-/** Votes for the likely successor in advance, saving a round trip. If it is also down, this node can still claim a
- * higher epoch. */
+/** Votes for the likely successor without being asked, which saves a round trip. If the successor is also down, this
+ * node can still claim the role with a higher epoch. */
 const vote = (self: ElectionState, topology: Topology.Topology, witnesses: ReadonlyArray<Run>): Vote | undefined => {
   const heir = Claim.successors(self, topology)[0]
   if (heir === undefined || self.following || self.claim !== undefined) return undefined
@@ -216,7 +218,8 @@ const vote = (self: ElectionState, topology: Topology.Topology, witnesses: Reado
   return { run, epoch }
 }
 
-/** Supports at most one claim per epoch. While the master is reachable, only its own claims are supported. */
+/** Decides whether to support a claim to the master role. A node supports at most one claim per epoch, and supports
+ * no other candidate while the current master is reachable. */
 export const support = (
   self: ElectionState,
   topology: Topology.Topology,
@@ -245,7 +248,8 @@ export const support = (
   return answer("supported")
 }
 
-/** Whether this node is next in line and has just lost the master, so that votes for it are probably in transit. */
+/** Whether this node is next in line and has just lost contact with the master. If so, votes for this node are
+ * probably on their way. */
 const expectsVotes = (self: ElectionState, topology: Topology.Topology, now: number): boolean => {
   const { following, retiring, watch } = self
   if (watch?.lost !== true || now - watch.lostAt >= State.supportTimeout || following || retiring) return false
@@ -286,7 +290,7 @@ export const settle = (self: ElectionState, topology: Topology.Topology, now: nu
     if (decision !== undefined) decide(self, topology, decision, now, out)
   }
   conclude()
-  // Advance votes may already give a new claim its majority.
+  // A new claim may win immediately, because witnesses can vote before they are asked.
   if (Claim.consider(self, topology, now, out)) conclude()
   emitBeat(self, topology, now, out)
   greet(self, topology, now, out)
@@ -301,7 +305,8 @@ const decide = (
   out: Array<Output>
 ): void => Reign.isLower(self.reign, reign) ? obey(self, topology, reign, reason, now, out) : Claim.abandon(self, now)
 
-/** Discards failure evidence after a local pause, during which heartbeats could not be received. */
+/** If this process was paused, discards any evidence that the master failed, because no heartbeats could be received
+ * during the pause. */
 const checkLateness = (self: ElectionState, now: number, out: Array<Output>): void => {
   if (now - self.expected <= State.lateness) return
   out.push({ _tag: "Rejected", reason: "own evidence after a late wake-up" })
@@ -426,7 +431,8 @@ const greets = (
   reign: Reign.Reign | undefined
 ): reign is Reign.Reign => reign !== undefined && !State.isMaster(self) && Topology.isActive(topology, reign)
 
-/** Returns the next timer deadline. A witness wakes before the heartbeat timeout in order to detect its own pauses. */
+/** Returns the next timer deadline. A witness also wakes before the heartbeat timeout, so that a late timer reveals
+ * whether its own process was paused. */
 export const nextWake = (self: ElectionState, topology: Topology.Topology, now: number): number => {
   let at = Number.POSITIVE_INFINITY
   const add = (candidate: number | undefined) => {

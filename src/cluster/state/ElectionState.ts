@@ -8,7 +8,7 @@ import * as Topology from "./Topology.ts"
 export const beatInterval = (active: number): number => active < 10 ? 200 : 100
 /** How often a witness checks again while a heartbeat is overdue. */
 const recheckInterval = 100
-/** The delay between claims by successive ranks. */
+/** How much longer each node waits before claiming the master role than the node ranked ahead of it. */
 export const rankDelay = 50
 /** A timer that fires this late indicates that the process was paused. */
 export const lateness = 200
@@ -21,12 +21,12 @@ export const maxGreeted = 64
 /** Delays background work at the start of a reign, so that pending writes go first. */
 export const settleTime = 1000
 export const contestInterval = 1000
-/** How long to trust a reign whose holder has not been seen alive. */
+/** How long to keep following a new master that gossip has not yet reported as alive. */
 export const unknownGrace = 2000
 export const meetingGrace = 1000
-/** How long a master has to refute a death report before non-witnesses believe it. */
+/** How long nodes other than witnesses wait for the master to refute a report that it is dead. */
 export const denialGrace = 1000
-/** How long a newly joined node waits to learn the reign before claiming one. */
+/** How long a newly joined node waits to hear of an existing master before claiming the role itself. */
 export const settleAfterContact = 200
 const joinTimeout = 3000
 const joinJitter = 1000
@@ -34,7 +34,8 @@ const joinJitter = 1000
 /** The heartbeat timeout for a given cluster size. */
 export const lostAfter = (active: number): number => active < 10 ? 900 : active < 32 ? 500 : 300
 
-/** Schedules a witness's next check early enough to distinguish a silent master from a local pause. */
+/** Returns when a witness should next check for a heartbeat. The check comes early enough to distinguish an
+ * unresponsive master from a pause in this process. */
 export const nextWatchCheck = ({ lastBeat }: Watch, active: number, now: number): number => {
   const early = lastBeat + lostAfter(active) - lateness
   return early > now ? early : now + recheckInterval
@@ -74,7 +75,7 @@ export interface ElectionState {
   goneAt: number | undefined
   /** The highest epoch seen or claimed. */
   floor: number
-  /** The highest persisted epoch. Claims up to it need no disk write. */
+  /** The highest epoch saved to disk. This node can claim any epoch up to this value without another disk write. */
   reserved: number
   /** A higher reign that is on hold because the current master is still reachable. */
   pending: Reign.Reign | undefined
@@ -86,17 +87,19 @@ export interface ElectionState {
   /** Whether `witnesses` came from the master. */
   announced: boolean
   watch: Watch | undefined
-  /** The witnesses that lost the master, with any advance vote for this node. */
+  /** The witnesses that have lost contact with the master, and the vote that each sent to this node, if any. */
   readonly verdicts: Map<MemberId, { readonly vote: number | undefined; readonly at: number }>
   supported: { readonly epoch: number; readonly run: Run } | undefined
   claim: Claim | undefined
   claimAt: number | undefined
   basis: Basis | undefined
-  /** Set when this master needs a new epoch, because its state was rebuilt or the catalog has a higher one. */
+  /** Set when this master must start a new reign, for example because its state was rebuilt or the catalog contains
+   * a higher epoch. */
   renewing: boolean
-  /** Set while a handover grant is outstanding, which prevents this master from claiming. */
+  /** Set while this master waits for a successor to confirm a handover. It must not start a new reign in the
+   * meantime. */
   granted: boolean
-  /** Set while this node is a handover target, which prevents it from voting in advance. */
+  /** Set while this node is the target of a handover. In that state, it does not vote for another node unless asked. */
   following: boolean
   /** Set during shutdown, so that this node does not become master. */
   retiring: boolean
@@ -115,7 +118,8 @@ export const make = (options: {
   readonly self: Run
   readonly now: number
   readonly seed: number
-  /** Set with `--join`. The node then waits up to 3 s for first contact before claiming. */
+  /** Set if the node was started with `--join`. It then waits 3 to 4 s to reach the cluster before claiming the
+   * master role. */
   readonly joining: boolean
   readonly floor: number
   readonly reign: Reign.Reign | undefined
@@ -193,19 +197,20 @@ const mayRefute = (self: ElectionState, topology: Topology.Topology, now: number
   self.reign !== undefined && self.goneAt !== undefined && now - self.goneAt < denialGrace &&
   Topology.isReportedDead(topology, self.reign)
 
-/** The earliest time to claim on gossip evidence alone. The delay lets witnesses claim first. */
+/** The earliest time at which this node may claim the master role based only on gossip. The delay lets the witnesses
+ * act first. */
 export const earliestClaimAt = (self: ElectionState): number =>
   self.goneAt === undefined ? Number.NEGATIVE_INFINITY : self.goneAt + denialGrace + 2 * retryDelay
 
-/** Whether heartbeats contradict a report that the master is dead. They do not override a graceful leave. */
+/** Whether heartbeats contradict a report that the master is dead. A report that the master left is always believed. */
 export const isDeathContradicted = (self: ElectionState, topology: Topology.Topology, now: number): boolean => {
   const { reign, watch } = self
   return reign !== undefined && watch !== undefined && sameRun(watch.target, reign) && watch.heard &&
     !isLost(watch, topology, now) && Topology.isReportedDead(topology, reign)
 }
 
-/** When the master was lost: its last heartbeat on a witness, or `now` elsewhere. Undefined if no master has been
- * lost. */
+/** Returns when this node lost contact with the master, or undefined if it has not. A witness returns the time of
+ * the last heartbeat, and other nodes return `now`. */
 export const masterlessSince = (
   self: ElectionState,
   topology: Topology.Topology,

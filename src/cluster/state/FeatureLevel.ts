@@ -1,6 +1,7 @@
-/** Feature levels, which keep new stored and wire formats off until the whole cluster supports them. PURE.
+/** Feature levels, which keep new storage and wire formats disabled until the whole cluster supports them. PURE.
  *
- * A release that adds a format defines the next level here and makes it `current`. Releases before 0.3.0 are at level 0. */
+ * A release that adds a format defines the next level here and makes it `current`. Releases before 0.3.0 are at
+ * level 0. */
 
 export interface FeatureLevel {
   readonly level: number
@@ -22,12 +23,14 @@ interface Member {
 /** Whether a node can handle the messages and formats of a level. */
 export const supports = (meta: Member["meta"], { level }: FeatureLevel): boolean => (meta?.level ?? 0) >= level
 
-/** Names the nodes that hold a level back. A failed node counts until it is forgotten, because it may only be partitioned. */
+/** Lists the nodes that do not support a level. A failed node is included until it is forgotten, because it may
+ * still be running behind a partition. */
 export const lagging = (members: ReadonlyArray<Member>, needed: FeatureLevel): ReadonlyArray<string> =>
   members.filter(({ meta, status }) => status !== "left" && meta !== undefined && !supports(meta, needed))
     .map(({ id }) => id).sort()
 
-/** Whether a release is older than a level. A release without a version number is assumed to be older. */
+/** Whether a release is older than the release that introduced a level. A release without a version number is
+ * assumed to be older. */
 export const predates = (release: string, { since }: FeatureLevel): boolean => {
   const parts = /^v?(\d+)\.(\d+)\.(\d+)/.exec(release)
   if (parts === null) return true

@@ -22,12 +22,13 @@ export interface HandoverDriver {
   hand: HandoverState.Handover
   /** The request to respond to when the attempt ends. */
   asked: { readonly attempt: number; readonly ask: number } | undefined
-  /** The target's load in progress. `parts` is set once everything except the routing table has loaded. */
+  /** Set on the target while it loads the master's state. `parts` becomes true once everything except the routing
+   * table has loaded. */
   loading: { readonly attempt: number; readonly sealed: boolean; readonly need: Need; parts: boolean } | undefined
-  /** The master's drain in progress. `marks` is set once all parts have finished writing. */
+  /** Set on the master while it waits for in-flight writes. `marks` is set once those writes have finished. */
   closing: { readonly attempt: number; marks: Need["marks"] | undefined } | undefined
-  /** When draining finished. The write pause is measured from here, since new writes would have waited for earlier
-   * ones anyway. */
+  /** When the last in-flight write finished. The pause in writes is measured from this time, because new writes
+   * would have had to wait until then even without a handover. */
   closedAt: number | undefined
   closedFor: number
   readonly held: Array<Held>
@@ -35,7 +36,7 @@ export interface HandoverDriver {
   retiring: boolean
 }
 
-/** Requests beyond this queue limit fail with `NotMaster`. */
+/** The maximum number of queued requests. Further requests fail with `NotMaster`. */
 const maxHeld = 10_000
 
 export const make = (self: Run, former?: HandoverDriver): HandoverDriver => ({
@@ -64,7 +65,7 @@ export const isFollowing = (self: HandoverDriver): boolean => HandoverState.isFo
 
 const reply = (out: Array<Output>, ask: number, answer: Answer): void => void out.push({ _tag: "Reply", ask, answer })
 
-/** Queues a request until the handover is decided. Returns false if the queue is full. */
+/** Queues a request until the handover completes or is aborted. Returns false if the queue is full. */
 export const hold = (self: HandoverDriver, input: Held): boolean =>
   self.held.length < maxHeld && self.held.push(input) > 0
 
@@ -145,7 +146,8 @@ const receive = (parts: Parts, { from, message, now }: Of<"HandoverReceived">, o
   })
 }
 
-/** Cancels a handover after this node was paused or supported another claim, since its view may be stale. */
+/** Cancels the handover. Called when this node's view may be stale, because its process was paused or it voted for
+ * another candidate. */
 export const cancel = (parts: Parts, reason: string, now: number, out: Array<Output>): void => {
   const { _tag } = parts.succession.hand.phase
   if (_tag !== "Idle") feed(parts, { _tag: "Cancel", reason }, now, out)

@@ -41,13 +41,13 @@ export type Output =
     readonly sealed: boolean
     readonly need: Need
   }
-  /** Persist an epoch above all known ones, then report `Reserved`. */
+  /** Save an epoch higher than any seen so far, then report `Reserved`. */
   | { readonly _tag: "Reserve"; readonly attempt: number }
   /** Pause new writes and finish the pending ones, then report `Drained`. */
   | { readonly _tag: "Close"; readonly attempt: number }
   /** Resume writes on whichever node is now master. */
   | { readonly _tag: "Open" }
   | { readonly _tag: "Obey"; readonly reign: Reign.Reign }
-  /** Claim a reign above this epoch. */
+  /** Claim the master role again, with an epoch higher than `above`. */
   | { readonly _tag: "Reclaim"; readonly above: number }
   | { readonly _tag: "Ended"; readonly attempt: number; readonly outcome: Outcome }

@@ -4,7 +4,8 @@ import * as Reign from "./Reign.ts"
 
 /* oxlint-disable effecttsgo/schema-number -- the receiver checks ranges, see `isValid` */
 
-/** The state that the target must reach: a routing table sequence number and a mark for each part. */
+/** The state that the target must catch up to: a routing table sequence number and a fingerprint of each handover
+ * part. */
 export const Need = Schema.Struct({ sequence: Schema.Number, marks: Schema.Record(Schema.String, Schema.String) })
 export type Need = typeof Need.Type
 
@@ -20,7 +21,7 @@ export const Message = Schema.Union([
   Schema.TaggedStruct("Commit", { ...attempt, need: Need, grant: Reign.Wire }),
   /** The target is now master. */
   Schema.TaggedStruct("Accepted", attempt),
-  /** Cancels the attempt. A target that sends this promises never to accept it. */
+  /** Cancels the attempt. A target that sends this message guarantees that it will never take over in this attempt. */
   Schema.TaggedStruct("Abort", { ...attempt, reason: Schema.String })
 ])
 export type Message = typeof Message.Type

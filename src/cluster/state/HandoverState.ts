@@ -17,7 +17,7 @@ export interface Params {
   readonly resend: number
   /** The timeout for the target's initial load. */
   readonly prepareWithin: number
-  /** The timeout for draining writes, and again for the target's final load. */
+  /** The timeout for draining writes. The same timeout applies separately to the target's final load. */
   readonly closeWithin: number
   /** How long the target waits for a silent master before abandoning the attempt. */
   readonly silence: number
@@ -67,7 +67,7 @@ export interface Reclaiming {
   readonly grant: Reign.Reign
 }
 
-/** The target is catching up. Once it has a grant, it loads the final changes and takes over. */
+/** The target is catching up. Once it receives `Commit`, it loads the final changes and takes over. */
 export interface Following {
   readonly _tag: "Following"
   readonly from: Run
@@ -98,7 +98,7 @@ export const make = (self: Run, params: Params = defaults): Handover => ({
   over: undefined
 })
 
-/** Restores the state after a defect, aborting the attempt unless the grant was already sent. */
+/** Restores the state after a defect, aborting the attempt unless `Commit` was already sent. */
 export const restore = (former: Handover): Handover => {
   const { phase } = former
   if (phase._tag === "Committing" || phase._tag === "Reclaiming") return former
@@ -115,7 +115,7 @@ export const isOpen = ({ phase }: Handover): boolean =>
 /** Whether this node is the target of a handover. */
 export const isFollowing = ({ phase }: Handover): boolean => phase._tag === "Following"
 
-/** Whether a grant is outstanding, which prevents this master from claiming. */
+/** Whether this master is waiting for a response to `Commit`. It must not start a new reign in the meantime. */
 export const hasGranted = ({ phase }: Handover): boolean => phase._tag === "Committing"
 
 export const nextWake = ({ phase }: Handover): number => {
@@ -393,8 +393,8 @@ const isOf = (phase: Following, from: Run, message: Message): boolean =>
 const isOver = ({ over }: Handover, message: Message): boolean =>
   over !== undefined && Reign.equals(over.reign, message.reign) && message.attempt <= over.attempt
 
-/** Rejects an attempt permanently. An accepted attempt is confirmed again instead, or the old master would resume
- * writing. */
+/** Rejects an attempt permanently. If this node has already accepted the attempt, it resends `Accepted` instead,
+ * because a rejection would make the old master resume writing. */
 const refuse = (self: Handover, from: Run, message: Message, reason: string, out: Array<Output>): Handover => {
   const { attempt, reign } = message
   if (self.over?.accepted === true && self.over.attempt === attempt && Reign.equals(self.over.reign, reign)) {
@@ -443,7 +443,7 @@ const prepare = (
   if (!Reign.equals(message.reign, reign) || !Reign.isHeldBy(message.reign, from)) {
     return refuse(self, from, message, "the node follows another master", out)
   }
-  // A newer attempt may replace an incoming handover, but not an outgoing one.
+  // A new attempt may replace a handover to this node, but not a handover from this node.
   if (phase._tag !== "Idle" && phase._tag !== "Following") {
     return refuse(self, from, message, "the node is busy with another handover", out)
   }
@@ -504,7 +504,7 @@ const loaded = (
     answerReady(phase, out)
     return { ...self, phase: { ...phase, loaded: true } }
   }
-  // Respond first, because writes are waiting on the old master.
+  // Respond first, because the old master keeps writes paused until it gets the response.
   out.push({ _tag: "Send", to: from, message: { _tag: "Accepted", reign, attempt } }, { _tag: "Obey", reign: grant })
   return { ...idle(self), over: { reign, attempt, accepted: true } }
 }

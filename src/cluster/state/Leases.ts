@@ -1,14 +1,15 @@
-/** Start leases, which keep several nodes from cold-starting the same version. The version's home node grants them.
- * PURE.
+/** Start leases, which keep several nodes from cold-starting the same version. They are granted by the version's
+ * home node, which is the master or a replica, chosen by hashing the version. PURE.
  *
- * A lease lasts 300 ms, is renewed every 100 ms, and ends when its holder registers the version. A duplicate start
- * is possible only if the home node is unreachable or the registration misses the grace period. */
+ * A lease lasts 300 ms, is renewed every 100 ms, and ends when its holder registers the version. A version can
+ * still start twice if the home node is unreachable or the registration arrives after the grace period. */
 import type { Run } from "../../swim/Member.ts"
 
 export const ttl = 300
-/** How long callers are still sent to an expired lease's holder, in milliseconds, in case its registration is late. */
+/** How long callers are still directed to a node after its lease has expired, in milliseconds. The node may have
+ * started the version without its registration having arrived yet. */
 export const grace = 100
-/** Beyond this limit, starts are allowed without a lease. */
+/** The maximum number of leases. At the limit, further versions may start without a lease. */
 export const maxLeases = 16_384
 
 interface Lease {
@@ -53,7 +54,7 @@ export const acquire = (
   return granted
 }
 
-/** Returns false if the lease cannot be renewed. The start continues regardless. */
+/** Renews a lease and returns whether that succeeded. The holder keeps starting the version either way. */
 export const renew = (self: Leases, version: string, holder: Run, now: number): boolean => {
   const lease = self.get(version)
   if (lease !== undefined && lease.until > now && !sameRun(lease.holder, holder)) return false

@@ -1,9 +1,9 @@
 /** Encodes the metadata that a node advertises: its addresses, release and eligibility to become master. PURE.
  *
- * The feature level takes no bytes, because tags and program metadata may already fill all 512. It is encoded in
- * the order of the JSON fields: `tags` comes first, which no release before 0.3.0 writes, and the permutation of
- * the other five required fields is the level, from 1 to 120. Code that rewrites metadata must preserve the order
- * of these fields. */
+ * Tags and application metadata may already use all 512 bytes, so the feature level is encoded in the order of the
+ * JSON fields. Putting `tags` first, which releases before 0.3.0 never do, indicates that a level is present. The
+ * order of the other five required fields then gives the level, from 1 to 120. Code that rewrites metadata must
+ * preserve the order of these fields. */
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "./FeatureLevel.ts"
@@ -32,7 +32,8 @@ export type NodeMeta = typeof NodeMeta.Type & {
 
 const permuted: ReadonlyArray<string> = ["http", "rpc", "data", "release", "eligible"]
 
-/** The field order that announces a level: `level - 1` in the factorial number system. */
+/** Returns the field order that encodes a level. The digits of `level - 1` in the factorial number system select the
+ * permutation. */
 const orderOf = (level: number): ReadonlyArray<string> => {
   if (level === 0) return [...permuted, "tags"]
   const order = ["tags"]
@@ -60,7 +61,7 @@ const decodeJson = Schema.decodeUnknownExit(Schema.fromJsonString(Schema.Record(
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8")
 
-/** Encodes metadata, or returns undefined if it exceeds `maxBytes`. The level defaults to this release's. */
+/** Encodes metadata, or returns undefined if it exceeds `maxBytes`. `level` defaults to `FeatureLevel.current`. */
 export const encode = (meta: NodeMeta): Uint8Array | undefined => {
   const exit = encodeFields(meta)
   if (!Exit.isSuccess(exit)) return undefined
@@ -77,6 +78,6 @@ export const decode = (bytes: Uint8Array): NodeMeta | undefined => {
   const meta = decodeFields(json.value)
   if (!Exit.isSuccess(meta)) return undefined
   const level = levelOf(Object.keys(json.value))
-  // every level implies `files`, which long tags may leave no room for
+  // Every node at level 1 or higher supports assets, even if long tags left no room for the `files` field.
   return level === 0 ? meta.value : { ...meta.value, files: true, level }
 }

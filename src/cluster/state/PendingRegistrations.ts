@@ -13,7 +13,8 @@ export interface PendingRegistrations {
   reign: Reign.Reign | undefined
 }
 
-/** In milliseconds. Much longer than an election, but shorter than the sender's timeout. */
+/** How long a registration stays buffered, in milliseconds. This is much longer than an election takes, but shorter
+ * than the sender's timeout. */
 const keepFor = 250
 export const maxKept = 10_000
 

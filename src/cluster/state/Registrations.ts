@@ -1,7 +1,7 @@
 /** Tracks this node's routing entries and which of them the master has acknowledged. PURE.
  *
- * Unacknowledged entries are retried. All entries are resent after a failover, with jitter, or if the master's
- * count differs. */
+ * Unacknowledged entries are retried. All entries are resent at a random time shortly after a failover, and also if
+ * the master reports a different number of entries than this node has. */
 import type { Run } from "../../swim/Member.ts"
 import type { Entry } from "./RoutingTable.ts"
 
@@ -11,12 +11,12 @@ export const maxBatch = 1000
 export const maxWithdrawn = 1024
 /** The jitter window for registering with a new master, in milliseconds. */
 export const renewWithin = 500
-/** Entries are resent if no result arrives in this time, which exceeds the RPC timeout. */
+/** How long to wait for a response before resending entries. This is longer than the RPC timeout. */
 const responseTimeout = 3000
 const firstRetry = 100
 const lastRetry = 1000
 const repairInterval = 5000
-/** How long to register with the likely successor before trying the master again. */
+/** How long to keep sending registrations to the likely successor before trying the master again. */
 const orphanedFor = 300
 
 export interface Registrations {
@@ -49,7 +49,7 @@ export const make = (run: Run): Registrations => ({
   repairedAt: Number.NEGATIVE_INFINITY
 })
 
-/** Carries registrations over a restart of the cluster manager. */
+/** Restores the registrations after the cluster manager restarts. */
 export const restore = (from: Registrations, now: number): Registrations => {
   const self = make(from.run)
   self.counter = from.counter
@@ -61,7 +61,7 @@ export const restore = (from: Registrations, now: number): Registrations => {
   return self
 }
 
-/** The new entry, or undefined when nothing changed. */
+/** Marks a version as live or withdrawn. Returns the new entry, or undefined if nothing changed. */
 export const change = (self: Registrations, version: string, live: boolean, now: number): Entry | undefined => {
   const known = self.own.get(version)
   if ((known?.live ?? false) === live) return undefined
@@ -101,7 +101,7 @@ export const redirect = (self: Registrations, now: number): void => {
   self.sendAt = self.unsent.size > 0 ? now : Number.POSITIVE_INFINITY
 }
 
-/** Like `redirect`, but also schedules a full resend for `at`. */
+/** Like `redirect`, but also schedules all entries to be resent at the time `at`. */
 export const renew = (self: Registrations, at: number, now: number): void => {
   redirect(self, now)
   self.renewAt = self.own.size > 0 ? at : Number.POSITIVE_INFINITY
@@ -142,7 +142,7 @@ export const take = (self: Registrations, now: number): ReadonlyArray<Entry> => 
 /** Returns when the next send is due. */
 export const nextWake = (self: Registrations): number => Math.min(self.inFlight?.until ?? self.sendAt, self.renewAt)
 
-/** How many live entries the master has acknowledged. */
+/** Returns the number of live entries, or 0 if the master has not acknowledged all entries yet. */
 export const acknowledged = (self: Registrations): number => self.unsent.size > 0 || isRenewing(self) ? 0 : self.live
 
 /** Handles the response to a batch. `live` is the master's count of this node's entries, or undefined on failure. */

@@ -1,7 +1,8 @@
 /** A reign is one node's term as master. Control messages carry it as a fencing token. PURE.
  *
- * Invariants: R1 (reigns are totally ordered by epoch, then kind, then older holder, then smaller ID, then the
- * remaining fields). The encoding preserves this order, because gossip keeps the item with the higher bytes. */
+ * Invariants: R1 (reigns are totally ordered). They are compared by epoch, kind, the master's age, the master's ID
+ * and then the remaining fields. The encoding preserves this order, because gossip keeps whichever value sorts
+ * higher bytewise. */
 import * as Schema from "effect/Schema"
 import type { BootId, MemberId } from "../../swim/Member.ts"
 
@@ -12,7 +13,8 @@ export const maxIdBytes = 63
 /** The exclusive upper bound for epochs, boot IDs and start times. */
 export const limit = 2 ** 48
 
-/** How a reign began: by handover (`granted`), by a majority of witnesses (`witnessed`), or with neither (`plain`). */
+/** How a reign began: with a handover (`granted`), with a majority vote of the witnesses (`witnessed`), or in any
+ * other way (`plain`). */
 export type Kind = "granted" | "witnessed" | "plain"
 
 /** One process's term as master. A higher reign replaces a lower one, as ordered by `compare`. */
@@ -22,7 +24,7 @@ export interface Reign {
   /** The master. */
   readonly id: MemberId
   readonly bootId: BootId
-  /** When the master started, milliseconds since the Unix epoch. */
+  /** When the master's process started, in milliseconds since the Unix epoch. */
   readonly startedAt: number
   /** The previous reign; undefined for the first. */
   readonly predecessor: { readonly epoch: number; readonly bootId: BootId } | undefined
@@ -78,8 +80,8 @@ const get48 = (bytes: Uint8Array, offset: number): number => {
   return value
 }
 
-/** Encodes a reign so that byte order matches reign order. The start time and ID are complemented because lower
- * values rank higher. The ID is terminated by 0xff, which cannot occur in it. */
+/** Encodes a reign so that higher reigns sort higher bytewise. The bits of the start time and ID are inverted,
+ * because lower values rank higher. The ID ends with 0xff, a byte that an inverted ID cannot contain. */
 export const toBytes = (self: Reign): Uint8Array => {
   const id = encoder.encode(self.id)
   const bytes = new Uint8Array(33 + id.length)
@@ -125,7 +127,7 @@ const compareBytes = (a: Uint8Array, b: Uint8Array): number => {
   return a.length - b.length
 }
 
-/** Positive when `a` is the higher reign. 0 only for the same reign. */
+/** Returns a positive number if `a` is the higher reign, a negative number if `b` is, and 0 if they are identical. */
 export const compare = (a: Reign, b: Reign): number =>
   a.epoch - b.epoch ||
   kindRank[a.kind] - kindRank[b.kind] ||

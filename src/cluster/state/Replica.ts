@@ -20,7 +20,7 @@ const digestInterval = 1000
 export const mergeWindow = 2000
 /** How long to keep the entries of a process that is no longer in the member list. */
 const eraseAfter = 10_000
-/** Withdrawn entries are dropped after one to two intervals. */
+/** The garbage collection interval. A withdrawn entry is kept for at least one interval and at most two. */
 export const collectInterval = 300_000
 /** The maximum number of entries per batch. */
 export const maxDelta = 4000

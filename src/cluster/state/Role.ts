@@ -1,7 +1,8 @@
 /** Assigns roles from the member list and the reign. PURE.
  *
- * Members rank by eligibility, then age, then ID. The reign's holder is master, the top k others are replicas, and
- * the rest are workers. Invariants: R3 (a restart resets a member's age). */
+ * Members are ranked by eligibility, then age, then ID. The member named in the reign is the master, the `k`
+ * highest-ranked remaining members are replicas, and the rest are workers. Invariants: R3 (a restart resets a
+ * member's age). */
 import type { BootId, MemberId } from "../../swim/Member.ts"
 import type { Role } from "./ClusterView.ts"
 import type { Reign } from "./Reign.ts"
@@ -26,7 +27,8 @@ export const compareRank = (a: Ranked, b: Ranked): number =>
 /** The number of replicas for `n` active members. */
 export const replicaCount = (n: number): number => n < 1 ? 0 : Math.min(n - 1, Math.round(Math.sqrt(n)))
 
-/** One witness per replica, and at least three if the cluster is large enough. */
+/** The number of witnesses for `n` active members. It equals the number of replicas, with a minimum of three if
+ * there are enough members. */
 export const witnessCount = (n: number): number => Math.max(0, Math.min(n - 1, Math.max(3, replicaCount(n))))
 
 export interface Assignment<M extends Ranked> {
@@ -53,13 +55,13 @@ export const assign = <M extends Ranked>(
 export const roleOf = <M extends Ranked>(self: Assignment<M>, id: MemberId): Role =>
   self.master?.id === id ? "master" : self.replicas.some((m) => m.id === id) ? "replica" : "worker"
 
-/** Returns the highest-ranked other nodes, which monitor the master. */
+/** Returns the nodes that monitor the master: the highest-ranked members other than the master itself. */
 export const witnesses = <M extends Ranked>(members: ReadonlyArray<M>, master: MemberId): ReadonlyArray<M> =>
   members.filter((m) => m.id !== master).toSorted(compareRank).slice(0, witnessCount(members.length))
 
 export const majority = (n: number): number => Math.floor(n / 2) + 1
 
-/** How long a cluster must stay smaller before its replica count drops, in milliseconds. */
+/** How long to wait after the cluster shrinks before reducing the number of replicas, in milliseconds. */
 export const shrinkAfter = 30_000
 
 /** The replica count, which grows immediately but shrinks only after `shrinkAfter`. */

@@ -17,7 +17,7 @@ export interface Entry {
 }
 
 interface Writer {
-  /** Shared by all versions, so that it stays in the CPU cache during lookups. */
+  /** All of this process's versions share this object, so that it stays in the CPU cache during lookups. */
   readonly run: Run
   /** The hash seed for this writer's entries. */
   readonly hash: number
@@ -26,13 +26,15 @@ interface Writer {
   live: number
   /** The highest counter seen. */
   newest: number
-  /** The garbage collection watermark. Unknown entries at or below it are ignored. */
+  /** The garbage collection watermark. An entry that is not in the table is ignored unless its counter is higher
+   * than this value. */
   floor: number
 }
 
 export interface RoutingTable {
   readonly writers: Map<string, Writer>
-  /** Where each version is live. A single process is stored without an array to avoid a cache miss. */
+  /** The processes that run each version. If there is only one process, it is stored without an array to avoid a CPU
+   * cache miss. */
   readonly versions: Map<string, Run | Array<Run>>
   /** Caches the last writer, since entries arrive grouped by process. */
   recent: Writer | undefined
@@ -42,7 +44,7 @@ export interface RoutingTable {
   refused: number
 }
 
-/** Covers a process's withdrawn entries up to `counter`. */
+/** Selects the withdrawn entries of one process whose counters are at most `counter`. */
 export interface Collected extends Run {
   readonly counter: number
 }
@@ -93,8 +95,8 @@ const writerOf = (self: RoutingTable, { bootId, id }: Run): Writer => {
   return writer
 }
 
-/** Merges an entry, passing any previous one to `replaced`. Returns false if it is a duplicate, is stale or does not
- * fit. */
+/** Merges an entry into the table, and calls `replaced` with the entry that it overwrites, if any. Returns false if
+ * the new entry is a duplicate or out of date, or if the table is full. */
 export const merge = (self: RoutingTable, entry: Entry, replaced?: (former: Entry) => void): boolean => {
   const before = knownWriter(self, entry.node, entry.bootId)
   const known = before?.entries.get(entry.version)
@@ -202,7 +204,7 @@ export const withdrawals = (self: RoutingTable): Array<Collected> => {
   return out
 }
 
-/** Returns the processes that have the version warm and satisfy `counts`, sorted by ID. */
+/** Returns the processes on which the version is warm, filtered by the `counts` predicate and sorted by ID. */
 export const nodes = (self: RoutingTable, version: string, counts: (run: Run) => boolean): Array<Run> => {
   const row = self.versions.get(version)
   if (row === undefined) return []
@@ -210,7 +212,7 @@ export const nodes = (self: RoutingTable, version: string, counts: (run: Run) =>
   return row.filter(counts).sort((a, b) => a.id < b.id ? -1 : a.id > b.id ? 1 : a.bootId - b.bootId)
 }
 
-/** Counts the live entries of the processes that satisfy `counts`. */
+/** Returns the number of live entries across the processes that match the `counts` predicate. */
 export const count = (self: RoutingTable, counts: (run: Run) => boolean): number => {
   let total = 0
   for (const writer of self.writers.values()) if (counts(writer.run)) total += writer.live

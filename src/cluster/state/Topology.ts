@@ -26,7 +26,8 @@ export interface Topology {
   shunUntil: number
 }
 
-/** Keeps a failed master from becoming a replica until gossip has had time to declare it dead. */
+/** How long a failed master is barred from becoming a replica, in milliseconds. This gives gossip time to declare it
+ * dead. */
 const shunFor = 30_000
 
 export const make = (): Topology => ({
@@ -77,7 +78,7 @@ export const replace = (self: Topology, members: ReadonlyArray<Member>): void =>
   for (const member of members) self.nodes.set(member.id, toNode(member, known.get(member.id)))
 }
 
-/** Recomputes ranks and roles if needed. Returns whether the roles or the `lost` master changed. */
+/** Recomputes ranks and roles if needed. Returns whether the roles or the result of `lost` changed. */
 export const refresh = (self: Topology, reign: Reign.Reign | undefined, now: number): boolean => {
   if (!self.stale && self.reign === reign && now < nextChange(self, Number.NEGATIVE_INFINITY)) return false
   if (self.reign !== reign) {
@@ -139,7 +140,7 @@ export const isReportedDead = (self: Topology, run: Run): boolean => {
 export const lost = (self: Topology): Node | undefined =>
   self.trusted === self.active ? undefined : self.active.find((node) => !self.trusted.includes(node))
 
-/** Master and replicas: the nodes that have the whole table. */
+/** Returns the nodes that hold the whole routing table: the master and the replicas. */
 export const keepers = (self: Topology): ReadonlyArray<Node> =>
   self.assignment.master === undefined
     ? self.assignment.replicas

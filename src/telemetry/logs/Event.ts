@@ -12,7 +12,7 @@ const place = {
 }
 
 export const Event = Schema.Union([
-  /** A log line. `function` is null for the node's own lines. */
+  /** A log line. `function` is null if the line is not associated with a function. */
   Schema.Struct({
     event: Schema.tag("line"),
     ...place,
@@ -21,7 +21,7 @@ export const Event = Schema.Union([
     version: Schema.NullOr(Schema.String),
     callId: Schema.NullOr(Schema.String),
     text: Schema.String,
-    /** Annotations on the node's own lines. */
+    /** Log annotations, present only on lines that the node itself logged. */
     fields: Schema.optionalKey(Schema.Record(Schema.String, Schema.String))
   }),
   /** Lines were dropped because they arrived faster than they could be stored or read. */

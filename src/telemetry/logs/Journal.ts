@@ -96,7 +96,8 @@ export class Journal {
     if (line !== undefined) this.#size -= topic.drop(Line.sizeOf(line))
   }
 
-  /** Halves the largest buffers. Evicting in bulk amortizes the cost of scanning them all. */
+  /** Halves the largest buffers until the total size is below the limit. Evicting many lines at once avoids scanning
+   * every buffer on each write. */
   #relieve(): void {
     while (this.#size > maxTotalSize * 0.95) {
       let largest: Topic | undefined

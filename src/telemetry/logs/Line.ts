@@ -15,12 +15,12 @@ export const Line = Schema.Struct({
   /** Unix time in milliseconds, from the node's clock. */
   at: Schema.Finite,
   level: Level,
-  /** Absent on the node's own lines. */
+  /** Absent if the line is not associated with a function. */
   function: Schema.optionalKey(Schema.String),
   version: Schema.optionalKey(Schema.String),
   callId: Schema.optionalKey(Schema.String),
   text: Schema.String,
-  /** Annotations on the node's own lines. */
+  /** Log annotations, present only on lines that the node itself logged. */
   fields: Schema.optionalKey(Schema.Record(Schema.String, Schema.String)),
   /** The number of preceding lines dropped because the function logged too fast. */
   lost: Schema.optionalKey(Schema.Finite)
@@ -44,14 +44,14 @@ export const matches = (filter: Filter, line: Line): boolean =>
   (filter.since === undefined || line.at >= filter.since) &&
   (filter.level === undefined || levels.indexOf(line.level) >= levels.indexOf(filter.level))
 
-/** Sorts by time, preserving each process's order when timestamps tie. */
+/** Orders lines by time. Lines from one process that have the same timestamp stay in the order they were written. */
 export const byTime = (a: Line, b: Line): number =>
   a.at - b.at || (a.node < b.node ? -1 : a.node > b.node ? 1 : a.run - b.run || a.seq - b.seq)
 
 /** Identifies the process that wrote a line. */
 export const runOf = ({ node, run }: Pick<Line, "node" | "run">): string => `${node}/${run}`
 
-/** Identifies a line across replicas. */
+/** Returns a unique ID for a line. Replicated copies of the line have the same ID. */
 export const idOf = (line: Line): string => `${runOf(line)}/${line.seq}`
 
 /** The fixed overhead per line, in characters. */
@@ -93,7 +93,8 @@ export const newest = (lines: ReadonlyArray<Line>, { most, size }: Limits): Read
 const ageOf = (line: Line, now: number): number => Math.floor(32 * Math.log2(Math.max(0, now - line.at) + 1))
 const ages = 32 * 64
 
-/** Narrows the input to slightly more than the newest `most` lines, to avoid sorting all of it. */
+/** Returns the newest `most` lines, possibly with a few older lines, so that the caller need not sort the whole
+ * input. */
 const recent = (lines: ReadonlyArray<Line>, most: number): ReadonlyArray<Line> => {
   if (lines.length <= most) return lines
   const now = lines.reduce((latest, { at }) => Math.max(latest, at), 0)
@@ -104,7 +105,8 @@ const recent = (lines: ReadonlyArray<Line>, most: number): ReadonlyArray<Line> =
   return lines.filter((line) => ageOf(line, now) <= oldest)
 }
 
-/** Returns the newest matching lines that fit `size`, sorted, and the number of matches left out. */
+/** Returns the newest matching lines, sorted by time and limited to `size` characters. `more` is the number of
+ * matching lines that were left out. */
 export const select = (
   lists: Iterable<ReadonlyArray<Line>>,
   filter: Filter,
@@ -117,5 +119,5 @@ export const select = (
   return { lines, more: all.length - lines.length }
 }
 
-/** A line before the journal assigns its identity. */
+/** A line before the journal adds the node name, boot ID and sequence number. */
 export type Draft = Omit<Line, "node" | "run" | "seq">

@@ -37,9 +37,9 @@ const load = Effect.fnUntraced(function*(store: Store.Store["Service"]) {
 }, Effect.orElseSucceed((): ReadonlyArray<Line.Line> => []))
 
 export interface LogReplicator {
-  /** Replicates and saves until interrupted. */
+  /** Periodically copies new lines to peers and to disk, until interrupted. */
   readonly run: Effect.Effect<never>
-  /** Replicates and saves immediately. */
+  /** Copies new lines to peers and to disk immediately. */
   readonly flush: Effect.Effect<void>
 }
 
@@ -77,7 +77,8 @@ export const make = Effect.gen(function*() {
     kept = Math.min(...cursors.map((cursor) => cursor === Infinity ? 0 : cursor))
   })
 
-  /** Other nodes' lines are saved only at shutdown, because of their volume. */
+  /** Saves this process's lines along with `others`. Lines from other nodes are included only at shutdown, because
+   * there are too many to save regularly. */
   const save = Effect.fnUntraced(function*(others: ReadonlyArray<Line.Line>) {
     const { lines, next } = logStore.since(0, limits)
     if (next === saved) return
@@ -86,7 +87,8 @@ export const make = Effect.gen(function*() {
     saved = next
   }, (saving) => Effect.ignore(saving))
 
-  /** Also wakes on membership changes, which may select different replicas. */
+  /** Sends pending lines, then waits for more lines or for a membership change, which may change the peers that
+   * store the copies. */
   const sending = Effect.gen(function*() {
     const view = yield* cluster.view
     yield* sendAll(view)

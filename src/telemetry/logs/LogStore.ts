@@ -14,9 +14,9 @@ import { Journal } from "./Journal.ts"
 import * as Line from "./Line.ts"
 import { LogReplicas } from "./LogReplicas.ts"
 
-/** The maximum number of concurrent followers per node. */
+/** The maximum number of concurrent `follow` streams per node. */
 export const maxReaders = 512
-/** Characters per second, shared by all followers. */
+/** The combined rate limit for all `follow` streams, in characters per second. */
 const rate = 2 * 1024 * 1024
 const pauseMs = 100
 const batch: Line.Limits = { most: 500, size: 64 * 1024 }
@@ -58,7 +58,7 @@ export const make = (self: Pick<Line.Line, "node" | "run">): LogStore["Service"]
   const journal = new Journal(self)
   const copies = new LogReplicas()
   let readers = 0
-  /** When the rate limit next allows a send. */
+  /** The earliest time at which the rate limit allows another batch to be sent. */
   let busyUntil = 0
   let written: Deferred.Deferred<void> | undefined
 

@@ -20,12 +20,13 @@ import * as Sources from "./Sources.ts"
 
 const bufferSize = 1024 * 1024
 const maxBatches = 4
-/** Lines are held for one to two intervals, so that older lines from other nodes can arrive. */
+/** Each line is delayed by one to two of these intervals, so that older lines from other nodes have time to arrive. */
 const interval = "200 millis"
 const retryAfter = "1 second"
-/** Consecutive failures before a node is reported as unresponsive. It may just be starting or stopping. */
+/** The number of consecutive failures before a node is reported as unresponsive. A few failures are normal while a
+ * node starts or stops. */
 const maxQuietFailures = 10
-/** The timeout for fetching a member's end cursor. On a timeout, its log is read from the start. */
+/** The timeout for asking a member where its log ends. If the request times out, the log is read from the beginning. */
 const cursorTimeout = "1 second"
 
 interface Piece {
@@ -100,7 +101,7 @@ export const make = Effect.fnUntraced(function*(options: Options) {
 const without = ({ events, lines, others }: Piece, isKnown: (line: Line.Line) => boolean): ReadonlyArray<Event.Event> =>
   lines.some(isKnown) ? [...others, ...lines.filter((line) => !isKnown(line)).flatMap(Event.ofLine)] : events
 
-/** Follows every member, including those that join later. */
+/** Streams the log of every member, including members that join later. */
 const watchAll = Effect.fnUntraced(function*(
   { cluster, filter, sourcesOf }: Options,
   arrivals: Queue.Enqueue<Arrival>
@@ -119,7 +120,7 @@ const watchAll = Effect.fnUntraced(function*(
     { concurrency: "unbounded", discard: true }
   )
 
-  /** Follows a member until it is gone, reconnecting as needed and reporting each outage once. */
+  /** Streams a member's log until the member fails or leaves. Reconnects as needed and reports each outage once. */
   const watch = Effect.fnUntraced(function*(source: Sources.Source) {
     const { key, node } = source
     let failures = 0
@@ -155,7 +156,7 @@ const watchAll = Effect.fnUntraced(function*(
   yield* Effect.forkScoped(Stream.runForEach(cluster.views, update))
 })
 
-/** The next events, in order. */
+/** Waits for the next batch of events, with its log lines sorted by time. */
 const ordered = (arrivals: Queue.Dequeue<Arrival>, name: string | undefined): Effect.Effect<Piece> => {
   const ordering = new Ordering()
   return Effect.gen(function*() {

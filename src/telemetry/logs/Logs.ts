@@ -18,16 +18,17 @@ import type { LogStore } from "./LogStore.ts"
 import * as LogTail from "./LogTail.ts"
 import * as Sources from "./Sources.ts"
 
-/** The approximate history budget in characters. Each reader gets a quarter of the remainder. */
+/** The approximate limit on log history buffered for all readers, in characters. Each new reader may use a quarter
+ * of the unused capacity. */
 const maxHistory = 16 * 1024 * 1024
-/** The minimum budget per reader. */
+/** The number of characters of history that a reader may buffer even if `maxHistory` is used up. */
 const minHistory = 256 * 1024
 const historyTimeout = "3 seconds"
 const maxConcurrency = 16
 
 /** The log history and the live stream that follows it. */
 export interface Reading {
-  /** The reader drains this array, then runs `taken` to release its budget. */
+  /** The past events. The reader empties this array, then runs `taken` to release its share of `maxHistory`. */
   readonly events: Array<Event.Event>
   readonly taken: Effect.Effect<void>
   /** The live events. Empty unless `follow` is set. */

@@ -1,5 +1,5 @@
-/** Copies the node's own log messages to its `LogStore`. Function output goes there directly, regardless of the log
- * level. */
+/** Copies the node's own log messages to its `LogStore`. Function output bypasses this logger and is stored
+ * regardless of the log level. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"

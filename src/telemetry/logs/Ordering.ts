@@ -1,5 +1,5 @@
-/** Sorts lines from several nodes by time. Call `take` at regular intervals: lines are held for up to two, to allow
- * for late arrivals. PURE. */
+/** Sorts lines from several nodes by time. Call `take` at regular intervals. Each line is held for up to two
+ * intervals, so that older lines that arrive late can be placed before it. PURE. */
 import * as Line from "./Line.ts"
 
 export class Ordering {
@@ -14,7 +14,8 @@ export class Ordering {
     return this.#waited.length + this.#arrived.length === 0
   }
 
-  /** Returns the lines held since the previous call, plus any new arrivals that sort among them. */
+  /** Returns the lines held since the previous call, plus any new arrivals that are no newer than the latest held
+   * line. */
   take(): ReadonlyArray<Line.Line> {
     let last = -Infinity
     for (const { at } of this.#waited) last = Math.max(last, at)

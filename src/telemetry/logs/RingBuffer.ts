@@ -44,7 +44,8 @@ export class RingBuffer<A> {
     }
   }
 
-  /** Returns the next item and the count missed before it, or undefined if the reader has caught up. */
+  /** Returns the next item, or undefined if the reader has caught up. `missed` is the total `count` of the items
+   * that were evicted before the reader reached them. */
   next({ at, count }: Cursor): { readonly value: A; readonly cursor: Cursor; readonly missed: number } | undefined {
     const from = Math.max(at, this.#first)
     const piece = this.#pieces[from - this.#first]

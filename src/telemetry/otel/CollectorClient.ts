@@ -1,4 +1,5 @@
-/** The HTTP client for a collector, with the CA and client certificate that the `OTEL_*` variables name. */
+/** The HTTP client for an OpenTelemetry collector. It uses the CA and client certificates configured in the `OTEL_*`
+ * variables. */
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import type * as HttpClient from "effect/http/HttpClient"
@@ -10,7 +11,7 @@ import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/TextFile.ts"
 import * as OtelSettings from "./OtelSettings.ts"
 
-/** Reports a file that cannot be used through `onProblem`, and continues without it. */
+/** Builds the client. If a certificate or key file is unusable, calls `onProblem` and continues without that file. */
 export const layer = (
   { variables }: OtelSettings.Settings,
   signal: OtelSettings.Signal,
@@ -25,7 +26,7 @@ export const layer = (
       if (text?.includes("-----BEGIN ") === true) return text
       onProblem(`${name}: expected a file in PEM format`)
     } catch (cause) {
-      // The value stays out of the log: it may be the key itself rather than a path.
+      // Do not log the value, because the user may have supplied the private key itself instead of a path.
       onProblem(`${name}: expected the path of a readable file (${SystemError.codeOf(cause)})`)
     }
     return undefined
@@ -37,7 +38,7 @@ export const layer = (
     onProblem("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and _CLIENT_KEY: expected a certificate and its unencrypted key")
   }
   if (ca === undefined && !hasIdentity) return FetchHttpClient.layer
-  // Matches `fetch`, which accepts no TLS options.
+  // `fetch` accepts no TLS options, so use `node:http` with the proxy settings that `fetch` would use.
   const proxyEnv = process.env["NODE_USE_ENV_PROXY"] === "1" ? process.env : undefined
   return Layer.provide(
     NodeHttpClient.layerNodeHttpNoAgent,

@@ -53,7 +53,8 @@ const bounded = (client: HttpClient.HttpClient, within: number, report: FailureR
   })
 }
 
-/** Names the system error, such as a rejected certificate. The client's own message quotes the URL, which may hold a secret. */
+/** Describes why a request failed, preferably with a system error code. The HTTP client's error message is not used
+ * because it includes the URL, which may contain a secret. */
 const causeOf = ({ reason }: HttpClientError.HttpClientError): string => {
   const { cause } = reason
   return SystemError.codeOf(cause instanceof Error ? cause.cause ?? cause : cause) ?? reason.description ?? reason._tag

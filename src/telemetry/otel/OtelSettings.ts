@@ -50,7 +50,7 @@ const milliseconds: Omit<Rule, "names"> = {
   accepts: (value) => /^\d{1,9}$/.test(value)
 }
 
-/** Covers every variable whose value could make Effect's exporters fail to start. */
+/** Validation rules for every variable whose value could prevent Effect's exporters from starting. */
 const rules: ReadonlyArray<Rule> = [
   { names: /^OTEL_SDK_DISABLED$/, ...oneOf("true", "false") },
   {
@@ -100,17 +100,19 @@ const readVariables = (env: Variables): Record<string, string> => {
   return found
 }
 
-/** The variable that sets an exporter option: the signal's own if present, or else the shared one. */
+/** Returns the name of the variable that sets an exporter option. A variable specific to traces or metrics takes
+ * precedence over the general variable. */
 export const variableFor = (variables: Variables, signal: Signal, option: string): string => {
   const own = `OTEL_EXPORTER_OTLP_${signal}_${option}`
   return own in variables ? own : `OTEL_EXPORTER_OTLP_${option}`
 }
 
-/** The timeout of one export request. Zero means no limit. */
+/** Returns the timeout for one export request. A configured value of 0 disables the timeout. */
 export const timeoutMs = ({ variables }: Settings, signal: Signal): number =>
   Number(variables[variableFor(variables, signal, "TIMEOUT")] ?? 10_000) || Infinity
 
-/** An unusable value counts as unset, and yields a warning that does not quote it. `settings` is undefined if nothing is exported. */
+/** Reads the settings from the environment. An invalid variable is ignored, with a warning that omits its value.
+ * `settings` is undefined if neither traces nor metrics are exported. */
 export const read = (
   env: Variables,
   self: Pick<Settings, "instance" | "release">
@@ -129,7 +131,7 @@ export const read = (
     const endpoint = variableFor(all, signal, "ENDPOINT")
     const exporters = (variables[name] ?? (endpoint in all ? "otlp" : "none")).split(",").map((_) => _.trim())
     if (exporters.some((one) => one !== "otlp" && one !== "none")) warnings.push(`${name}: expected otlp or none`)
-    // Data and credentials meant for a mistyped endpoint must not go to another one.
+    // An invalid endpoint disables the export. Falling back could send data and credentials to the wrong server.
     if (!exporters.includes("otlp") || endpoint in all && !(endpoint in variables)) return undefined
     variables[name] = "otlp"
     if (!(endpoint in all)) {

@@ -15,7 +15,8 @@ const units = new Map([
     .map((noun) => [`${noun}s`, `{${noun}}`] as const)
 ])
 
-/** Derives the unit from the name, so that Prometheus appends no suffix. Effect's default, "1", would append `_ratio` to gauges. */
+/** Derives a metric's unit from its name, so that Prometheus does not add a suffix to the name. With Effect's
+ * default unit, "1", Prometheus would append `_ratio` to gauges. */
 const unitOf = (name: string): string => units.get(name.split("_").findLast((word) => units.has(word)) ?? "") ?? ""
 
 const withUnits = (data: MetricsData): MetricsData => {
@@ -27,7 +28,7 @@ const withUnits = (data: MetricsData): MetricsData => {
 
 const status = { unset: 0, ok: 1 } as const
 
-/** Instrumentation leaves the status of a successful span unset. OK is reserved for applications. */
+/** Clears the OK status of successful spans. OpenTelemetry reserves that status for application code. */
 const withoutOk = (data: TraceData): TraceData => {
   for (const { spans } of data.resourceSpans.flatMap(({ scopeSpans }) => scopeSpans)) {
     for (const [index, span] of spans.entries()) {
