@@ -20,7 +20,7 @@ export class LowerReign extends Schema.TaggedError<LowerReign>()("LowerReign", {
   reign: Reign.Wire
 }) {
   override get message(): string {
-    return `the message belongs to an earlier reign; ${masterOf(this.reign)}`
+    return `the message refers to an outdated master epoch; ${masterOf(this.reign)}`
   }
 }
 
@@ -39,7 +39,7 @@ export class NoMaster extends Schema.TaggedError<NoMaster>()("NoMaster", {
   reign: Schema.UndefinedOr(Reign.Wire)
 }) {
   override get message(): string {
-    return `timed out waiting for a master; try again; ${masterOf(this.reign)}`
+    return `timed out waiting for a master to respond; ${masterOf(this.reign)}; try again`
   }
 }
 

@@ -87,7 +87,7 @@ export const load = (
 ): Effect.Effect<string | undefined> => {
   const { from, marks, sealed } = options
   const unknown = Object.keys(marks).find((name) => !parts.has(name))
-  if (unknown !== undefined) return Effect.succeed(`the node cannot load unknown state "${unknown.slice(0, 50)}"`)
+  if (unknown !== undefined) return Effect.succeed(`the node does not support the state type "${unknown.slice(0, 50)}"`)
   return Effect.forEach(
     parts.values(),
     ({ load, name }) => load({ from, mark: sealed && Object.hasOwn(marks, name) ? marks[name] : undefined }),

@@ -12,7 +12,7 @@ export const rejected = Metric.counter("shoal_cluster_rejected_total", {
 })
 
 export const reigns = Metric.counter("shoal_cluster_reign_changes_total", {
-  description: "Reign changes accepted by this node",
+  description: "Changes of master or master epoch accepted by this node",
   incremental: true
 })
 
@@ -40,16 +40,16 @@ export const routes = Metric.gauge("shoal_cluster_routes", {
 })
 
 export const epoch = Metric.gauge("shoal_cluster_epoch", {
-  description: "Epoch of the reign that this node follows"
+  description: "Epoch of the current master, as seen by this node"
 })
 
 export const role = Metric.gauge("shoal_cluster_role", {
-  description: "Role of this node: 1 master, 2 replica, 3 worker"
+  description: "Role of this node: 1 for master, 2 for replica, 3 for worker"
 })
 
 /** Drops to 0 when this node loses contact with the master, and returns to 1 once it has a master again. */
 export const hasMaster = Metric.gauge("shoal_cluster_has_master", {
-  description: "1 while this node follows a live master, else 0"
+  description: "1 if this node knows of a live master, otherwise 0"
 })
 
 export const withoutMaster = Metric.histogram("shoal_cluster_without_master_milliseconds", {
@@ -74,7 +74,7 @@ export const snapshotBytes = Metric.counter("shoal_cluster_snapshot_bytes_total"
 
 /** Labeled by outcome: `done` or the failure reason. */
 export const handovers = Metric.histogram("shoal_cluster_handover_milliseconds", {
-  description: "Duration of handovers from this master",
+  description: "Duration of attempts to transfer the master role from this node",
   boundaries: [5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000]
 })
 

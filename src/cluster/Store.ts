@@ -72,7 +72,7 @@ export const check = (
       operation,
       path,
       reason: "Path",
-      detail: "not a store path (segments may contain only letters, digits, dots, underscores and hyphens)"
+      detail: "invalid path (segments may contain only letters, digits, dots, underscores and hyphens)"
     })
   }
   return bytes !== undefined && bytes.length > maxFileBytes
@@ -80,7 +80,7 @@ export const check = (
       operation,
       path,
       reason: "TooLarge",
-      detail: `${bytes.length} bytes, at most ${maxFileBytes} are allowed`
+      detail: `the file size of ${bytes.length} bytes exceeds the limit of ${maxFileBytes} bytes`
     })
     : Effect.void
 }

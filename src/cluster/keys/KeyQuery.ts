@@ -42,6 +42,8 @@ export const serve = (
 export const remote = (members: QueryChannel.Members): Remote<{ readonly id: MemberId }> => ({ id }, command) =>
   QueryChannel.of(members).pipe(
     Effect.flatMap((channel) => channel.ask(id, { name, payload: command, timeoutMs: 3000 })),
-    Effect.mapError(({ message, reason }) => reason === "no-handler" ? "its keys are fixed at startup" : message),
+    Effect.mapError(({ message, reason }) =>
+      reason === "no-handler" ? "the member does not support key rotation" : message
+    ),
     Effect.filterOrFail(Schema.is(Schema.Array(KeyInfo)), () => "unexpected response")
   )

@@ -29,7 +29,11 @@ export const persisted = (
   if (message.ok) self.reserved = Math.max(self.reserved, message.epoch)
   if (claim === undefined || claim.phase !== "persisting" || claim.reign.epoch !== message.epoch) return
   if (!message.ok) {
-    out.push({ _tag: "Log", message: "could not save the epoch for a master claim", fields: { epoch: message.epoch } })
+    out.push({
+      _tag: "Log",
+      message: "could not save the epoch needed to become master",
+      fields: { epoch: message.epoch }
+    })
     claim.phase = "unwritten"
     return
   }

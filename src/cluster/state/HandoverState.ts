@@ -177,7 +177,7 @@ const settle = (self: Handover, context: Context, out: Array<Output>): Handover 
   const { now } = context
   switch (phase._tag) {
     case "Preparing":
-      if (now >= phase.deadline) return abort(self, "the target did not load the state in time", out)
+      if (now >= phase.deadline) return abort(self, "the target did not load the master's state in time", out)
       return now >= phase.resendAt ? repeat(self, phase, now, out) : self
     case "Closing":
       return now >= phase.deadline ? abort(self, "writes in progress did not finish in time", out) : self
@@ -481,7 +481,7 @@ const committed = (
   }
   const { phase } = self
   if (phase._tag !== "Following" || !isOf(phase, from, message)) {
-    return refuse(self, from, message, "the node has not loaded the state", out)
+    return refuse(self, from, message, "the node has not loaded the master's state", out)
   }
   if (phase.grant !== undefined) return self
   if (!Reign.isHeldBy(grant, self.self) || grant.kind !== "granted" || !Reign.isLower(phase.reign, grant)) {

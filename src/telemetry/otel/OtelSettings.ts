@@ -46,7 +46,7 @@ const pairs: Omit<Rule, "names"> = {
 }
 
 const milliseconds: Omit<Rule, "names"> = {
-  expected: "a whole number of milliseconds",
+  expected: "a non-negative integer (milliseconds)",
   accepts: (value) => /^\d{1,9}$/.test(value)
 }
 
@@ -71,7 +71,7 @@ const rules: ReadonlyArray<Rule> = [
   { names: /^OTEL_(?:BSP|METRIC)_EXPORT_TIMEOUT$/, ...milliseconds },
   {
     names: /^OTEL_(?:BSP_SCHEDULE_DELAY|BSP_MAX_EXPORT_BATCH_SIZE|METRIC_EXPORT_INTERVAL)$/,
-    expected: "a positive whole number",
+    expected: "a positive integer",
     accepts: (value) => milliseconds.accepts(value) && Number(value) > 0
   },
   {
