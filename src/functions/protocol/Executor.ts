@@ -102,7 +102,8 @@ export interface Instance {
   /** How long the instance took to start. */
   readonly initMs: number
   readonly inflight: number
-  /** True once calls can only fail, which may be before `exited` resolves. */
+  /** True once the connection to the instance has closed, so that every call fails. This can happen before `exited`
+   * resolves. */
   readonly isClosed?: boolean
   /** Calls that are waiting for the event loop or blocking it, as opposed to waiting for I/O. */
   readonly backlog?: number
@@ -112,7 +113,8 @@ export interface Instance {
   readonly utilization?: number
   /** Called when the instance reports its load. */
   onLoad?: (() => void) | undefined
-  /** Never throws. If the instance has exited, the stream reports that through `onError`. */
+  /** Sends a call to the instance. This never throws: if the instance has exited, the returned stream fails through
+   * `onError`. */
   call(head: CallHead): Mux.MuxStream
   /** Checks that the instance's event loop is responsive. Resolves to false on exit or timeout. Calls sent after an
    * unanswered ping are guaranteed not to have been read. */
@@ -128,9 +130,10 @@ export interface Instance {
 export interface Executor {
   /** Rejects with `StartError`. */
   start(spec: StartSpec): Promise<Instance>
-  /** Pre-warmed workers ready to become an instance. */
+  /** The number of pre-warmed workers that are available for new instances. */
   readonly spares: number
-  /** Whether workers can be started. False before the first one starts and during repeated failures. */
+  /** Whether workers can be started. False until the first worker has started, and while workers are repeatedly
+   * failing to start. */
   readonly isAble: boolean
   /** Whether the instance limit has been reached, counting instances that are still starting. */
   readonly isFull: boolean

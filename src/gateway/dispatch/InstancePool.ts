@@ -13,7 +13,7 @@ import type * as DispatchState from "./DispatchState.ts"
 import * as ScalingPolicy from "./ScalingPolicy.ts"
 import { Slot } from "./Slot.ts"
 
-/** Lease renewal interval during a start. */
+/** How often the start lease is renewed while an instance is starting. */
 const renewMs = 100
 const minBackoffMs = 200
 /** Timeout for an instance's idle check. */
@@ -21,13 +21,13 @@ const idleWithinMs = 100
 /** Delay before repeating the idle check on a busy instance. */
 const workMs = 1000
 const maxBackoffMs = 5000
-/** Mirrors `Manifest.defaults`, which is too slow to load in this thread. */
+/** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
 const defaultInstances = 4
 const cores = availableParallelism()
 
 export type Peers = BalancerOptions & Pick<DispatchState.RoutingView, "canary">
 
-/** Lets a deploy observe and cancel a start. */
+/** Lets a deploy read a starting instance's logs and cancel its startup. */
 export type StartHooks = Pick<Executor.StartSpec, "onLog" | "signal">
 
 interface QueuedCall {
@@ -45,7 +45,8 @@ export interface Owner<Call> {
   /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
   readonly bundle: (manifest: Link.Version) => Promise<string>
-  /** Evicts the longest-idle instance of any function. A version's first instance may displace a busy one. */
+  /** Evicts the instance that has been idle the longest. If none is idle and `isFirst` is set, a busy instance may
+   * be stopped instead. */
   readonly makeRoom: (isFirst: boolean) => Promise<boolean>
   /** Resolves to true if the bundle was corrupt and has been restored. */
   readonly repair: (manifest: Link.Version) => Promise<boolean>
@@ -67,9 +68,9 @@ export class InstancePool<Call extends QueuedCall> {
   readonly routing: DispatchState.RoutingView
   readonly policy: ScalingPolicy.ScalingPolicy
   readonly balancer: Balancer
-  /** The most instances that may run. */
+  /** The maximum number of instances. */
   readonly limit: number
-  /** The most instances that load alone can start. */
+  /** The maximum number of instances that `ScalingPolicy` may scale up to. */
   readonly scaleLimit: number
   readonly slots: Array<Slot> = []
   readonly queue = new Set<Call>()
@@ -80,7 +81,7 @@ export class InstancePool<Call extends QueuedCall> {
   waiting: Array<Call> = []
   /** When another node's start lease is expected to expire. */
   leasedUntil = 0
-  /** True if the version has left the catalog. */
+  /** True if the version was removed from the catalog. */
   retired = false
   usedAt = 0
   /** Idle instances are kept until this time because the version is being deployed. */
@@ -124,7 +125,7 @@ export class InstancePool<Call extends QueuedCall> {
   get load(): ScalingPolicy.Load & { readonly queueMs: number } {
     const { policy: { isSaturated: saturated, utilization }, queue, queueMs, slots } = this
     let calls = queue.size
-    // One more instance would take many I/O-bound calls at once, so they count as one.
+    // A new instance could take `concurrency` I/O-bound calls at once, so count each such group as one waiting call.
     let waiting = this.#isCapped ? Math.ceil(calls / this.manifest.limits.concurrency) : calls
     for (const { inflight, instance } of slots) {
       calls += inflight
@@ -164,7 +165,8 @@ export class InstancePool<Call extends QueuedCall> {
     if (this.slots.length + this.#starting >= this.limit) {
       const behind = this.slots.reduce((sum, slot) => slot.stuck ? sum + concurrency - slot.inflight : sum, 0)
       if (this.queue.size < behind) return "stuck"
-      // A hot pool has already compared itself with its peers, so trying each of them would be wasted work.
+      // Under heavy load, the balancer has already looked for a faster peer, so queue the call instead of trying each
+      // peer.
       return this.policy.isHot && this.#isCpuBound && this.#canQueue() ? "starting" : "full"
     }
     const now = this.#owner.now()
@@ -193,7 +195,7 @@ export class InstancePool<Call extends QueuedCall> {
     return best
   }
 
-  /** Whether the queue has room and is moving fast enough to take a call beyond the concurrency limit. */
+  /** Whether another call may be queued when every instance is at its concurrency limit. */
   #canQueue(): boolean {
     const [oldest] = this.queue
     if (oldest === undefined) return true
@@ -220,7 +222,7 @@ export class InstancePool<Call extends QueuedCall> {
     return this.#starting > 0 && this.#newest !== undefined ? this.#newest : this.#start(hooks)
   }
 
-  /** Starts instances until there are `count`, as far as limits and backoff allow without evicting any. */
+  /** Starts instances until `count` are running, subject to limits and backoff. It never evicts other instances. */
   async warmTo(count: number): Promise<void> {
     const starts = [Promise.resolve(this.#newest)]
     const missing = this.#canStart() ? Math.min(count, this.limit) - this.slots.length - this.#starting : 0
@@ -265,7 +267,7 @@ export class InstancePool<Call extends QueuedCall> {
       isCapped: this.#isCapped
     })
     if (this.policy.isOverloaded && !isOverloaded) this.#owner.onOverload(this.manifest)
-    // A function that crashes under load would only crash more instances.
+    // Do not scale up soon after a crash, because the new instances would probably crash too.
     if (now - this.#crashedAt < maxBackoffMs) this.policy.isSaturated = false
     else if (change > 0) void this.warmTo(count + change)
     if (change < 0 && this.heldUntil <= now) this.shrink(-change)
