@@ -99,7 +99,8 @@ const detectLambda = async (
 const describeExports = (module: unknown, exported: unknown): string => {
   if (exported !== undefined) {
     const names = isObject(exported) ? Object.keys(exported).slice(0, 5) : []
-    const kind = exported === null ? "null" : Array.isArray(exported) ? "an array" : `${typeof exported}`
+    const type = typeof exported === "object" ? "an object" : `a ${typeof exported}`
+    const kind = exported === null ? "null" : Array.isArray(exported) ? "an array" : type
     return `its default export is ${kind}${names.length === 0 ? "" : ` with ${names.join(", ")}`}`
   }
   const names = isObject(module) ? Object.keys(module).filter((name) => name !== "default").slice(0, 5) : []
@@ -107,5 +108,5 @@ const describeExports = (module: unknown, exported: unknown): string => {
 }
 
 const remedy =
-  "Export a default function that takes a Request and returns a Response, an object with such a fetch method, or a "
-  + "node:http, Express, Koa or Fastify app. For AWS Lambda, export `handler`."
+  "Export a default function that takes a Request and returns a Response. The default export can also be an object "
+  + "with a `fetch` method, a node:http server, or an Express, Koa or Fastify app. For AWS Lambda, export `handler`."

@@ -72,7 +72,7 @@ const make = (wanted: string): string => {
   throw new SocketDirectoryError(
     `cannot create a temporary directory in ${isShort ? wanted : "/tmp"}: ${
       SystemError.explainFile(firstError, wanted)
-    }; functions need one: set TMPDIR to a directory with a path of at most ${maxBytes} bytes`
+    }; set TMPDIR to a writable directory whose path is at most ${maxBytes} bytes long`
   )
 }
 

@@ -11,7 +11,7 @@ const between = (min: number, max: number, unit: string) =>
   Schema.makeFilter((value: number) =>
     Number.isSafeInteger(value) && value >= min && value <= max
       ? undefined
-      : `expected a whole number of ${unit} from ${min} to ${max}`
+      : `expected an integer from ${min} to ${max} (${unit})`
   )
 
 /** A function name. It must be a DNS label, which makes it safe in URLs and file names. */

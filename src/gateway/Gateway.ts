@@ -303,7 +303,7 @@ const explainNotReady = (
   executor: Executor.Executor,
   peers: PeerPool
 ): string | undefined => {
-  if (!known.view) return "the node has not joined yet"
+  if (!known.view) return "the node has not joined the cluster yet"
   if (!known.catalog) return known.delayedBy ?? "the node has not synced its functions with the cluster yet"
   known.executor ||= executor.isAble
   if (executor.isAble || (known.executor && peers.isOpen)) return undefined

@@ -72,7 +72,7 @@ describe("invalid usage", () => {
     [["members", "--server", "nowhere"], /--server: "nowhere" is not a URL/],
     [["deploy"], /argument PATH is missing/],
     [["deploy", "x.ts", "--memory", "much"], /--memory: "much" is not a positive integer/],
-    [["deploy", "x.ts", "--memory", "8"], /--memory: expected a whole number of MiB from 16 to 16384/],
+    [["deploy", "x.ts", "--memory", "8"], /--memory: expected an integer from 16 to 16384 \(MiB\)/],
     [["invoke", "a/b"], /"a\/b" is not NAME/],
     [["dev", "--nodes", "0"], /--nodes: "0"/],
     [["leave", "now"], /does not accept the argument "now"/]

@@ -84,8 +84,8 @@ describe("A module", () => {
         "it exports port, routes, but has no default export. Export a default function"
       ],
       [`export const a = undefined; export default {}`, "it exports a, but has no default export. Export"],
-      [`export default { routes: [], port: 1 }`, "its default export is object with routes, port. Export"],
-      [`export default "text"`, "its default export is string. Export"],
+      [`export default { routes: [], port: 1 }`, "its default export is an object with routes, port. Export"],
+      [`export default "text"`, "its default export is a string. Export"],
       [`export default null`, "its default export is null. Export"]
     ]
     for (const [code, found] of modules) {

@@ -151,7 +151,9 @@ const responseOf = (result: unknown): Response => {
   const { body, cookies, headers, isBase64Encoded, multiValueHeaders, statusCode } = result
   const status = Number(statusCode)
   if (!Number.isInteger(status) || status < 200 || status > 599) {
-    throw new StackTraces.UsageError(`the handler returned ${String(statusCode)} as its statusCode`)
+    throw new StackTraces.UsageError(
+      `the handler returned statusCode ${String(statusCode)}; expected an integer from 200 to 599`
+    )
   }
   const all = new Headers()
   for (const [name, value] of entriesOf(headers)) all.set(name, String(value))

@@ -153,7 +153,7 @@ export class LocalDispatch implements Owner<Call> {
       this.#lifecycle.release(call)
       return this.#lifecycle.step(call, { _tag: "NoRoom", replayable })
     }
-    const message = `the function failed to start (${error.reason}); see the log of ${this.#options.self} for details`
+    const message = `the function failed to start (${error.reason}); see the logs on ${this.#options.self} for details`
     this.#lifecycle.fail(call, "start-failed", { message })
   }
 

@@ -44,7 +44,7 @@ const refusalOf = ({ code = "", message }: NodeJS.ErrnoException): Refusal | und
     case "HPE_INVALID_URL":
       return { reason: "bad-request", message: "the URL has characters that must be percent-encoded" }
     case "HPE_PAUSED_H2_UPGRADE":
-      return { reason: "bad-request", message: "HTTP/2 is not supported, use HTTP/1.1" }
+      return { reason: "bad-request", message: "HTTP/2 is not supported; use HTTP/1.1" }
     default:
       if (!code.startsWith("HPE_")) return undefined
       return { reason: "bad-request", message: `invalid HTTP request: ${message.replace(/^Parse Error: /, "")}` }

@@ -181,7 +181,7 @@ export class ConnectionLimit {
       fields: {
         clients: this.#softLimit,
         cause: byFiles ? `the limit on open files is ${this.#limit}` : `a node serves at most ${maxClients} clients`,
-        remedy: byFiles ? "raise it (ulimit -n, or LimitNOFILE= in the systemd unit)" : "add a node"
+        remedy: byFiles ? "raise the open file limit (ulimit -n, or LimitNOFILE= in the systemd unit)" : "add a node"
       }
     })
   }
