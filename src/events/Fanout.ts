@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { Membership } from "../membership/Membership.ts"
 import * as PeerMeta from "../peers/PeerMeta.ts"
-import { isActive, type Member, type MemberId } from "../swim/Member.ts"
+import { id as toMemberId, isActive, type Member, type MemberId } from "../swim/Member.ts"
 import * as Feed from "./Feed.ts"
 import * as QueryChannel from "./QueryChannel.ts"
 
@@ -33,6 +33,7 @@ export interface Results<A> {
 
 const maxPayloadBytes = 900
 const maxTimeoutMs = 300_000
+const unknownName = QueryChannel.fail("unreachable", "no member has this name")
 
 /** Validates a query and returns the effect that runs it. */
 export const prepare = Effect.fnUntraced(function*<A>(
@@ -47,7 +48,10 @@ export const prepare = Effect.fnUntraced(function*<A>(
   }
   const hasTags = ({ meta }: Member) =>
     Object.entries(tags).every(([key, value]) => PeerMeta.read(meta).tags?.[key] === value)
-  const selected = (yield* membership.members).filter((member) =>
+  const known = yield* membership.members
+  const unknown = new Set(members?.map((name) => toMemberId(name)))
+  for (const { id } of known) unknown.delete(id)
+  const selected = known.filter((member) =>
     (members?.includes(member.id) ?? isActive(member.status)) && hasTags(member)
   )
   if (!selected.some(({ status }) => isActive(status))) {
@@ -56,12 +60,12 @@ export const prepare = Effect.fnUntraced(function*<A>(
   const channel = yield* QueryChannel.of(membership)
   const request = { name, payload, timeoutMs: Math.min(Duration.toMillis(timeout), maxTimeoutMs) }
   const ask = (member: MemberId) =>
-    Effect.match(Effect.flatMap(channel.ask(member, request), decode), {
+    Effect.match(Effect.flatMap(unknown.has(member) ? unknownName : channel.ask(member, request), decode), {
       onSuccess: (value): Results<A> => ({ responses: [{ member, value }], missing: [] }),
       onFailure: (problem): Results<A> => ({ responses: [], missing: [{ member, ...problem }] })
     })
   const run = Effect.map(
-    Effect.forEach(selected.map(({ id }) => id).sort(), ask, { concurrency: "unbounded" }),
+    Effect.forEach([...selected.map(({ id }) => id), ...unknown].sort(), ask, { concurrency: "unbounded" }),
     (all) => ({ responses: all.flatMap((one) => one.responses), missing: all.flatMap((one) => one.missing) })
   )
   return { run }

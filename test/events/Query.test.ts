@@ -79,6 +79,15 @@ describe("Query", () => {
       assert.deepStrictEqual(summarize(yield* a.run(Mismatched.ask("x".repeat(898)))), { a: "invalid", b: "invalid" })
     }))
 
+  it.effect("reports an unknown name, but not a member that the tags exclude", () =>
+    Effect.gen(function*() {
+      const [a] = yield* start(["a", "b"])
+      const filters = { members: ["typo", "a", "b", "typo"], tags: { name: "b" } }
+      const results = yield* a.run(Repeat.ask(1, filters))
+      assert.deepStrictEqual(summarize(results), { b: "é", typo: "unreachable" })
+      assert.deepStrictEqual(results.missing.map(({ message }) => message), ["no member has this name"])
+    }))
+
   it.effect("runs at most 64 handlers at once, and recovers afterward", () =>
     Effect.gen(function*() {
       const [a] = yield* start(["a", "hangs"])
