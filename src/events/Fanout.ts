@@ -17,15 +17,17 @@ export class QueryError extends Schema.TaggedError<QueryError>()("QueryError", {
 
 /** Selects the recipients of a query. By default, every live member is asked, including this one. */
 export interface Options {
-  /** Asks only members that have all of these tags. */
+  /** Sends the query only to members that have all of these tags. */
   readonly tags?: Readonly<Record<string, string>> | undefined
-  /** Asks only these members. */
+  /** Sends the query only to the members with these names. An unknown name is reported in `missing` as
+   * `unreachable`. */
   readonly members?: ReadonlyArray<string> | undefined
   /** How long to wait for responses, up to 5 minutes. Default: 5 seconds. */
   readonly timeout?: Duration.Input | undefined
 }
 
-/** The outcome of a query. Each recipient appears in exactly one list, sorted by name. */
+/** The outcome of a query. Each recipient appears in exactly one of the two lists, and both lists are sorted by
+ * member name. */
 export interface Results<A> {
   readonly responses: ReadonlyArray<{ readonly member: MemberId; readonly value: A }>
   readonly missing: ReadonlyArray<QueryChannel.Problem & { readonly member: MemberId }>

@@ -13,10 +13,11 @@ export interface Entry {
   readonly direct: boolean
 }
 
-/** Stands for every name in a subscription. */
+/** The wildcard name in a subscription. */
 export const anyName = ""
 
-/** Whether Shoal uses the name itself. Such messages may carry keys, so wildcards never match them. */
+/** Whether the name is reserved for Shoal's own messages. Those messages may contain cluster keys, so the wildcard
+ * never matches them. */
 export const isReserved = (name: string): boolean => name.startsWith("shoal/") || name === "shoal-release"
 
 export const nameRule = "a name must be 1 to 64 bytes long, and cannot be shoal-release or start with shoal/"
@@ -37,7 +38,8 @@ const undecoded: Broadcast.Broadcast<{ readonly name: string; readonly bytes: Ui
   decode: (bytes, name = "") => Result.succeed({ name, bytes })
 }
 
-/** Streams the messages that match `names`. A single subscription keeps different names in order. */
+/** Streams the messages that match `names`. All names share one subscription, so that messages with different names
+ * stay in order. */
 export const read = (
   { messages }: Pick<Membership["Service"], "messages">,
   names: ReadonlyArray<string>

@@ -13,7 +13,7 @@ export { type Problem, Reason } from "./QueryChannel.ts"
 
 /** A query type created by `define`. */
 export interface Query<P, A> {
-  /** Asks the matching members, and returns once all have replied or the timeout expires. */
+  /** Sends the query to the matching members, and returns once they have all replied or the timeout has expired. */
   readonly ask: (
     payload: P,
     options?: Fanout.Options

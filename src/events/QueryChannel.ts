@@ -1,7 +1,8 @@
-/** Carries queries and their responses as direct messages, which are acknowledged and retransmitted.
+/** Sends queries and their responses as direct messages, which are retransmitted until acknowledged.
  *
- * Every recipient replies, even without a handler, so a query rarely waits for its timeout. A slow handler is announced with an
- * empty reply, which distinguishes it from a member that ignores queries. Invariants: M5 (sizes and running handlers are bounded). */
+ * Every recipient replies, even if it has no handler, so queries rarely time out. If a handler is slow, the
+ * recipient first sends an empty reply, so that the sender knows that the query was not ignored. Invariants: M5
+ * (message sizes and the number of running handlers are bounded). */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -42,7 +43,7 @@ export type Handler = (request: Request, origin: MemberId) => Effect.Effect<Sche
 export type Members = Pick<Membership["Service"], "self" | "send" | "messages">
 
 export const maxResponseBytes = 8192
-/** Fits in the smallest datagram once it is base64-encoded. */
+/** The size of each part of a response, chosen so that a base64-encoded part fits in the smallest allowed datagram. */
 const partBytes = 420
 const maxRunning = 64
 const announceMs = 100
@@ -54,7 +55,7 @@ const Requests = Broadcast.define({
 
 const Reply = Schema.Struct({
   id: Schema.String,
-  /** The next bytes of the response, which is JSON. */
+  /** The next part of the JSON-encoded response. */
   part: Schema.optionalKey(Schema.Uint8Array),
   last: Schema.optionalKey(Schema.Boolean),
   problem: Schema.optionalKey(Schema.Struct({ reason: Reason, message: Schema.String }))
@@ -92,7 +93,7 @@ export class QueryChannel {
     this.#members = members
   }
 
-  /** Listens until the member stops. */
+  /** Listens for queries and replies until the member stops. */
   start(): Effect.Effect<void> {
     const listen = <A>(type: Broadcast.Broadcast<A>, use: (value: A, origin: MemberId) => Effect.Effect<unknown>) =>
       Stream.runForEach(this.#members.messages(type), ({ origin, value }) => use(value, origin)).pipe(
@@ -105,7 +106,8 @@ export class QueryChannel {
     ], { discard: true })
   }
 
-  /** Handles queries until the scope closes. The latest handler for a name takes precedence, and `Feed.anyName` is the fallback. */
+  /** Handles queries until the scope closes. If a name has several handlers, the most recently registered handler is
+   * used. A handler for `Feed.anyName` is the fallback. */
   serve(name: string, handler: Handler): Effect.Effect<void, never, Scope.Scope> {
     return Effect.flatMap(Effect.scope, (scope) => {
       const entry = { name, handler, scope }
@@ -127,7 +129,7 @@ export class QueryChannel {
         }),
         Effect.timeoutOrElse({
           duration: request.timeoutMs,
-          // The response counts even if the acknowledgment was lost.
+          // Accept a response that has arrived, even if the acknowledgment of the query was lost.
           orElse: () =>
             Deferred.isDoneUnsafe(pending.response) ? Deferred.await(pending.response) : timeouts[pending.stage]
         }),
@@ -181,7 +183,8 @@ export class QueryChannel {
   }
 }
 
-/** Keyed by `send`, which wrappers of a membership service share. A second channel would reply to each query again. */
+/** A member must have only one channel, or it would reply to each query twice. The key is the `send` function, which
+ * stays the same when the membership service is wrapped. */
 const channels = new WeakMap<Members["send"], QueryChannel>()
 
 /** Returns a member's channel, starting it on first use. */

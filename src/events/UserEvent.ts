@@ -13,7 +13,8 @@ export interface UserEvent<A> {
   readonly publish: (
     payload: A
   ) => Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError, Membership>
-  /** Future events, ordered per sender. Payloads that do not match the schema are skipped, and the first is logged. */
+  /** Streams the events that arrive from now on, in order for each sender. Events that do not match the schema are
+   * skipped, and a warning is logged the first time this happens. */
   readonly stream: Stream.Stream<Broadcast.Message<A>, Broadcast.SlowReader, Membership>
 }
 

@@ -1,8 +1,8 @@
 /** Queues and batches the events for one handler. PURE.
  *
- * A batch has one event type and all the members it applies to. Duplicate events keep only the latest occurrence.
- * Each member's events stay in order, so the last one a handler sees reflects the current state. Invariants: M5
- * (the oldest event is dropped at `capacity`). */
+ * A batch consists of one event type and all the members that it applies to. If an event repeats, only its latest
+ * occurrence is kept. Each member's events stay in order, so the last event that a handler sees reflects the
+ * member's current state. Invariants: M5 (the oldest event is dropped when the backlog is full). */
 import type { Member, MemberId } from "../swim/Member.ts"
 import type * as Events from "./Events.ts"
 
@@ -10,7 +10,7 @@ import type * as Events from "./Events.ts"
 export interface Message {
   readonly name: string
   readonly origin: MemberId
-  /** The payload: strings verbatim, other values as JSON. */
+  /** The payload as text. A string is used as is, and any other value is encoded as JSON. */
   readonly text: string
   /** A local sequence number, starting at 1. */
   readonly count: number

@@ -43,7 +43,7 @@ export type Trigger =
 export interface Input {
   readonly variables: Readonly<Record<string, string>>
   readonly stdin: string
-  /** Collects stdout, and optionally stderr, until there are more than `bytes`. */
+  /** Captures stdout, and optionally stderr. Capturing stops once the size of the output exceeds `bytes`. */
   readonly capture?: { readonly bytes: number; readonly stderr: boolean }
 }
 
@@ -105,6 +105,7 @@ const stripNul = (value: string): string => value.replaceAll("\0", "")
 /** Adds a trailing newline, which line-based scripts expect. */
 const withNewline = (payload: string): string => payload === "" || payload.endsWith("\n") ? payload : `${payload}\n`
 
-/** Extracts the program name for logging, because arguments and variables may contain secrets. */
+/** Extracts the program name for logging. The full command is not logged, because its arguments and variables may
+ * contain secrets. */
 export const program = (command: string): string =>
   command.trim().split(/\s+/).find((word) => !word.includes("=")) ?? "sh"

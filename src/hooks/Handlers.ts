@@ -1,7 +1,8 @@
 /** Runs the operator's handlers for membership changes, user events and queries.
  *
- * Different handlers run concurrently, but a handler never overlaps with itself: events that arrive during a run
- * are batched for the next one. Failures and timeouts are logged. A slow handler never blocks membership. */
+ * Different handlers run concurrently, but each handler runs only one command at a time. Events that arrive during
+ * a run are queued for later runs. Failures and timeouts are logged. A slow handler never blocks the membership
+ * protocol. */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -41,7 +42,7 @@ interface Worker {
 
 interface Outcome {
   readonly failure: RunFailure | undefined
-  /** Captured only for queries. */
+  /** The command's output, which is captured only for queries. */
   readonly output: string
 }
 
@@ -84,8 +85,7 @@ export const start = Effect.fnUntraced(function*(
   yield* Effect.forkScoped(Stream.runForEach(members.changes, (change) =>
     Effect.sync(() => {
       for (const happened of Events.observe(known, change)) {
-        add(happened, ({ events }) =>
-          events.includes(happened.event))
+        add(happened, ({ events }) => events.includes(happened.event))
       }
     })))
   let count = 0
@@ -127,8 +127,9 @@ const runCommand = Effect.fnUntraced(function*({ execute, handler, limitMs, memb
   return { failure, output }
 })
 
-/** Runs every handler of a query and responds with the first output. When the query times out, waiting commands are canceled, but
- * running ones continue in `scope`: the sender's timeout must not abort a job halfway. */
+/** Runs every handler that matches a query, and responds with the first non-empty output of a successful command. If
+ * the query times out, commands that have not started are canceled. Running commands continue in `scope`, because
+ * the sender's timeout must not abort a job halfway. */
 const respond = Effect.fnUntraced(function*(
   workers: ReadonlyArray<Worker>,
   message: Backlog.Message,

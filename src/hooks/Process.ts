@@ -1,7 +1,7 @@
 /** Runs a handler command in its own process group.
  *
- * A run lasts until the group is empty, so it includes background jobs but not those detached with `setsid`. This
- * module avoids Effect to keep the helper process (`StarterMain`) small. */
+ * A run lasts until every process in the group has exited. That includes background jobs, unless they were detached
+ * with `setsid`. This module avoids Effect to keep the helper process (`StarterMain`) small. */
 import { type ChildProcess, spawn } from "node:child_process"
 import { readdir, readFile } from "node:fs/promises"
 import process from "node:process"
@@ -23,7 +23,7 @@ const keptOutput = 2048
 const shownOutput = 200
 /** The delay between SIGTERM and SIGKILL. */
 const killMs = 2000
-/** How long to wait for a killed process, which may be stuck in the kernel. */
+/** How long to wait for a killed process to exit. The process may be stuck in the kernel. */
 const exitTimeoutMs = 10_000
 /** The initial interval for polling the process group. It doubles after each poll. */
 const pollMs = 25
@@ -31,8 +31,8 @@ const maxPollMs = 400
 /** How long to wait for remaining output after the command exits. */
 const closeMs = 100
 
-/** Runs a command and resolves to undefined on success. Aborting `signal` kills its processes and waits for them to
- * exit. The output that `capture` selects is appended to `captured`. */
+/** Runs a command and resolves to undefined on success. Aborting `signal` kills the command's processes and waits
+ * for them to exit. The output that `capture` selects is appended to `captured`. */
 export const run = async (
   { capture, command, stdin, variables }: Input & { readonly command: string },
   signal: AbortSignal,

@@ -1,7 +1,7 @@
 /** Runs handler commands through a small helper process (`StarterMain`), which is restarted on demand.
  *
- * Forking blocks the parent while its page tables are copied. That takes 50 ms or more for a node, which would
- * delay gossip. */
+ * Forking blocks the parent process while its page tables are copied. Forking the node itself would take 50 ms or
+ * more and delay gossip. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import { type ChildProcess, spawn } from "node:child_process"
@@ -10,7 +10,8 @@ import { fileURLToPath } from "node:url"
 import type { Input } from "./Handler.ts"
 import type { RunFailure } from "./Process.ts"
 
-/** Runs a command and returns undefined on success. Interruption kills its processes and waits for them to exit. */
+/** Runs a command and returns undefined on success. Interrupting the effect kills the command's processes and waits
+ * for them to exit. */
 export type Execute = (
   command: string,
   input: Input,

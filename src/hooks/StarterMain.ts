@@ -1,5 +1,5 @@
 /** The helper process that runs handler commands for `Starter`. It ignores shutdown signals. When the node
- * disconnects, it kills any running commands and exits. */
+ * disconnects, the helper kills any running commands and exits. */
 import process from "node:process"
 import * as Process from "./Process.ts"
 import type { FromStarter, ToStarter } from "./Starter.ts"

@@ -38,8 +38,8 @@ export class Actor {
   events: Array<Swim.Event> = []
   /** Rejected datagrams to log when the turn ends. */
   refused: Array<{ readonly reason: string; readonly from: Address }> = []
-  /** The core's next timer, in monotonic milliseconds. It starts out overdue, so that the first turn starts the
-   * core. */
+  /** When the core's timer is next due, in monotonic milliseconds. The initial value is in the past, so that the
+   * first turn starts the core. */
   timerAt = -Infinity
   private readonly out: Array<Swim.Output> = []
   /** Why the core rejected the current command. */
@@ -83,7 +83,7 @@ export class Actor {
           const { meta } = Swim.self(this.swim)
           this.step({ _tag: "Command", now, command: mail.command })
           const member = Swim.self(this.swim)
-          if (!sameBytes(meta, member.meta)) this.publish({ _tag: "Updated", member }) // the core reports only peers
+          if (!sameBytes(meta, member.meta)) this.publish({ _tag: "Updated", member }) // the core omits local changes
           mail.answer?.(this.refusal)
           break
         }

@@ -1,7 +1,8 @@
-/** A single timer that is cheap to reschedule and never rings early.
+/** A single timer that is cheap to reschedule and never fires early.
  *
- * Moving the deadline earlier restarts the sleeping fiber. So does the first postponement, which saves an idle node
- * a wakeup. Further postponements only update the deadline, and the fiber goes back to sleep if it wakes too soon. */
+ * Moving the deadline earlier restarts the sleeping fiber. The first postponement also restarts the fiber, so that
+ * an idle node does not wake at the old deadline. Further postponements only update the deadline, and the fiber
+ * goes back to sleep if it wakes too soon. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"

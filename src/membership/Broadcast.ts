@@ -8,9 +8,11 @@ import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { Member, MemberId } from "../swim/Member.ts"
 
-// The public field `name` shadows `Error.name` in stack traces, so errors that have it end their message with their tag.
+// The `name` field of these errors replaces the error's class name in stack traces, so each message ends with the
+// error's tag.
 
-/** The message does not fit in a datagram. `bytes` is the payload size. Nothing was queued, and a retry fails again. */
+/** The message does not fit in a datagram. `bytes` is the payload size. Nothing was queued, and retrying will not
+ * help. */
 export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("MessageTooLarge", {
   name: Schema.String,
   bytes: Schema.Finite
@@ -22,10 +24,10 @@ export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("Mess
 
 /** The message was not sent or not acknowledged.
  *
- * Nothing was sent if this member has `left` or `stopped`, the recipient is not a live member (`unknown-member`),
- * or 256 messages to it are unacknowledged (`queue-full`). The message may have arrived if the recipient failed,
- * left or restarted (`member-gone`) or did not acknowledge it within a minute (`expired`), so retry those only if
- * the message is idempotent. */
+ * Nothing was sent if this member has `left` or `stopped`, if the recipient is not a live member
+ * (`unknown-member`), or if 256 earlier messages to the recipient are unacknowledged (`queue-full`). The message
+ * may have arrived if the recipient failed, left or restarted (`member-gone`) or did not acknowledge it within a
+ * minute (`expired`). In those two cases, retry only if it is safe to deliver the message twice. */
 export class Undelivered extends Schema.TaggedError<Undelivered>()("Undelivered", {
   name: Schema.String,
   reason: Schema.Literals(["left", "stopped", "unknown-member", "member-gone", "queue-full", "expired"])
@@ -63,7 +65,7 @@ export interface Broadcast<A> {
   readonly key: (value: A) => string
   readonly invalidates: (value: A) => ReadonlyArray<string>
   readonly encode: (value: A) => Effect.Effect<Uint8Array, Schema.SchemaError>
-  /** Fails if the payload does not match the schema. `name` is the name it was sent under. */
+  /** Fails if the payload does not match the schema. `name` is the name of the message type that the sender used. */
   readonly decode: (payload: Uint8Array, name?: string) => Result.Result<A, Schema.SchemaError>
 }
 
@@ -78,26 +80,28 @@ export interface Message<A> {
 
 /** Options for `define`. */
 export interface Options<A, I> {
-  /** Identifies the message type across the cluster. 1 to 64 bytes. */
+  /** Identifies the message type across the cluster. Must be 1 to 64 bytes long. */
   readonly name: string
   /** The schema used to encode values as JSON. */
   readonly schema: Schema.Codec<A, I>
   /** A new message replaces any queued message with the same name, key and origin. Default: no key, so nothing is
    * replaced. */
   readonly key?: ((value: A) => string) | undefined
-  /** Returns the keys of other queued messages to cancel, among those with the same name and origin. Default: none. */
+  /** Returns the keys of the queued messages that this message cancels. Only messages with the same name and origin
+   * are affected. Default: none. */
   readonly invalidates?: ((value: A) => ReadonlyArray<string>) | undefined
   /** Urgent messages are sent first, and are ordered only relative to each other. Default: false. */
   readonly urgent?: boolean | undefined
-  /** Compresses values of up to 16 KiB that would not otherwise fit in a datagram. They still fail with
-   * `MessageTooLarge` if a recipient does not support compression. Default: false. */
+  /** Whether to compress values of up to 16 KiB that would not otherwise fit in a datagram. Sending such a value
+   * still fails with `MessageTooLarge` if a recipient does not support compression. Default: false. */
   readonly compress?: boolean | undefined
 }
 
 /** Options for `Membership.broadcast`. */
 export interface Audience {
-  /** Selects the recipients among the live members. The message is sent directly to each, so other members never see
-   * it, and `key`, `invalidates` and `urgent` do not apply. The call waits until each has acknowledged it or is gone. */
+  /** Selects the recipients among the live members. The message is sent directly to each recipient, so other members
+   * never see it, and `key`, `invalidates` and `urgent` do not apply. The call waits until every recipient has
+   * acknowledged the message, failed or left. */
   readonly where?: ((member: Member) => boolean) | undefined
 }
 
@@ -143,7 +147,8 @@ const shortenKey = (key: string): string => {
   return `${key.slice(0, keyBytes - 20)}#${(low >>> 0).toString(36)}${(high >>> 0).toString(36)}`
 }
 
-/** How many messages are buffered for a reader before its stream fails with `SlowReader`. Default: 16,384. Per node. */
+/** How many messages are buffered for a reader before its stream fails with `SlowReader`. Members may use different
+ * values. Default: 16,384. */
 export const ReaderCapacity: Context.Reference<number> = Context.Reference<number>("shoal/membership/ReaderCapacity", {
   defaultValue: () => 16_384
 })

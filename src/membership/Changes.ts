@@ -1,7 +1,7 @@
 /** Streams membership changes as a snapshot followed by deltas.
  *
- * Each reader has a bounded buffer, and receives a fresh snapshot if it overflows. Snapshots are taken between the
- * actor's steps, so they reflect every earlier delta and no delta is skipped. Invariants: M5. */
+ * Each reader has a bounded buffer, and receives a fresh snapshot if that buffer overflows. Snapshots are taken
+ * between the actor's steps, so they reflect every earlier delta and no delta is skipped. Invariants: M5. */
 import * as Arr from "effect/Array"
 import type * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -9,15 +9,15 @@ import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import { copy, type Member } from "../swim/Member.ts"
 
-/** A gossiped key-value pair. The highest value wins, compared byte by byte. */
+/** A gossiped key-value pair. Conflicting values are compared byte by byte, and the highest value wins. */
 export interface Item {
   readonly key: string
   readonly value: Uint8Array
 }
 
-/** The full membership state. A reader receives one first, and again whenever it may have missed something: it fell
- * behind, a broadcast was lost, or peers declared this member dead. Reload any state derived from messages when you
- * receive one. */
+/** The full membership state. Every reader receives a snapshot first. Another snapshot follows if the reader falls
+ * behind, a broadcast is lost, or peers declare this member dead. A snapshot means that you may have missed
+ * messages, so reload any state that you derive from them. */
 export interface Snapshot {
   readonly _tag: "Snapshot"
   readonly members: ReadonlyArray<Member>
@@ -51,7 +51,8 @@ const copyDelta = (delta: Delta): Delta => {
   }
 }
 
-/** A queue placeholder for a snapshot. The snapshot is taken on read, so a stalled reader retains no member lists. */
+/** Marks the place of a snapshot in a queue. The snapshot is taken only when the marker is read, so that member
+ * lists do not pile up behind a stalled reader. */
 const gap = "gap"
 
 interface Reader {
@@ -81,7 +82,7 @@ export class Changes {
     }
   }
 
-  /** Sends every reader a snapshot, after the deltas that it has not read yet. */
+  /** Queues a snapshot for every reader, behind any unread deltas. */
   reportGap(): void {
     for (const reader of this.readers) {
       if (!reader.owed && !Queue.offerUnsafe(reader.queue, gap)) reader.owed = true

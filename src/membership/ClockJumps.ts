@@ -6,7 +6,8 @@ const minJumpMs = 60_000
 export class ClockJumps {
   private offset: number | undefined
 
-  /** Returns how far the wall clock jumped since the last call, in milliseconds, or undefined if it did not. */
+  /** Returns how far the wall clock has jumped since the last call, in milliseconds, or undefined if there was no
+   * jump. */
   check(monotonic: number, wall: number): number | undefined {
     const offset = wall - monotonic
     const jumped = offset - (this.offset ?? offset)

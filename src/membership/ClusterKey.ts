@@ -1,5 +1,5 @@
-/** Parses cluster keys and derives the packet key, TLS pre-shared key, admin token and fingerprint from each. Key
- * material is wrapped in `Redacted` and never appears in errors. */
+/** Parses cluster keys. Each cluster key is used to derive a packet key, a TLS pre-shared key, an admin token and a
+ * fingerprint. Key material is wrapped in `Redacted` and never appears in errors. */
 import * as Base64 from "effect/encoding/Base64"
 import * as Base64Url from "effect/encoding/Base64Url"
 import * as Hex from "effect/encoding/Hex"

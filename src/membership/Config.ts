@@ -36,11 +36,13 @@ export const layerCodec = (codec: Codec.Codec): Layer.Layer<never> => Layer.succ
 
 /** Options for `Membership.layer`. Use the same values on all members, except for options marked "per node". */
 export interface Options {
-  /** This member's name, unique in the cluster, 1 to 128 bytes. Per node. */
+  /** This member's name, which must be unique in the cluster and 1 to 128 bytes long. Per node. */
   readonly name: string
-  /** A typed identity and its conflict rule, created with `Identity.define`. Default: none. Per node. */
+  /** A typed identity with a rule for resolving name conflicts, created with `Identity.define`. Default: none. Per
+   * node. */
   readonly identity?: Identity.Local | undefined
-  /** Distinguishes restarts of the same member. 1 to 2^48 - 1. Default: random. Per node. */
+  /** An integer from 1 to 2^48 - 1 that distinguishes this run of the member from earlier runs. Default: random. Per
+   * node. */
   readonly bootId?: Member.BootId | undefined
   /** The cluster name, 1 to 64 bytes. Members with a different label are rejected. Default: "shoal". */
   readonly label?: string | undefined
@@ -49,8 +51,8 @@ export interface Options {
   /** The "host:port" that peers use to reach this member. The host must be an IP address. Required if `bind` is
    * 0.0.0.0 or [::]. Default: the bound address. Per node. */
   readonly advertise?: string | undefined
-  /** Seed addresses as "host:port", retried indefinitely. Host names are allowed. Only the first 64 are used.
-   * Default: none. Per node. */
+  /** The "host:port" addresses of the seeds to join through. Unreachable seeds are retried indefinitely. Host names
+   * are allowed. Only the first 64 addresses are used. Default: none. Per node. */
   readonly join?: ReadonlyArray<string> | undefined
   /** Up to 512 bytes of metadata, visible to all members. Default: empty. Per node. */
   readonly metadata?: Uint8Array | undefined
@@ -62,14 +64,15 @@ export interface Options {
   readonly profile?: Profile | undefined
   /** How often a member probes one of its peers. Default: lan 1 s, wan 5 s, local 1 s. */
   readonly probeInterval?: Duration.Input | undefined
-  /** How long to wait for a direct ping before probing indirectly. Default: lan 500 ms, wan 3 s, local 200 ms. */
+  /** How long to wait for the response to a direct ping before probing through other members. Default: lan 500 ms,
+   * wan 3 s, local 200 ms. */
   readonly probeTimeout?: Duration.Input | undefined
   /** The time between gossip rounds. Default: lan 200 ms, wan 500 ms, local 100 ms. */
   readonly gossipInterval?: Duration.Input | undefined
   /** How many members to gossip to in each round. Default: lan 3, wan 4, local 3. */
   readonly gossipFanout?: number | undefined
-  /** Scales the suspicion timeout, which is this value × log10(members) × `probeInterval`. At least 2. Default: lan 4, wan 6,
-   * local 3. */
+  /** Scales the suspicion timeout, which is this value × log10(members) × `probeInterval`. Must be at least 2.
+   * Default: lan 4, wan 6, local 3. */
   readonly suspicionMultiplier?: number | undefined
   /** The time between full state exchanges. Default: lan 30 s, wan 60 s, local 15 s. */
   readonly pushPullInterval?: Duration.Input | undefined

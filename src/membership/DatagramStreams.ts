@@ -1,7 +1,9 @@
-/** Short-lived reliable streams over the gossip socket, which carry state exchanges on a datagram-only transport.
+/** Implements short-lived reliable streams on the gossip socket. They carry state exchanges when the transport is
+ * datagram-only.
  *
  * Segments use the same envelope as gossip, and are retransmitted until acknowledged. A stream is served only after
- * the peer echoes its random ID, so a spoofed source address cannot attract a member list. Invariants: M5, M6. */
+ * the peer echoes the stream's random ID, so the member list is never sent to a spoofed address. Invariants: M5,
+ * M6. */
 import * as Arr from "effect/Array"
 import * as Cause from "effect/Cause"
 import type * as Clock from "effect/Clock"
@@ -32,7 +34,7 @@ interface Options {
 interface Connection {
   readonly id: number
   readonly remote: Address
-  /** The peer's ID for this stream, or 0 until it responds. */
+  /** The ID that the peer uses for this stream, or 0 until the peer responds. */
   peer: number
   state: "dialing" | "unconfirmed" | "open" | "closed"
   readonly until: number
@@ -47,7 +49,7 @@ interface Connection {
 }
 
 const { Kind } = Segment
-/** Precedes the envelope, to tell segments from gossip without decrypting them. */
+/** This byte precedes the envelope, so that segments can be distinguished from gossip without decryption. */
 const marker = Uint8Array.of(0x44)
 /** The maximum number of segments in flight per stream. */
 const windowSize = 32
@@ -197,7 +199,8 @@ export class DatagramStreams {
     this.send([{ kind: Kind.ack, to: from, from: to, seq, data: empty }], remote)
   }
 
-  /** Sends the new and overdue segments in the window. Forgets a closed stream once the peer has all of it. */
+  /** Sends the segments in the window that are new or due for retransmission. Removes a closed stream once the peer
+   * has acknowledged every segment. */
   private flush({ id, opened, peer, remote, state, unacked }: Connection): void {
     if (state === "closed" && unacked.size === 0) this.connections.delete(id)
     const now = monotonicMillis(this.options.clock)

@@ -16,8 +16,8 @@ export class InvalidAddress extends Schema.TaggedError<InvalidAddress>()("Invali
   }
 }
 
-/** A `join` would exceed the limit of 64 seeds, so none of its seeds were contacted. Retry with fewer, or once
- * existing seeds have been unreachable for 15 minutes and can be evicted. */
+/** A `join` would exceed the limit of 64 seeds, so none of the new seeds were contacted. Retry with fewer seeds, or
+ * retry later: an existing seed can be evicted once it has been unreachable for 15 minutes. */
 export class TooManySeeds extends Schema.TaggedError<TooManySeeds>()("TooManySeeds", { limit: Schema.Finite }) {
   override get message(): string {
     return `a member can have at most ${this.limit} seeds; pass fewer addresses to join`

@@ -3,7 +3,7 @@ import type { Address } from "../swim/Member.ts"
 
 export type Problem = "no-colon" | "no-host" | "no-port" | "needs-brackets" | "invalid-port" | "port-too-large"
 
-/** Returns the host without its brackets. */
+/** Parses an address. An IPv6 host is returned without its brackets. */
 export const parse = (text: string): Address | Problem => {
   const colon = text.lastIndexOf(":")
   if (colon < 0) return "no-colon"

@@ -12,8 +12,8 @@ export interface Options<A, I> {
   readonly schema: Schema.Codec<A, I>
   /** Derives the member's name. Two live members with the same name are in conflict. */
   readonly name: (identity: A) => string
-  /** Whether `self` wins a conflict against `other`. Must be a pure function. If neither or both win, the older member
-   * keeps the name, which is also the default. */
+  /** Whether `self` wins a name conflict against `other`. Must be a pure function. By default, or if the function
+   * gives the same result for both members, the older member keeps the name. */
   readonly wins?: ((self: A, other: A) => boolean) | undefined
 }
 
@@ -28,7 +28,7 @@ export interface Local {
 export interface Identity<A> {
   /** Returns the `name` and `identity` options for `NodeMember.layer` or `Membership.layer`. */
   readonly of: (identity: A) => { readonly name: string; readonly identity: Local }
-  /** Decodes a member's identity. Returns `None` if it has none, or if it does not match the schema. */
+  /** Decodes a member's identity. Returns `None` if the identity is missing or does not match the schema. */
   readonly read: (member: Pick<Member.Member, "meta">) => Option.Option<A>
 }
 

@@ -92,10 +92,10 @@ export interface ConfiguredKey {
 }
 
 export interface Options {
-  /** The configured keys. The first becomes primary unless there is a saved keyring. */
+  /** The configured keys. The first key becomes the primary key unless there is a saved keyring. */
   readonly given: ReadonlyArray<ClusterKey.Secret>
   readonly saved: Saved | undefined
-  /** On failure, logs the cause and fails with `not-saved`. */
+  /** Persists the keyring. If the write fails, this function must log the cause and fail with `not-saved`. */
   readonly save: (saved: Saved) => Effect.Effect<void, KeyringError>
 }
 

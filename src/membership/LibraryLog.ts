@@ -9,7 +9,7 @@ export const Level: Context.Reference<LogLevel.LogLevel | undefined> = Context.R
   { defaultValue: () => undefined }
 )
 
-/** Runs an effect at `level`, or at the program's level if there is none. */
+/** Runs an effect with `level` as its minimum log level. If `level` is undefined, the program's log level applies. */
 export const at = <A, E, R>(
   level: LogLevel.LogLevel | undefined,
   effect: Effect.Effect<A, E, R>

@@ -18,7 +18,7 @@ export class LogThrottle {
     return true
   }
 
-  /** Evicts expired entries and returns whether there is room for another. */
+  /** Evicts expired entries and returns whether there is room for a new entry. */
   private forget(now: number): boolean {
     for (const [peer, last] of this.last) {
       if (now - last < everyMs) break

@@ -37,8 +37,8 @@ export { InvalidAddress, TooManySeeds } from "./Discovery.ts"
 export type { Statistics } from "./Metrics.ts"
 export type { Exchanged } from "./Traffic.ts"
 
-/** A live member at `address` has a better claim to this name, so the cluster does not accept this member. Exit with
- * code 1 and restart under a different name. */
+/** This member lost a name conflict to the live member at `address`, so the cluster does not accept it. The program
+ * should exit with code 1 and be restarted under a different name. */
 export class NameConflict extends Schema.TaggedError<NameConflict>()("NameConflict", {
   name: Schema.String,
   address: Schema.String
@@ -75,12 +75,13 @@ export class InvalidMember extends Schema.TaggedError<InvalidMember>()("InvalidM
   }
 }
 
-/** Metadata, an item value or an item key exceeds its size limit. Nothing changed, and a retry fails again. */
+/** Metadata, an item value or an item key exceeds its size limit. Nothing changed, and retrying will not help. */
 export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   what: Schema.Literals(["metadata", "item", "key"]),
   bytes: Schema.Finite,
   limit: Schema.Finite,
-  /** Set when the cluster already has this many item keys. There is no room for a new key of any size, so `limit` is 0. */
+  /** The maximum number of item keys, present only if the cluster has reached it. In that case no new key is
+   * accepted, so `limit` is 0. */
   maxKeys: Schema.optionalKey(Schema.Finite)
 }) {
   override get message(): string {
@@ -110,7 +111,7 @@ export class Membership extends Context.Service<Membership, {
     seeds: ReadonlyArray<string>
   ) => Effect.Effect<void, Discovery.InvalidAddress | Discovery.TooManySeeds | HasLeft>
   /** Merges member states from an outside source, such as a registry. Stale entries are ignored, and a live member
-   * that is listed as dead gets the chance to refute. Changes are gossiped unless `gossip` is false. */
+   * that is listed as dead gets a chance to prove that it is alive. Changes are gossiped unless `gossip` is false. */
   readonly merge: (
     members: ReadonlyArray<Member>,
     options?: { readonly gossip?: boolean | undefined }
@@ -125,20 +126,21 @@ export class Membership extends Context.Service<Membership, {
   readonly setMetadata: (meta: Uint8Array) => Effect.Effect<void, TooLarge>
   /** Atomically updates this member's metadata. */
   readonly updateMetadata: (change: (meta: Uint8Array) => Uint8Array) => Effect.Effect<void, TooLarge>
-  /** Proposes a value (up to 96 bytes) for a key (up to 64 bytes). The highest value wins across the cluster,
-   * compared byte by byte. A cluster can use 32 keys over its lifetime, after which new keys fail with `TooLarge`. */
+  /** Proposes a value (up to 96 bytes) for a key (up to 64 bytes). Values are compared byte by byte, and all members
+   * keep the highest value. A cluster can use 32 keys over its lifetime, and setting any further key fails with
+   * `TooLarge`. */
   readonly setItem: (key: string, value: Uint8Array) => Effect.Effect<void, TooLarge>
   /** The highest value known for `key`. */
   readonly item: (key: string) => Effect.Effect<Option.Option<Uint8Array>>
   /** Completes on first contact with a peer. Completes immediately if there is no one to contact: there are no
    * seeds, all seeds point to this member, or `rejoinFor` has elapsed for all restored members. */
   readonly ready: Effect.Effect<void>
-  /** Fails if this member loses its name to another, and dies if membership hits a defect. It never succeeds, so
-   * race it against your program. */
+  /** Fails if this member loses a name conflict, and dies if the membership service crashes. This effect never
+   * succeeds, so race it against your program. */
   readonly conflict: Effect.Effect<never, NameConflict>
-  /** Sends a message to all current members, including this one. Messages are ordered per sender, and lost ones are
-   * retransmitted for up to a minute. A member that still misses one gets a new snapshot in `changes`. Waits while
-   * the queue is full. Pass `where` to restrict the recipients. */
+  /** Sends a message to all current members, including this one. Each sender's messages arrive in order, and lost
+   * messages are retransmitted for up to a minute. A member that still misses a message gets a new snapshot in
+   * `changes`. The call waits while the gossip queue is full. Pass `where` to restrict the recipients. */
   readonly broadcast: <A>(
     definition: Broadcast.Broadcast<A>,
     value: A,
@@ -150,8 +152,8 @@ export class Membership extends Context.Service<Membership, {
     definition: Broadcast.Broadcast<A>,
     value: A
   ) => Effect.Effect<void, Broadcast.MessageTooLarge | Broadcast.Undelivered | Schema.SchemaError>
-  /** Subscribes to broadcasts and direct messages of one type, ordered per sender. Earlier messages are not
-   * replayed. Ends when the member stops. */
+  /** Subscribes to broadcasts and direct messages of one type. Each sender's messages arrive in order, and messages
+   * from before the subscription are not replayed. The stream ends when the member stops. */
   readonly messages: <A>(
     definition: Broadcast.Broadcast<A>
   ) => Stream.Stream<Broadcast.Message<A>, Broadcast.SlowReader>
@@ -168,7 +170,7 @@ export class Membership extends Context.Service<Membership, {
   readonly traffic: Stream.Stream<Traffic.Exchanged>
   /** The health of this member and its links to peers. */
   readonly health: Effect.Effect<Swim.Health>
-  /** Counters since the layer was built. */
+  /** Counters that have accumulated since the layer was built. */
   readonly statistics: Effect.Effect<Metrics.Statistics>
 }>()("shoal/membership/Membership") {}
 
@@ -279,7 +281,7 @@ const setItem = ({ ask, post, swim }: Shell.Shell): Membership["Service"]["setIt
     if (refused === "too-many-items") return yield* new TooLarge({ what: "key", bytes, limit: 0, maxKeys: maxItems })
   })
 
-/** Applies one call at a time, because each builds on the settings of the previous one. */
+/** Serializes `configure` calls, because each call modifies the settings that the previous call produced. */
 const configure = ({ ask, forced, swim }: Shell.Shell): Membership["Service"]["configure"] => {
   const lock = Semaphore.makeUnsafe(1)
   return (settings) =>

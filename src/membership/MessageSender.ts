@@ -14,7 +14,7 @@ type Failure = MessageTooLarge | Undelivered | Schema.SchemaError
 
 /** The delay before retrying when the queue is full. */
 const retryMs = 20
-/** Limits concurrent filtered broadcasts, to stay within each recipient's queue. */
+/** Limits concurrent filtered broadcasts, so that they do not overflow the send queue for any recipient. */
 const maxFiltered = 128
 
 /** Undefined on success, or the reason for the failure. */
@@ -39,7 +39,7 @@ const failure = (name: string, bytes: number, refused: string): MessageTooLarge 
 const livePeers = ({ swim }: Shell): ReadonlyArray<Member> =>
   Swim.members(swim).slice(1).filter(({ status }) => isActive(status))
 
-/** Tries every member and returns the first failure, ignoring members that are gone. */
+/** Sends to every member and returns the first failure. Ignores members that have failed, left or restarted. */
 const fanOut = (members: ReadonlyArray<Member>, send: (member: Member) => Outcome): Outcome =>
   Effect.map(
     Effect.forEach(members, send, { concurrency: 256 }),
@@ -48,7 +48,7 @@ const fanOut = (members: ReadonlyArray<Member>, send: (member: Member) => Outcom
 
 export class MessageSender {
   private readonly shell: Shell
-  /** Keeps broadcasts in order while one is waiting for queue space. */
+  /** Keeps broadcasts in order while they wait for queue space. */
   private readonly turn = Semaphore.makeUnsafe(1)
   private readonly filtered = Semaphore.makeUnsafe(maxFiltered)
   /** The boot IDs of the members that have confirmed that they support compression. */

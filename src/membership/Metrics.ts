@@ -1,7 +1,8 @@
 /** Membership metrics. Counters are plain numbers that are read at scrape time, which keeps packet handling cheap.
  *
- * Metrics have no member label. If a process runs several members, give each its own
- * `Metric.CurrentMetricAttributes` or `Metric.MetricRegistry`, or only the last one is exported. */
+ * Metrics have no member label. If a process runs several members, give each member its own
+ * `Metric.CurrentMetricAttributes` or `Metric.MetricRegistry`. Otherwise, only the last member's metrics are
+ * exported. */
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"

@@ -11,7 +11,8 @@ import type { SeedReports } from "./Discovery.ts"
 import type { Counters } from "./Metrics.ts"
 import { formatAddress } from "./Transport.ts"
 
-/** Lifecycle events that fibers can wait for. If a loop crashes, all but `ended` fail with its cause. */
+/** Lifecycle events that fibers can wait for. If a background loop crashes, every signal except `ended` fails with
+ * the cause of the crash. */
 export interface Signals {
   readonly ready: Deferred.Deferred<void>
   readonly left: Deferred.Deferred<void>

@@ -1,9 +1,9 @@
-/** Wraps packets in envelopes, encrypted with AES-GCM if there is a cluster key. Streams only get a label prefix,
- * since the transport encrypts them with TLS.
+/** Wraps packets in envelopes, which are encrypted with AES-GCM if there is a cluster key. Streams are only prefixed
+ * with the cluster label, because the transport encrypts them with TLS.
  *
- * Each nonce is a random 8-byte process prefix plus a counter. `ReplayWindow` rejects packets that this process has
- * already seen. A packet replayed to a different process is accepted, but is harmless because member state is
- * monotonic (M1). */
+ * Each nonce consists of a counter and a random 8-byte prefix that identifies the process. `ReplayWindow` rejects
+ * packets that this process has already seen. A packet replayed to a different process is accepted, but is harmless
+ * because older member state never replaces newer state (M1). */
 import * as Result from "effect/Result"
 import type { Message } from "../swim/Message.ts"
 import * as Envelope from "../wire/Envelope.ts"
@@ -87,7 +87,7 @@ export const around = (packet: Packet, sealing: Sealing): Packet => ({
   }
 })
 
-/** Requires streams to start with this cluster's greeting, which rejects streams from other clusters. */
+/** Requires every stream to start with this cluster's greeting, so that streams from other clusters are rejected. */
 export const greeted = (framing: StreamFrame, label: Envelope.Label): StreamFrame => ({
   ...framing,
   decoder: (skipped) => new GreetedDecoder(framing.decoder(skipped), label)

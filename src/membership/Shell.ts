@@ -42,7 +42,7 @@ import * as Transport from "./Transport.ts"
 export interface Shell {
   readonly swim: Swim.Swim
   readonly compression: Compression | undefined
-  /** Parameters that the transport dictates, whatever the settings say. */
+  /** Parameters that the transport requires. They override the configured values. */
   readonly forced: Partial<Config["params"]>
   readonly changes: Changes
   readonly counters: Metrics.Counters
@@ -50,7 +50,8 @@ export interface Shell {
   readonly messages: Messages
   readonly traffic: Traffic
   readonly post: (mail: Mail) => Effect.Effect<void>
-  /** Runs a command on the core. Returns undefined on success, the rejection reason, or "stopped" after shutdown. */
+  /** Runs a command on the core. Returns undefined on success, the reason if the core rejects it, or "stopped" after
+   * shutdown. */
   readonly ask: (command: Swim.Command) => Effect.Effect<string | undefined>
   readonly signals: Reports.Signals
   /** Flushes queued datagrams and stops all loops. Idempotent. */
@@ -66,7 +67,7 @@ const maxUnsentBatches = 256
 const flushMs = 500
 /** The timeout for closing the sockets. */
 const closeMs = 1000
-/** How many times to try for a port that is free for both UDP and TCP. */
+/** The maximum number of attempts to find a port that is free for both UDP and TCP. */
 const portTries = 16
 
 export const make = Effect.fnUntraced(function*(config: Config) {
@@ -152,7 +153,8 @@ export const make = Effect.fnUntraced(function*(config: Config) {
   return shell
 })
 
-/** Sets up state exchanges, which share the gossip socket if the transport has no streams. `pull` reads gossip. */
+/** Sets up state exchanges, which use the gossip socket if the transport has no streams. The returned `pull` reads
+ * gossip datagrams. */
 const makeStreams = Effect.fnUntraced(function*(
   config: Config,
   { sockets, swim, wire }: { readonly sockets: Sockets; readonly swim: Swim.Swim; readonly wire: Wire },
@@ -252,7 +254,7 @@ const makeWire = Effect.fnUntraced(function*(
 /** The maximum number of restored members to contact. Configured seeds take priority. */
 const maxContacts = 32
 
-/** Loads the saved member list into the core and returns the addresses it will contact. */
+/** Loads the saved member list into the core and returns the addresses that the core will contact. */
 const restore = Effect.fnUntraced(function*(
   config: Config,
   { clock, maxContacts, post }: {

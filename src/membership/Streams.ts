@@ -1,7 +1,9 @@
-/** Manages the connections used for state exchange, translating them to and from the core's inputs and outputs.
+/** Manages the connections used for state exchange. Passes received messages to the SWIM core, and writes the
+ * messages that the core sends.
  *
- * Each direction allows `maxStreams` connections, each limited by `maxBytes` and `timeoutMs`. A malformed frame
- * closes only its own connection. Incoming streams have odd IDs and outgoing streams have even IDs. Invariants: M5. */
+ * There can be `maxStreams` incoming and `maxStreams` outgoing connections, each limited by `maxBytes` and
+ * `timeoutMs`. A malformed frame closes only the connection that it arrived on. Incoming streams have odd IDs and
+ * outgoing streams have even IDs. Invariants: M5. */
 import * as Arr from "effect/Array"
 import * as Cause from "effect/Cause"
 import type * as Clock from "effect/Clock"
@@ -124,7 +126,8 @@ export class Streams {
     fork(Effect.ensuring(this.serve(id, true, to, transport.dial(to, { openTimeoutMs })), released))
   }
 
-  /** Queues messages. `end` marks the last batch, and the connection closes once both sides have sent theirs. */
+  /** Queues messages. `end` marks the last batch, and the connection closes once both sides have sent their last
+   * batch. */
   send(id: number, messages: ReadonlyArray<Message>, end: boolean): void {
     const connection = this.connections.get(id)
     if (connection === undefined || connection.ended) return // already closed; `finish` notifies the core
@@ -287,7 +290,7 @@ export class Streams {
     }
   })
 
-  /** Notifies the core that the stream closed, unless it already knows. */
+  /** Notifies the core that the stream has closed, unless the core already knows. */
   private finish(connection: Connection, error: string | undefined): Effect.Effect<void> {
     return Effect.suspend(() => {
       if (connection.done) return Effect.void

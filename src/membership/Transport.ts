@@ -51,8 +51,8 @@ export class HandshakeFailed extends Schema.TaggedError<HandshakeFailed>()("Hand
   }
 }
 
-/** The OS failed to send some datagrams in a batch, and sent the rest. There is no need to retry, as the protocol
- * tolerates loss. */
+/** The OS failed to send some of the datagrams in a batch. The others were sent. There is no need to retry, because
+ * the protocol tolerates loss. */
 export class NotSent extends Schema.TaggedError<NotSent>()("NotSent", {
   reason: Schema.Literals(["too-large", "unreachable", "refused", "forbidden", "no-address", "closed", "unknown"]),
   /** A lower bound on the number of datagrams lost. */
@@ -94,7 +94,8 @@ export interface Datagrams {
   readonly dropped: () => number
 }
 
-/** A listening stream socket. `run` serves each connection in its own fiber until it is interrupted. */
+/** A listening stream socket. `run` accepts connections until it is interrupted, and serves each connection in its
+ * own fiber. */
 export interface Listener {
   readonly address: Address
   readonly run: <R>(
@@ -111,7 +112,8 @@ export class Transport extends Context.Service<Transport, {
   readonly datagramOnly?: boolean
   /** The algorithm for compressing state exchanges and large messages. Default: none. */
   readonly compression?: Compression | undefined
-  /** Identifies the current key. When it changes, existing streams keep working but callers should open new ones. */
+  /** Identifies the current cluster key. When the key changes, existing streams keep working, but callers should
+   * open new streams. */
   readonly identity?: () => string
   /** Binds a datagram socket; port 0 selects a free port. */
   readonly datagrams: (bind: Address) => Effect.Effect<Datagrams, TransportError, Scope.Scope>
@@ -121,8 +123,8 @@ export class Transport extends Context.Service<Transport, {
   readonly dial: (to: Address, options?: DialOptions) => Effect.Effect<Socket.Socket>
 }>()("shoal/membership/Transport") {}
 
-/** Creates a transport without streams. It supports all of `Membership`, but not RPC. If one member of a cluster is
- * datagram-only, all of them must be. */
+/** Creates a transport without streams. It supports every `Membership` feature, but not RPC. If one member of a
+ * cluster uses a datagram-only transport, all members must do the same. */
 export const datagramOnly = (
   { compression, datagrams }: Pick<Transport["Service"], "compression" | "datagrams">
 ): Transport["Service"] => {

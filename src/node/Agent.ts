@@ -34,9 +34,9 @@ export class AgentError extends Schema.TaggedError<AgentError>()("AgentError", {
 }) {}
 
 export type AgentConfig = Omit<NodeConfig, "http" | "rpc" | "data" | "dataDir"> & {
-  /** Persists the keyring and member list across restarts. */
+  /** The directory that stores the keyring and member list across restarts. */
   readonly dataDir?: string | undefined
-  /** Where to serve the admin API. Default: nowhere. */
+  /** The address of the admin API. By default, the API is disabled. */
   readonly http?: NodeConfig["http"] | undefined
   readonly handlers?: Handler.Settings
 }

@@ -28,7 +28,7 @@ export interface Options extends AgentAdmin.Options, Pick<NodeConfig, "http" | "
 const maxConnections = 512
 const ignore = (): void => {}
 
-/** Links the relay to the handler within one thread. */
+/** Connects `AdminRelay` to the admin handler on the same thread. */
 const connect = Effect.fnUntraced(function*({ handle }: AdminHandler["Service"]) {
   const runFork = yield* FiberSet.makeRuntime()
   let deliver: (message: Link.ToGateway) => void = ignore

@@ -12,7 +12,8 @@ import * as NodeLogger from "../telemetry/logs/NodeLogger.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
 import * as NodeTelemetry from "./NodeTelemetry.ts"
 
-/** The gateway could not open its listeners, and none is left open. Retry after fixing the address or permissions. */
+/** The gateway could not open one of its listeners, and has closed the others. Retry after fixing the address or
+ * permissions. */
 export class GatewayNotOpened extends Schema.TaggedError<GatewayNotOpened>()("GatewayNotOpened", {
   message: Schema.String
 }) {}
@@ -29,7 +30,7 @@ export interface DataPlane extends Gateway.Gateway {
   readonly failed: Effect.Effect<never, GatewayEnded>
 }
 
-/** Starts the gateway thread, or adopts `started`, and closes it with the scope. */
+/** Starts the gateway thread, unless `started` provides a running thread. The thread stops when the scope closes. */
 export const acquireThread = (started: GatewayThread | undefined): Effect.Effect<GatewayThread, never, Scope.Scope> =>
   Effect.acquireRelease(
     Effect.sync(() => started ?? new GatewayThread()),
@@ -45,7 +46,7 @@ export const make = Effect.fnUntraced(function*(options: {
   /** The file descriptor of an inherited HTTP listener. */
   readonly socket?: number | undefined
   readonly pageToken?: string | undefined
-  /** Holds the admin token. Default: the data directory. */
+  /** The directory that stores the admin token. Default: the data directory. */
   readonly homeDir?: string | undefined
 }): Effect.fn.Return<DataPlane, GatewayNotOpened | NodeSecurity.KeyNeeded | NodeSecurity.TokenFileError, Scope.Scope> {
   const { logStore, bootId, config, pageToken, security, thread } = options

@@ -1,6 +1,7 @@
 /** A complete Shoal node: membership, control plane, catalog, gateway and executor.
  *
- * This module defines the order in which those parts start and the order in which a node leaves. Invariants: F3. */
+ * This module defines the order in which those parts start, and the steps that a node takes to leave the cluster.
+ * Invariants: F3. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -51,8 +52,9 @@ export class Node extends Context.Service<Node, {
   readonly addresses: Addresses
   /** Succeeds when the node is asked to leave through the admin API, and fails if the node cannot continue. */
   readonly ended: Effect.Effect<void, NodeError>
-  /** Leaves the cluster without dropping calls: hands over code and the master role, announces the leave, keeps
-   * serving for `lingerMs` and finishes in-flight calls. It is idempotent, and also runs when the layer closes. */
+  /** Leaves the cluster without dropping calls. The node hands its function code and the master role over to other
+   * nodes, announces that it is leaving, keeps serving for `lingerMs`, and finishes its in-flight calls. This
+   * effect is idempotent, and also runs when the layer closes. */
   readonly leave: Effect.Effect<void>
 }>()("shoal/node/Node") {}
 
@@ -117,7 +119,7 @@ const makeService = Effect.fnUntraced(function*({ config, leaveRequested, onLeav
     yield* link.drain
     yield* member.leave
     yield* Effect.promise(() => gateway.drain(lingerMs))
-    yield* handOver // versions that were deployed during the leave
+    yield* handOver // again, for versions deployed while the node was leaving
     yield* background.flushLogs
   }))
   yield* Effect.addFinalizer(() => leave)
@@ -175,13 +177,13 @@ export const layerFromEnv: Layer.Layer<Services, NodeError> = Layer.effectContex
 /** A running node's name and listening addresses, as `host:port`. */
 export interface Ready {
   readonly name: string
-  /** Gossip (UDP and TCP). */
+  /** The address for gossip, over both UDP and TCP. */
   readonly gossip: string
-  /** Function calls and the admin API. */
+  /** The address for function calls and the admin API. */
   readonly http: string
-  /** Control connections between nodes. */
+  /** The address for control connections between nodes. */
   readonly rpc: string
-  /** Forwarded calls between nodes. */
+  /** The address for calls that other nodes forward to this node. */
   readonly data: string
 }
 

@@ -1,4 +1,4 @@
-/** Implements `Cipher` with `node:crypto`. WebCrypto would need a promise per packet and costs ten times as much. */
+/** Implements `Cipher` with `node:crypto`. WebCrypto would need a promise per packet, and is ten times slower. */
 import * as Layer from "effect/Layer"
 import * as Crypto from "node:crypto"
 import { type Aead, Cipher } from "../membership/Cipher.ts"

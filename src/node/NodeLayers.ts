@@ -51,7 +51,7 @@ import * as SavedMembers from "./SavedMembers.ts"
 import * as ClientAddress from "./upgrade/ClientAddress.ts"
 import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 
-/** Extra options for a node that owns its process. */
+/** Extra options for a node that runs in a dedicated process. */
 export interface ProcessOptions {
   /** A gateway thread that is already loading. The node closes it. */
   readonly thread?: GatewayThread
@@ -60,7 +60,8 @@ export interface ProcessOptions {
   readonly socket?: number | undefined
   /** The dashboard token. Default: a random token. */
   readonly pageToken?: string | undefined
-  /** The configured data directory, which keeps the admin token when an upgrade moves the node to another. */
+  /** The configured data directory. The admin token stays here even if an upgrade moves the node to another
+   * directory. */
   readonly homeDir?: string | undefined
   readonly onLeaving?: (() => void) | undefined
   readonly releases?: NodeUpgrades.Make | undefined
@@ -72,7 +73,8 @@ export interface Boot extends ProcessOptions {
   readonly bootId: Member.BootId
   readonly thread: GatewayThread
   readonly logStore: LogStore.LogStore["Service"]
-  /** Updated by the cluster manager and read by peer connections, which open before it exists. */
+  /** The current master's epoch. The cluster manager updates it, and peer connections read it from here because they
+   * are set up before the cluster manager exists. */
   readonly reign: { epoch: number }
   readonly leaveRequested: Latch.Latch
 }
@@ -97,7 +99,7 @@ const toPeer = ({ bootId, config, reign }: Boot): Peers.Self => ({
 
 const advertisedHost = ({ advertise, bind }: NodeConfig): string => advertise?.host ?? bind.host
 
-/** The store locks the data directory before the asset cache clears its part of it. */
+/** The store is built first, so that the data directory is locked before the asset cache deletes its old files. */
 export const storage = ({ config: { dataDir: dir } }: Boot) =>
   NodeAssetCache.layer({ dir }).pipe(
     Layer.provideMerge(NodeStore.layer({ dir })),
@@ -234,7 +236,7 @@ export const hooks = ({ config: { membersFile }, handlers }: Boot) =>
     if (handlers !== undefined) yield* Handlers.start(member, handlers, Starter.make(env))
   }))
 
-/** Serves the gateway's requests and replicates the log. */
+/** The background tasks that serve the gateway's requests and replicate logs. */
 export class Background extends Context.Service<Background, {
   /** Dies if the link to the gateway breaks. */
   readonly failed: Effect.Effect<never>

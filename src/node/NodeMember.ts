@@ -32,14 +32,16 @@ import * as NodeTransport from "./NodeTransport.ts"
 export interface Options extends Omit<MembershipOptions, "bind" | "metadata"> {
   /** The `host:port` to listen on for UDP and TCP. Port 0 selects a free port. Default: "127.0.0.1:7946". */
   readonly bind?: string | undefined
-  /** Up to 8 cluster keys. The first encrypts, and all can decrypt. By default, traffic is not encrypted. */
+  /** Up to 8 cluster keys. The first key is used for encryption, and any key can decrypt. By default, traffic is not
+   * encrypted. */
   readonly keys?: ReadonlyArray<Key> | undefined
-  /** Key-value pairs visible to all members; see `Tags.of` for typed tags. Tags and service names share about 400
-   * bytes. */
+  /** Key-value pairs visible to all members; see `Tags.of` for typed tags. Tags and service names together are
+   * limited to about 400 bytes. */
   readonly tags?: TagOptions.Given | undefined
   /** Your program's version, visible to all members. Default: none. */
   readonly release?: string | undefined
-  /** Uses only UDP, which rules out RPC and host names as seeds. Must be the same on all members. Default: false. */
+  /** Whether to use only UDP. If true, RPC is unavailable and seeds must be IP addresses. Must be the same on all
+   * members. Default: false. */
   readonly datagramOnly?: boolean | undefined
 }
 
@@ -76,11 +78,12 @@ const make = Effect.fnUntraced(function*(
   const layer = Layer.fresh(Membership.layer({ ...options, bind, metadata }))
   const membership = Context.get(yield* Effect.provideContext(Layer.build(layer), around), Membership.Membership)
   yield* Effect.addFinalizer(() => membership.leave)
-  yield* QueryChannel.of(membership) // so that queries need not wait for a member without handlers
+  yield* QueryChannel.of(membership) // reply even without handlers, so that queries do not time out
   return Context.add(transport, Membership.Membership, membership)
 })
 
-/** Without this check, a member on Bun or Deno stays alone while its peers report a wrong key. */
+/** Bun and Deno do not support cluster keys. Without this check, the member would never join, and its peers would
+ * report that it has the wrong key. */
 const checkRuntime = (hasKeys: boolean): Effect.Effect<void, InvalidConfig> => {
   const runtime = ["Bun", "Deno"].find((name) => name.toLowerCase() in process.versions)
   if (runtime !== undefined && hasKeys) {
@@ -113,7 +116,8 @@ const security = Effect.fnUntraced(function*(keys: ReadonlyArray<ClusterKey.Secr
   )
 })
 
-/** Without keys, `NodeSecurity` accepts only loopback addresses; a member may listen elsewhere, with a warning. */
+/** Placeholder settings for `NodeSecurity`, which rejects non-loopback addresses if there is no key. Unlike a node,
+ * a member may use such addresses, and only logs a warning. */
 const unexposed: NodeConfig = {
   name: "",
   bind: loopback,

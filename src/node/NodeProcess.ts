@@ -1,4 +1,5 @@
-/** Runs a node that owns its process, adding upgrades, socket activation and status reports to the service manager. */
+/** Runs a node in a dedicated process, with support for upgrades, socket activation and status reports to the
+ * service manager. */
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import process from "node:process"
@@ -18,7 +19,7 @@ import * as Node from "./Node.ts"
 import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 import * as Resume from "./upgrade/Resume.ts"
 
-/** Every step of a leave has a time limit, so a node that takes longer than this is stuck. */
+/** Every step of leaving the cluster has a timeout, so a node that takes longer than this to leave is stuck. */
 const maxLeaveMs = maxHandoverMs + maxLingerMs + Manifest.longestCallMs + 60_000
 
 const pollInterval = "50 millis"
@@ -107,8 +108,8 @@ const readLaunchInfo = (folder: string) =>
     Effect.mapError(({ message }) => new Node.NodeError({ reason: "configuration", message }))
   )
 
-/** During a rollback, the previous owner of the data directory may still be draining. The launcher enforces the
- * timeout. */
+/** Waits until the data directory is unlocked. During a rollback, its previous owner may still be finishing calls.
+ * There is no timeout here, because the node that launched this process enforces its own. */
 const awaitUnlocked = (folder: string): Effect.Effect<void> =>
   Effect.scoped(DirectoryLock.acquire(folder)).pipe(
     Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced(pollInterval) }),

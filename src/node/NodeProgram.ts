@@ -1,5 +1,5 @@
-/** Loads the node for the CLI. The gateway thread and the first worker start beforehand, so that all three load in
- * parallel. */
+/** Loads the node's modules for the CLI. The gateway thread and the first worker are started first, so that they
+ * load in parallel with the node. */
 import type { Worker } from "node:worker_threads"
 import { GatewayThread } from "../gateway/GatewayThread.ts"
 import * as V8Flags from "../os/V8Flags.ts"

@@ -18,8 +18,8 @@ import * as PeerServer from "../peers/PeerServer.ts"
 import type { Address } from "../swim/Member.ts"
 import * as NodeCipher from "./NodeCipher.ts"
 
-/** A non-loopback address was configured without a cluster key. The node did not start. Retry with a key or on
- * loopback. */
+/** A non-loopback address was configured without a cluster key. The node did not start. Set a key or use a loopback
+ * address, then retry. */
 export class KeyNeeded extends Schema.TaggedError<KeyNeeded>()("KeyNeeded", { address: Schema.String }) {
   override get message(): string {
     return `${this.address} can be reached from other machines, so the node needs a cluster key: set one, or listen on a loopback address`
@@ -39,7 +39,7 @@ export class TokenFileError extends Schema.TaggedError<TokenFileError>()("TokenF
 export interface Security {
   readonly keyring: Keyring.Keyring["Service"] | undefined
   readonly tcp: Tcp.Tcp
-  /** Counts a rejected connection and logs it, at most once a minute per peer. */
+  /** Counts a rejected connection, and logs a warning at most once a minute for each peer. */
   readonly onRefused: (refused: Tcp.Refused) => void
 }
 
@@ -50,7 +50,8 @@ export const requireLoopback = (addresses: ReadonlyArray<Address>): Effect.Effec
   return exposed === undefined ? Effect.void : Effect.fail(new KeyNeeded({ address: formatAddress(exposed) }))
 }
 
-/** Opens the local admin token in `directory` if the node requires authentication. Warns if a node with a key does not. */
+/** Reads or creates the local admin token in `directory` if the node requires authentication. Logs a warning if the
+ * node has a cluster key but authentication is optional. */
 export const localToken = Effect.fnUntraced(function*(
   { adminAuth = "optional" }: Pick<NodeConfig, "adminAuth">,
   { directory, hasKey }: { readonly directory: string; readonly hasKey: boolean }

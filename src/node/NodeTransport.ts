@@ -70,20 +70,22 @@ const unmapAddress = (address: Address): Address =>
     ? { host: address.host.slice(mapped.length), port: address.port }
     : address
 
-/** The number of connections that may queue before `run` is called. Any more are closed. */
+/** The number of connections that may queue before `run` is called. Further connections are closed. */
 const maxWaiting = 256
 
 const ignore = () => {}
 
-/** Leaves closing to the reader, so that cleaning up after a dead peer does not compete with the election. */
+/** Keeps the socket open until its reader closes it, so that cleaning up after a dead peer does not delay the
+ * election. */
 const closeLater = (connection: Net.Socket): void => {
   connection.allowHalfOpen = true
 }
 
 const closeDelayMs = 100
 
-/** Calls `onEnd` as soon as the connection ends, and delays notifying the reader if it returns true. The whole
- * `destroy` call is deferred, because data arriving on a destroyed stream with an open handle crashes the process. */
+/** Calls `onEnd` as soon as the connection ends. If `onEnd` returns true, the reader is notified after a delay. The
+ * whole `destroy` call is deferred, because the process crashes if data arrives on a destroyed stream whose handle
+ * is still open. */
 const endLater = (connection: Net.Socket, onEnd: () => boolean, takes?: DialOptions["takes"]): void => {
   const push = connection.push.bind(connection)
   connection.push = (chunk: Uint8Array | null, encoding) => {
@@ -157,7 +159,7 @@ const open = (server: Net.Server, bind: Address): Effect.Effect<Address, Transpo
     server.once("error", refuse)
     server.listen({ host: bind.host, port: bind.port }, () => {
       server.off("error", refuse)
-      server.on("error", ignore) // an accept error, such as EMFILE, only loses that connection
+      server.on("error", ignore) // an accept error, such as EMFILE, affects only one connection
       const bound = server.address()
       const { address, port } = bound === null || typeof bound === "string"
         ? { address: bind.host, port: bind.port }
@@ -225,7 +227,7 @@ const dial = (tcp: Tcp.Tcp): Transport["Service"]["dial"] => (to, options) => {
  * @internal */
 export const openFailure = (error: NodeJS.ErrnoException): Error => {
   const { code = "" } = error
-  // This includes EPROTO, which a write fails with if the handshake is then rejected.
+  // The pattern includes EPROTO, the error that a pending write gets when the handshake is rejected.
   if (Tcp.refusal.test(code)) {
     return new HandshakeFailed({ reason: "refused", detail: code })
   }

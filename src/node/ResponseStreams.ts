@@ -14,7 +14,8 @@ export const window = 256 * 1024
 export const chunkBytes = 64 * 1024
 /** A stream is aborted if its client stops reading for this long. */
 export const stallTimeout = "1 minute"
-/** How long streams may continue once the node starts leaving. An endless stream would otherwise block the leave. */
+/** How long streams may continue once the node starts leaving. Without this limit, an endless stream would prevent
+ * the node from shutting down. */
 const leaveGracePeriod = "500 millis"
 
 interface StreamState {

@@ -39,7 +39,7 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
   )
 )
 
-/** A failed write is logged and otherwise ignored. */
+/** Saves the member list. A failed write is logged and otherwise ignored. */
 export const save = (membership: Membership["Service"]): Effect.Effect<void, never, Store.Store> =>
   Effect.gen(function*() {
     const store = yield* Store.Store
@@ -50,6 +50,5 @@ export const save = (membership: Membership["Service"]): Effect.Effect<void, nev
     )
   )
 
-/** Saves the member list periodically. */
 export const savePeriodically = (membership: Membership["Service"]): Effect.Effect<never, never, Store.Store> =>
   Effect.forever(Effect.andThen(Effect.sleep(saveInterval), save(membership)))

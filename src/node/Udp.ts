@@ -143,7 +143,7 @@ const lookup = (host: string, next: (error: Error | null, ip: string) => void): 
 
 const ignore = () => {}
 
-/** Binds a socket and closes it with the scope. */
+/** Binds a socket, and closes it when the scope closes. */
 export const open = (bind: Address): Effect.Effect<Datagrams, TransportError, Scope.Scope> => {
   const opening = Effect.callback<Udp, TransportError>((resume) => {
     const refuse = (cause: unknown, reason = bindErrors[SystemError.codeOf(cause) ?? ""] ?? "Unknown") =>

@@ -1,7 +1,7 @@
-/** The incoming connections of a member's services.
+/** Tracks the incoming connections to a member's services.
  *
- * A caller whose machine vanishes never closes its connection, so its handlers would run forever. Closing the connection from this
- * side interrupts them. `PeerServer` bounds the number of connections. */
+ * If a caller's machine goes down, its connection is never closed, and the handlers of its calls could run forever.
+ * Closing the connection from this side interrupts those handlers. `PeerServer` limits the number of connections. */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -33,7 +33,7 @@ export class Callers {
     if (gone.size > 0) this.close(({ caller }) => caller !== undefined && gone.has(caller))
   }
 
-  /** Disconnects the callers of a service that has closed, so that they dial again if it reopens. */
+  /** Disconnects the callers of a service that has closed, so that they reconnect if the service reopens. */
   closeService(name: string): void {
     this.close(({ service }) => service === name)
   }

@@ -1,4 +1,4 @@
-/** Tracks the calls that a service is handling, so that it can finish them before it closes. */
+/** Tracks the calls that a service is handling, so that they can finish before the service closes. */
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -12,7 +12,8 @@ export const DefaultTimeout: Context.Reference<Duration.Input> = Context.Referen
 
 type Protocol = RpcServer.Protocol["Service"]
 
-/** Covers a gossip round: callers keep sending until they learn that the service was withdrawn. */
+/** Longer than a LAN gossip round, because callers keep sending until they learn that the service is no longer
+ * advertised. */
 const quietPeriod = "250 millis"
 
 export interface Drain {

@@ -1,7 +1,7 @@
 /** Rejects oversized RPC messages at the sender, and closes connections that receive undecodable data.
  *
- * After a corrupt frame or one over 16 MiB, Effect's RPC parser rejects all further input but leaves the connection
- * open, which would fail every later call. */
+ * After a frame that is corrupt or larger than 16 MiB, Effect's RPC parser rejects all further input but leaves the
+ * connection open. Every later call on that connection would fail. */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"

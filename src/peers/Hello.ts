@@ -3,7 +3,7 @@
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 
-/** The protocol versions that this release supports; a peer must share at least one. */
+/** The protocol versions that this release supports. A peer must support at least one of them. */
 export const protocol = { min: 1, max: 1 } as const
 
 /** Whether the connection carries RPCs or function invocations. */
@@ -23,7 +23,7 @@ export interface Hello {
   readonly serializations: ReadonlyArray<string>
   /** The application service to call. Absent for control plane connections. */
   readonly service?: string
-  /** The reason, if the server rejects the connection. */
+  /** Why the server rejected the connection. Absent if the server accepted it. */
   readonly refused?: string
 }
 

@@ -1,10 +1,12 @@
-/** Assigns keys to servers by consistent hashing, so that a join or a failure moves only that server's keys. */
+/** Assigns keys to servers by consistent hashing. When a server joins or fails, only the keys that it gains or loses
+ * are reassigned. */
 import * as HashRing from "effect/HashRing"
 import * as PrimaryKey from "effect/PrimaryKey"
 import * as TextHash from "../swim/TextHash.ts"
 import type { Server } from "./PeerNetwork.ts"
 
-/** `HashRing` places similar strings close together, which starves servers named "a", "b" and "c". */
+/** Hashes a string before it goes on the ring. `HashRing` places similar strings close together, so servers named
+ * "a", "b" and "c" would otherwise get very uneven shares of the keys. */
 const scatter = (text: string): string => TextHash.hash(text).toString(36) + TextHash.hash(text, 1).toString(36)
 
 const ringOf = (ids: ReadonlyArray<string>) =>
@@ -13,7 +15,7 @@ const ringOf = (ids: ReadonlyArray<string>) =>
     ids.toSorted().map((id) => ({ id, [PrimaryKey.symbol]: () => scatter(id) }))
   )
 
-/** Returns a lookup that rebuilds its ring only when the server names change. */
+/** Returns a function that finds the server for a key. The ring is rebuilt only when the server names change. */
 export const make = (): (servers: ReadonlyArray<Server>, key: string) => Server | undefined => {
   let ids: ReadonlyArray<string> = []
   let ring = ringOf(ids)

@@ -11,7 +11,7 @@ export class Latest {
     for (const reader of this.readers) Queue.offerUnsafe(reader, undefined)
   }
 
-  /** Emits the result of `read` now, and again after changes. */
+  /** Emits the result of `read` immediately, and again whenever the value changes. */
   stream<A>(read: Effect.Effect<A>): Stream.Stream<A> {
     return Stream.unwrap(Effect.gen({ self: this }, function*() {
       const reader = yield* Queue.dropping<void>(1)

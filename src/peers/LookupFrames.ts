@@ -10,8 +10,8 @@ import * as Member from "../swim/Member.ts"
 /** The RPC that these frames encode. */
 export const tag = "ClusterQuery"
 
-/** Asks which nodes have a warm instance of a function version. `live` is the requester's own entry count in the
- * table. */
+/** Asks which nodes have a warm instance of a function version. `live` is the number of entries that the requester
+ * has in the master's table. */
 export interface Lookup {
   readonly version: string
   readonly live: number

@@ -1,7 +1,8 @@
-/** Typed state that each member owns and all members can read, such as its connected users or its load.
+/** Lets each member publish a typed value that all members can read, such as its connected users or its load.
  *
- * Each member subscribes to every other owner over `PeerRpc`. A subscription starts with the current value, so reconnecting repairs
- * whatever a partition or a pause lost. A value is dropped when its owner fails, leaves, restarts or closes the state. */
+ * Each member subscribes to the other members' values over `PeerRpc`. A subscription starts with the current value,
+ * so a member catches up when it reconnects after a partition or a pause. A value is dropped when its owner fails,
+ * leaves, restarts or stops publishing it. */
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import * as Layer from "effect/Layer"
@@ -19,7 +20,7 @@ import type { BootId, MemberId } from "../swim/Member.ts"
 import { Latest } from "./Latest.ts"
 import * as PeerRpc from "./PeerRpc.ts"
 
-/** The encoded value is larger than 1 MiB. The state is unchanged, and a retry fails again. */
+/** The encoded value is larger than 1 MiB. The state is unchanged, and retrying will not help. */
 export class StateTooLarge extends Schema.TaggedError<StateTooLarge>()("StateTooLarge", {
   state: Schema.String,
   bytes: Schema.Finite
@@ -31,22 +32,24 @@ export class StateTooLarge extends Schema.TaggedError<StateTooLarge>()("StateToo
 
 /** Options for `make`. */
 export interface Options<A, I> {
-  /** The same on all members, at most 58 bytes. It is announced as the service `state/NAME`. */
+  /** The state's name, which must be the same on all members and at most 58 bytes long. The state is advertised as
+   * the service `state/NAME`. */
   readonly name: string
-  /** Values are encoded as JSON. A member whose value does not match is omitted, with a warning. */
+  /** The schema used to encode values as JSON. If a member's value does not match the schema, the value is omitted
+   * and a warning is logged. */
   readonly schema: Schema.Codec<A, I>
   readonly initial: NoInfer<A>
 }
 
-/** This member's handle on a state. */
+/** Updates this member's value and reads the values of all members. */
 export interface MemberState<A> {
-  /** Replaces this member's value. Local reads see it at once, and peers shortly after. */
+  /** Replaces this member's value. The new value is visible locally at once, and reaches peers shortly afterward. */
   readonly set: (value: A) => Effect.Effect<void, StateTooLarge | Schema.SchemaError>
-  /** Atomically replaces this member's value with a function of the current one. */
+  /** Atomically updates this member's value by applying `change` to it. */
   readonly update: (change: (value: A) => A) => Effect.Effect<void, StateTooLarge | Schema.SchemaError>
   /** The latest known value of each live member, including this one. */
   readonly all: Effect.Effect<ReadonlyMap<MemberId, A>>
-  /** Emits `all` now and after changes. A slow reader skips to the latest state. */
+  /** Emits the current values, and emits again whenever a value changes. A slow reader skips to the latest values. */
   readonly changes: Stream.Stream<ReadonlyMap<MemberId, A>>
 }
 
@@ -103,7 +106,7 @@ export const make = Effect.fnUntraced(function*<A, I>({ initial, name, schema }:
   return { set: (value) => update(() => value), update, all, changes: readers.stream(all) }
 })
 
-/** Mirrors one owner's value until interrupted, then drops it. */
+/** Keeps a local copy of one member's value until interrupted, then deletes the copy. */
 const follow = Effect.fnUntraced(function*<A>(owner: PeerRpc.Peer, { decode, readers, service, values }: {
   readonly service: string
   readonly values: Map<MemberId, A>

@@ -1,4 +1,4 @@
-/** The errors that `PeerRpc` adds to a procedure's own. PURE. */
+/** The errors that a `PeerRpc` call can fail with, in addition to those that the procedure declares. PURE. */
 import * as Schema from "effect/Schema"
 import { MemberIdSchema } from "../swim/Member.ts"
 
@@ -49,8 +49,9 @@ export class PeerLost extends Schema.TaggedError<PeerLost>()("PeerLost", {
   }
 }
 
-/** The server runs an incompatible version of the service. For `procedure-unknown` and `payload`, the call did not
- * run. For `answer`, it ran but the response could not be decoded. Retries fail until the versions are compatible. */
+/** The server runs an incompatible version of the service. If `reason` is `procedure-unknown` or `payload`, the call
+ * did not run. If it is `answer`, the call ran but the response could not be decoded. Retries fail until the
+ * versions are compatible. */
 export class OtherSchema extends Schema.TaggedError<OtherSchema>()("OtherSchema", {
   service: Schema.String,
   procedure: Schema.String,
@@ -85,5 +86,5 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   }
 }
 
-/** Any error that `PeerRpc` adds to a procedure's own. */
+/** Any error that comes from `PeerRpc` rather than from the procedure. */
 export type Failure = NoPeer | PeerLost | OtherSchema | TooLarge

@@ -20,7 +20,7 @@ const text = new TextDecoder()
 
 const none: PeerMeta = {}
 
-/** Treats metadata in any other format as empty. */
+/** Decodes metadata. Metadata that is not in the expected JSON format is treated as empty. */
 export const read = (bytes: Uint8Array): PeerMeta => {
   if (bytes.length === 0) return none
   const exit = decode(text.decode(bytes))

@@ -1,5 +1,5 @@
-/** Service discovery and connections for `PeerRpc`. Tracks the services that live members offer and advertises the
- * local ones. Nodes reuse their control plane listener, while other members open their own. */
+/** Service discovery and connections for `PeerRpc`. Tracks the services that live members offer and advertises this
+ * member's services. A node reuses its control plane listener, while any other member opens a dedicated listener. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -32,10 +32,11 @@ export interface Peer {
   readonly serves: ReadonlyArray<string>
 }
 
-/** A service or tags could not be advertised. The member's metadata is not a JSON object (`metadata`) or would
- * exceed its limit (`too-large`), the service name is already in use (`twice`) or is not 1 to 64 bytes long
- * (`name`), or the member already listens on a different address (`bind`). Nothing changed, and a retry fails
- * again. */
+/** A service or a set of tags could not be advertised. Nothing changed, and retrying will not help.
+ *
+ * `metadata`: the member's metadata is not a JSON object. `too-large`: the metadata would exceed its size limit.
+ * `twice`: the service name is already in use. `name`: the name is not 1 to 64 bytes long. `bind`: the member
+ * already listens on a different address. */
 export class NotAnnounced extends Schema.TaggedError<NotAnnounced>()("NotAnnounced", {
   reason: Schema.Literals(["metadata", "too-large", "twice", "name", "bind"]),
   service: Schema.String
@@ -66,7 +67,8 @@ export interface Server {
 export class PeerNetwork extends Context.Service<PeerNetwork, {
   /** The live members, including this one. */
   readonly peers: Effect.Effect<ReadonlyArray<Peer>>
-  /** @internal Emits `peers` now and after membership changes. */
+  /** Emits the live members immediately, and again whenever membership changes.
+   * @internal */
   readonly changes: Stream.Stream<ReadonlyArray<Peer>>
   /** Returns the members that offer `service`.
    * @internal */
@@ -163,7 +165,7 @@ const make = Effect.fnUntraced(function*(options: {
   const membership = yield* Membership
   const directory = new Directory()
   const callers = new Callers()
-  /** Includes services that are draining and no longer announced. */
+  /** The names of all open services, including those that are draining and no longer advertised. */
   const opened = new Set<string>()
   const served = new Map<string, string>()
   const announce = (service: string, tags: Readonly<Record<string, string>> = {}) =>
@@ -217,7 +219,7 @@ const make = Effect.fnUntraced(function*(options: {
       yield* open(callers.track(service, server.socketsOf(service)))
       served.set(service, schema)
       const forget = Effect.sync(() => served.delete(service))
-      // Withdraw the service before closing it, so that peers switch to another server.
+      // Stop advertising the service before closing it, so that peers switch to another server.
       yield* Effect.addFinalizer(() => Effect.andThen(forget, Effect.ignore(announce(service))))
       yield* announce(service)
     }),
@@ -274,8 +276,8 @@ export const layerNode: Layer.Layer<PeerNetwork, never, Membership | Peers.Peers
 
 /** Options for `layer`. */
 export interface Options {
-  /** Tags that clients can filter on, such as `{ zone: "eu" }`. Tags and service names share about 400 bytes.
-   * Default: none. */
+  /** Tags that clients can filter on, such as `{ zone: "eu" }`. Tags and service names together are limited to about
+   * 400 bytes. Default: none. */
   readonly tags?: Readonly<Record<string, string>> | undefined
   /** The "host:port" to listen on for RPCs. Set it if your firewall needs a fixed port. Default: a free port on the
    * member's address. */

@@ -45,13 +45,14 @@ export const caller: Effect.Effect<Option.Option<{ readonly id: MemberId; readon
 
 /** Options for `layerServer`. */
 export interface ServerOptions {
-  /** How long closing the layer waits for running calls and streams before it interrupts them. Default: 5 seconds, or 0 inside a
-   * leader's work, which must end with its term. */
+  /** How long to wait for running calls and streams when the layer closes, before interrupting them. Default: 5
+   * seconds. For a server that a leader runs, the default is 0, because the server must stop when the leader's term
+   * ends. */
   readonly drainTimeout?: Duration.Input | undefined
 }
 
-/** Serves the procedures of `group` to all members under the name `service`. Closing the layer withdraws the service, then lets
- * running calls finish. The handlers of a caller that fails are interrupted. */
+/** Serves the procedures of `group` to all members under the name `service`. Closing the layer stops advertising the
+ * service, then lets running calls finish. If a calling member is declared dead, its running calls are interrupted. */
 export const layerServer = <Rpcs extends Rpc.Any>(
   service: string,
   group: RpcGroup.RpcGroup<Rpcs>,
@@ -122,8 +123,8 @@ export interface Reply<A, E> {
 
 /** Directs calls to particular servers of a service. */
 export interface Router<Rpcs extends Rpc.Any> {
-  /** A client that sends each call to the current owner of `key` on a hash ring. Calls never fall back to another server: they fail
-   * with `NoPeer` until an unreachable owner is declared dead. */
+  /** Returns a client that sends each call to the current owner of `key` on a hash ring. Calls never fall back to
+   * another server. If the owner is unreachable, they fail with `NoPeer` until it recovers or is declared dead. */
   readonly forKey: (key: string) => RpcClient.RpcClient<Rpcs, Failure>
   /** Runs `call` for every server, 64 at a time, and collects each result or error. */
   readonly all: <A, E, R>(
@@ -156,8 +157,8 @@ export const router = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   }
 })
 
-/** Emits the live members that match `where`, now and whenever they, their tags or their services change. A slow
- * reader skips to the latest list. */
+/** Emits the list of live members that match `where`, and emits again whenever those members, their tags or their
+ * services change. A slow reader skips to the latest list. */
 export const watchPeers = (
   where: (peer: Peer) => boolean = () => true
 ): Stream.Stream<ReadonlyArray<Peer>, never, PeerNetwork> =>

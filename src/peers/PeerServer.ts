@@ -23,7 +23,7 @@ export class Caller extends Context.Service<Caller, {
   readonly epoch: number
 }>()("shoal/peers/Caller") {}
 
-/** One socket server per serialization, which receives the connections that negotiated it. */
+/** One socket server per serialization. Each server receives the connections that negotiated its serialization. */
 export type Sockets = ReadonlyArray<{
   readonly server: SocketServer.SocketServer["Service"]
   readonly serialization: Layer.Layer<RpcSerialization.RpcSerialization>

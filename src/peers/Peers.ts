@@ -1,7 +1,7 @@
 /** Pools outgoing RPC connections and creates typed clients for them.
  *
- * Connections open on demand and close when idle. They never reconnect automatically, because callers use a dropped
- * connection followed by a refused one as evidence that the peer has crashed. */
+ * Connections open on demand and close when idle. They never reconnect automatically, because callers need to see
+ * the disconnect: if a connection drops and the next attempt is refused, they conclude that the peer has crashed. */
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
@@ -235,7 +235,8 @@ const open = Effect.fnUntraced(function*(self: Self, key: string, checks: Set<Li
   const closed = Deferred.makeUnsafe<void>()
   let isOpen = false
   let gone = false
-  // Notify watchers of `closed` first and defer the reader's cleanup, since a crash makes every node busy at once.
+  // Every node is busy right after a peer crashes, so notify the fibers waiting on `closed` first and clean up the
+  // reader later.
   const onEnd = () => {
     gone = true
     Deferred.doneUnsafe(closed, Exit.void)
@@ -348,8 +349,8 @@ interface CachedClient {
   readonly client: unknown
 }
 
-/** Caches clients by connection and RPC group. A client lives as long as its connection, so creating one per call
- * would leak. */
+/** Caches clients by connection and RPC group. A client lives as long as its connection, so creating a client for
+ * each call would leak memory. */
 const clientCache = new WeakMap<Connection, Map<unknown, Array<CachedClient>>>()
 
 const cachedClients = (connection: Connection, group: unknown): Array<CachedClient> => {

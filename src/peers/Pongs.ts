@@ -37,8 +37,8 @@ export class Pongs {
     this.unread -= bytes
   }
 
-  /** Reports activity since the last check. The caller should ping a "silent" peer, which becomes "lost" if it stays
-   * silent. */
+  /** Reports whether the peer has sent anything since the last check. The caller should ping a "silent" peer. If the
+   * peer is still silent at the next check, the result is "lost". */
   check(): "heard" | "silent" | "lost" {
     const seen = this.hasActivity ? "heard" : this.wasPinged ? "lost" : "silent"
     this.hasActivity = false

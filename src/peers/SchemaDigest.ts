@@ -1,7 +1,7 @@
 /** Hashes the schemas of an RPC group, ignoring annotations and checks.
  *
- * Clients use the digest to prefer matching servers and to explain decoding errors. Different digests may still be
- * compatible. */
+ * Clients use the digest to prefer servers that have the same schemas, and to explain decoding errors. Groups with
+ * different digests may still be compatible. */
 import type * as Rpc from "effect/rpc/Rpc"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"

@@ -1,6 +1,8 @@
-/** Detects a release that keeps crashing before its upgrade is finalized, and switches the node back to the previous one.
+/** Detects a release that keeps crashing before its upgrade is finalized, and switches the node back to the previous
+ * release.
  *
- * A crashing process cannot be trusted to record anything, so each start is counted in advance and forgiven once it proves healthy. */
+ * A crashing process may be unable to record its failure. Each start is therefore counted as a failure in advance,
+ * and the count is reset once the node proves healthy. */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -11,7 +13,7 @@ import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as DirectoryLock from "../../os/DirectoryLock.ts"
 import * as ActiveRelease from "../../upgrade/drivers/ActiveRelease.ts"
 
-/** Fewer than the five starts after which systemd gives up by default. */
+/** By default, systemd stops restarting a service after five starts, so this limit must be lower. */
 const maxFailedStarts = 3
 const healthyAfter = "30 seconds"
 
@@ -45,12 +47,13 @@ export const countStart = (
     return previous
   })).pipe(Effect.orElseSucceed(() => served))
 
-/** Forgives the counted starts once the node has been ready for a while. */
+/** Resets the count of failed starts once the node has been ready for `healthyAfter`. */
 export const onReady = (home: string): Effect.Effect<void> => Effect.delay(reset(home), healthyAfter)
 
 const isAddressOrNameInUse = Schema.is(Schema.Struct({ reason: Schema.Literals(["listener", "name-taken"]) }))
 
-/** Forgives the counted starts after a clean shutdown, or a failure that would stop any release. */
+/** Resets the count of failed starts after a clean shutdown, or after a failure that the release did not cause, such
+ * as a port conflict. */
 export const onExit = (home: string, exit: Exit.Exit<unknown, unknown>): Effect.Effect<void> =>
   Exit.isSuccess(exit) || Cause.hasInterruptsOnly(exit.cause) || isAddressOrNameInUse(Cause.squash(exit.cause))
     ? reset(home)

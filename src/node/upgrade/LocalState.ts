@@ -7,7 +7,8 @@ import * as CrashLoop from "./CrashLoop.ts"
 
 type Home = Pick<LaunchInfo.Home, "dataDir" | "installed">
 
-/** Makes `node` the one to restart, with the release it replaces as its fallback. */
+/** Records `node` as the release to run after a restart. If it replaces an older release, that release is recorded
+ * as the fallback. */
 export const takeOver = Effect.fnUntraced(function*(home: Home, node: ActiveRelease.ActiveRelease) {
   const before = yield* Effect.promise(() => ActiveRelease.read(home.dataDir))
   const previous = before?.version === node.version ? before.fallback : before ?? home.installed
@@ -18,8 +19,9 @@ export const takeOver = Effect.fnUntraced(function*(home: Home, node: ActiveRele
   yield* Effect.promise(() => ActiveRelease.write(home.dataDir, { ...node, ...fallback }))
 })
 
-/** Confirms `node` after an upgrade has ended: a rollback may have stopped a replacement that had already taken over. Once the upgrade is
- * final, also drops the fallback and the idle copy of the data. Returns false while the other node on this machine is still running. */
+/** Records `node` as the active release after an upgrade has ended. This is needed because a rollback may have
+ * stopped a replacement node that had already recorded itself as active. If the upgrade is final, this also removes
+ * the fallback and the unused copy of the data. Returns false if the other node on this machine is still running. */
 export const settle = (
   { dataDir: root }: Home,
   node: ActiveRelease.ActiveRelease,

@@ -1,4 +1,4 @@
-/** Wires up upgrades for a node that owns its process: the release source, the driver and `LocalNode`. */
+/** Sets up the release source, the upgrade driver and `LocalNode` for a node that runs in a dedicated process. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
@@ -41,7 +41,7 @@ export interface Process {
   readonly program: Program
   readonly home: LaunchInfo.Home
   readonly launched: LaunchInfo.LaunchInfo | undefined
-  /** The version that this node fell back from. */
+  /** The version that kept crashing, if this node has fallen back to an earlier release. */
   readonly crashed: string | undefined
   /** Whether a supervisor or terminal would notice this process exiting. If so, the node must be replaced in place. */
   readonly isWatched: boolean
@@ -58,7 +58,8 @@ export interface RunningNode {
   readonly member: Membership["Service"]
   readonly security: Pick<Security, "keyring">
   readonly logStore: Pick<LogStore["Service"], "since">
-  /** Saves the member list now. Upgrades change addresses, so a reboot cannot rely on the seeds or on an older list. */
+  /** Saves the member list immediately. An upgrade changes members' addresses, so after a reboot the seeds and any
+   * older list may be out of date. */
   readonly saveMembers: Effect.Effect<void>
   readonly askToLeave: Effect.Effect<void>
 }
@@ -76,8 +77,8 @@ const isReady = (address: Address): Effect.Effect<boolean> =>
     Effect.map((status) => status === 200)
   )
 
-/** Stops a node that has been replaced. It gives up its socket early only if a local replacement shares it.
- * Otherwise clients keep connecting until they discover the new node. */
+/** Stops a node that has been replaced. The node stops accepting connections early only if a replacement on this
+ * machine shares its socket. Otherwise, it must keep accepting them while clients discover the new node. */
 export const leave = (
   { askToLeave, gateway }: Pick<RunningNode, "askToLeave"> & {
     readonly gateway: Pick<Gateway.Gateway, "yieldAddress">
@@ -90,7 +91,7 @@ export const leave = (
     return external?.end === undefined ? askToLeave : Effect.catch(external.end, () => askToLeave)
   })
 
-/** Explains why a replacement node has met no other member, using the last error logged for a seed. */
+/** Explains why a replacement node has not reached any other member, using the last error logged for a seed. */
 const joinFailure = ({ logStore, member }: RunningNode): Effect.Effect<string | undefined> =>
   Effect.map(member.members, (members) => {
     if (members.filter(({ status }) => status === "alive").length > 1) return undefined
@@ -142,7 +143,7 @@ const makeLocalNode = (
   })
 }
 
-/** Long enough for a node to hand over its code, linger and finish its calls. */
+/** Allows enough time for a node to hand over its function code, keep serving for `lingerMs`, and finish its calls. */
 const stopTimeoutMs = ({ lingerMs = defaultLingerMs }: NodeConfig): number =>
   maxHandoverMs + lingerMs + Manifest.longestCallMs + 60_000
 

@@ -1,7 +1,7 @@
-/** Restarts a node with the name, data directory and release that its last upgrade left it with.
+/** Restarts a node with the name, data directory and release that were recorded by its last upgrade.
  *
- * This keeps the original `shoal up` command line working. If the active release is newer than the installed one,
- * it replaces this process. */
+ * This keeps the original `shoal up` command line working. If the active release is newer than the installed
+ * release, this process re-executes itself as the active release. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -18,12 +18,14 @@ import * as LaunchInfo from "../../upgrade/drivers/LaunchInfo.ts"
 import * as Reexec from "../../upgrade/drivers/Reexec.ts"
 import * as CrashLoop from "./CrashLoop.ts"
 
-/** Passes the installed release to the one that takes over, and prevents a re-exec loop. */
+/** This environment variable tells the re-executed process which release is installed. It also prevents a re-exec
+ * loop. */
 const variable = "SHOAL_RESUMED"
 
 const decode = Schema.decodeUnknownOption(Schema.fromJsonString(LaunchInfo.Home.fields.installed))
 
-/** The installed program counts starts, so that a release that cannot even load is caught. 0.2.0 does not, and omits this field. */
+/** `counted` means that the installed release has already counted this start, which detects a new release that fails
+ * even to load. Release 0.2.0 does not count starts, and omits the field. */
 const decodeCounted = Schema.decodeUnknownOption(
   Schema.fromJsonString(Schema.Struct({ counted: Schema.Literal(true) }))
 )
@@ -77,14 +79,14 @@ export interface Resumed<C> {
   readonly config: C
   readonly home: LaunchInfo.Home
   readonly launch?: string | undefined
-  /** The version that this node fell back from. */
+  /** The version that kept crashing, if this node has fallen back to an earlier release. */
   readonly crashed?: string | undefined
-  /** Must be forked once the node is ready. */
+  /** The caller must fork this effect once the node is ready. */
   readonly onReady?: Effect.Effect<void>
 }
 
-/** Returns the settings to run with, or never returns if another release takes over the process. The scope must close with the node's
- * exit. */
+/** Returns the settings to run the node with. Never returns if another release takes over the process. The caller
+ * must close the scope with the node's `Exit`, so that a crash can be distinguished from a clean shutdown. */
 export const resume = Effect.fnUntraced(function*<C extends NodeConfig>(
   config: C,
   started: Invocation
