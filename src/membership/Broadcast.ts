@@ -44,7 +44,7 @@ export class SlowReader extends Schema.TaggedError<SlowReader>()("SlowReader", {
   waiting: Schema.Finite
 }) {
   override get message(): string {
-    return `a reader of "${this.name}" messages fell behind by ${this.waiting}; read faster or raise ReaderCapacity (${this._tag})`
+    return `a reader of "${this.name}" fell behind by ${this.waiting} messages; read faster or raise ReaderCapacity (${this._tag})`
   }
 }
 
@@ -119,7 +119,7 @@ export const define = <A, I>(options: Options<A, I>): Broadcast<A> => {
   const { invalidates, key, name, schema, urgent = false } = options
   const size = utf8.encode(name).length
   if (size === 0 || size > nameBytes) {
-    throw new Error(`a message name must be 1 to ${nameBytes} bytes long, but "${name.slice(0, 20)}" is ${size}`)
+    throw new Error(`a message name must be 1 to ${nameBytes} bytes long, but "${name.slice(0, 20)}" is ${size} bytes`)
   }
   const json = Schema.fromJsonString(Schema.toCodecJson(schema))
   const encode = Schema.encodeEffect(json)

@@ -52,12 +52,12 @@ const detectBadEncoding = (bytes: Uint8Array): string | undefined => {
   }
   const inner = String.fromCharCode(...bytes).trim()
   if (/^[0-9a-f]{32,}$/i.test(inner) || /^[\w+/-]{22,}={0,2}$/.test(inner) && lengths.has(decode(inner)?.length ?? 0)) {
-    return `this key was encoded twice: ${remedy}`
+    return `this key was encoded twice; ${remedy}`
   }
   return undefined
 }
 
-const remedy = "create one with `shoal key generate`"
+const remedy = "create a new key with `shoal key generate`"
 
 /** Returns a warning if a key has a valid length but appears to be incorrectly encoded. */
 export const checkEncoding = (secret: Secret): string | undefined => detectBadEncoding(Redacted.value(secret))

@@ -86,7 +86,7 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
 }) {
   override get message(): string {
     if (this.maxKeys !== undefined) {
-      return `the cluster already has ${this.maxKeys} item keys, and keeps them until all members stop; reuse a key`
+      return `the cluster already has ${this.maxKeys} item keys, which is the limit, and keys cannot be removed; reuse a key`
     }
     return `the ${this.what} is ${this.bytes} bytes, but the limit is ${this.limit}`
   }

@@ -105,7 +105,7 @@ export const datagrams = Metric.counter("shoal_datagrams_total", {
   incremental: true
 })
 export const datagramBytes = Metric.counter("shoal_datagram_bytes_total", {
-  description: "Bytes of gossip datagrams, by direction",
+  description: "Total size of gossip datagrams in bytes, by direction",
   incremental: true
 })
 export const datagramsDropped = Metric.counter("shoal_datagrams_dropped_total", {

@@ -16,7 +16,7 @@ const read = (file: string): Promise<Uint8Array | undefined> => Fs.readFile(file
 export const findIncompatibility = async (root: string): Promise<string | undefined> => {
   const text = new TextDecoder().decode(await read(Path.join(root, "version"))).trim()
   if (text !== "" && text !== String(current)) {
-    return describeNewerFormat(`its version is ${text.slice(0, 20)}, this release reads ${current}`)
+    return describeNewerFormat(`its version is ${text.slice(0, 20)}, but this release reads only version ${current}`)
   }
   for (const folder of sampledDirectories) {
     const [first] = await Fs.readdir(Path.join(root, folder)).catch(() => [])

@@ -8,7 +8,7 @@ const algorithms = { 16: "aes-128-gcm", 24: "aes-192-gcm", 32: "aes-256-gcm" } a
 
 const algorithmOf = (bytes: number): (typeof algorithms)[keyof typeof algorithms] => {
   if (bytes === 16 || bytes === 24 || bytes === 32) return algorithms[bytes]
-  throw new RangeError("a key must have 16, 24 or 32 bytes")
+  throw new RangeError("a key must be 16, 24 or 32 bytes long")
 }
 
 const options = { authTagLength: tagBytes }

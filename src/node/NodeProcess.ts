@@ -120,7 +120,7 @@ const releaseFlagConflict = ({ release }: NodeConfig) =>
   new Node.NodeError({
     reason: "configuration",
     message:
-      `--release ${release}: cannot be combined with --releases, which must advertise the Shoal version; use a tag instead`
+      `--release ${release}: cannot be combined with --releases, which sets the release to the Shoal version; use a tag instead`
   })
 
 const isWatched = (): boolean =>

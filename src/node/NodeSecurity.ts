@@ -32,7 +32,7 @@ export class TokenFileError extends Schema.TaggedError<TokenFileError>()("TokenF
   detail: Schema.String
 }) {
   override get message(): string {
-    return `cannot use the admin token file ${this.file}: ${this.detail}; the node creates a new one if it is missing`
+    return `cannot use the admin token file ${this.file}: ${this.detail}; fix the file, or delete it so that the node creates a new token`
   }
 }
 

@@ -26,7 +26,7 @@ export class NoPeer extends Schema.TaggedError<NoPeer>()("NoPeer", {
       ? "no services"
       : this.announced.map((name) => `"${name}"`).join(", ")
     return `no member serves "${this.service}"; members announce ${others}; the call was not sent. `
-      + "Start a member with PeerRpc.layerServer for it, or check the name"
+      + "Start a member with PeerRpc.layerServer for this service, or check the service name"
   }
 }
 
@@ -41,8 +41,8 @@ export class PeerLost extends Schema.TaggedError<PeerLost>()("PeerLost", {
 }) {
   override get message(): string {
     if (this.midStream === true) {
-      return `"${this.member}" was lost while streaming "${this.procedure}" of "${this.service}". A stream is not retried after its `
-        + "first element: call it again, and resume from the last element you received"
+      return `lost the connection to "${this.member}" while streaming "${this.procedure}" of "${this.service}". `
+        + "A stream is not retried after its first element; call the procedure again, and resume from the last element you received"
     }
     return `lost the connection to "${this.member}" during "${this.procedure}" of "${this.service}"; the call may have run. `
       + "Annotate the procedure with PeerRpc.Idempotent if it is safe to retry"
@@ -61,7 +61,7 @@ export class OtherSchema extends Schema.TaggedError<OtherSchema>()("OtherSchema"
 }) {
   override get message(): string {
     return `"${this.member}" runs another version of "${this.service}": ${mismatches[this.reason]} "${this.procedure}" `
-      + `(${this.detail}). Run the same release on both, and make new fields optional`
+      + `(${this.detail}). Run the same release on both members, and make new fields optional`
   }
 }
 
@@ -81,7 +81,8 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   bytes: Schema.Finite
 }) {
   override get message(): string {
-    return `the ${this.what} of "${this.procedure}" in service "${this.service}" is ${this.bytes} bytes, but the limit is 16 MiB; `
+    const what = this.what === "answer" ? "response to" : "payload of"
+    return `the ${what} "${this.procedure}" in service "${this.service}" is ${this.bytes} bytes, but the limit is 16 MiB; `
       + "split it up or use a stream"
   }
 }

@@ -104,7 +104,7 @@ describe("A PeerRpc server", () => {
       yield* b.kill
       assert.match(
         (yield* a.run(Effect.flip(Fiber.join(watch)))).message,
-        /lost while streaming "Watch".*call it again/
+        /lost the connection to .* while streaming "Watch".*call the procedure again/
       )
     }))
 })
