@@ -34,15 +34,15 @@ const compareMoves = (a: Move, b: Move): number =>
 const isDuplicate = (a: Move, b: Move): boolean =>
   isTimed(a.stamp) ? isSameWrite(a.stamp, b.stamp) : compareMoves(a, b) === 0
 
-/** Merges two histories, keeping the newest `maxHistory` moves after `removed`. */
+/** Merges two histories. Keeps the newest `maxHistory` moves whose stamps are higher than `removed`. */
 export const merge = (a: History, b: History, removed: Stamp | undefined): History => {
   const all = [...a, ...b].filter((move) => removed === undefined || compareStamps(move.stamp, removed) > 0)
   return all.sort(compareMoves).filter((move, i) => i === 0 || !isDuplicate(all[i - 1] ?? move, move))
     .slice(0, maxHistory)
 }
 
-/** Returns the rollback stack, with the current version last. Returning to an earlier version pops the versions
- * after it. */
+/** Returns the versions that successive rollbacks would visit, as a stack with the current version last. When an
+ * alias moves back to an earlier version, the versions above that version are popped. */
 export const rollbackStack = (history: History): ReadonlyArray<string> => {
   const versions: Array<string> = []
   for (const { version } of history.toReversed()) {

@@ -26,20 +26,22 @@ import type { RecordStore } from "./RecordStore.ts"
 /** Maximum time between sync rounds. Jitter shortens it by up to half. */
 const intervalMs = 2000
 const callTimeout = "1 second"
-/** Applies per bucket, so a large catalog can take longer to sync in total. */
+/** The timeout for pulling one bucket of records. Syncing a whole catalog may take longer. */
 const bucketTimeout = "5 seconds"
 const arrivalPoll = "1 millis"
 const initialSyncRetry = "50 millis"
 /** How long a joining node waits for a peer before it reports ready anyway. */
 const initialSyncTimeout = "10 seconds"
-/** Disks that must store a change before it is acknowledged. Smaller clusters use every node. */
+/** The number of nodes that must store a change on disk before it is acknowledged. In a smaller cluster, every node
+ * must store it. */
 export const copies = 3
 const maxConcurrency = 16
 
 export interface AntiEntropy {
-  /** Pulls missing records from a member and returns its number of prepared changes. */
+  /** Pulls missing records from a member. Returns the number of changes that the member has prepared but not
+   * committed. */
   readonly pull: (id: string) => Effect.Effect<number, CatalogPeers.Unreachable>
-  /** Syncs with the outgoing master during a handover. `mark` is its digest after it stopped accepting writes. */
+  /** Syncs with the outgoing master during a handover. `mark` is that master's catalog digest after its last write. */
   readonly load: (from: Run, mark: string | undefined) => Effect.Effect<void, CatalogPeers.Unreachable>
   /** Records a member's response to this node's reign announcement. */
   readonly heard: (from: Run, reign: Reign.Reign, heard: AnnounceOutcome) => Effect.Effect<void>
@@ -90,7 +92,8 @@ const pullBucket = Effect.fnUntraced(function*({ ledger, peers }: Dependencies, 
   )
 })
 
-/** Pulls a member's records and returns its number of prepared changes. */
+/** Pulls missing records from a member. Returns the number of changes that the member has prepared but not
+ * committed. */
 const pull = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
   const { cluster, ledger, peers } = parts
   const { prepared, same } = yield* peers.call(
@@ -114,8 +117,8 @@ const pull = Effect.fnUntraced(function*(parts: Dependencies, id: string) {
   return prepared
 })
 
-/** Whether the current master started this write and will finish it. Two reigns can share an epoch, so the ID must
- * match too. */
+/** Whether the current master started this write and will finish it. Two reigns can share an epoch, so the master's
+ * ID is compared too. */
 const isInFlight = (stamp: Aliases.Stamp, reign: Reign.Reign): boolean =>
   stamp.epoch === reign.epoch && stamp.master === reign.id
 
@@ -163,12 +166,13 @@ const spread = Effect.fnUntraced(function*(parts: Dependencies, records: Readonl
       (batch) =>
         parts.peers.call({ id, within: callTimeout }, (client) => client.CatalogPush({ reign, records: batch }))
     ).pipe(Effect.ignore)
-  // The master that was reported lost may still be alive.
+  // A master that was reported lost may still be alive, so push the records to it as well.
   if (view.lost !== undefined && view.lost !== view.self) yield* Effect.forkIn(push(view.lost), parts.scope)
   yield* Effect.forEach(CatalogPeers.others(view), push, { concurrency: maxConcurrency, discard: true })
 })
 
-/** Sends changes left over from earlier reigns to the current master, which resolves them. */
+/** Sends changes that were prepared under earlier masters to the current master, which commits them unless they were
+ * aborted. */
 const forwardPrepared = Effect.fnUntraced(function*(parts: Dependencies) {
   const { ledger, peers } = parts
   const { reign, self } = yield* peers.view
@@ -182,7 +186,7 @@ const forwardPrepared = Effect.fnUntraced(function*(parts: Dependencies) {
   }
 })
 
-/** Fetches this node's share of the bundles, and deletes those that no version needs. */
+/** Fetches the bundles that this node should store, and deletes the bundles that no version needs. */
 const collect = Effect.fnUntraced(function*({ bundles, ledger, repair }: Dependencies) {
   yield* repair.maintain
   const needed = CatalogState.bundles(ledger.state)
@@ -257,8 +261,9 @@ export const make = (parts: Dependencies): AntiEntropy => {
   const isDue = Latch.makeUnsafe(false)
   const pause = Effect.flatMap(Random.nextIntBetween(intervalMs / 2, intervalMs), Effect.sleep)
   let met = false
-  /** On startup and on each new reign, the master pulls from all members and they pull from the master. Pulls that
-   * are only a precaution are delayed so that queued writes go first. */
+  /** On startup and whenever the reign changes, the master pulls records from all members, and each member pulls
+   * from the master. If this node is probably up to date already, it delays the pull so that queued writes run
+   * first. */
   const followReigns = cluster.views.pipe(
     Stream.changesWith((a, b) => Reign.equals(a.reign, b.reign) && a.role === b.role),
     Stream.switchMap(({ reign, role }) => {
@@ -289,7 +294,8 @@ export const make = (parts: Dependencies): AntiEntropy => {
   })
   const readyOnTimeout = Effect.gen(function*() {
     yield* Effect.sleep(initialSyncTimeout)
-    // A new node that can see its cluster must not pass for a replacement before it has the data.
+    // A new node that has peers stays unready until it has their data. Otherwise an operator might remove an old node
+    // too early.
     while (!compared && parts.repair.isNew && CatalogPeers.others(yield* peers.view).length > 0) yield* pause
     if (compared) return
     yield* Effect.logWarning("no other member responded; serving functions from the local catalog")

@@ -1,7 +1,8 @@
 /** Manages the files that are deployed along with a function's code.
  *
- * Assets are uploaded in parts, and each part must be on min(N, 3) disks before the deploy. A node extracts them
- * when it starts the first instance and removes them when the function is idle. Invariants: R4. */
+ * Assets are uploaded in parts, and each part must be on min(N, 3) disks before the deploy. A node extracts a
+ * function's assets when it starts the first instance, and deletes the extracted files once the function is idle.
+ * Invariants: R4. */
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -25,12 +26,13 @@ import type { RecordStore } from "./RecordStore.ts"
 const keepTimeout = "15 seconds"
 const keepOneTimeout = "5 seconds"
 const maxConcurrency = 4
-/** Maximum unreferenced parts per node. These belong to unfinished or abandoned deploys. */
+/** The maximum number of parts that a node stores for unfinished or abandoned deploys. */
 const maxWaiting = 512
 /** How long unused assets stay extracted. */
 const idleMs = 10 * 60_000
 const sweepMs = 60_000
-/** Maximum bytes of extracted assets per node. Reaching it evicts all unused directories. */
+/** The maximum total size of the extracted assets on a node. At this limit, all unused asset directories are
+ * deleted. */
 const maxExtractedBytes = 8 * 1024 * 1024 * 1024
 
 /** Some nodes run 0.1.0, which does not support assets. Nothing was changed. Retry after upgrading those nodes. */
@@ -52,8 +54,8 @@ export interface Assets {
   readonly keep: (digests: ReadonlyArray<string>, holder: string) => Effect.Effect<void, NoCopy>
   /** Extracts a bundle's assets and returns the entry point, or undefined if the bundle has no assets. */
   readonly open: (bundle: string) => Effect.Effect<string | undefined, NoCopy>
-  /** Discards extracted assets that were modified, so that the next start extracts them again. Returns whether it
-   * did. */
+  /** Deletes a bundle's extracted assets if they were modified, so that the next cold start extracts them again.
+   * Returns true if they were deleted. */
   readonly repair: (bundle: string) => Effect.Effect<boolean, NoCopy>
   /** Periodically removes unused asset directories. */
   readonly run: Effect.Effect<never>
@@ -80,7 +82,7 @@ const checkSupported = ({ peers }: Dependencies): Effect.Effect<void, OldNodes> 
     return nodes.length === 0 ? Effect.void : Effect.fail(new OldNodes({ nodes }))
   })
 
-/** Copies parts to peers, in rank order, until enough disks have them. */
+/** Copies parts to peers, starting with the master and replicas, until enough nodes have stored them. */
 const replicate = Effect.fnUntraced(function*({ peers }: Dependencies, name: string, digests: ReadonlyArray<string>) {
   const view = yield* peers.view
   const others = CatalogPeers.others(view)

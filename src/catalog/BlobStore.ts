@@ -1,7 +1,7 @@
 /** A directory of files addressed by SHA-256. Missing or corrupt files are fetched from peers.
  *
- * When the disk is full, files go to a temporary overflow store. They can still be run and served to peers, but do
- * not count as durable copies. */
+ * When the disk is full, new files are written to a temporary overflow store. Files in that store can be run and
+ * served to peers, but do not count as durable copies. */
 import * as Cache from "effect/Cache"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -25,7 +25,7 @@ const graceMs = 10 * 60_000
 /** How long a verified file is trusted without being hashed again. */
 const freshMs = 60_000
 const fetchTimeout = "10 seconds"
-/** Maximum peers to try for one file. */
+/** The maximum number of peers to ask for one file. */
 const maxPeers = 8
 
 /** Number of files to verify between pauses. */
@@ -62,7 +62,7 @@ const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {
   return yield* new NoCopy({ detail: `${id} sent a corrupt bundle` })
 })
 
-/** Tries peers in turn, starting with `holder`. */
+/** Requests a file from one peer after another, starting with `holder`. */
 const fetch = Effect.fnUntraced(function*(digest: string, holder: string | undefined) {
   const peers = yield* CatalogPeers.CatalogPeers
   const view = yield* peers.view
@@ -140,7 +140,7 @@ export class BlobStore {
     return lock === undefined ? effect : Effect.uninterruptible(lock.withPermit(effect))
   }
 
-  /** Whether the file is on the disk, where it counts as a copy. */
+  /** Whether this node has a durable copy of the file. Files in the overflow store are not durable. */
   holds(digest: string): boolean {
     return this.verifiedAt.has(digest) && !this.overflowSizes.has(digest)
   }
@@ -339,8 +339,8 @@ export class BlobStore {
 /** A blob store that fetches missing files from peers. */
 export interface FetchingStore {
   readonly blobs: BlobStore
-  /** Fetches the file if it is missing. Passing `holder` tries that node first and also requires a verified, durable
-   * copy. */
+  /** Fetches the file if it is missing. If `holder` is given, that node is asked first, and the call succeeds only
+   * once the local copy is verified and on disk. */
   readonly ensure: (digest: string, holder?: string) => Effect.Effect<void, NoCopy>
 }
 

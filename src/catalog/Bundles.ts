@@ -1,7 +1,8 @@
 /** Stores function bundles in `bundles/SHA256` and their asset parts in `files/SHA256`.
  *
- * A bundle is present only when all its parts are. Files are verified before first use, before they count as a
- * copy, and after a function fails to start. Invariants: R4 (a bundle is stored before its version). */
+ * A node is considered to have a bundle only if it also has all the bundle's asset parts. Checksums are verified
+ * before a file is first used, before a copy is acknowledged, and after a function fails to start. Invariants: R4
+ * (a bundle is stored before the version that references it). */
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -25,8 +26,8 @@ export interface Bundles {
   readonly put: (bytes: Uint8Array) => Effect.Effect<string, StoreError>
   /** Streams a bundle or asset part in chunks for a peer. */
   readonly pieces: (digest: string) => Stream.Stream<Uint8Array, NoCopy>
-  /** Fetches the bundle if it is missing. Passing `holder` tries that node first and also requires a verified,
-   * durable copy. */
+  /** Fetches the bundle if it is missing. If `holder` is given, that node is asked first, and the call succeeds only
+   * once the local copy is verified and on disk. */
   readonly ensure: (digest: string, holder?: string) => Effect.Effect<void, NoCopy>
   /** Verifies a bundle and refetches any corrupt or missing files. Returns whether a repair was needed. */
   readonly repair: (digest: string) => Effect.Effect<boolean, NoCopy>

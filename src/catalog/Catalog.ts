@@ -43,7 +43,7 @@ export interface Deployment {
   readonly bundle: Uint8Array
   readonly env?: Readonly<Record<string, string>> | undefined
   readonly limits?: Manifest.PartialLimits | undefined
-  /** The alias to point to the new version. Defaults to `live`. */
+  /** The alias that will point to the new version. Defaults to `live`. */
   readonly alias?: string | undefined
 }
 
@@ -66,9 +66,10 @@ export class Catalog extends Context.Service<Catalog, {
   readonly point: (options: {
     readonly manifest: Manifest.Manifest
     readonly alias?: string | undefined
-    /** Makes the move conditional: it fails with `Invalid` unless this is the stamp of the alias's current move. */
+    /** The expected stamp of the alias's latest move. If the alias has moved since, the call fails with `Invalid`. */
     readonly over?: Aliases.Stamp
-    /** @internal Ranks the move at this stamp sequence instead of the current time. */
+    /** Backdates the move to this sequence number, so that writes with a higher sequence number take precedence.
+     * @internal */
     readonly asOf?: number
   }) => Effect.Effect<Manifest.Manifest, Invalid | NotDurable | NoMaster>
   /** Waits up to 2 seconds for every gateway to apply this node's records for `name`. Returns the nodes that did not
@@ -93,7 +94,8 @@ export class Catalog extends Context.Service<Catalog, {
   ) => Effect.Effect<A, E | NotDurable | NoMaster>
   /** Removes a function with all its versions. */
   readonly remove: (name: string) => Effect.Effect<void, NotFound | NotDurable | NoMaster>
-  /** Erases an unused version, given at least its first six digits, from every node. Returns the full version. */
+  /** Erases an unused version from every node. `version` is a prefix of at least six hex digits. Returns the full
+   * version ID. */
   readonly erase: (
     target: { readonly name: string; readonly version: string }
   ) => Effect.Effect<string, NotFound | NotErased | FeatureUnavailable | Invalid | NotDurable | NoMaster>
@@ -120,11 +122,14 @@ export class Catalog extends Context.Service<Catalog, {
   /** Verifies a bundle after a failed start and restores corrupt or missing files. Returns whether a repair was
    * needed. */
   readonly repairBundle: (digest: string) => Effect.Effect<boolean, NoCopy>
-  /** @internal The result of the latest count of copies; undefined before the first. */
+  /** The latest replication report, or undefined if this node has not produced a report yet.
+   * @internal */
   readonly redundancy: Effect.Effect<Redundancy | undefined>
-  /** @internal Counts the copies now. */
+  /** Counts the copies of each bundle and returns an up-to-date replication report.
+   * @internal */
   readonly inspect: Effect.Effect<Redundancy>
-  /** @internal Copies everything that would be under-replicated without this node to the nodes that stay. */
+  /** Prepares this node to leave by sending the remaining nodes any data that would otherwise have too few copies.
+   * @internal */
   readonly handOver: Effect.Effect<void>
   /** Returns the asset parts that still need to be uploaded. */
   readonly missingParts: Assets["missing"]
@@ -140,7 +145,7 @@ const lookupTimeout = "1 second"
 /** How long a node has to confirm a change. */
 const followTimeout = "2 seconds"
 const pollInterval = "50 millis"
-/** Nodes to query for an unknown function: the master and two others. */
+/** The number of nodes to ask about an unknown function: the master and two others. */
 const lookupFanout = 3
 /** How long a failed lookup is cached. */
 const negativeCacheTtl = "1 second"
@@ -346,7 +351,8 @@ const update = Effect.fnUntraced(function*<A, E>(
   return yield* new NotDurable({ name, copies: 0, needed: 1, detail: "too many concurrent updates; try again" })
 })
 
-/** Fills in the defaults. Older nodes would drop the optional limits, so those are stored only once all nodes know them. */
+/** Fills in the default limits. The optional limits are stored only once every node supports them, because older
+ * nodes would drop them. */
 const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["limits"]) {
   const { minInstances = 0, ...limits } = Manifest.withDefaults(given)
   const gate = checkFeature({ view: yield* node.peers.view, state: node.ledger.state }, FeatureLevel.v1, "minInstances")

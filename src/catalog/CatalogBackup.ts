@@ -1,7 +1,8 @@
 /** The catalog operations behind backup and restore.
  *
- * A restore first copies a function's bundles to min(N, 3) disks. The master then writes all its versions and aliases as one change,
- * so callers never see an intermediate version and a failure changes nothing. Invariants: R4. */
+ * A restore first copies a function's bundles to min(N, 3) disks. The master then writes all the function's
+ * versions and aliases as one change, so callers never see an intermediate version and a failure changes nothing.
+ * Invariants: R4. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -30,7 +31,8 @@ export interface RestoreOptions {
 }
 
 export interface CatalogBackup {
-  /** Completes once this node has every write that the master has acknowledged. A node that has not reached its seeds is its own master. */
+  /** Waits until this node has every write that the master has acknowledged. `hasJoined` is false if the node has
+   * not reached its seeds, in which case it acts as its own master and its catalog may be incomplete. */
   readonly catchUp: Effect.Effect<{ readonly hasJoined: boolean }, NoMaster>
   /** Reads a bundle or an asset part from any node that has it, without storing a copy here. */
   readonly read: (digest: string) => Effect.Effect<Option.Option<Uint8Array>>
@@ -39,7 +41,8 @@ export interface CatalogBackup {
     digest: string,
     bytes: Uint8Array
   ) => Effect.Effect<void, Invalid | NotDurable | FeatureUnavailable>
-  /** Predicts a restore's outcome and lists the bundles to upload. Also postpones the garbage collection of those already here. */
+  /** Predicts the outcome of a restore and lists the bundles to upload. Also postpones garbage collection of the
+   * required bundles that this node already has. */
   readonly preview: (options: RestoreOptions) => Effect.Effect<
     { readonly outcome: Snapshot.Outcome; readonly missing: ReadonlyArray<string> },
     NoMaster | FeatureUnavailable
@@ -61,7 +64,8 @@ const bundlesOf = (versions: ReadonlyArray<Manifest.Manifest>): ReadonlyArray<st
   ...new Set(versions.map(({ bundle }) => bundle))
 ]
 
-/** A restore itself needs no new stored format, so only running nodes have to support it. */
+/** Checks that every running node supports restores. Dead nodes are ignored, because a restore does not change the
+ * storage format. */
 const checkSupport = Effect.fnUntraced(function*({ peers }: Node) {
   const running = (yield* peers.view).members.filter(({ status }) => status !== "dead")
   const nodes = FeatureLevel.lagging(running, FeatureLevel.v1)
@@ -94,7 +98,8 @@ const read = Effect.fnUntraced(function*({ bundles, peers }: Node, digest: strin
   return bytes
 })
 
-/** Copies a bundle ahead of the write, whose deadline is too short to transfer a function's whole history. */
+/** Replicates a bundle before the catalog write, because that write would time out if it had to transfer the bundles
+ * of every version. */
 const distribute = Effect.fnUntraced(function*({ bundles, peers }: Node, digest: string) {
   const view = yield* peers.view
   const others = CatalogPeers.others(view)
@@ -139,7 +144,7 @@ const preview = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
   yield* checkSupport(node)
   yield* catchUp(node, cluster)
   const { outcome, write } = yield* planAt(node, options)
-  // Bundles that the cluster already refers to count too, so that a restore replaces lost code.
+  // Also check the bundles that the catalog already references, so that a restore can replace lost bundles.
   const referenced = options.snapshot.versions.filter(({ bundle }) => CatalogState.bundles(ledger.state).has(bundle))
   const wanted = bundlesOf([...write?.versions ?? [], ...referenced])
   const view = yield* peers.view
@@ -156,10 +161,11 @@ const preview = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
   return { outcome, missing }
 })
 
-/** Ends a commit that has nothing to write. */
+/** Cancels a commit when there is nothing to write. */
 class Skipped extends Schema.TaggedError<Skipped>()("Skipped", {}) {}
 
-/** Runs on the master. The plan is made inside the commit, so a concurrent deploy is never overwritten by accident. */
+/** Writes a restored function on the master. The restore is planned while other writes are blocked, so it cannot
+ * accidentally overwrite a concurrent deploy. */
 export const commit = Effect.fnUntraced(function*(node: Node, options: RestoreOptions & { readonly holder: string }) {
   const { bundles, peers, writer } = node
   const { holder, snapshot: { name } } = options
@@ -202,7 +208,7 @@ const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
   }
   const { write } = yield* planAt(node, options)
   yield* Effect.forEach(bundlesOf(write?.versions ?? []), (digest) => distribute(node, digest))
-  // Only the live version has to suit this platform: an old one with other native add-ons must not block the restore.
+  // Check only the live version. An old version with native add-ons for another platform must not block the restore.
   const live = write?.versions.find(({ version }) => version === Snapshot.target(write, Manifest.live))
   const code = live === undefined ? Option.none() : yield* read(node, live.bundle)
   if (Option.isSome(code)) yield* assets.admit(name, code.value)

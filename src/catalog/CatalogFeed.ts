@@ -22,7 +22,7 @@ interface Waiter {
 }
 
 interface Reader {
-  /** The rest of the initial snapshot. */
+  /** The names of the functions in the initial snapshot that have not been sent yet. */
   readonly first: Iterator<string>
   isWhole: boolean
   /** Functions that have changed since they were last sent. */

@@ -1,8 +1,8 @@
 /** Handles catalog RPCs from other nodes.
  *
- * A prepare checks the sender's reign both before and after the disk write, because a new master may take over in
- * between. Invariants: R1 (lower reigns are rejected), R4 (a successful prepare means that the bundle and the
- * change are on disk). */
+ * The `CatalogPrepare` handler checks the sender's reign both before and after the disk write, because a new master
+ * may take over in between. Invariants: R1 (requests from outdated reigns are rejected), R4 (a prepare request
+ * succeeds only once the bundle and the change are on disk). */
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -30,7 +30,7 @@ const admit = Effect.fnUntraced(function*(reign: Reign.Reign): Effect.fn.Return<
   yield* cluster.admit(reign)
 })
 
-/** Fails unless this node is still the master in the epoch that the caller addressed. */
+/** Fails unless this node is the master and its epoch matches the epoch in the request, if there is one. */
 const checkMaster = (cluster: ClusterManager["Service"], epoch: number | undefined): Effect.Effect<void, NotMaster> =>
   Effect.flatMap(
     cluster.mastership,
@@ -73,7 +73,8 @@ const adopt = Effect.fnUntraced(function*({ digest, holder }: { readonly holder:
     yield* Effect.mapError(sync.pull(holder), ({ detail }) => new NoCopy({ detail }))
     yield* ledger.flush
   } else yield* bundles.ensure(digest, holder)
-  // Checked last, so that this node's own handover includes every copy that it has acknowledged.
+  // Check after storing the copy. If this node began leaving during the transfer, its own handover may have missed the
+  // copy.
   if (departure.isLeaving()) return yield* new NoCopy({ detail: "the target node is also leaving" })
 })
 
@@ -102,7 +103,8 @@ const diffRecords = (
   })
 }
 
-/** Versions or values per message. A version has up to 16 KiB of environment variables, and a value is up to 32 KiB. */
+/** The maximum number of versions or values per message. Each version can carry 16 KiB of environment variables, and
+ * each value 32 KiB of text. */
 const perMessage = 64
 
 /** Groups records into messages. An oversized record gets its own message. */

@@ -72,7 +72,8 @@ const open = Effect.gen(function*() {
     close: Effect.map(writer.idle, () => CatalogState.digest(ledger.state)),
     load: ({ from, mark }) => sync.load(from, mark)
   })
-  // The backlog can be large, and other nodes already store those records, so the flush may be cut short.
+  // Flushing a large backlog could delay shutdown. Stopping early is safe because other nodes already store these
+  // records.
   yield* Effect.addFinalizer(() => Effect.timeoutOption(Effect.interruptible(ledger.flush), finalFlushTimeout))
   yield* Effect.forkScoped(sync.run)
   yield* Effect.forkScoped(assets.run)

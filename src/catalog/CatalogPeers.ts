@@ -15,13 +15,14 @@ import * as Peers from "../peers/Peers.ts"
 import * as Member from "../swim/Member.ts"
 import { CatalogRpc } from "./CatalogRpc.ts"
 
-/** A peer was unknown, unreachable or too slow. It may have processed the request. Merges are safe to retry. */
+/** A peer was unknown, unreachable or too slow. The peer may still have processed the request. Requests that only
+ * merge records are safe to retry. */
 export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable", {
   id: Schema.String,
   detail: Schema.String
 }) {}
 
-/** Whether the node responded that its release does not know the request. */
+/** Whether the request failed because the peer's release does not support this RPC. */
 export const isUnsupported = ({ detail }: Unreachable): boolean => detail.includes("Unknown request tag")
 
 export type Client = Peers.Client<RpcGroup.Rpcs<typeof CatalogRpc>>
@@ -39,7 +40,8 @@ export class CatalogPeers extends Context.Service<CatalogPeers, {
 const isTransport = Schema.is(RpcClientError)
 const isTyped = <E>(error: E): error is Exclude<E, RpcClientError> => !isTransport(error)
 
-/** Includes members that have just left, because they may still be handing over bundles. */
+/** Looks up a member's address. Members that have just left are included, because they may still be handing over
+ * bundles. */
 const peerOf = (view: ClusterView.ClusterView, id: string): Peers.Peer | undefined => {
   const member = view.members.find((one) => one.id === id && one.status !== "dead")
   return member && PeerAddress.peerOf(member)

@@ -19,7 +19,7 @@ import { Outcome, Snapshot } from "./Snapshot.ts"
 export const chunkBytes = 256 * 1024
 /** Maximum asset parts per `CatalogKeep` request. */
 export const maxKept = 8
-/** Bundles in one inventory request. */
+/** The maximum number of bundles per `CatalogInventory` request. */
 export const maxInventory = 2048
 /** Maximum records per push. */
 export const maxPushed = 16
@@ -59,12 +59,13 @@ export class NotFound extends Schema.TaggedError<NotFound>()("NotFound", {
 /** The `NoCopy` detail for a change that can no longer be prepared. `LegacyCopy` matches this text. */
 export const staleChange = "the catalog change was already committed or aborted"
 
-/** A node could not store or supply a copy. Its state is unchanged, and another node may succeed. */
+/** A node could not store or supply a file or a change. The node's state is unchanged, and the request may succeed
+ * on another node. */
 export class NoCopy extends Schema.TaggedError<NoCopy>()("NoCopy", {
   detail: Schema.String,
   /** Set if the disk write failed. */
   disk: Schema.optionalKey(Schema.Boolean),
-  /** A node that may have the bundle did not respond. */
+  /** Set if a node that might have the bundle did not respond. */
   transient: Schema.optionalKey(Schema.Boolean)
 }) {}
 
@@ -99,12 +100,12 @@ export type Put = typeof Put.Type
 export const Warm = Schema.Struct({ version: Schema.String, nodes: Schema.Array(Schema.String) })
 export type Warm = typeof Warm.Type
 
-/** The epoch of the master that the caller addressed. A request from an earlier epoch is rejected, because the
- * caller has since retried with another master. Older releases omit this field. */
+/** The master's epoch, as known to the caller. A request from an earlier epoch is rejected, because the caller has
+ * since retried with another master. Older releases omit this field. */
 const epochField = { epoch: Schema.optionalKey(Schema.Finite) }
 
 export class CatalogRpc extends RpcGroup.make(
-  /** Asks the master to create a version and move the alias to it. `holder` has the bundle. */
+  /** Asks the master to create a version and move the alias to it. `holder` names a node that has the bundle. */
   Rpc.make("CatalogDeploy", {
     payload: {
       draft: Draft,
@@ -112,7 +113,7 @@ export class CatalogRpc extends RpcGroup.make(
       holder: Schema.String,
       /** The expected stamp of the alias's current move. Masters on 0.1.0 ignore it. */
       over: Schema.optionalKey(Aliases.Stamp),
-      /** The sequence to backdate the move to. Masters before 0.3.0 ignore it. */
+      /** Backdates the move to this sequence number. Masters older than 0.3.0 ignore this field. */
       asOf: Schema.optionalKey(Schema.Int),
       ...epochField
     },
@@ -130,7 +131,8 @@ export class CatalogRpc extends RpcGroup.make(
     success: Schema.String,
     error: Schema.Union([NotMaster, NotDurable, NotFound, NotErased, Invalid, FeatureUnavailable])
   }),
-  /** Asks the master to restore a function from a backup. `holder` has its bundles. Since 0.3.0. */
+  /** Asks the master to restore a function from a backup. `holder` names a node that has the function's bundles.
+   * Since 0.3.0. */
   Rpc.make("CatalogRestore", {
     payload: { snapshot: Snapshot, overwrite: Schema.Boolean, holder: Schema.String, ...epochField },
     success: Outcome,
@@ -192,24 +194,26 @@ export class CatalogRpc extends RpcGroup.make(
     payload: { digests: Schema.Array(Manifest.Digest).check(Schema.isMaxLength(maxKept)), holder: Schema.String },
     error: NoCopy
   }),
-  /** Summarizes this node's disk, after checking that its files exist if `audit` is set. Since 0.3.0, like the next two. */
+  /** Returns the receiver's replication status. If `audit` is set, the receiver first checks that its files still
+   * exist. Since 0.3.0. */
   Rpc.make("CatalogSummary", {
     payload: { audit: Schema.Boolean },
     success: Schema.Struct({
       /** The digest of the node's records. */
       whole: Schema.String,
-      /** Whether it holds every bundle that those records need. */
+      /** Whether the node has every bundle that its records reference. */
       complete: Schema.Boolean,
       leaving: Schema.Boolean,
       problem: Schema.optionalKey(Schema.String)
     })
   }),
-  /** Returns those of the bundles that are on this node's disk with all their assets. */
+  /** Returns the subset of `digests` for which the receiver has both the bundle and its assets on disk. Since 0.3.0. */
   Rpc.make("CatalogInventory", {
     payload: { digests: Schema.Array(Manifest.Digest).check(Schema.isMaxLength(maxInventory)) },
     success: Schema.Array(Manifest.Digest)
   }),
-  /** Stores a bundle of `holder`, which is leaving or restoring a backup. Without a digest, stores its records. */
+  /** Asks the receiver to copy a bundle from `holder`, a node that is leaving or restoring a backup. If `digest` is
+   * omitted, the receiver copies that node's catalog records instead. Since 0.3.0. */
   Rpc.make("CatalogAdopt", {
     payload: { holder: Schema.String, digest: Schema.optionalKey(Manifest.Digest) },
     error: NoCopy

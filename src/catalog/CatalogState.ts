@@ -1,11 +1,11 @@
 /** The catalog's replicated data type. PURE.
  *
  * Each function has one record, and a change is a partial record. Merging is commutative, associative and
- * idempotent: aliases are last-writer-wins with history, and a removal hides everything up to its stamp. Nodes find
- * differences by comparing digests.
+ * idempotent: the latest move of an alias wins, and a removal hides every write with an equal or lower stamp. Nodes
+ * find differences by comparing digests.
  *
- * Retention keeps aliased versions and the newest `keptVersions`. This preserves the merge laws, because a dropped
- * version is only needed again by a record that aliases it, and that record includes it. Invariants: R4. */
+ * A record retains its aliased versions and its newest `keptVersions` versions. Dropping the rest does not affect
+ * later merges, because any record that points an alias to a version also contains that version. Invariants: R4. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"
@@ -17,12 +17,14 @@ import * as Stamp from "./Stamp.ts"
 export const Entry = Schema.Struct({ stamp: Stamp.Stamp, manifest: Manifest.Manifest })
 export type Entry = typeof Entry.Type
 
-/** An erased version. It takes the version's retention slot, so by the time it is dropped a stale copy would be dropped too. */
+/** Marks a version as erased. Tombstones count toward the retention limit like versions. By the time a tombstone is
+ * old enough to be dropped, any stale copy of the erased version is too old to be retained. */
 const Tombstone = Schema.Struct({ stamp: Stamp.Stamp, version: Manifest.Digest })
 
 type Slot = Entry | typeof Tombstone.Type
 
-/** The deploys that a removal saw: all up to the sequence `since`, and each master's up to its `latest`. */
+/** The deploys that the master knew about when it removed a function. These are all deploys up to the sequence
+ * number `since`, plus each master's deploys up to that master's stamp in `latest`. */
 const Observed = Schema.Struct({
   since: Schema.Finite,
   latest: Schema.Array(Stamp.Stamp).check(Schema.isMaxLength(4096))
@@ -34,10 +36,11 @@ export const FunctionRecord = Schema.Struct({
   name: Manifest.FunctionName,
   /** The latest removal, which hides all writes up to and including this stamp. */
   removed: Schema.optionalKey(Stamp.Stamp),
-  /** The deploys that the removal saw. Excluded from the digest because older releases drop this field. */
+  /** The deploys that were known at the time of the removal. Excluded from the digest because older releases drop
+   * this field. */
   observed: Schema.optionalKey(Observed),
   versions: Schema.Array(Entry).check(Schema.isMaxLength(256)),
-  /** Requires feature level 1. Omitted when empty. */
+  /** The tombstones of erased versions. Requires feature level 1, and is omitted when empty. */
   erased: Schema.optionalKey(Schema.Array(Tombstone).check(Schema.isMaxLength(256))),
   aliases: Schema.Record(Schema.String, Schema.Array(Aliases.Move).check(Schema.isMaxLength(256))),
   /** Aborted writes, whose prepared copies must never be committed. Also holds markers (see `Stamp.marker`). */
@@ -59,7 +62,7 @@ export const idOf = ({ kind, name }: Pick<CatalogRecord, "kind" | "name">): stri
 /** Number of recent versions to retain. Aliased versions are always retained. */
 export const keptVersions = 10
 const keptAborted = 64
-/** Number of recent removals to remember. Every node evicts the same ones. */
+/** The number of recent removals to remember. All nodes forget older removals in the same order. */
 export const keptRemoved = 10_000
 export const maxAliases = 32
 
@@ -191,7 +194,7 @@ export const valueChange = (kind: string, name: Manifest.FunctionName, value: Ki
   value
 })
 
-/** Returns the highest stamp in a change, which identifies it. */
+/** Returns the highest stamp in a change. This stamp serves as the change's ID. */
 export const stampOf = (change: CatalogRecord): Stamp.Stamp | undefined => {
   let highest = Stamp.max(change.removed, change.value?.stamp)
   for (const { stamp } of [...change.versions, ...change.erased ?? []]) highest = Stamp.max(highest, stamp)
@@ -228,8 +231,9 @@ export const verdict = (record: CatalogRecord | undefined, stamp: Stamp.Stamp): 
 export const isCovered = (record: CatalogRecord, by: CatalogRecord): boolean =>
   canonical(merge(by, record)) === canonical(by)
 
-/** The current move of an alias. An alias whose version was erased points nowhere, except that `live`, which can only get there
- * through a conflict, falls back to its last retained version. */
+/** Returns the current move of an alias, or undefined if the alias's version was erased. The exception is `live`: if
+ * a concurrent write erased the live version, the alias falls back to the most recent retained version in its
+ * history. */
 export const current = (record: FunctionRecord, alias: string): Aliases.Move | undefined => {
   const history = record.aliases[alias]
   if (record.erased === undefined) return history?.[0]
@@ -347,7 +351,8 @@ export interface CatalogState {
   digest: string | undefined
   readonly keptRemoved: number
   highest: Stamp.Stamp | undefined
-  /** The highest stamp in the epoch order that older releases use, and the name of its record. */
+  /** The stamp that older releases consider highest, since they compare epochs first, and the name of the record
+   * that contains it. */
   highestByEpoch: { readonly stamp: Stamp.Stamp; readonly name: Manifest.FunctionName } | undefined
   visible: number
   /** IDs evicted since the last call to `takeForgotten`. */
@@ -373,7 +378,7 @@ export const make = (
 
 export const takeForgotten = (self: CatalogState): ReadonlyArray<string> => self.forgotten.splice(0)
 
-/** XORs a record's digest into its bucket, which either adds or removes it. */
+/** XORs a record's digest into the bucket's digest. The same operation adds and removes a record. */
 const toggleRecord = (self: CatalogState, bucket: number, digest: Words): void => {
   toggle(self.bucketDigests[bucket], digest)
   self.digest = undefined
@@ -461,7 +466,8 @@ export const apply = (self: CatalogState, record: CatalogRecord): CatalogRecord 
   return merged
 }
 
-/** Returns a stamp above every stamp seen so far. Passing `now` makes it a timed stamp. */
+/** Returns a stamp that is higher than every stamp seen so far. If `now` is given, the stamp is based on the clock
+ * instead of a counter. */
 export const nextStamp = (
   self: CatalogState,
   { above, epoch, master, now }: {
@@ -489,7 +495,7 @@ export const emptyDigest = hex(new Uint32Array(4))
 export const digestsIn = (self: CatalogState, bucket: number): Record<string, string> =>
   Object.fromEntries(Array.from(self.kept[bucket] ?? [], ([id, { digest }]) => [id, hex(digest)]))
 
-/** Equal states have equal digests. */
+/** Returns the digest of the whole catalog. Nodes with the same records have the same digest. */
 export const digest = (self: CatalogState): string => self.digest ??= digestAll(self)
 
 const digestAll = (self: CatalogState): string => {

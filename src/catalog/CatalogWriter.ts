@@ -37,9 +37,10 @@ import * as Stamp from "./Stamp.ts"
 /** Time allowed for replicating a change. */
 const deadline = "2 seconds"
 const hedgeMs = 200
-/** How long the response waits for the push to all nodes, so that callers can usually read their write anywhere. */
+/** How long the master waits for a change to reach all nodes before responding, so that the caller can usually read
+ * the change on any node. */
 const pushTimeout = "100 millis"
-/** Maximum extra nodes to try beyond the required number. */
+/** The maximum number of additional peers to try when the first peers are slow or fail. */
 const maxHedges = 6
 export const maxFunctions = 100_000
 
@@ -60,7 +61,8 @@ export interface CatalogWriter {
     readonly asOf?: number
   }) => Effect.Effect<Manifest.Manifest, NotMaster | NotDurable | Invalid>
   readonly remove: (name: Manifest.FunctionName) => Effect.Effect<void, NotMaster | NotDurable | NotFound>
-  /** Writes the change that `build` makes of a function's record, atomically. This node must have the change's bundles. */
+  /** Calls `build` with a function's current record and atomically writes the resulting change. This node must
+   * already have the bundles that the change references. */
   readonly commit: <E = never>(
     name: Manifest.FunctionName,
     build: Build<E>
@@ -94,8 +96,8 @@ interface Change {
   readonly refusal?: string | undefined
 }
 
-/** The master's disk rejected a change that node `to` could store. The write was aborted, and can be retried once
- * `to` is master. */
+/** The master could not write a change to its own disk, but the node `to` stored the change successfully. The write
+ * was aborted, and can be retried once `to` is the master. */
 class GivesWay extends Schema.TaggedError<GivesWay>()("GivesWay", {
   to: MemberIdSchema,
   /** The ID of the affected record. */
@@ -103,7 +105,7 @@ class GivesWay extends Schema.TaggedError<GivesWay>()("GivesWay", {
   failure: NotDurable
 }) {}
 
-/** Prepares a change on one peer. If the peer reports a higher reign, this node adopts it. */
+/** Prepares a change on one peer. If the peer reports a newer reign, this node follows that reign. */
 const prepareOn = Effect.fnUntraced(function*(parts: Dependencies, { holder, record, reign }: Change, id: string) {
   const { cluster, peers } = parts
   return yield* peers.call(
@@ -116,8 +118,8 @@ const prepareOn = Effect.fnUntraced(function*(parts: Dependencies, { holder, rec
   )
 })
 
-/** Replicates a change with hedged requests, so that one hung peer cannot use up the deadline. Starts with `missing
- * + 1` peers, and adds another after each failure or `hedgeMs`. */
+/** Replicates a change with hedged requests, so that one unresponsive peer cannot make the write time out. Initially
+ * asks one more peer than necessary, and asks another whenever a request fails or `hedgeMs` elapses. */
 const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Change, missing: number) {
   const reasons: Array<string> = []
   const holders: Array<MemberId> = []
@@ -243,7 +245,8 @@ const begin = Effect.fnUntraced(function*({ cluster, ledger, sync }: Dependencie
   return yield* new NotMaster({ reign })
 })
 
-/** Whether writes get timed stamps. Once the catalog has one, a plain counter would only order later writes worse. */
+/** Whether new stamps are based on the clock. Once the catalog contains a clock-based stamp, the master keeps using
+ * the clock, because a counter would order concurrent writes less accurately. */
 const usesClock = (cluster: FeatureGate.Cluster): boolean =>
   (cluster.state.highest !== undefined && Stamp.isTimed(cluster.state.highest)) ||
   FeatureGate.isOpen(cluster, FeatureLevel.v1)
@@ -365,8 +368,8 @@ const put = Effect.fnUntraced(function*(parts: Dependencies, { kind, name, over,
   return { value: ledger.get(CatalogState.idOf(record)) ?? record, push }
 })
 
-/** Hands over the master role when the local disk rejects a write that a peer stored. The caller then retries with
- * that peer. */
+/** Hands over the master role when a write fails on this node's disk but succeeds on a peer's. The caller then
+ * retries with that peer. */
 const makeDiskFailover = ({ cluster, ledger, peers, sync }: Dependencies) => {
   const lock = Semaphore.makeUnsafe(1)
   const handOver = Effect.fnUntraced(function*({ failure, id, to }: GivesWay) {
@@ -374,7 +377,7 @@ const makeDiskFailover = ({ cluster, ledger, peers, sync }: Dependencies) => {
       yield* Effect.logWarning("cannot write to disk; handing over the master role to another node").pipe(
         Effect.annotateLogs({ to, cause: failure.detail })
       )
-      // Push the abort first, or the next master would commit its prepared copy.
+      // Push the abort marker first. Otherwise the next master would commit its prepared copy of the change.
       const record = ledger.get(id)
       if (record !== undefined) yield* Effect.timeoutOption(sync.spread([record]), pushTimeout)
       yield* Effect.ignore(cluster.handover(to))
@@ -403,7 +406,8 @@ export const make = (parts: Dependencies): CatalogWriter => {
     if (--callers === 0) calm.openUnsafe()
   })
   /** Runs a write once the master is accepting writes (H1). Fails if another node was master while the write was
-   * queued: the caller has already retried there, and repeating the write could undo newer changes. */
+   * queued, because the caller has already retried with that node, and repeating the write could undo newer
+   * changes. */
   const enqueue = <A, E>(effect: Effect.Effect<A, E>): Effect.Effect<A, E | NotMaster> =>
     Effect.flatMap(cluster.tenure, (asked) => {
       const begun = Effect.gen(function*() {
@@ -416,8 +420,8 @@ export const make = (parts: Dependencies): CatalogWriter => {
       )
       return waiting
     })
-  /** Forks the write so that interrupting the caller cannot leave it half done, then waits briefly for the push
-   * without holding the lock. */
+  /** Runs the write in a separate fiber, so that interrupting the caller cannot leave the write half done. After
+   * releasing the lock, waits briefly for the change to reach the other nodes. */
   const runWrite = <A, E>(effect: Effect.Effect<WriteResult<A>, E>): Effect.Effect<A, E | NotMaster> =>
     Effect.acquireUseRelease(
       enter,

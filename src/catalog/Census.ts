@@ -1,7 +1,8 @@
 /** Counts the copies of bundles by asking other nodes what is on their disks.
  *
- * Nodes are asked in rank order until every bundle is accounted for, so a healthy cluster of any size costs three small requests.
- * A census is a snapshot. Acting on a stale one is safe, because no node deletes a bundle that a retained version needs. */
+ * The master and replicas are asked first, and the census stops once it has found enough copies of every bundle. In
+ * a healthy cluster of any size, this takes three small requests. Acting on an outdated census is safe, because no
+ * node deletes a bundle that a retained version needs. */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -12,12 +13,13 @@ import * as CatalogState from "./CatalogState.ts"
 import type { RecordStore } from "./RecordStore.ts"
 
 const requestTimeout = "2 seconds"
-/** Nodes asked at once when the first three do not account for everything. */
+/** The number of nodes to query concurrently if the first three nodes do not have enough copies. */
 const maxConcurrency = 16
 
 export interface Peer {
   readonly id: string
-  /** `legacy` nodes run 0.1.0 or 0.2.0: they neither report their copies nor hand them over. */
+  /** `legacy` nodes run 0.1.0 or 0.2.0. They cannot report which bundles they have, and do not hand over bundles
+   * when they leave. */
   readonly state: "staying" | "leaving" | "legacy" | "unreachable"
   readonly hasSameRecords: boolean
   /** Whether the node confirmed that the bundle and all its assets are on its disk. */
@@ -26,7 +28,7 @@ export interface Peer {
   readonly problem?: string | undefined
 }
 
-/** The nodes that were asked, in rank order. */
+/** The result for each node that was queried, starting with the master and replicas. */
 export type Census = ReadonlyArray<Peer>
 
 export interface Parts {
@@ -34,7 +36,7 @@ export interface Parts {
   readonly ledger: RecordStore
 }
 
-/** The confirmed copies of a bundle on other nodes that are not leaving. */
+/** Counts the confirmed copies of a bundle on other nodes, ignoring nodes that are leaving. */
 export const count = (census: Census, digest: string): number =>
   Arr.countBy(census, ({ holds, state }) => state === "staying" && holds(digest))
 
@@ -67,8 +69,8 @@ const unanswered = (error: CatalogPeers.Unreachable): Peer => ({
   holds: () => false
 })
 
-/** Looks for three copies of each of these retained bundles on other nodes. With `audit`, nodes first check that their files still
- * exist. */
+/** Queries other nodes until it finds three copies of each bundle in `wanted`. If `audit` is set, each node first
+ * checks that its files still exist. */
 export const take = Effect.fnUntraced(function*(
   parts: Parts,
   wanted: ReadonlyArray<string>,
@@ -93,7 +95,7 @@ export const take = Effect.fnUntraced(function*(
   return census
 })
 
-/** Moves the bundles that an alias points to to the front. */
+/** Reorders `digests` so that the bundles of aliased versions come first. */
 export const liveFirst = ({ state }: RecordStore, digests: ReadonlyArray<string>): ReadonlyArray<string> => {
   if (digests.length < 2) return digests
   const live = new Set(

@@ -1,7 +1,8 @@
 /** Builds the changes that a master writes to a function's record. PURE.
  *
- * The merge only knows that higher stamps win. The rules that users see come from the stamps chosen here: a removal and an
- * automatic promotion are backdated, and the rollback target is restamped before retention would drop it. */
+ * In a merge, the higher stamp always wins, so this module controls the outcome of conflicts by choosing stamps.
+ * Removals and automatic promotions are backdated so that they lose to newer deploys. The rollback target gets a
+ * newer stamp when it would otherwise be dropped by the retention limit. */
 import * as Manifest from "../functions/Manifest.ts"
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
@@ -11,7 +12,8 @@ import * as Stamp from "./Stamp.ts"
 
 type FunctionRecord = CatalogState.FunctionRecord
 
-/** The first unused stamp from `sequence` on. Plain counters cannot be backdated. */
+/** Returns the first unused stamp at or after `sequence`. Counter-based stamps cannot be backdated, so they are
+ * returned unchanged. */
 const backdate = (record: FunctionRecord, fresh: Stamp.Stamp, sequence: number): Stamp.Stamp => {
   for (let next = sequence; Stamp.isTimed(fresh) && next < fresh.sequence; next++) {
     const stamp = { ...fresh, sequence: next }
@@ -20,11 +22,13 @@ const backdate = (record: FunctionRecord, fresh: Stamp.Stamp, sequence: number):
   return fresh
 }
 
-/** Records when a backdated write really happened, which advances every node's clock. */
+/** Returns a marker with the actual time of a backdated write, so that the write still advances every node's logical
+ * clock. */
 const timeMarkers = (stamp: Stamp.Stamp, fresh: Stamp.Stamp): ReadonlyArray<Stamp.Stamp> =>
   stamp === fresh ? [] : [Stamp.marker(fresh)]
 
-/** Moves an alias to a version. With `asOf`, the move ranks at that sequence, or directly above the move that it replaces. */
+/** Moves an alias to a version. If `asOf` is given, the move is backdated to that sequence number, but is always
+ * ordered after the move that it replaces. */
 export const deploy = (before: FunctionRecord, { alias, asOf, at, fresh, manifest }: {
   readonly manifest: Manifest.Manifest
   readonly alias: string
@@ -38,7 +42,8 @@ export const deploy = (before: FunctionRecord, { alias, asOf, at, fresh, manifes
   return { ...CatalogState.deployment({ manifest, alias, stamp, at, over }), aborted }
 }
 
-/** Removes a function. The removal ranks directly above the newest deploy it saw, so a newer deploy elsewhere survives it. */
+/** Removes a function. The removal is backdated to just after the newest known deploy, so it does not delete a newer
+ * deploy made through another master. */
 export const remove = (before: FunctionRecord, fresh: Stamp.Stamp, startedAt: number): FunctionRecord => {
   const newest = CatalogState.stampOf({ ...before, erased: [] }) ?? fresh
   const stamp = backdate(before, fresh, Math.max(Stamp.following(newest, "removal"), newest.sequence + 1))
@@ -54,7 +59,8 @@ export const erase = ({ name }: FunctionRecord, version: string, stamp: Stamp.St
   erased: [{ stamp, version }]
 })
 
-/** Extends a change so that the version a rollback returns to survives it, in place of the oldest retained version or move. */
+/** Extends a change so that the retention limits do not drop the rollback target. The oldest remaining version or
+ * alias move is dropped instead. */
 export const keepRollbackTarget = (
   before: FunctionRecord,
   change: FunctionRecord,
@@ -69,7 +75,7 @@ export const keepRollbackTarget = (
   let kept = change
   const oldest = CatalogState.slotsOf(after)[CatalogState.keptVersions - 1]
   if (oldest !== undefined && CatalogState.manifestOf(after, manifest.version) === undefined) {
-    // peers require the highest stamp of a change to be the master's own
+    // Peers reject a change unless its highest stamp was issued by the current master.
     const isBelow = Stamp.compare(oldest.stamp, CatalogState.stampOf(change) ?? fresh) < 0
     kept = { ...kept, versions: [...kept.versions, { stamp: isBelow ? Stamp.marker(oldest.stamp) : fresh, manifest }] }
   }

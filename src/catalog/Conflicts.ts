@@ -1,7 +1,8 @@
-/** Resolves concurrent writes, and finds the acknowledged writes that lost. PURE.
+/** Resolves concurrent writes, and finds acknowledged writes that were overridden by a concurrent write. PURE.
  *
- * Conflicts are derived from the record, so every node reports the same ones, also after a restart. The next deploy or rollback
- * dismisses them by adding a marker for each to the record's `aborted` stamps, which every release preserves. */
+ * Conflicts are derived from the function's record, so every node reports the same conflicts, even after a restart.
+ * The next deploy or rollback dismisses each conflict by adding a marker to the record's `aborted` list, a field
+ * that every release preserves. */
 import * as Manifest from "../functions/Manifest.ts"
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
@@ -9,7 +10,8 @@ import * as EpochOrder from "./EpochOrder.ts"
 import * as Removal from "./Removal.ts"
 import * as Stamp from "./Stamp.ts"
 
-/** Returns the change to merge for an incoming record: the record itself, plus the repairs that a conflict calls for. */
+/** Returns the change to merge for an incoming record. The change consists of that record and any corrections needed
+ * to resolve conflicts. */
 export const resolve = (
   state: CatalogState.CatalogState,
   incoming: CatalogState.CatalogRecord
@@ -24,9 +26,9 @@ export interface Conflict {
   readonly alias: string
   /** The version that the alias points to. */
   readonly serving: string
-  /** The version that lost, or undefined if a removal of the function lost. */
+  /** The version that the losing write deployed, or undefined if the losing write removed the function. */
   readonly lost: string | undefined
-  /** The losing write. */
+  /** The stamp of the losing write. */
   readonly stamp: Stamp.Stamp
 }
 
@@ -37,11 +39,12 @@ const missed = ({ over }: Aliases.Move, stamp: Stamp.Stamp): boolean =>
 const replaces = ({ over }: Aliases.Move, { stamp }: Aliases.Move): boolean =>
   over !== undefined && Stamp.isSameWrite(over, stamp)
 
-/** Whether a move only repeats the one before it, to record an abort or to undo a promotion. */
+/** Whether a move points to the same version as the move it replaces. Such moves record an abort or undo a
+ * promotion. */
 const isRepeat = (moves: Aliases.History, move: Aliases.Move): boolean =>
   Stamp.isBackdated(move.stamp) && moves.some((before) => before.version === move.version && replaces(move, before))
 
-/** The changes that undo automatic promotions of rollouts that were concurrently aborted. */
+/** Returns changes that undo an automatic promotion if the same rollout was concurrently aborted. */
 const abortedPromotions = (
   a: CatalogState.FunctionRecord,
   b: CatalogState.FunctionRecord
@@ -67,14 +70,16 @@ const abortedPromotions = (
   })
 }
 
-/** Whether a later deploy knowingly replaced a move, directly or after repeats. */
+/** Whether a later deploy knew about this move and replaced it, either directly or through a chain of repeated moves
+ * (see `isRepeat`). */
 const isReplaced = (moves: Aliases.History, move: Aliases.Move): boolean =>
   moves.some((other) =>
     replaces(other, move) && Stamp.compare(other.stamp, move.stamp) > 0 &&
     (!isRepeat(moves, other) || isReplaced(moves, other))
   )
 
-/** The last move of each branch that lost, unless it only aborted a rollout or the winner chose the same version. */
+/** Returns the last move of each losing branch of an alias's history. Skips moves that only record an aborted
+ * rollout, and moves to the same version as the winning move. */
 const losers = (moves: Aliases.History): Aliases.History =>
   moves.filter((move, i) =>
     !Stamp.isMarker(move.stamp) && !isRepeat(moves, move) &&
@@ -95,7 +100,7 @@ const inAlias = (record: CatalogState.FunctionRecord, alias: string): ReadonlyAr
     : deploys
 }
 
-/** The conflicts of a function that have not been dismissed. */
+/** Returns a function's conflicts, excluding any that have been dismissed. */
 export const of = (record: CatalogState.FunctionRecord | undefined): ReadonlyArray<Conflict> =>
   record === undefined ? [] : Object.keys(record.aliases).flatMap((alias) => inAlias(record, alias))
     .filter(({ stamp }) => !record.aborted.some((other) => Stamp.isSameWrite(other, Stamp.marker(stamp))))

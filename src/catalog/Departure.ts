@@ -1,7 +1,8 @@
 /** Hands over the records and bundles that would be under-replicated without this node.
  *
- * A leaving node says so in every census, and its copies stop counting. Nodes that leave together therefore never rely on each
- * other, a node that leaves later hands over in turn, and when all nodes leave there is no recipient to wait for. Invariants: R4. */
+ * A node reports that it is leaving in every census, and other nodes then stop counting its copies. Nodes that
+ * leave at the same time therefore never rely on each other's copies. If a recipient leaves later, it hands the
+ * data over again. If all nodes are leaving, the handover ends immediately. Invariants: R4. */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -15,12 +16,13 @@ import * as CatalogState from "./CatalogState.ts"
 import * as Census from "./Census.ts"
 import * as LegacyCopy from "./LegacyCopy.ts"
 
-/** The longest handover, however well it progresses. */
+/** The time limit for a handover, even if transfers are still making progress. */
 export const maxHandoverMs = 10 * 60_000
-/** How long a node with the last copy of a bundle keeps trying without progress. */
+/** How long a node keeps retrying a stalled handover when it has the only copy of a bundle. */
 const stallTimeoutMs = 15_000
 const retryDelay = "250 millis"
-/** Time allowed for one bundle with its assets. The recipient keeps the assets it has if this runs out. */
+/** The timeout for transferring one bundle and its assets. After a timeout, the recipient keeps the assets that it
+ * has already received. */
 const transferTimeout = "30 seconds"
 const recordsTimeout = "5 seconds"
 const progressEvery = "5 seconds"
@@ -33,7 +35,7 @@ interface Parts extends Census.Parts {
 interface Progress {
   /** Bundles that each recipient acknowledged. */
   readonly sent: Map<string, Set<string>>
-  /** Recipients that failed, and why. */
+  /** The error for each recipient whose transfer failed. */
   readonly failures: Map<string, NoCopy | Unreachable>
   transfers: number
 }
@@ -43,7 +45,7 @@ const isDiskFailure = (error: NoCopy | Unreachable | undefined): boolean =>
 
 const isRecipient = ({ state }: Census.Peer): boolean => state === "staying" || state === "legacy"
 
-/** Has one node fetch this node's records, then these bundles. */
+/** Asks one peer to fetch this node's records and then the given bundles. */
 const send = Effect.fnUntraced(function*(
   parts: Parts,
   progress: Progress,
@@ -67,12 +69,12 @@ const send = Effect.fnUntraced(function*(
         sent.add(digest)
         progress.transfers++
       }),
-      // A copy that turns out to be damaged here is not the recipient's fault.
+      // If the local copy turned out to be corrupt, skip the bundle instead of marking the recipient as failed.
       Effect.catch((error) => bundles.holds(digest) ? Effect.fail(error) : Effect.void)
     ), { concurrency: 2, discard: true })
 })
 
-/** Takes a census and assigns each missing copy to the highest-ranked node that can take it. */
+/** Takes a census and chooses a recipient for each missing copy, preferring the master and replicas. */
 const plan = Effect.fnUntraced(function*(parts: Parts, { failures, sent }: Progress, wanted: ReadonlyArray<string>) {
   const retained = CatalogState.bundles(parts.ledger.state)
   const digests = wanted.filter((digest) => retained.has(digest) && parts.bundles.holds(digest))
@@ -121,7 +123,7 @@ const transferAll = Effect.fnUntraced(function*(parts: Parts, progress: Progress
     const now = yield* monotonicTime
     if (progress.transfers > before) progressAt = now
     if (work.size > 0) continue
-    // The nodes that stay can repair anything of which they have one copy.
+    // Once the remaining nodes have one copy of each bundle, they can make further copies themselves.
     if (lastCopies === 0 || remaining.length === 0) return
     const retryable = remaining.filter(({ id }) => !isDiskFailure(failures.get(id)))
     if (retryable.length === 0 || now - progressAt >= maxStallMs) {
@@ -135,7 +137,8 @@ const transferAll = Effect.fnUntraced(function*(parts: Parts, progress: Progress
 
 export interface Departure {
   readonly isLeaving: () => boolean
-  /** Marks this node as leaving and hands over its data. A later call hands over only what has arrived since. */
+  /** Marks this node as leaving and hands over its data. Later calls hand over only the bundles that arrived after
+   * the previous call. */
   readonly handOver: Effect.Effect<void>
 }
 
@@ -151,7 +154,8 @@ export const make = (parts: Parts): Departure => {
     const progress: Progress = { sent: new Map(), failures: new Map(), transfers: 0 }
     const log = (message: string) =>
       Effect.suspend(() => Effect.annotateLogs(Effect.logInfo(message), { copies: progress.transfers }))
-    // After the node has left, its member list goes stale: silent nodes may be gone, and are not waited for.
+    // Later calls do not wait for unresponsive peers. By then this node has left the cluster, so its member list may be
+    // out of date.
     yield* transferAll(parts, progress, { digests, maxStallMs: earlier === undefined ? stallTimeoutMs : 0 }).pipe(
       Effect.raceFirst(Effect.forever(Effect.delay(log("handing over code to other nodes"), progressEvery))),
       Effect.timeoutOrElse({ duration: maxHandoverMs, orElse: () => incomplete("the handover timed out") })
@@ -160,7 +164,7 @@ export const make = (parts: Parts): Departure => {
   })
   return {
     isLeaving: () => handled !== undefined,
-    // Its own fiber, because the caller is usually a finalizer of an interrupted one.
+    // Use a separate fiber, because the caller is usually a finalizer whose fiber has already been interrupted.
     handOver: Effect.flatMap(Effect.forkChild(Effect.interruptible(handOver)), Fiber.join)
   }
 }

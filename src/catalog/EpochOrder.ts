@@ -1,7 +1,8 @@
-/** Keeps nodes older than 0.3.0, which order stamps by epoch, in agreement with nodes that order them by time. PURE.
+/** Makes all nodes agree on the order of writes. Nodes older than 0.3.0 order stamps by epoch, whereas newer nodes
+ * order them by time. PURE.
  *
- * An old node may join after timed stamps are in use. Both repairs are deterministic and never change the time order, so every
- * node makes them independently, without a master. */
+ * An old node may join after clock-based stamps are in use. The two corrections in this module are deterministic
+ * and do not affect ordering by time, so every node can apply them independently of the master. */
 import * as Record from "effect/Record"
 import * as CatalogState from "./CatalogState.ts"
 import type * as Kind from "./Kind.ts"
@@ -12,8 +13,8 @@ const stampsIn = ({ aliases, removed, value, versions }: CatalogState.CatalogRec
   ...[...versions, ...Object.values(aliases).flat(), ...(value === undefined ? [] : [value])].map(({ stamp }) => stamp)
 ]
 
-/** Returns the change to merge for an incoming record. Where a later write has a lower epoch than an earlier one, the change
- * raises that epoch so that the write wins in both orders. */
+/** Returns the change to merge for an incoming record. If a later write has a lower epoch than an earlier write, the
+ * later write's epoch is raised so that it wins on both old and new nodes. */
 export const align = (
   kinds: Kind.Kinds,
   known: CatalogState.CatalogRecord,
@@ -41,8 +42,9 @@ export const align = (
   }
 }
 
-/** An old master continues counting from the stamp with the highest epoch. If that is not also the latest stamp, returns a change
- * with a marker that is both, so that the old master's writes rank above everything it has seen. */
+/** A master older than 0.3.0 derives its next sequence number from the stamp with the highest epoch. If another
+ * stamp has a higher sequence number, this function returns a marker that combines the highest epoch with the
+ * highest sequence number. The old master's next write is then ordered after all existing writes. */
 export const clockMarker = (
   { highest, highestByEpoch }: CatalogState.CatalogState
 ): CatalogState.CatalogRecord | undefined => {

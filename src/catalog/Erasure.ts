@@ -1,7 +1,7 @@
-/** Erases one unused version of a function, on the master.
+/** Erases one unused version of a function. Runs on the master.
  *
- * A tombstone replaces the manifest, and with it the environment, in every copy of the record. The code is then unreferenced and
- * is garbage collected. */
+ * On every node, a tombstone replaces the version's manifest, which contains its environment variables. The bundle
+ * is then garbage collected unless another version uses it. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
@@ -23,7 +23,7 @@ export const checkSupported = (
     (view) => Effect.fromResult(FeatureGate.check({ view, state: ledger.state }, FeatureLevel.v1, "erasing a version"))
   )
 
-/** Finds the version with a prefix. Erased versions match too, so that a retry succeeds. */
+/** Finds the version that starts with `prefix`. Erased versions also match, so that retrying an erase succeeds. */
 const find = (record: CatalogState.FunctionRecord, prefix: string): Result.Result<string, NotErased> => {
   const { erased = [], name, versions } = record
   const fail = (problem: string) =>
@@ -35,7 +35,7 @@ const find = (record: CatalogState.FunctionRecord, prefix: string): Result.Resul
   return others.length > 0 ? fail(`several versions of ${name} start with ${prefix}`) : Result.succeed(match.version)
 }
 
-/** Says what uses a version and how to release it, if anything does. */
+/** Explains why a version is still in use and how to stop using it. Returns undefined if the version is unused. */
 const usageOf = (
   state: CatalogState.CatalogState,
   record: CatalogState.FunctionRecord,
@@ -48,7 +48,7 @@ const usageOf = (
     return `is live: deploy or roll back to another version first, or ${removeAll}`
   }
   if (splitOf(state, name)?.to === version) return `is being rolled out: run \`shoal rollout ${name} abort\` first`
-  // the rollout alias outlives its rollout, and only counts if the function has no other
+  // The `rollout` alias remains after a rollout ends, so it prevents erasure only if it is the function's only alias.
   const aliases = Object.keys(targets).filter((alias, _, all) =>
     targets[alias] === version && (alias !== Aliases.rollout || all.length === 1)
   )
@@ -57,7 +57,7 @@ const usageOf = (
     : `is in use as ${aliases.join(", ")}: deploy another version to that alias first, or ${removeAll}`
 }
 
-/** Erases the version that starts with `prefix` and returns it in full. */
+/** Erases the version that starts with `prefix` and returns the full version ID. */
 export const erase = Effect.fnUntraced(function*(
   node: CatalogNode["Service"],
   { name, prefix }: { readonly name: Manifest.FunctionName; readonly prefix: string }

@@ -1,5 +1,5 @@
-/** Decides whether the cluster may use a feature level: every node supports it, and no upgrade can roll back to a release that
- * does not. PURE. */
+/** Decides whether the cluster may use a feature level. Every node must support the level, and it must no longer be
+ * possible to roll back to a release without that support. PURE. */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -7,12 +7,13 @@ import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as CatalogState from "./CatalogState.ts"
 
-/** A feature was requested before the whole cluster supports it. Nothing was changed. Retry after the upgrade is
+/** The requested feature is not yet supported by the whole cluster. Nothing was changed. Retry after the upgrade is
  * finalized. */
 export class FeatureUnavailable extends Schema.TaggedError<FeatureUnavailable>()("FeatureUnavailable", {
   feature: Schema.String,
   since: Schema.String,
-  /** The nodes that hold the feature back. Empty if only an unfinalized upgrade does. */
+  /** The nodes that do not support the feature. Empty if all nodes support it but the last upgrade has not been
+   * finalized. */
   nodes: Schema.Array(Schema.String)
 }) {
   override get message(): string {
@@ -23,7 +24,7 @@ export class FeatureUnavailable extends Schema.TaggedError<FeatureUnavailable>()
   }
 }
 
-/** Reads the fields of the stored upgrade state that every release has. */
+/** Decodes the stored upgrade state, reading only the fields that are common to all releases. */
 const decodeUpgrade = Schema.decodeUnknownOption(Schema.fromJsonString(Schema.Struct({
   upgrade: Schema.Struct({ final: Schema.Boolean, release: Schema.Struct({ from: Schema.String }) })
 })))
@@ -33,7 +34,8 @@ export interface Cluster {
   readonly state: CatalogState.CatalogState
 }
 
-/** Whether a level may be used. Defaults fall back to the old format until it may. */
+/** Whether the cluster may use a feature level. While this is false, features that are enabled by default keep using
+ * the old format. */
 export const isOpen = ({ state, view }: Cluster, needed: FeatureLevel.FeatureLevel): boolean => {
   if (FeatureLevel.lagging(view.members, needed).length > 0) return false
   const text = CatalogState.get(state, "platform/shoal")?.value?.text
@@ -43,7 +45,8 @@ export const isOpen = ({ state, view }: Cluster, needed: FeatureLevel.FeatureLev
   )
 }
 
-/** Guards an explicit request. `feature` is the subject of the error message, such as "erasing a version". */
+/** Fails if a user requests a feature that the cluster cannot use yet. `feature` starts the error message, as in
+ * "erasing a version". */
 export const check = (
   cluster: Cluster,
   needed: FeatureLevel.FeatureLevel,

@@ -1,7 +1,7 @@
 /** Defines the kinds of values that the catalog replicates in addition to functions, such as rollout state. PURE.
  *
- * Values are stored and sent as stamped JSON. Nodes keep values of unknown kinds and merge them by last write wins.
- * Invariants: R4 (every `merge` must be associative, commutative and idempotent). */
+ * Each value is stored and sent as JSON text with a stamp. A node that does not recognize a value's kind keeps the
+ * most recently written value. Invariants: R4 (every `merge` must be associative, commutative and idempotent). */
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -24,11 +24,11 @@ export type Value = typeof Value.Type
 /** The operations that the catalog performs on encoded values. */
 export interface Known {
   readonly name: string
-  /** Merges two different values. Returning undefined falls back to last write wins. */
+  /** Merges two different values. If the result is undefined, the most recently written value wins. */
   readonly merge: (a: string, b: string) => string | undefined
   /** Whether the value is final, which makes it eligible for eviction. */
   readonly isOver: (text: string) => boolean
-  /** Returns the traffic split for the function with the same name. */
+  /** Returns the traffic split that a value defines for the function it is named after. */
   readonly splitOf: (text: string) => Link.Split | undefined
   /** Identifies and reads the value that splits traffic between nodes during an upgrade. */
   readonly canaries: CanarySource<string> | undefined
@@ -49,7 +49,7 @@ export interface Kind<A> extends Known {
 export const make = <A, I>(options: {
   readonly name: string
   readonly schema: Schema.Codec<A, I>
-  /** Defaults to last write wins. */
+  /** Merges two different values. By default, the most recently written value wins. */
   readonly merge?: (a: A, b: A) => A
   readonly isOver?: (value: A) => boolean
   readonly splitOf?: (value: A) => Link.Split | undefined

@@ -11,10 +11,12 @@ import type { AnnounceOutcome } from "../cluster/HandoverParts.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import type { Run } from "../swim/Member.ts"
 
-/** How long to wait for all peers before settling for enough of them to cover every write. */
+/** How long to wait for all peers. After this, the master waits only for enough peers to be sure that it has every
+ * acknowledged write. */
 const stragglerTimeout = "100 millis"
 const maxConcurrency = 16
-/** Retry interval when too few peers respond. All peers are queried again, since the missing writes may have spread. */
+/** The retry interval when too few peers respond. Each retry queries all peers, because any of them may have
+ * received the missing writes since. */
 const retryInterval = "1 second"
 
 export interface MasterCatchUp {
@@ -33,7 +35,7 @@ export interface Options<E> {
   readonly reign: Effect.Effect<Reign.Reign | undefined>
   /** Resolves this node's own prepared changes. */
   readonly own: Effect.Effect<void>
-  /** Whether a member with this mark is already in sync with this node. */
+  /** Whether a member's catalog summary (see `AntiEntropy.markOf`) shows that the member is in sync with this node. */
   readonly isSame: (mark: string) => boolean
   /** Pulls a member's records and prepared changes. */
   readonly pull: (id: string) => Effect.Effect<void, E>
@@ -72,8 +74,8 @@ const responseOf = ({ answers }: Round, id: string): Deferred.Deferred<AnnounceO
 const isWitnessedFailover = ({ bootId, kind, predecessor }: Reign.Reign): boolean =>
   kind === "witnessed" && predecessor !== undefined && predecessor.bootId !== bootId
 
-/** Returns how many peers can be skipped without missing a write. The previous master's copy counts only if it
- * handed over or was this node. */
+/** Returns how many peers the new master can skip without missing a write. The previous master's copy is assumed to
+ * be lost, unless that master handed over its role or is this same process. */
 const maxSkippable = ({ bootId, kind, predecessor }: Reign.Reign, copies: number): number =>
   copies - (kind === "granted" || predecessor?.bootId === bootId ? 1 : 2)
 
@@ -87,7 +89,8 @@ const gather = Effect.fnUntraced(function*<E>(options: Options<E>, round: Round)
     const answer = Option.getOrUndefined(
       yield* Effect.timeoutOption(Deferred.await(responseOf(round, id)), stragglerTimeout)
     )
-    // Skip peers that were just unreachable, but pull from those that responded without accepting the reign yet.
+    // Skip a peer that the announcement could not reach. If a peer responded but has not accepted the reign yet, still
+    // pull from it.
     if (answer?._tag === "Unreachable") return
     if (answer?._tag !== "Obeys" || !isSame(answer.mark)) yield* pull(id)
     heard.add(id)

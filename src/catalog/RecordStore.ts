@@ -59,7 +59,7 @@ const fromFile = (bytes: Uint8Array): CatalogState.CatalogRecord | undefined => 
 
 const rejectRecord = Effect.as(Metric.update(CatalogMetrics.refused, 1), false)
 
-/** Moves a corrupt file to `aside/`. If that fails, the file stays until a good copy overwrites it. */
+/** Moves a corrupt file to `aside/`. If the move fails, the file stays in place until an intact copy overwrites it. */
 export const setAside = Effect.fnUntraced(function*(store: Store["Service"], path: string, reason: string) {
   const at = yield* Clock.currentTimeMillis
   const to = `${aside}${path.replaceAll("/", "-")}-${at}`
@@ -131,7 +131,7 @@ export class RecordStore {
       yield* ledger.load(yield* list(directories.prepared), (change, path) => ledger.keep(path, change))
       yield* ledger.settle()
       yield* Metric.update(CatalogMetrics.functions, ledger.state.visible)
-      // Alerts need these series before the first census.
+      // Export these gauges from startup, so that alert rules have data before the first replication check.
       yield* Metric.update(CatalogMetrics.underReplicated, 0)
       yield* Metric.update(CatalogMetrics.unavailable, 0)
       return ledger
@@ -163,7 +163,7 @@ export class RecordStore {
     return CatalogState.get(this.state, id)
   }
 
-  /** Returns a stamp above every change merged or prepared on this node. */
+  /** Returns a stamp that is higher than the stamp of every change merged or prepared on this node. */
   nextStamp(epoch: number, master: string, now?: number): Stamp.Stamp {
     return CatalogState.nextStamp(this.state, { epoch, master, above: this.sequence, now })
   }
@@ -286,8 +286,8 @@ export class RecordStore {
     this.dirty.await.pipe(Effect.andThen(Effect.sleep(flushAfter)), Effect.andThen(this.flush))
   )
 
-  /** Stores a change without making it visible. Returns false if it is invalid or already resolved, or if too many
-   * are pending. */
+  /** Stores a change without making it visible. Returns false if the change is invalid, if it was already committed
+   * or aborted, or if too many changes are pending. */
   prepare(change: CatalogState.CatalogRecord): Effect.Effect<boolean, StoreError> {
     const stamp = CatalogState.stampOf(change)
     const path = preparedFile(change)
@@ -331,7 +331,8 @@ export class RecordStore {
     )
   }
 
-  /** Deletes prepared changes whose outcome is on disk, optionally only for the records in `ids`. */
+  /** Deletes prepared changes once their commit or abort has been written to disk. `ids` restricts the cleanup to
+   * those records. */
   private settle(ids?: ReadonlySet<string>): Effect.Effect<void> {
     const isWritten = (id: string) => ids === undefined || (ids.has(id) && !this.unwritten.has(id))
     const done = [...this.prepared.values()].filter((change) =>

@@ -8,21 +8,23 @@ import type * as Census from "./Census.ts"
 
 /** How well the retained versions are replicated. */
 export interface Redundancy {
-  /** The copies that each version should have: min(N, 3). */
+  /** The number of copies that each version should have: three, or one per node in a smaller cluster. */
   readonly target: number
-  /** Versions with at least one copy, but fewer than `target`. */
+  /** The number of versions that have at least one copy but fewer than `target` copies. */
   readonly underReplicated: number
-  /** Versions that no reachable node holds. */
+  /** The number of versions whose bundle is not on any reachable node. */
   readonly unavailable: number
-  /** Up to three affected versions as `NAME@VERSION`: unavailable ones, if there are any. */
+  /** Up to three unavailable versions, as `NAME@VERSION`. If all versions are available, lists under-replicated
+   * versions instead. */
   readonly examples: ReadonlyArray<string>
-  /** Nodes too old to report their copies. A master or replica among them is assumed to hold everything. */
+  /** Nodes whose release is too old to report which bundles they have. If such a node is the master or a replica, it
+   * is assumed to have every bundle. */
   readonly unverified: ReadonlyArray<string>
-  /** Obstacles to repair, each as `NODE: cause`. */
+  /** The errors that prevent nodes from restoring missing copies, formatted as `NODE: cause`. */
   readonly problems: ReadonlyArray<string>
 }
 
-/** Assesses the versions whose bundles the census looked for. The census must include this node. */
+/** Builds the report for the versions whose bundles are listed in `digests`. The census must include this node. */
 export const assess = ({ census, digests, state, view }: {
   readonly state: CatalogState.CatalogState
   readonly view: ClusterView

@@ -1,22 +1,25 @@
-/** Limits the removal of a function to the deploys that it saw. PURE.
+/** Ensures that removing a function deletes only the deploys that the master knew about at the time. PURE.
  *
- * Every release drops whatever is stamped at or below a removal. A removal therefore carries a version vector, and a node that
- * finds an unseen deploy below it restamps that deploy directly above it. All nodes derive the same stamp. */
+ * Every release discards writes whose stamps are not higher than the removal's stamp. To protect concurrent
+ * deploys, a removal carries a version vector of the known deploys. When a node finds an earlier deploy that is
+ * missing from the vector, it gives that deploy a new stamp just after the removal. All nodes compute the same new
+ * stamp. */
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Stamp from "./Stamp.ts"
 
-/** Masters in one version vector. */
+/** The maximum number of masters in a version vector. */
 const maxMasters = 64
 
-/** Summarizes the deploys in a record and its last removal, as far back as every alias history is complete. Deploys that predate
- * both the record and `startedAt`, the start of the oldest known node, come from a former cluster and count as seen. */
+/** Builds the version vector for a removal from the record's alias histories and its previous removal. If a history
+ * has been truncated, all older deploys are treated as known. So are deploys that predate both the record and
+ * `startedAt` (the start time of the oldest known node), because they come from an earlier cluster. */
 export const observe = (
   { aliases, observed, removed }: CatalogState.FunctionRecord,
   startedAt: number
 ): CatalogState.Observed => {
   const histories = Object.values(aliases)
-  // a restamped move names its original in `over`
+  // A move that was given a new stamp keeps its original stamp in `over`.
   const written = histories.flat().map(({ over, stamp }) => Stamp.isMarker(stamp) ? over ?? stamp : stamp)
   const stamps = [...observed?.latest ?? [], ...written].sort(Stamp.compare)
   const latest = [...new Map(stamps.map((stamp) => [stamp.master, stamp])).values()].sort(Stamp.compare)
@@ -25,18 +28,21 @@ export const observe = (
   return { since: Math.max(start, ...cutoffs.map((stamp) => stamp?.sequence ?? 0)), latest: latest.slice(-maxMasters) }
 }
 
-/** The write that a move counts as. An automatic promotion counts as its rollout's deploy, or as its abort if there was one. */
+/** Returns the stamp to look up in the version vector for a move. An automatic promotion uses the stamp of the
+ * deploy that started the rollout, or the stamp of the abort if the rollout was aborted. */
 const originOf = ({ aliases }: CatalogState.FunctionRecord, stamp: Stamp.Stamp): Stamp.Stamp =>
   Stamp.isBackdated(stamp) && !Stamp.isMarker(stamp)
     ? aliases[Aliases.rollout]?.find((move) => Stamp.isSameTick(move.stamp, stamp))?.stamp ?? stamp
     : stamp
 
-/** Aborts and markers add no version, so they never revive a function. */
+/** Whether a stamp belongs to a deploy that is missing from the version vector. Aborts and markers are excluded,
+ * because they add no version and must not bring back a removed function. */
 const isUnseen = ({ latest, since }: CatalogState.Observed, stamp: Stamp.Stamp): boolean =>
   Stamp.isTimed(stamp) && !Stamp.isBackdated(stamp) && !Stamp.isMarker(stamp) && stamp.sequence > since &&
   !latest.some(({ master, sequence }) => master === stamp.master && sequence >= stamp.sequence)
 
-/** The changes that keep those deploys of `record` that the removal in `other` covers but never saw. */
+/** Returns changes that preserve concurrent deploys in `record`, which the removal in the second record would
+ * otherwise discard. */
 export const survivors = (
   record: CatalogState.FunctionRecord,
   { observed, removed }: CatalogState.FunctionRecord

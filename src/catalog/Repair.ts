@@ -1,8 +1,8 @@
-/** Keeps this node's share of the bundles on its disk.
+/** Fetches the bundles that this node is responsible for storing, known as its share.
  *
- * The share of a master or replica is every retained bundle. The share of a worker is every bundle with fewer than three confirmed
- * copies on other nodes that are staying. Each node fetches its own share, so repair needs no coordinator and works on both sides of
- * a partition. Invariants: R4. */
+ * The master and replicas store every retained bundle. A worker stores a bundle if fewer than three other nodes
+ * have a confirmed copy, not counting nodes that are leaving. Each node fetches its own share, so repair needs no
+ * coordinator and works on both sides of a partition. Invariants: R4. */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"
@@ -19,14 +19,14 @@ import * as CatalogState from "./CatalogState.ts"
 import * as Census from "./Census.ts"
 import * as Redundancy from "./Redundancy.ts"
 
-/** Time between rounds while nothing changes and nothing is missing. */
+/** The interval between repair rounds while membership is stable and no copies are missing. */
 const idleMs = 60_000
 /** Backoff between rounds while copies are missing. */
 const minBackoffMs = 1000
 const maxBackoffMs = 15_000
-/** A failed transfer ends a round that is older than this, since its census may be stale. */
+/** Once a round has run for this long, an unreachable peer ends the round, because the census may be out of date. */
 const staleMs = 5000
-/** How long a starting node waits for nodes that supply nothing. */
+/** How long a starting node keeps trying to fetch bundles when no transfer succeeds. */
 const stallTimeoutMs = 30_000
 
 interface Parts extends Census.Parts {
@@ -36,7 +36,7 @@ interface Parts extends Census.Parts {
 interface Round {
   readonly census: Census.Census
   readonly copied: number
-  /** The part of the share that is still missing. */
+  /** The bundles that this node should store but still does not have. */
   readonly missing: ReadonlyArray<string>
   readonly failure: NoCopy | undefined
 }
@@ -72,7 +72,7 @@ export class Repair {
     return [...this.retained.keys()].filter((digest) => !this.parts.bundles.holds(digest))
   }
 
-  /** Whether the bundle belongs here regardless of its other copies. */
+  /** Whether this node must store the bundle no matter how many copies other nodes have. */
   private isOwed({ role }: ClusterView, digest: string): boolean {
     return role !== "worker" || this.parts.bundles.isLost(digest)
   }
@@ -97,13 +97,13 @@ export class Repair {
     return { census, digests, report, view }
   })
 
-  /** Takes a fresh census in which every node checks its files. */
+  /** Takes a new census, in which each queried node first checks that its files still exist. */
   readonly inspect: Effect.Effect<Redundancy.Redundancy> = Effect.gen({ self: this }, function*() {
     yield* this.parts.bundles.audit
     return (yield* this.survey(true)).report
   })
 
-  /** Fetches bundles in order, and stops as soon as the disk rejects one. */
+  /** Fetches bundles in order, and stops at the first failed disk write. */
   private readonly copy = Effect.fnUntraced({ self: this }, function*(
     this: Repair,
     census: Census.Census,
@@ -129,7 +129,8 @@ export class Repair {
         else if (holder !== undefined || transient === true) failure ??= result.failure
         if (disk === true || (transient === true && (yield* monotonicTime) - startedAt > staleMs)) isStopped = true
       })
-    // A bundle without a confirmed holder may still be on a legacy node, or have its assets spread over several nodes.
+    // Also try bundles that no node reported. Such a bundle may be on a legacy node, or its assets may be spread over
+    // several nodes.
     const ordered = [...share.filter(isHeld), ...share.filter((digest) => !isHeld(digest))]
     yield* Effect.forEach(ordered, fetch, { concurrency: 2, discard: true })
     const missing = share.filter((digest) => this.retained.has(digest) && !bundles.holds(digest))
@@ -167,7 +168,8 @@ export class Repair {
     return round
   })
 
-  /** Runs a round if the members changed, a bundle went missing here, or the next round is due. */
+  /** Runs a repair round if membership has changed, if this node is missing a bundle that it must store, or if the
+   * next round is due. */
   readonly maintain: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
     const view = yield* this.parts.peers.view
     const isDue = (yield* monotonicTime) >= this.dueAt
@@ -178,10 +180,11 @@ export class Repair {
     ) yield* this.round
   }).pipe(this.lock.withPermitsIfAvailable(1), Effect.asVoid)
 
-  /** Completes when this node holds its share of what other nodes can supply.
+  /** Waits until this node has fetched every bundle that it should store and that other nodes can supply.
    *
-   * A new node keeps trying for as long as a bundle is on offer, because its readiness tells the operator that another disk may go.
-   * A node that returns with its data gives up when its disk is full or transfers stall, and serves what it has. */
+   * A new node keeps trying as long as a peer has a missing bundle, because operators treat its readiness as the
+   * signal that an old node can be removed. A node that restarts with existing data gives up if its disk is full or
+   * transfers stall, and serves the bundles that it has. */
   readonly fill: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
     const { ledger, peers } = this.parts
     let progressAt = yield* monotonicTime
@@ -190,7 +193,7 @@ export class Repair {
       const now = yield* monotonicTime
       if (copied > 0) progressAt = now
       if (failure === undefined) {
-        // The share may have grown meanwhile.
+        // If membership changed during the round, this node may now have to store more bundles.
         if (membersOf(yield* peers.view) === this.members || copied === 0) break
         continue
       }

@@ -1,7 +1,7 @@
 /** A function's versions and alias history, in a form that any cluster can load. PURE.
  *
- * Stamps only order the writes of one cluster, so a snapshot has none. A restore is a new write with new stamps, which is why it
- * also brings back a removed function. */
+ * A snapshot contains no stamps, because stamps are only meaningful within one cluster. A restore is a new write
+ * with new stamps, so it can also bring back a function that was removed. */
 import * as Schema from "effect/Schema"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Aliases from "./Aliases.ts"
@@ -31,7 +31,8 @@ const inconsistency = ({ aliases, name, versions }: Snapshot): string | undefine
 
 export const Snapshot = Fields.check(Schema.makeFilter(inconsistency))
 
-/** `conflict` means that the function exists with other alias targets, and is left as it is. */
+/** `conflict` means that the function was not restored because it already exists and its aliases point to different
+ * versions. */
 export const Outcome = Schema.Literals(["restored", "overwritten", "unchanged", "conflict"])
 export type Outcome = typeof Outcome.Type
 
@@ -51,7 +52,8 @@ export const target = ({ aliases }: Snapshot, alias: string): string | undefined
 
 const unstamped: Aliases.Stamp = { epoch: 0, sequence: 0, master: "" }
 
-/** Drops versions. An alias that pointed to one falls back as a rollback would. Returns undefined if no alias is left. */
+/** Removes versions from a snapshot. An alias that pointed to a removed version moves to the version that a rollback
+ * would choose. Returns undefined if no aliases remain. */
 export const without = (snapshot: Snapshot, dropped: ReadonlyArray<string>): Snapshot | undefined => {
   const versions = snapshot.versions.filter(({ version }) => !dropped.includes(version))
   const aliases = snapshot.aliases.flatMap(({ alias, history }) => {
@@ -71,8 +73,9 @@ export interface Plan {
   readonly write?: Snapshot
 }
 
-/** Decides what a restore writes. Overwriting works like a deploy: it moves the aliases and keeps the existing history, so a rollback
- * undoes it. The snapshot's other versions are added only if they were not erased and displace no existing one. */
+/** Decides what a restore writes. Overwriting a function works like a deploy: the aliases move and the existing
+ * history is kept, so the restore can be rolled back. The snapshot's other versions are added only if they were not
+ * erased and fit within the retention limit. */
 export const plan = (
   snapshot: Snapshot,
   existing: CatalogState.FunctionRecord | undefined,

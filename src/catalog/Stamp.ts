@@ -1,10 +1,12 @@
-/** The order of catalog writes. PURE.
+/** Stamps are the logical timestamps that order catalog writes. PURE.
  *
- * From feature level 1, `sequence` is a hybrid logical clock: the master's wall clock, or just above the latest write it has seen
- * if that is higher. A write therefore beats every write its master knew of, whatever the clock skew, and concurrent writes are
- * ordered by time. Earlier releases use a plain counter and order by epoch first; those stamps rank below all timed stamps.
+ * From feature level 1, stamps are "timed": `sequence` is a hybrid logical clock, which follows the master's wall
+ * clock but always exceeds the highest sequence number that the master has seen. A write is therefore ordered after
+ * every write that its master knew about, regardless of clock skew, and concurrent writes are ordered by time.
+ * Earlier releases use a plain counter and compare epochs first. Their stamps are ordered before all timed stamps.
  *
- * Both kinds share one format, so older nodes store and forward timed stamps intact. `EpochOrder` makes them agree on the order. */
+ * Both kinds of stamp have the same format, so older nodes store and forward timed stamps intact. `EpochOrder`
+ * makes old and new nodes agree on the order. */
 import * as Schema from "effect/Schema"
 import * as Reign from "../cluster/state/Reign.ts"
 
@@ -16,30 +18,35 @@ export const Stamp = Schema.Struct({
 })
 export type Stamp = typeof Stamp.Type
 
-/** Whether a later write can have a higher stamp. A stamp at the limit would win forever. */
+/** Whether a stamp is within the allowed range. A stamp at the upper limit is invalid, because no later write could
+ * override it. */
 export const isValid = ({ epoch, sequence }: Stamp): boolean =>
   Number.isInteger(epoch) && epoch >= 0 && epoch < Reign.limit - 1 && Number.isInteger(sequence) && sequence >= 0 &&
   sequence < Reign.limit
 
-/** The sequence of the Unix epoch, far above any plain counter. */
+/** The sequence number that represents Unix time 0. It is far higher than any counter-based sequence number. */
 const origin = 2 ** 40
-/** Sequences per millisecond. An ordinary write takes the first, which leaves room for backdated writes. */
+/** Each millisecond, or tick, spans this many sequence numbers. An ordinary write uses the first number, and the
+ * rest are reserved for backdated writes. */
 const tick = 32
-/** Where backdated writes rank within the tick of the deploy they follow. The gaps leave room for retries. */
+/** The position of each kind of backdated write within the tick of the preceding deploy. Retries use the sequence
+ * numbers in between. */
 const offsets = { promotion: 1, abort: 12, removal: 20 } as const
 
 export const isTimed = ({ sequence }: Stamp): boolean => sequence >= origin
 
 const tickOf = (sequence: number): number => Math.max(origin, sequence - sequence % tick)
 
-/** The sequence of a wall clock time, capped so that an absurd clock cannot exhaust the range. */
+/** Converts Unix time to a sequence number. The result is capped so that a clock set far in the future cannot
+ * exhaust the range. */
 export const sequenceAt = (millis: number): number => Math.min(origin + Math.floor(millis) * tick, Reign.limit - origin)
 
-/** The sequence of an ordinary write: `now`, or the tick after the `latest` sequence. */
+/** Returns the sequence number for an ordinary write: the tick for `now` or the first tick after `latest`, whichever
+ * is higher. */
 export const advance = ({ latest, now }: { readonly latest: number; readonly now: number }): number =>
   Math.max(sequenceAt(now), tickOf(latest) + tick)
 
-/** The sequence of a write that ranks after a deploy but before every later deploy. */
+/** Returns a sequence number that orders a backdated write after `deploy` but before every later deploy. */
 export const following = (deploy: Stamp, write: keyof typeof offsets): number =>
   tickOf(deploy.sequence) + offsets[write]
 
@@ -64,14 +71,17 @@ export const max = (a: Stamp | undefined, b: Stamp | undefined): Stamp | undefin
   return b === undefined || compare(a, b) >= 0 ? a : b
 }
 
-/** Whether two stamps identify one write. The epoch of a timed stamp is ignored because `EpochOrder` may raise it. */
+/** Whether two stamps identify the same write. The epoch of a timed stamp is ignored because `EpochOrder` may raise
+ * it. */
 export const isSameWrite = (a: Stamp, b: Stamp): boolean =>
   a.sequence === b.sequence && a.master === b.master && (a.epoch === b.epoch || isTimed(a))
 
-/** A bookkeeping stamp that ranks directly above another and identifies no write. */
+/** Returns a marker: a stamp that sorts immediately after `stamp` and is used for bookkeeping rather than for a new
+ * write. */
 export const marker = (stamp: Stamp): Stamp => ({ ...stamp, master: `${stamp.master}\t` })
 
-/** A marker that moves a write directly above another stamp. Writes moved above the same stamp keep their order. */
+/** Returns a new stamp for `write` that sorts immediately after `above`. Writes that are moved after the same stamp
+ * keep their relative order. */
 export const moveAbove = (write: Stamp, { above }: { readonly above: Stamp }): Stamp =>
   marker({ ...above, master: `${above.master}\t${String(write.sequence).padStart(15, "0")} ${write.master}` })
 

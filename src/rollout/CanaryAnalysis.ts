@@ -1,7 +1,7 @@
 /** Compares the error rates of a canary and its baseline over the same period. PURE.
  *
- * The canary fails only if its rate is more than four standard errors higher (a two-proportion z-test). Errors that
- * affect both versions equally do not count against it. */
+ * The canary fails only if its error rate exceeds the baseline's by more than four standard errors (a
+ * two-proportion z-test). A problem that affects both versions equally therefore does not fail the canary. */
 import * as Schema from "effect/Schema"
 
 export const Counts = Schema.Struct({ calls: Schema.Finite, errors: Schema.Finite })
@@ -14,7 +14,8 @@ export type Numbers = typeof Numbers.Type
 export const none: Numbers = { former: { calls: 0, errors: 0 }, next: { calls: 0, errors: 0 } }
 
 const zThreshold = 4
-/** A canary fails only with at least this many errors and more than this increase in error rate. */
+/** To fail, a canary must have at least `minErrors` errors, and its error rate must exceed the baseline's by more
+ * than `minRateIncrease`. */
 const minErrors = 3
 const minRateIncrease = 0.01
 
@@ -28,7 +29,7 @@ const isWorse = ({ former, next }: Numbers): boolean => {
   return excess > zThreshold * error
 }
 
-/** Evaluates the canary. Unless it is clearly worse, the result is `open` until it has handled the minimum number of
- * calls. */
+/** Returns `worse` if the canary has a significantly higher error rate. Otherwise returns `good` once the canary has
+ * handled `minCalls` calls, and `open` until then. */
 export const evaluate = (numbers: Numbers, minCalls: number): "worse" | "good" | "open" =>
   isWorse(numbers) ? "worse" : numbers.next.calls >= minCalls ? "good" : "open"

@@ -68,8 +68,8 @@ const current = Effect.fnUntraced(function*(name: string) {
   return yield* new NotFound({ name, unavailable: false })
 })
 
-/** Rolls back to the version with the prefix `version`, or to the previous one. The startup check is skipped if
- * there is no `starter` or no capacity, since the version has run before. */
+/** Rolls back to the version that starts with `version`, or to the previous version by default. The target has run
+ * before, so the startup check is skipped if there is no `starter` or the node has no spare capacity. */
 export const rollback = Effect.fn("Rollback.rollback")(function*(options: {
   readonly name: string
   readonly version?: string | undefined

@@ -49,7 +49,7 @@ export class RolloutController extends Context.Service<RolloutController, {
     name: string,
     command: RolloutState.Command
   ) => Effect.Effect<RolloutStatus, RolloutRefused | WriteError>
-  /** Ends the active rollout immediately, regardless of its verdict, and returns it. */
+  /** Ends the active rollout immediately, even if it already has a verdict, and returns its final state. */
   readonly end: (name: string) => Effect.Effect<Option.Option<RolloutState.RolloutState>, WriteError>
   /** Returns a function's latest rollout. */
   readonly read: (name: string) => Effect.Effect<Option.Option<RolloutStatus>>
@@ -68,7 +68,8 @@ const noRollout = (name: string): RolloutRefused =>
     detail: `${name.slice(0, 100)} has no rollout in progress: start one with \`shoal deploy --share 10%\``
   })
 
-/** Records an abort in the rollout alias, where it cancels an automatic promotion on the other side of a partition. */
+/** Records an abort in the history of the `rollout` alias. If the canary was automatically promoted on the other
+ * side of a partition, this entry undoes the promotion when the partition heals. */
 const recordAbort = Effect.fnUntraced(
   function*(catalog: Catalog["Service"], name: string, release: RolloutState.RolloutState) {
     const record = Option.getOrUndefined(yield* catalog.describe(name))

@@ -7,28 +7,29 @@ import * as Manifest from "../functions/Manifest.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as RolloutState from "./RolloutState.ts"
 
-/** Points to the latest canary, so that it can be called directly, even after the rollout. */
+/** The alias of the latest canary. It lets clients call the canary directly, even after the rollout has ended. */
 export const alias = Aliases.rollout
 
-/** Begins a rollout. Its serial follows the clock, so the later of two concurrent rollouts wins on nodes of every release. */
+/** Begins a rollout. The serial number is based on the clock, so nodes of every release keep the later of two
+ * concurrent rollouts. */
 export const begin = (options: Parameters<typeof RolloutState.begin>[0]): RolloutState.RolloutState => {
   const release = RolloutState.begin(options)
   return { ...release, serial: Math.max(release.serial, Math.floor(options.now)) }
 }
 
-/** The deploy that began a rollout. */
+/** Returns the stamp of the deploy that started a rollout. */
 const deployOf = (record: CatalogState.FunctionRecord, { to }: RolloutState.RolloutState): Stamp.Stamp | undefined =>
   record.aliases[alias]?.find(({ version }) => version === to)?.stamp
 
-/** Whether a user chose the former version again after the rollout began. */
+/** Whether a user redeployed the baseline or rolled back to it after the rollout began. */
 export const isOverruled = (record: CatalogState.FunctionRecord, release: RolloutState.RolloutState): boolean => {
   const [live, deploy] = [CatalogState.current(record, Manifest.live), deployOf(record, release)]
   return live !== undefined && deploy !== undefined && live.version === release.from && release.from !== release.to &&
     Stamp.compare(live.stamp, deploy) > 0
 }
 
-/** The sequence at which a verdict ranks, however late it is carried out. A manual verdict ranks at the time of the command, an
- * automatic one with the deploy that began the rollout. */
+/** Returns the sequence number for the alias move that applies a verdict. A manual verdict is backdated to the time
+ * of the command, and an automatic verdict to the deploy that started the rollout. */
 export const rankOf = (record: CatalogState.FunctionRecord, release: RolloutState.RolloutState): number => {
   const deploy = deployOf(record, release)
   const began = deploy === undefined ? Stamp.sequenceAt(release.startedAt) : Stamp.following(deploy, "promotion")

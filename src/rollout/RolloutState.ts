@@ -40,7 +40,8 @@ export const Plan = Schema.Struct({
   ),
   /** Minimum duration of each stage. */
   holdMs: Millis,
-  /** Minimum canary calls per stage. With 0, a stage can pass without traffic. */
+  /** The minimum number of calls that the canary must handle in each stage. If this is 0, a stage can pass without
+   * traffic. */
   calls: Schema.Finite.check(
     Schema.makeFilter((calls: number) =>
       Number.isSafeInteger(calls) && calls >= 0 ? undefined : "expected the call count to be a non-negative integer"
@@ -71,7 +72,7 @@ export const RolloutState = Schema.Struct({
   from: Schema.String,
   to: Schema.String,
   plan: Plan,
-  /** Increases with each new rollout. The higher serial wins a merge. */
+  /** Increases with each new rollout. When two states are merged, the state with the higher serial number wins. */
   serial: Schema.Finite,
   /** Increases with each write to this rollout. */
   revision: Schema.Finite,
@@ -278,7 +279,8 @@ export const end = (release: RolloutState, now: number, numbers: CanaryAnalysis.
   return update(release, decide("over", verdict))
 }
 
-/** Ranks states for merging. Any verdict beats none, and a promotion beats other verdicts. */
+/** Ranks states for merging. A state with a verdict ranks above an undecided state, and a promotion ranks above
+ * other verdicts. */
 const progress = ({ phase, verdict }: RolloutState): number => {
   const rank = verdict === undefined ? 0 : verdict.outcome === "returned" ? 1 : verdict.outcome === "superseded" ? 2 : 3
   return rank * 2 + (phase === "over" ? 1 : 0)
@@ -288,7 +290,7 @@ const order = (a: RolloutState, b: RolloutState): number =>
   a.serial - b.serial || a.startedAt - b.startedAt || (a.to < b.to ? -1 : a.to > b.to ? 1 : 0) ||
   progress(a) - progress(b) || a.revision - b.revision || a.since - b.since
 
-/** Deterministically picks one of two divergent states, such as after a partition. */
+/** Deterministically picks one of two states that have diverged, for example during a partition. */
 export const merge = (a: RolloutState, b: RolloutState): RolloutState => {
   const which = order(a, b)
   if (which !== 0) return which > 0 ? a : b

@@ -10,7 +10,8 @@ import * as UpgradeRecord from "./UpgradeRecord.ts"
 export type Command =
   /** Upgrades to `version`, or to the newest allowed release by default. */
   | { readonly _tag: "apply"; readonly version?: string | undefined }
-  /** Retries the nodes that could not be replaced, or else the last failed upgrade. */
+  /** Tries again to replace the nodes that could not be replaced. If there are no such nodes, retries the last
+   * failed upgrade. */
   | { readonly _tag: "retry" }
   /** Closes the rollback window. */
   | { readonly _tag: "finalize" }
@@ -134,8 +135,8 @@ const reverse = (
   return markFailed(after, program, at, failure ?? "an operator requested a rollback")
 }
 
-/** Rolls back a promoted release that kept crashing on a node. Fails with `settled` if there is nothing to roll back, and with `unknown`
- * if the upgrade record has not arrived yet. */
+/** Rolls back a promoted release that kept crashing on a node. Fails with `settled` if there is nothing to roll
+ * back, and with `unknown` if this node has not received the upgrade record yet. */
 export const fallBack = (
   platform: UpgradeRecord.UpgradeRecord,
   { name, version }: { readonly name: string; readonly version: string },
@@ -177,7 +178,7 @@ export const reopen = (upgrade: Upgrade.Upgrade, at: number): Upgrade.Upgrade =>
   const { left: _, ...rest } = upgrade
   const { plan, serial, verdict } = upgrade.release
   const phase = verdict?.outcome === "promoted" ? "promoting" : "returning"
-  // Without a higher serial, the finished state would win the merge.
+  // Increase the serial number. Otherwise, merging with the finished state would discard the reopened state.
   const release = { ...upgrade.release, serial: serial + 1, phase, until: at + plan.deadlineMs } as const
   return {
     ...rest,

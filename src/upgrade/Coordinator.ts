@@ -1,5 +1,5 @@
-/** Polls the release source and executes the actions that `Planner` chooses. Runs on every node, but only acts on
- * the master. */
+/** Polls the release source and executes the actions that `Planner` chooses. The loops run on every node, but do
+ * nothing unless the node is the master. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -96,8 +96,8 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
   }))
 })
 
-/** Polls for a newer release. Acts only on two identical results in a row, because one could come from a stale
- * cache. */
+/** Polls for a newer release. A result is recorded only after two consecutive polls agree, because a single response
+ * could come from a stale cache. */
 export const pollSource = Effect.fnUntraced(function*(store: UpgradeStore, settings: Settings) {
   const cluster = yield* ClusterManager
   const source = yield* ReleaseSource

@@ -22,7 +22,8 @@ export interface LaunchStatus {
   readonly detail?: string | undefined
 }
 
-/** A driver operation failed. A launch may have succeeded anyway, which `list` will show. Retrying is safe. */
+/** A driver operation failed. The new node may have started anyway, in which case `list` includes it. Retrying is
+ * safe. */
 export class InfrastructureError extends Schema.TaggedError<InfrastructureError>()("InfrastructureError", {
   reason: Schema.Literals(["refused", "unreachable", "malformed", "unsupported"]),
   message: Schema.String
@@ -32,7 +33,8 @@ export class Infrastructure extends Context.Service<Infrastructure, {
   readonly name: string
   /** Whether each node launches its own replacement or the master launches all of them. */
   readonly by: "node" | "master"
-  /** Returns the name of a node's replacement. The names differ if both nodes run at the same time. */
+  /** Returns the name of a node's replacement. The replacement gets a different name if the two nodes will run at
+   * the same time. */
   readonly successor: (name: string) => string
   readonly launch: (launch: Launch) => Effect.Effect<void, InfrastructureError>
   /** Lists the driver's launches, including those made by previous masters. */

@@ -18,7 +18,7 @@ export class LocalNode extends Context.Service<LocalNode, {
   readonly installed: Installed
   /** The ID of the launch that started this node. Undefined if an operator started it. */
   readonly launch: string | undefined
-  /** The version that this node fell back from at startup, because it kept crashing. */
+  /** The version that kept crashing, if this node fell back to the previous release at startup. */
   readonly crashed?: string | undefined
   /** Updates the node's files after an upgrade has ended. Returns false if it must be called again later. */
   readonly settle?: (upgrade: { readonly final: boolean }) => Effect.Effect<boolean>
@@ -26,7 +26,8 @@ export class LocalNode extends Context.Service<LocalNode, {
   readonly isReady: Effect.Effect<boolean>
   /** Sets whether the node may become master. */
   readonly setEligible: (eligible: boolean) => Effect.Effect<void>
-  /** Starts accepting calls on the address of the node being replaced, which keeps serving too. Idempotent. */
+  /** Starts accepting calls on the address of the node being replaced. The old node also keeps accepting calls until
+   * it leaves. Idempotent. */
   readonly takeAddress: Effect.Effect<void>
   /** Broadcasts an upgrade step to all members as an event. */
   readonly announce: (step: Announcement) => Effect.Effect<void>

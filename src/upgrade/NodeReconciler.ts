@@ -42,7 +42,7 @@ const makeInstaller = Effect.gen(function*() {
       )
     }
     const install = Effect.suspend(() => source.install(program))
-    // A machine added later may have this version installed, while the source no longer offers it.
+    // If the source cannot supply this version, use the copy that the operator installed on this machine.
     return own.installed.program.version === program.version
       ? Effect.orElseSucceed(install, () => own.installed)
       : Effect.retry(install, { schedule: fetchBackoff, times: 7, while: isTransient })

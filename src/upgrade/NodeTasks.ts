@@ -14,7 +14,7 @@ export interface Memory {
   readonly hasAddress: boolean
   /** When the record last listed this node's launch. Initially the process start time. */
   readonly unnamedSince: number
-  /** When this node stopped seeing any node on another version that should be master instead. */
+  /** The time since which no node on another version has had priority for the master role (see `defersTo`). */
   readonly aloneSince: number | undefined
 }
 
@@ -39,17 +39,17 @@ export type Task =
   | { readonly _tag: "Launch"; readonly launch: Upgrade.Launch; readonly program: Release }
   /** Record that this node is ready. */
   | { readonly _tag: "Ready"; readonly id: string }
-  /** Start serving on the replaced node's address, then record that. */
+  /** Start serving on the replaced node's address, then mark the launch as `serving`. */
   | { readonly _tag: "Serve"; readonly id: string }
-  /** Stop the node from this launch if it is still running. */
+  /** Stop the node that this launch started, if the node is still running. */
   | { readonly _tag: "End"; readonly id: string }
   | { readonly _tag: "Leave"; readonly why: string }
 
 /** How long a launched node waits to see its launch in the record. */
 export const orphanTimeoutMs = 10_000
 const aloneForMs = 5000
-/** How long a canceled node has to leave before the driver stops it. The delay lets a partitioned node learn of the
- * cancellation. */
+/** How long a node has to leave after its launch is canceled, before the driver stops it. The delay gives a
+ * partitioned node time to learn of the cancellation. */
 const leaveTimeoutMs = 60_000
 
 export const launchOf = (
@@ -57,8 +57,8 @@ export const launchOf = (
   { launch }: Pick<LocalState, "launch">
 ): Upgrade.Launch | undefined => launch === undefined ? undefined : upgrade?.launches.find(({ id }) => id === launch)
 
-/** Whether this node should leave the master role to `node`. If neither is eligible, the target version takes
- * precedence. */
+/** Whether `node` has priority over this node for the master role. If neither node is eligible, the node that runs
+ * the target version has priority. */
 const defersTo =
   ({ upgrade }: UpgradeRecord.UpgradeRecord, { version }: Pick<LocalState, "version">) => (node: Node): boolean =>
     node.version !== version &&
@@ -84,7 +84,7 @@ const isAlone = (
   at: number
 ): boolean => aloneSince !== undefined && (at - aloneSince >= aloneForMs || (isInPlace && upgrade?.size === 1))
 
-/** Whether a node that was launched may become master. */
+/** Whether a node that was started by an upgrade may become master. */
 export const isEligible = (platform: UpgradeRecord.UpgradeRecord, own: LocalState, at: number): boolean =>
   own.hasAddress || isAlone(platform, own, at)
 

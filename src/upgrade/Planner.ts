@@ -37,7 +37,7 @@ export type Action =
 export const soakMs = 3_600_000
 /** Time allowed to download the release, start a node and join the cluster. */
 const launchTimeoutMs = 300_000
-/** Grace period for gossip to catch up with the record. */
+/** How long to wait for the member list to reflect a launch's state before treating a missing node as failed. */
 const gossipGraceMs = 10_000
 const handoverRetryMs = 10_000
 /** Minimum time allowed for a rollback, even if it starts at the deadline. */
@@ -280,7 +280,8 @@ const replace = (view: PlanContext, upgrade: Upgrade.Upgrade, version: string, u
     : write(view, addLaunches(view, upgrade, version, launch), startText(view, version, launch))
 }
 
-/** A canary that joined after its launch was canceled leaves by itself, and is no reason to reopen the upgrade. */
+/** Whether a node is a canary that joined after its launch was canceled. Such a node leaves on its own, so the
+ * upgrade does not need to be reopened. */
 const isLateCanary = (node: Replacement.Node, { dismissed = [] }: Upgrade.Upgrade, { nodes }: PlanContext): boolean =>
   !node.eligible &&
   dismissed.some(({ name, replaces }) =>

@@ -35,12 +35,12 @@ export class ReleaseSource extends Context.Service<ReleaseSource, {
   readonly name: string
   /** Returns the delay before the next poll, which is longer for remote sources and after failures. */
   readonly pauseMs: (looked: Poll.PollState) => number
-  /** Finds the newest release above `running` that the policy allows. */
+  /** Finds the latest release that is newer than `running` and allowed by the policy. */
   readonly newest: (running: string) => Effect.Effect<Option.Option<Release>, SourceError>
   /** Finds a specific version, ignoring the policy. */
   readonly find: (version: string) => Effect.Effect<Option.Option<Release>, SourceError>
   /** Downloads, verifies and installs a release, unless it is already cached. */
   readonly install: (program: Release) => Effect.Effect<Installed, SourceError>
-  /** Deletes all cached releases except these. Failed deletions are left for the next call. */
+  /** Deletes all cached releases except `programs`. Failed deletions are retried on the next call. */
   readonly keep: (programs: ReadonlyArray<Release>) => Effect.Effect<void>
 }>()("shoal/upgrade/ReleaseSource") {}

@@ -32,7 +32,8 @@ const isLeaving = ({ leaving }: Upgrade.Upgrade, { name, run }: Node): boolean =
 
 export const isPending = ({ state }: Upgrade.Launch): boolean => state === "asked" || state === "ready"
 
-/** Lists the nodes to replace. A version that no upgrade has involved was installed by an operator, and is left alone. */
+/** Lists the nodes to replace. Skips nodes whose version was never part of an upgrade, because an operator must have
+ * installed that version manually. */
 export const nodesToReplace = (
   version: string,
   upgrade: Upgrade.Upgrade,
@@ -42,7 +43,7 @@ export const nodesToReplace = (
   return nodes.filter((node) => node.version !== version && known.includes(node.version))
 }
 
-/** Whether the node has a replacement that is serving on the target version. */
+/** Whether the node has a replacement that runs the target version and is serving. */
 const isReplaced = (node: Node, version: string, upgrade: Upgrade.Upgrade, view: Observation): boolean =>
   view.nodes.some((other) => {
     if (other.name === node.name || other.version !== version || !other.isAlive || isLeaving(upgrade, other)) {
@@ -50,7 +51,7 @@ const isReplaced = (node: Node, version: string, upgrade: Upgrade.Upgrade, view:
     }
     const { launches } = upgrade
     const launch = launches.findLast(({ name, version }) => name === other.name && version === other.version)
-    // If the launch was pruned from the record, use eligibility instead: launched nodes become eligible once they are
+    // If the record no longer lists the launch, check whether the node may become master, which implies that it is
     // serving.
     if (launch === undefined ? !other.eligible : launch.state !== "serving") return false
     return view.successor(node.name) === other.name ||

@@ -29,7 +29,7 @@ const Dismissed = Schema.Struct({
   id: Launch.fields.id,
   replaces: Text,
   name: Text,
-  /** Whether the current member with this name comes from a later launch. */
+  /** Whether a later launch has reused this node name. */
   isOther: Schema.Boolean,
   /** When the launch was canceled. */
   at: Schema.Finite
@@ -87,7 +87,7 @@ export const addStep = (upgrade: Upgrade, at: number, text: string): Upgrade => 
 const maxDismissed = 30
 const dismissedForMs = 600_000
 
-/** Adds the launches that an update cancels to `dismissed`, so that their nodes are not orphaned. */
+/** Adds newly canceled launches to `dismissed`, so that the driver can still stop their nodes. */
 export const trackCanceled = (
   before: Upgrade | undefined,
   after: Upgrade | undefined,
@@ -117,7 +117,8 @@ export interface Canaries {
   readonly stage: string
 }
 
-/** Returns how many canaries are needed to handle the current share at a normal load per node. */
+/** Returns how many canary nodes are needed to handle the current traffic share without taking more load than an
+ * average node. */
 export const canariesFor = ({ release, size }: Upgrade): number =>
   Math.max(1, Math.ceil(size * RolloutState.shareOf(release) / RolloutState.whole))
 

@@ -1,6 +1,7 @@
-/** Keeps a node's machine in step with the outcome of an upgrade: reports a crash loop, and removes files that are no longer needed.
+/** Performs a node's housekeeping after an upgrade: reports crash loops and deletes files that are no longer needed.
  *
- * Runs in the same fiber as the node's duties, so cleanup finishes before the next upgrade installs anything. */
+ * Cleanup runs in the same fiber as the node's upgrade tasks, so it finishes before the next upgrade installs
+ * anything. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -12,7 +13,8 @@ import * as Upgrade from "./Upgrade.ts"
 import type * as UpgradeRecord from "./UpgradeRecord.ts"
 import type { UpgradeStore } from "./UpgradeStore.ts"
 
-/** Rolls the cluster back if this node fell back at startup; otherwise the master would upgrade it again. Retries until recorded. */
+/** Rolls the cluster back if repeated crashes made this node start the previous release. Without the rollback, the
+ * master would upgrade this node again. Retries until the rollback is recorded. */
 export const reportCrashLoop = Effect.fnUntraced(function*(store: UpgradeStore) {
   const cluster = yield* ClusterManager
   const { crashed: version, name } = yield* LocalNode
@@ -25,7 +27,7 @@ export const reportCrashLoop = Effect.fnUntraced(function*(store: UpgradeStore) 
   }
 })
 
-/** Returns a step that cleans up once when an upgrade ends, and once more when it is finalized. */
+/** Returns a function that cleans up when an upgrade ends, and again when the upgrade is finalized. */
 export const cleanup = Effect.gen(function*() {
   const own = yield* LocalNode
   const source = yield* ReleaseSource
@@ -36,7 +38,8 @@ export const cleanup = Effect.gen(function*() {
     const state = `${release.serial} ${final} ${left}`
     if (state === cleaned) return
     if (own.settle !== undefined && !(yield* own.settle({ final }))) return
-    // A node that could not be replaced may be running from this machine's copy.
+    // Keep all cached releases until every node is replaced, because an old node on this machine may still be running
+    // from the cache.
     if (left === 0) yield* source.keep([program, former].filter(({ version }) => !final || version === own.version))
     cleaned = state
   })

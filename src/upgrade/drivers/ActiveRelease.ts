@@ -1,5 +1,5 @@
-/** Records the active release and node identity in `served.json`, so that the original command line resumes the
- * upgraded node after a reboot. */
+/** Records the active release and the node's identity in `served.json`, so that running the original command after a
+ * reboot starts the upgraded node. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as SemVer from "effect/SemVer"
@@ -15,11 +15,12 @@ export const ActiveRelease = Schema.Struct({
   /** The running version. `entry` is the path to its `shoal.js`. */
   version: Schema.String,
   entry: Schema.String,
-  /** The ID of the completed launch, so that a restart with the same environment does not repeat it. */
+  /** The ID of the completed launch. It prevents the node from repeating the launch when restarted with the same
+   * environment. */
   launch: Schema.optionalKey(Schema.String),
   /** The release to start if this one keeps crashing. Removed when the upgrade is finalized. */
   fallback: Schema.optionalKey(Schema.Struct({ version: Schema.String, entry: Schema.String })),
-  /** The version that this node fell back from. */
+  /** The version that kept crashing and caused this node to start the fallback release. */
   crashed: Schema.optionalKey(Schema.String)
 })
 export type ActiveRelease = typeof ActiveRelease.Type
@@ -30,7 +31,8 @@ export const isNewer = (release: Pick<ActiveRelease, "version">, than: Pick<Acti
     () => false
   )
 
-/** Paths are stored absolute, as 0.2.0 expects. `root` records where the data directory was, so that it can be moved or copied. */
+/** The file stores absolute paths, as 0.2.0 expects. `root` records the location of the data directory, so that the
+ * paths can be adjusted if the directory is moved or copied. */
 const Text = Schema.fromJsonString(Schema.Struct({ ...ActiveRelease.fields, root: Schema.optionalKey(Schema.String) }))
 const decode = Schema.decodeUnknownOption(Text)
 

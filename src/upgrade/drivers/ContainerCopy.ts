@@ -41,7 +41,8 @@ export const Container = Schema.Struct({
 })
 export type Container = typeof Container.Type
 
-/** Settings that identify one container or its terminal, or that `copy` computes. All others are copied, even unknown ones. */
+/** Settings that are not copied, because they are specific to one container or its terminal, or because `copy`
+ * computes them. All other settings are copied, including those that Shoal does not recognize. */
 const omitted = new Set([
   "AttachStderr",
   "AttachStdin",
@@ -56,7 +57,8 @@ const omitted = new Set([
   "StdinOnce"
 ])
 
-/** Docker reports these as null when unset, so zero or an empty list is a choice. Podman reports zero either way. */
+/** Docker reports these settings as null when they are unset, so zero or an empty list was set explicitly and must
+ * be copied. Podman does not make this distinction. */
 const nullable = new Set(["MaskedPaths", "MemorySwappiness", "ReadonlyPaths"])
 
 const isSet = (value: unknown): boolean =>
@@ -73,7 +75,8 @@ const ulimits = (given: unknown) =>
     : {}
 
 const hostConfigOf = (given: Container["HostConfig"]): Container["HostConfig"] => {
-  // Podman reports this placeholder instead of its runtime, and keeps its own state in the annotations.
+  // Podman reports "oci" instead of the runtime's name and stores internal state in annotations, so neither setting can
+  // be copied.
   const isPodman = given["Runtime"] === "oci"
   const isCopied = ([name, value]: readonly [string, unknown]) =>
     !omitted.has(name) &&

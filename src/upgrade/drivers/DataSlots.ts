@@ -1,7 +1,7 @@
-/** The two data directories that a node and its replacement on the same machine use in turn: `DIR` and `DIR/next`.
- * A node launched by 0.2.0 uses `DIR.b` instead, until the next upgrade.
+/** Manages the two data directories, or slots, that successive nodes on one machine alternate between: `DIR` and
+ * `DIR/next`. A node launched by 0.2.0 uses `DIR.b` instead of `DIR/next` until the next upgrade.
  *
- * A slot is only changed while holding its lock, so a node that is still draining never loses its files. */
+ * A process must hold a slot's lock to modify the slot, so a node that is still draining never loses its files. */
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
@@ -15,11 +15,12 @@ import type { InfrastructureError } from "../Infrastructure.ts"
 import { attempt, refuse } from "./DriverError.ts"
 import * as LaunchInfo from "./LaunchInfo.ts"
 
-/** Returns the slot of the data directory `root` that is not `current`. */
+/** Returns whichever of the two slots under `root` is not `current`. */
 export const other = (root: string, current: string): string =>
   Path.resolve(current) === root ? Path.join(root, "next") : root
 
-/** Returns the data directory that `slot` belongs to, for a container, which is only told its own slot. */
+/** Returns the data directory that `slot` belongs to. A node in a container needs this because it is given only the
+ * path of its own slot. */
 export const rootOf = (slot: string): string => Path.resolve(slot, Path.basename(slot) === "next" ? ".." : ".")
 
 const copyKeyring = async (from: string, to: string): Promise<void> => {
@@ -30,8 +31,8 @@ const copyKeyring = async (from: string, to: string): Promise<void> => {
   await DataDirectory.put(file, ring)
 }
 
-/** Waits up to four minutes for the previous user of the slot `to` to exit, then copies the keyring there, because the keys given at
- * startup may have been rotated since. */
+/** Waits up to four minutes for the node that last used the slot `to` to exit, then copies the keyring into that
+ * slot. The new node needs the keyring because the keys may have been rotated since startup. */
 export const prepare = (
   { from, to }: { readonly from: string; readonly to: string }
 ): Effect.Effect<void, InfrastructureError> =>
@@ -46,7 +47,8 @@ export const prepare = (
 
 const legacySlot = (root: string): string => `${root}.b`
 
-/** Checks that `DIR.b` has launched a replacement for this node, so that an unrelated directory of that name is never touched. */
+/** Checks that the launch records in `DIR.b` refer to this data directory, so that an unrelated directory with the
+ * same name is never modified. */
 const ownsLegacySlot = async (root: string): Promise<boolean> => {
   const launches = Path.join(legacySlot(root), ".launches")
   const ids = await Fs.readdir(launches).catch((): ReadonlyArray<string> => [])
@@ -59,7 +61,7 @@ export const lockIdle = Effect.fnUntraced(function*(
   current: string
 ): Effect.fn.Return<ReadonlyArray<string>, DirectoryLock.FolderLocked, Scope.Scope> {
   const legacy = (yield* Effect.promise(() => ownsLegacySlot(root))) ? [legacySlot(root)] : []
-  // Compares real paths: the same directory may have been named through a symbolic link.
+  // Compare real paths, because either path may contain a symbolic link.
   const idle = [root, other(root, root), ...legacy].filter((slot) =>
     existsSync(slot) && realpathSync(slot) !== realpathSync(current)
   )
@@ -67,7 +69,8 @@ export const lockIdle = Effect.fnUntraced(function*(
   return idle
 })
 
-/** The paths that hold a node's state. `DIR` also holds programs, and may hold the operator's own files. */
+/** The paths that hold a node's state. They are listed individually because `DIR` also contains cached releases and
+ * possibly the operator's own files. */
 const state = [
   "aside",
   "bundles",

@@ -153,7 +153,7 @@ const make = (own: Options): Infrastructure["Service"] => {
         : own.installed
       const { dataDir } = own.config
       const slots = { from: dataDir, to: DataSlots.other(DataSlots.rootOf(dataDir), dataDir) }
-      // Keys travel through the shared volume: `docker inspect` shows the environment.
+      // Pass the keys through the shared volume, because `docker inspect` would reveal them in the environment.
       if (own.ring !== undefined) yield* DataSlots.prepare(slots)
       yield* attempt(() => LocalToken.copy(slots), slots.to)
       const env = { ...LaunchEnv.variables({ ...own, installed }, launch), SHOAL_DATA_DIR: slots.to }

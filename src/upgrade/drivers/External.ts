@@ -15,7 +15,7 @@ import * as Processes from "./Processes.ts"
 
 export interface External {
   readonly layer: Layer.Layer<Infrastructure>
-  /** Stops this node through its orchestrator, which would restart it if it simply exited. */
+  /** Stops this node through its orchestrator. If the node simply exited, the orchestrator would restart it. */
   readonly end?: Effect.Effect<void, InfrastructureError>
 }
 
@@ -50,8 +50,8 @@ export const of = (
   return command === undefined ? undefined : { layer: Command.layer({ ...own, command }) }
 }
 
-/** Reads this node's launch information. A new pod queries the Kubernetes API, but a pod that has served before does
- * not need to. */
+/** Reads this node's launch information. A new pod gets the information from the Kubernetes API. A restarted pod
+ * that has already completed its launch skips the request. */
 export const readLaunchInfo = (
   env: typeof process.env,
   dataDir: string

@@ -1,7 +1,7 @@
 /** An upgrade driver that restarts the node in the same process, keeping its listening socket open.
  *
- * It is used where a second process could not outlive the first: under a service manager, as a container's main
- * process, or in a terminal. */
+ * This driver is used when a child process could not keep running after the node exits. That is the case when the
+ * node runs under a service manager, as a container's main process, or in a terminal. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Fs from "node:fs"
@@ -21,7 +21,7 @@ import * as Reexec from "./Reexec.ts"
 
 /** The action to take after the node has left the cluster. */
 export interface Successor {
-  /** The error to exit with instead, for a replacement node that could not join. */
+  /** The error to report on exit if this node is a replacement that could not join the cluster. */
   failure?: string | undefined
   next?: { readonly id: string; readonly begin: () => Promise<never> } | undefined
 }

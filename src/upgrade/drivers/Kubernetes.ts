@@ -59,7 +59,7 @@ export const loadInCluster = (env: typeof process.env): Effect.Effect<PodContext
       })
   })
 
-/** Validates responses without decoding them, so that unknown fields are preserved. */
+/** Creates an API client that validates responses without decoding them, so that unknown fields are preserved. */
 const client = ({ namespace, server }: PodContext) => {
   const request = ContainerApi.make(server)
   const pods = `/api/v1/namespaces/${namespace}/pods`
@@ -248,8 +248,8 @@ export const end = (place: PodContext): Effect.Effect<never, InfrastructureError
   return Effect.forever(Effect.andThen(once, Effect.sleep(terminationTimeout)))
 }
 
-/** Claims the first unclaimed launch for this pod. Returns undefined if there is none, as when the pod replaces a
- * lost one. */
+/** Assigns the Deployment's first unassigned launch to this pod. Returns undefined if there is no such launch, for
+ * example when Kubernetes created this pod to replace a failed pod. */
 export const claim = (place: PodContext): Effect.Effect<LaunchInfo.LaunchInfo | undefined, InfrastructureError> => {
   const api = client(place)
   const { self } = parts(place)

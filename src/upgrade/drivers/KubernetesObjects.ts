@@ -1,7 +1,7 @@
 /** Schemas and patches for the Kubernetes objects that an upgrade uses. PURE.
  *
  * Upgrades alternate between two Deployments, distinguished by the `turn` label. A Deployment lists its launches in
- * an annotation, and each new pod claims one. */
+ * an annotation, and each new pod claims a launch by adding its own name to that entry. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 
@@ -118,7 +118,8 @@ export const hasTurnLabel = ({ spec }: Deployment): boolean =>
 /** The pod annotation that names the node's container. */
 export const containerAnnotation = "shoal.container"
 
-/** Signs that a container runs the node, strongest first. A sidecar may share some: `kubectl set env` changes every container. */
+/** Heuristics for finding the container that runs Shoal, most reliable first. A sidecar may match some of them, for
+ * example because `kubectl set env` changes every container. */
 const signs: ReadonlyArray<(container: Container) => boolean> = [
   ({ env = [] }) => env.some(({ name }) => name === variable.name),
   ({ name }) => name === "shoal",
@@ -129,7 +130,8 @@ const signs: ReadonlyArray<(container: Container) => boolean> = [
   ({ env = [] }) => env.some(({ name }) => name.startsWith("SHOAL_KEY"))
 ]
 
-/** The node's container, unless that is ambiguous. Reads the template, which has no injected sidecars. */
+/** Returns the container that runs Shoal, or undefined if it cannot be identified. Searches the pod template, which
+ * does not include injected sidecars. */
 export const nodeOf = ({ spec: { template: { metadata, spec } } }: Deployment): Container | undefined => {
   const named = metadata.annotations?.[containerAnnotation]
   if (named !== undefined) return spec.containers.find(({ name }) => name === named)
@@ -137,7 +139,7 @@ export const nodeOf = ({ spec: { template: { metadata, spec } } }: Deployment): 
   return candidates.length === 1 ? candidates[0] : undefined
 }
 
-/** The image that the node in `pod` runs. */
+/** Returns the image of the pod's Shoal container. */
 export const imageOf = (pod: Pod, deployment: Deployment): string | undefined =>
   pod.spec.containers.find(({ name }) => name === nodeOf(deployment)?.name)?.image
 
@@ -204,17 +206,19 @@ export const scale = ({ metadata, spec }: Deployment, by: number, entries: Reado
 /** A patch that marks a pod to be terminated first on scale-down. */
 export const deleteFirstPatch = { metadata: { annotations: { "controller.kubernetes.io/pod-deletion-cost": "-1000" } } }
 
-/** Container waiting reasons that are unlikely to resolve on their own. */
+/** The `waiting.reason` values that indicate a container is unlikely to start without intervention. */
 const stuck = /^(?:ErrImage|ImagePull|InvalidImage|CreateContainer|RunContainer|CrashLoop)/
 
-/** Gives an autoscaler time to add a machine, yet reports the scheduler's reason before the launch times out. */
+/** How long a pod may remain unschedulable. This is long enough for an autoscaler to add a machine, but shorter than
+ * the launch timeout, so that the failure includes the scheduler's explanation. */
 const scheduleWithinMs = 240_000
 const decodeTime = Schema.decodeUnknownOption(Schema.DateFromString)
 
 const lastLine = (message = ""): string =>
   message.trim().split("\n").at(-1)?.replace(/\p{Cc}/gu, " ").slice(0, 200) ?? ""
 
-/** Why the pod's node is not running, if it is not. Sidecars are ignored. */
+/** Returns the reason that the pod's Shoal container has stopped or cannot start, or undefined if there is no
+ * problem. Sidecars are ignored. */
 export const problemOf = ({ metadata, status }: Pod, deployment: Deployment, now: number): string | undefined => {
   if (metadata.deletionTimestamp !== undefined) return "its pod is terminating"
   const pending = status?.conditions?.find(({ reason }) => reason === "Unschedulable")

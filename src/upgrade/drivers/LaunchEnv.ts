@@ -49,7 +49,8 @@ const releases = ({ infrastructure, key, plan, policy, source }: Releases): Read
   ...(infrastructure === undefined ? {} : { SHOAL_INFRASTRUCTURE: infrastructure })
 })
 
-/** Builds a driver that serializes launches. Pass a semaphore to serialize other operations with them. */
+/** Builds a driver that runs one launch at a time. To keep other operations from overlapping with a launch, pass the
+ * semaphore that guards them. */
 export const infrastructure = (
   { launch, ...rest }: Omit<Infrastructure["Service"], "successor">,
   turns = Semaphore.makeUnsafe(1)
@@ -63,7 +64,8 @@ export const infrastructure = (
 /** Whether `entry` is a local path rather than an image reference. */
 export const isFile = (entry: string): boolean => entry.startsWith("/")
 
-/** Returns the image to launch. The operator-installed release falls back to this node's own image. */
+/** Returns the image to launch. If the operator installed the release and no image is recorded for it, returns this
+ * node's own image. */
 export const imageOf = (
   { installed }: Pick<Launch, "installed">,
   own: string,

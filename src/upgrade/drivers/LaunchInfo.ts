@@ -9,7 +9,7 @@ import type process from "node:process"
 
 const Installed = Schema.Struct({ version: Schema.String, entry: Schema.String })
 
-/** The node as the operator originally configured it. Every replacement inherits this. */
+/** The operator's original configuration of the node, which every replacement inherits. */
 export const Home = Schema.Struct({
   name: Schema.String,
   dataDir: Schema.String,
@@ -17,7 +17,7 @@ export const Home = Schema.Struct({
   args: Schema.Array(Schema.String),
   /** The release that the operator installed on this machine. */
   installed: Installed,
-  /** The configured cluster ports. Absent after a launch by 0.2.0. */
+  /** The configured cluster ports. Absent if a 0.2.0 node launched this node. */
   ports: Schema.optionalKey(Schema.Struct({ bind: Schema.Int, rpc: Schema.Int, data: Schema.Int })),
   /** The dashboard token, which stays valid across upgrades. */
   pageToken: Schema.optionalKey(Schema.String)
@@ -55,7 +55,7 @@ export const take = (env: typeof process.env): LaunchInfo | undefined => {
   return read(given)
 }
 
-/** Decodes a launch from JSON text, or from the file at that path. */
+/** Decodes launch information. `given` is either JSON text or the path to a JSON file. */
 export const read = (given: string): LaunchInfo | undefined => {
   try {
     return Option.getOrUndefined(decode(isText(given) ? given : Fs.readFileSync(given, "utf8")))

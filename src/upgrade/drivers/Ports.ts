@@ -1,5 +1,5 @@
-/** Chooses the ports of a replacement node on the same machine. If another process binds one first, the launch fails
- * and is retried. */
+/** Chooses the ports for a replacement node on the same machine. If another process binds a chosen port before the
+ * new node does, the launch fails and is retried. */
 import * as Dgram from "node:dgram"
 import * as Net from "node:net"
 
@@ -31,8 +31,8 @@ const firstFree = async (host: string, port: number, reserved: ReadonlySet<numbe
   return 0
 }
 
-/** Gives each listener its configured port if that is free, and otherwise the next free one that no other listener needs. Successive
- * replacements therefore alternate between two sets of ports, whichever set the running node has. */
+/** Assigns each listener its configured port or, if that port is in use, the next free port that no other listener
+ * needs. Successive replacements therefore alternate between two sets of ports. */
 export const choose = async (
   configured: Ports,
   listeners: Readonly<Record<keyof Ports, { readonly host: string }>>

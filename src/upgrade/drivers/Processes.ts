@@ -30,7 +30,7 @@ export interface Options {
   readonly gossip: Address
   /** Returns the file descriptor of the HTTP listening socket. */
   readonly http: () => number | undefined
-  /** How long a successor may take to leave before it is killed. */
+  /** How long a replacement node may take to shut down before it is killed. */
   readonly patienceMs: number
 }
 
@@ -70,7 +70,8 @@ const make = (own: Options): Infrastructure["Service"] => {
     launch: Effect.fnUntraced(function*(launch) {
       const folder = Path.join(root, launch.id)
       if ((yield* attempt(() => readPidFile(folder))) !== undefined) return
-      // Once the slot is free, so are the ports of the node that used it.
+      // Waiting for the data directory's lock also ensures that the node that last used the directory has released its
+      // ports.
       yield* DataSlots.prepare({ from: own.config.dataDir, to: nextSlot(own) })
       yield* attempt(() => start(own, folder, launch, (ended) => children.set(launch.id, ended)))
     }),
@@ -113,7 +114,8 @@ const start = async (
 const settingsOf = async (own: Options, name: string): Promise<Readonly<Record<string, string>>> => {
   const { config: { advertise, bind, data, http, rpc }, home } = own
   const settings = { name, "data-dir": nextSlot(own), http: formatAddress({ ...http, port: 0 }) }
-  // 0.2.0 does not pass on the configured ports, but it uses them exactly for nodes with the original name.
+  // A 0.2.0 node does not pass on the configured ports. It does leave them free for the replacement that has the
+  // original name.
   if (home.ports === undefined && name === home.name) return settings
   if (advertise !== undefined && advertise.port !== bind.port) {
     throw refuse(
@@ -167,7 +169,8 @@ const spawnNode = (
 const writeEnd = (folder: string, text: string): Promise<void> =>
   Fs.writeFile(Path.join(folder, "end"), text).catch(() => {})
 
-/** Records an exit. If the node failed without saving a reason, runs the preflight check to find one. */
+/** Records that a launched node has exited. If the node failed without saving a reason, runs the preflight check to
+ * diagnose the failure. */
 const recordExit = async (folder: string, entry: string, how: string): Promise<void> => {
   const words = how === "exit 0" || LaunchInfo.readExitReason(folder) !== undefined
     ? undefined

@@ -2,7 +2,8 @@
  * available on Windows.
  *
  * Node closes every descriptor except stdio on exec and has no `dup2`, so the socket must replace stdin. A helper
- * process holds the socket and sends it back after stdin is closed, which assigns it descriptor 0. */
+ * process holds the socket and sends it back after stdin is closed. The kernel then gives the socket the lowest
+ * free descriptor, which is 0. */
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Net from "node:net"
@@ -55,8 +56,8 @@ const release = (descriptor: number): void => {
   }
 }
 
-/** Keeps a listening socket open in a helper process. The returned function moves it to descriptor 0, or resolves to
- * false if the socket was lost. */
+/** Keeps a listening socket open in a helper process. The returned function moves the socket to descriptor 0, and
+ * resolves to false if that fails. */
 export const hold = (descriptor: number, tried = 0): () => Promise<boolean> => {
   const child = spawn(process.execPath, ["-e", helper], {
     stdio: ["ignore", "ignore", "ignore", "ipc", descriptor],

@@ -5,7 +5,7 @@ import type { SourceError } from "../ReleaseSource.ts"
 
 export interface Candidate {
   readonly version: string
-  /** Installed only when requested by version, never automatically. */
+  /** If true, the release is installed only when an operator requests this exact version. */
   readonly isManual?: boolean
   /** Resolves the digest and location, which may require network or disk access. */
   readonly program: Effect.Effect<Release, SourceError>

@@ -17,7 +17,8 @@ const isGzippedTwice = (bytes: Bytes): boolean => {
   return head[0] === 0x1f && head[1] === 0x8b
 }
 
-/** Rejects with a `RangeError` above `maxBytes`. Like `fetch`, leaves the body alone if the encoding is unknown. */
+/** Decompresses a body, and rejects with a `RangeError` if the result exceeds `maxBytes`. Like `fetch`, returns the
+ * body unchanged if the encoding is unknown. */
 export const decode = async (
   bytes: Bytes,
   options: { readonly encoding: string; readonly maxBytes: number; readonly isArchive: boolean }

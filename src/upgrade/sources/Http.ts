@@ -24,9 +24,9 @@ export interface Request {
   readonly url: string
   readonly network: Network
   readonly method?: "GET" | "HEAD"
-  /** Turns the request into a POST of this form. */
+  /** Form fields. If set, they are sent as the URL-encoded body of a POST request. */
   readonly form?: Readonly<Record<string, string>>
-  /** The body is a .tgz file, and must arrive exactly as stored. */
+  /** Whether the response is a .tgz file, whose bytes must be returned exactly as the server stores them. */
   readonly isArchive?: boolean
   readonly headers?: Readonly<Record<string, string>>
   /** Maximum size of the response body. */
@@ -52,7 +52,7 @@ export const redactUrl = (url: string): string => {
 const unreachable = (url: string, why: string): SourceError =>
   new SourceError({ reason: "unreachable", message: `${redactUrl(url)} ${why}` })
 
-/** The code of the innermost error that has one: the client wraps system errors. */
+/** Returns the innermost error code in a chain of causes, because the HTTP client wraps system errors. */
 const codeOf = (cause: unknown, depth = 0): string | undefined =>
   cause === undefined || cause === null || depth > 5
     ? undefined
@@ -88,10 +88,12 @@ const explain = (request: Request) => (error: HttpClientError.HttpClientError | 
     ? error
     : unreachable(request.url, `cannot be reached because ${remedyOf(codeOf(error.reason))}; ${proxyHint(request)}`)
 
-/** Uses `node:http` because `fetch` takes no proxy or CA per request, and always decodes the body. */
+/** Creates a client based on `node:http`, because `fetch` has no per-request proxy or CA options and always
+ * decompresses the body. */
 const clientFor = Effect.fnUntraced(function*({ ca, proxyEnv }: Network, within: Duration.Input) {
   const agent = yield* NodeHttpClient.makeAgent({
-    // Aborting a request does not close a socket that is still waiting for the proxy's tunnel.
+    // The socket needs its own timeout, because aborting a request does not close a socket that is still waiting for a
+    // proxy tunnel.
     timeout: Duration.toMillis(within),
     proxyEnv: Object.fromEntries(
       Object.entries(proxyEnv).filter(([name, value]) => name === "NO_PROXY" || isUsableProxy(value))
@@ -125,7 +127,7 @@ const send = Effect.fnUntraced(
     const options = {
       headers: { "user-agent": "shoal", accept: "*/*", "accept-encoding": isArchive ? "identity" : "gzip", ...headers }
     }
-    // A form carries a secret, so it must not follow redirects.
+    // Do not follow redirects when posting a form, because the form contains a secret.
     return yield* form === undefined
       ? HttpClient.followRedirects(client, maxRedirects).execute(HttpClientRequest.make(method)(url, options))
       : client.execute(HttpClientRequest.bodyUrlParams(HttpClientRequest.post(url, options), form))
@@ -221,7 +223,7 @@ export const accept = (response: Response, remedy: string): Effect.Effect<Respon
     })
   })
 
-/** Returns a client for polling one URL, which caches the last response and revalidates it by ETag. */
+/** Returns a client for polling one URL. The client caches the last response and revalidates it by ETag. */
 export const makeCachingClient = (): (request: Request) => Effect.Effect<Response, SourceError> => {
   let last: Response | undefined
   return (request) => {

@@ -36,17 +36,19 @@ const checkSize = (path: string): Effect.Effect<void, SourceError> =>
     ({ size }) => size > Package.maxArchive ? Effect.fail(Package.tooLarge(path)) : Effect.void
   )
 
-/** Undefined if the file is unreadable or larger than `maxBytes`. */
+/** Reads a file. Returns undefined if the file is unreadable or larger than `maxBytes`. */
 const readSmall = (path: string, maxBytes: number): Promise<Uint8Array | undefined> =>
   Fs.stat(path).then((stat) => stat.isFile() && stat.size <= maxBytes ? Fs.readFile(path) : undefined)
     .catch(() => undefined)
 
-/** Streams an archive to learn what its signature covers. Nothing is extracted until that signature has been checked. */
+/** Streams an archive to determine its version and digest, which are needed to verify its signature. No files are
+ * extracted at this stage. */
 const identify = Effect.fnUntraced(function*(path: string): Effect.fn.Return<Release, SourceError> {
   yield* checkSize(path)
   yield* attempt(path, () => Fs.access(path, Fs.constants.R_OK))
   const chunks = (): AsyncIterable<Uint8Array> => createReadStream(path, { end: Package.maxArchive })
-  // The version comes first: it fails for a file that is still being copied, whose digest would be wrong.
+  // Read the version first. This fails if the archive is still being copied, which avoids recording the digest of a
+  // partial file.
   const version = yield* Package.versionOf(chunks, path)
   const digest = yield* attempt(path, async () => {
     const hash = createHash("sha256")

@@ -20,8 +20,9 @@ const read = (bytes: Uint8Array, url: string): Result.Result<ReadonlyArray<Relea
     : Result.fail(`is not valid JSON at line ${mistake.line}: ${mistake.cause}`)
 }
 
-/** Relative URLs resolve against the configured URL first, because hosts such as GitHub redirect each file to a signed URL that has no
- * siblings. If the archive is not there, they resolve against the list's URL after redirects. */
+/** Chooses the URL of an archive. A relative URL is first resolved against the configured URL of `release.json`,
+ * because hosts such as GitHub redirect to signed URLs that are valid for only one file. If the archive is not
+ * found there, the redirected URL is used as the base instead. */
 const locate = Effect.fnUntraced(function*(
   { configured, redirected = configured }: { readonly configured: string; readonly redirected: string | undefined },
   network: Network

@@ -2,7 +2,7 @@
 import type { Config, Environment } from "./NpmConfig.ts"
 
 export interface Network {
-  /** In the form that Node's HTTP agents accept. */
+  /** The proxy settings, in the form that Node's HTTP agents accept. */
   readonly proxyEnv: {
     readonly HTTP_PROXY: string | undefined
     readonly HTTPS_PROXY: string | undefined
@@ -19,7 +19,8 @@ const first = (...values: ReadonlyArray<string | undefined>): string | undefined
 const withScheme = (proxy: string | undefined): string | undefined =>
   proxy === undefined || proxy.includes("://") ? proxy : `http://${proxy}`
 
-/** For curl and npm a domain covers itself and its subdomains. Node needs an entry for each. */
+/** Expands each `NO_PROXY` domain into `DOMAIN` and `.DOMAIN`. In curl and npm, one entry matches both a domain and
+ * its subdomains, but Node needs two entries. */
 const withSubdomains = (list: string): string =>
   list.split(/[\s,]+/).flatMap((entry) => {
     const domain = /^\.?([a-z][\w.-]*)$/i.exec(entry)?.[1]

@@ -64,7 +64,8 @@ export const authorizationOf = (config: Config, url: string): string | undefined
   return undefined
 }
 
-/** The configured registry with the same origin as `url`, preferring that of the package `name`. */
+/** Returns a configured registry with the same origin as `url`. If several match, prefers the registry for the
+ * package `name`. */
 export const registryAt = (config: Config, url: string, name = ""): string | undefined => {
   const origin = URL.parse(url)?.origin
   const scopes = Object.keys(config).flatMap((key) => /^(@.+):registry$/.exec(key)?.[1] ?? [])
@@ -74,7 +75,8 @@ export const registryAt = (config: Config, url: string, name = ""): string | und
 
 const unescape = (text: string): string => Result.getOrElse(Result.try(() => decodeURIComponent(text)), () => text)
 
-/** The header for a registry, from its settings or else from the user and password in its URL. */
+/** Returns the `Authorization` header for a registry. Uses the credentials in npm's configuration, falling back to
+ * the user name and password in the registry's URL. */
 export const loginOf = (config: Config, registry: string): string | undefined => {
   const { password = "", username = "" } = URL.parse(registry) ?? {}
   return authorizationOf(config, registry) ??

@@ -11,7 +11,8 @@ export interface Published {
   readonly tarball: string
   /** A Subresource Integrity string, which may contain any number of hashes. */
   readonly integrity: string
-  /** A stable version above the `latest` tag, which its author has not promoted yet. */
+  /** Whether this is a stable version that is newer than the version tagged `latest`, meaning that the publisher has
+   * not promoted it yet. */
   readonly isStaged: boolean
 }
 
@@ -47,7 +48,7 @@ export const read = (json: unknown): Result.Result<ReadonlyArray<Published>, str
 
 const strengths = ["sha512", "sha384", "sha256"] as const
 
-/** Picks the strongest hash in an integrity string. Returns undefined if there is none of SHA-256 or stronger. */
+/** Picks the strongest hash in an integrity string. Returns undefined if no hash is at least as strong as SHA-256. */
 export const hashOf = (
   integrity: string
 ): { readonly algorithm: "SHA-512" | "SHA-384" | "SHA-256"; readonly base64: string } | undefined => {

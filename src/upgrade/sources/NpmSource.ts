@@ -52,7 +52,9 @@ const loadConfig = (environment: NpmConfig.Environment): Effect.Effect<NpmConfig
     return cafile === undefined ? config : { ...config, ca: await readText(cafile) }
   })
 
-/** A registry's login covers its whole origin. npm's proxy and CA do not apply to servers that are unrelated to npm. */
+/** Chooses the credentials and network settings for a URL. A registry's credentials apply to every URL with the same
+ * origin. npm's proxy and CA settings apply only if the release source is an npm package or the URL belongs to a
+ * configured registry. */
 const requestFor = (
   config: NpmConfig.Config,
   url: string,

@@ -38,7 +38,8 @@ const basicOf = (login: RegistryLogin.Login | undefined): string | undefined =>
     ? `Basic ${Buffer.from(`${login.username}:${login.password}`).toString("base64")}`
     : undefined
 
-/** A password is sent with a GET. An identity token is exchanged through OAuth 2. */
+/** Builds the request for an access token. A password is sent in a GET request with Basic authentication, and an
+ * identity token in an OAuth 2 POST request. */
 const tokenRequest = (
   realm: URL,
   parameters: Readonly<Record<string, string>>,

@@ -129,7 +129,7 @@ type Chunks = () => Iterable<Uint8Array> | AsyncIterable<Uint8Array>
 
 const incomplete = (name: string): SourceError => malformed(`${name} is not a complete .tgz archive: copy it again`)
 
-/** Counts all output, including headers and padding, which belong to no file. */
+/** Decompresses an archive. The size limit applies to all decompressed bytes, including tar headers and padding. */
 const gunzip = (chunks: Chunks, name: string): Stream.Stream<Uint8Array, SourceError> =>
   Stream.suspend(() => {
     let size = 0
@@ -141,7 +141,7 @@ const gunzip = (chunks: Chunks, name: string): Stream.Stream<Uint8Array, SourceE
     )
   })
 
-/** Files that `keep` rejects are listed without their contents. */
+/** Reads the files in an archive. If `keep` returns false for a file, the file is listed without its contents. */
 const readArchive = Effect.fnUntraced(function*(
   chunks: Chunks,
   name: string,
@@ -179,7 +179,7 @@ const readArchive = Effect.fnUntraced(function*(
 export const unpack = (archive: Uint8Array, name: string): Effect.Effect<Package, SourceError> =>
   readArchive(() => [archive], name, () => true)
 
-/** Validates an archive and returns its version, holding only its manifests in memory. */
+/** Validates an archive and returns its version. Only package.json files are kept in memory. */
 export const versionOf = (chunks: Chunks, name: string): Effect.Effect<string, SourceError> =>
   Effect.map(
     readArchive(chunks, name, ({ path, size }) => Path.posix.basename(path) === "package.json" && size <= maxManifest),

@@ -23,7 +23,7 @@ const allows = (policy: Policy, running: SemVer.SemVer, version: SemVer.SemVer):
   (policy.upTo === "any" || version.major === running.major) &&
   (policy.upTo !== "patch" || version.minor === running.minor)
 
-/** Returns the releases above `running` that the policy allows, newest first. The sort is stable. */
+/** Returns the releases that are newer than `running` and allowed by the policy, newest first. The sort is stable. */
 export const allowed = <A extends { readonly version: string }>(
   releases: ReadonlyArray<A>,
   { policy, running }: { readonly policy: Policy; readonly running: string }

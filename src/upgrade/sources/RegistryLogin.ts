@@ -1,6 +1,8 @@
-/** Finds the credentials that `docker login` or `podman login` stored for a repository, following containers-auth.json(5).
+/** Finds the credentials that `docker login` or `podman login` stored for a repository, following
+ * containers-auth.json(5).
  *
- * A lookup never fails, because public repositories need no login. It reports a problem instead, which callers show if access is denied. */
+ * A lookup never fails, because public repositories need no credentials. Any error is returned in `problem`, which
+ * callers show only if the registry denies access. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -12,19 +14,20 @@ import * as TextFile from "../../os/TextFile.ts"
 
 type Environment = Readonly<Record<string, string | undefined>>
 
-/** Uses the field names of the Docker Engine API. An identity token is an OAuth 2 refresh token. */
+/** Registry credentials, with the field names that the Docker Engine API uses. An identity token is an OAuth 2
+ * refresh token. */
 export type Login = { readonly username: string; readonly password: string } | { readonly identitytoken: string }
 
 export interface Lookup {
   readonly login?: Login | undefined
-  /** Why a configured login could not be read, and how to fix that. */
+  /** Explains why the configured credentials could not be read and how to fix the problem. */
   readonly problem?: string | undefined
 }
 
 export interface Repository {
   readonly host: string
   readonly repository: string
-  /** Locates the auth files and credential helpers. */
+  /** The environment variables used to locate auth files and credential helpers. */
   readonly environment: Environment
 }
 
@@ -54,12 +57,13 @@ const authFiles = (env: Environment): ReadonlyArray<string> => {
   ].filter((file) => file !== undefined)
 }
 
-/** Reduces a key to `HOST[/NAMESPACE]`. In a key that is a URL, the path is an API version rather than a namespace. */
+/** Normalizes an auth file key to `HOST[/NAMESPACE]`. If the key is a URL, its path is dropped, because the path is
+ * an API version rather than a namespace. */
 const normalize = (key: string): string =>
   (/^https?:\/\/([^/]+)/.exec(key)?.[1] ?? key).replace(/\/$/, "")
     .replace(/^(?:index|registry-1)\.docker\.io(?=\/|$)/, "docker.io")
 
-/** The entries that cover `name`, most specific first. */
+/** Returns the entries that apply to the repository `name`, most specific first. */
 const matching = <A>(entries: Readonly<Record<string, A>>, name: string): ReadonlyArray<readonly [string, A]> =>
   Object.entries(entries).filter(([key]) => `${name}/`.startsWith(`${normalize(key)}/`))
     .toSorted(([a], [b]) => normalize(b).length - normalize(a).length || a.length - b.length)
@@ -71,7 +75,7 @@ const loginOf = ({ auth = "", identitytoken = "", password, username }: typeof E
   return { username: user, password: rest.join(":") }
 }
 
-/** The helper's output may contain a secret, so it is never quoted. */
+/** Runs a credential helper. Its output may contain a secret and is therefore never included in error messages. */
 const runHelper = (helper: string, server: string, env: Environment): Effect.Effect<Lookup> =>
   Effect.callback((resume, signal) => {
     const program = `docker-credential-${helper}`
@@ -130,7 +134,7 @@ export const engineHeaders = (
   const [host = "", ...path] = image.split("/")
   return Effect.map(find({ host, repository: path.join("/").replace(/[:@].*/, ""), environment }), ({ login }) => {
     if (login === undefined) return {}
-    // Docker requires padding, which Node's "base64url" omits, and silently pulls anonymously without it.
+    // Node's "base64url" encoding omits padding. Docker silently ignores unpadded credentials and pulls anonymously.
     const base64 = Buffer.from(JSON.stringify(login)).toString("base64")
     return { "x-registry-auth": base64.replaceAll("+", "-").replaceAll("/", "_") }
   })

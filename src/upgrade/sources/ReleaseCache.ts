@@ -85,7 +85,8 @@ export const install = (
     return { program, entry: Path.join(target, entry) }
   })
 
-/** Removes all other versions. Compares versions, not digests, because a node only knows which version it runs. */
+/** Deletes all cached releases except `programs`. Releases are matched by version, because a node does not know the
+ * digest of the release that it runs. */
 export const keep = (folder: string, programs: ReadonlyArray<Release>): Effect.Effect<void> =>
   Effect.promise(async () => {
     const kept = new Set(programs.map(({ version }) => version))

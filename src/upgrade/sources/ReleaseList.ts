@@ -59,7 +59,8 @@ const parseEntry = (value: unknown, place: string, at: string): Result.Result<En
   })
 }
 
-/** Returns the entries or the first error, which is phrased to follow the list's URL in a message. */
+/** Returns the entries, or a description of the first error. The caller prefixes the description with the URL of the
+ * list. */
 export const read = (json: unknown, at: string): Result.Result<ReadonlyArray<Entry>, string> => {
   const releases = isRecord(json) ? json["releases"] : undefined
   if (!isRecord(json) || !Array.isArray(releases)) return Result.fail("has no \"releases\": [...]")

@@ -1,7 +1,7 @@
 /** Builds the `ReleaseSource` service from the settings.
  *
- * An unusable release is skipped in favor of the next newest. Its error is reported only if no usable release is
- * found. */
+ * If a release is unusable, the next newest release is tried. Errors from skipped releases are reported only if no
+ * usable release is found. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -35,7 +35,7 @@ export interface Settings {
   readonly environment?: Readonly<Record<string, string | undefined>> | undefined
 }
 
-/** How many releases are tried before the first problem is reported. */
+/** The maximum number of releases to try. If all of them are unusable, the first error is reported. */
 const maxCandidates = 5
 
 const keyOf = (text: string): Effect.Effect<KeyObject, SourceError> => {
@@ -45,7 +45,7 @@ const keyOf = (text: string): Effect.Effect<KeyObject, SourceError> => {
     : Effect.succeed(key)
 }
 
-/** Errors that affect the whole source, so trying another release would not help. */
+/** These errors affect the whole source, so trying another release would not help. */
 const sourceWideErrors = new Set<SourceError["reason"]>(["unreachable", "unauthorized", "rate-limited"])
 
 /** Returns the first usable release. */
