@@ -39,7 +39,7 @@ const maxExtractedBytes = 8 * 1024 * 1024 * 1024
 export class OldNodes extends Schema.TaggedError<OldNodes>()("OldNodes", { nodes: Schema.Array(Schema.String) }) {
   override get message(): string {
     return `${this.nodes.join(", ")} cannot run functions that have assets: ` +
-      "upgrade Shoal there to match the other nodes, then deploy again"
+      "upgrade every node to the same Shoal version, then deploy again"
   }
 }
 
@@ -128,8 +128,8 @@ const platformProblem = (
     ? undefined
     : `the function has native add-ons for ${
       platforms.join(", ") || "no common platform"
-    }, and ${node} is ${folders.platform}: ` +
-      "install its packages for that platform (npm install --os --cpu --libc), then deploy again"
+    }, but ${node} runs on ${folders.platform}: ` +
+      "install the function's packages for that platform (npm install --os --cpu --libc), then deploy again"
 
 const admit = Effect.fnUntraced(function*(parts: Dependencies, name: string, bundle: Uint8Array) {
   const index = AssetIndex.decode(bundle)
@@ -282,7 +282,7 @@ export const make = (parts: Dependencies): Assets => {
       yield* checkSupported(parts)
       if (bytes.length > AssetIndex.maxPartBytes || digest !== (yield* digests.digestHex(Digest.sha256, bytes))) {
         return yield* new Invalid({
-          detail: `expected at most ${AssetIndex.maxPartBytes} bytes with the SHA-256 in the path`
+          detail: `the upload must be at most ${AssetIndex.maxPartBytes} bytes and match the SHA-256 in the URL`
         })
       }
       const failed = (detail: string) => new NotDurable({ name: digest, copies: 0, needed: 1, detail })

@@ -131,7 +131,9 @@ const receive = Effect.fnUntraced(function*(node: Node, digest: string, bytes: U
       new NotDurable({ name: `bundle ${digest.slice(0, 12)}`, copies: 0, needed: 1, detail: `${self}: ${message}` })
   )
   if (bytes.length === 0 || bytes.length > Manifest.maxBundleBytes || digest !== (yield* store)) {
-    return yield* new Invalid({ detail: `expected 1 to ${Manifest.maxBundleBytes} bytes with the SHA-256 in the path` })
+    return yield* new Invalid({
+      detail: `the bundle must be 1 to ${Manifest.maxBundleBytes} bytes and match the SHA-256 in the URL`
+    })
   }
   yield* distribute(node, digest)
 })

@@ -14,7 +14,7 @@ export const underReplicated = Metric.gauge("shoal_catalog_under_replicated_vers
 })
 
 export const unavailable = Metric.gauge("shoal_catalog_unavailable_versions", {
-  description: "Retained versions whose code no reachable node has"
+  description: "Retained versions whose code is not on any reachable node"
 })
 
 /** Labeled by `outcome`: `durable` or `not-durable`. */
@@ -24,7 +24,7 @@ export const writes = Metric.counter("shoal_catalog_writes_total", {
 })
 
 export const conflicts = Metric.counter("shoal_catalog_conflicts_total", {
-  description: "Deploys and removals that lost to a concurrent deploy",
+  description: "Deploys and removals that were overridden by a concurrent deploy",
   incremental: true
 })
 

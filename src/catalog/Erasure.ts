@@ -27,8 +27,10 @@ export const checkSupported = (
 const find = (record: CatalogState.FunctionRecord, prefix: string): Result.Result<string, NotErased> => {
   const { erased = [], name, versions } = record
   const fail = (problem: string) =>
-    Result.fail(new NotErased({ reason: "no-version", detail: `${problem}; \`shoal versions ${name}\` lists them` }))
-  if (Aliases.parse(`@${prefix}`) === undefined) return fail("a version is 6 to 64 hexadecimal digits")
+    Result.fail(
+      new NotErased({ reason: "no-version", detail: `${problem}; run \`shoal versions ${name}\` to list the versions` })
+    )
+  if (Aliases.parse(`@${prefix}`) === undefined) return fail("the version must be 6 to 64 hexadecimal digits")
   const [match, ...others] = [...versions.map(({ manifest }) => manifest), ...erased]
     .filter(({ version }) => version.startsWith(prefix))
   if (match === undefined) return fail(`${prefix} is not among the versions of ${name}`)
@@ -54,7 +56,7 @@ const usageOf = (
   )
   return aliases.length === 0
     ? undefined
-    : `is in use as ${aliases.join(", ")}: deploy another version to that alias first, or ${removeAll}`
+    : `is in use by the alias ${aliases.join(", ")}: deploy another version to that alias first, or ${removeAll}`
 }
 
 /** Erases the version that starts with `prefix` and returns the full version ID. */

@@ -153,7 +153,7 @@ const make = Effect.gen(function*() {
     if (old.length > 0) {
       const detail = `${
         old.sort().join(", ")
-      } cannot split traffic between versions: upgrade Shoal there to match the other nodes`
+      } cannot split traffic between versions: upgrade every node to the same Shoal version`
       return yield* new RolloutRefused({ reason: "not-ready", detail })
     }
     yield* catalog.refresh

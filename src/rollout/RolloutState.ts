@@ -248,7 +248,7 @@ const changeFor = (
     case "resume":
       return phase === "paused"
         ? Result.succeed({ phase: "growing", since: now, ...more })
-        : Result.fail("cannot resume because it is not paused")
+        : Result.fail("cannot resume because the rollout is not paused")
     case "promote": {
       const verdict: Verdict = { outcome: "promoted", reason: "by-hand", at: now, numbers }
       const { share } = command

@@ -115,12 +115,12 @@ describe("Assets", () => {
     assert.match(deploy(parcel.bundle), /upload the assets of hello first/)
     assert.match(
       deploy(parcelOf("x", { platforms: ["darwin-arm64"] }).bundle),
-      /add-ons for darwin-arm64, and a is test-machine/
+      /add-ons for darwin-arm64, but a runs on test-machine/
     )
     assert.match(deploy(parcelOf("x", { entry: "none.mjs" }).bundle), /the entry point is missing from the file list/)
     assert.match(
       cluster.error(cluster.catalog("a").receivePart("0".repeat(64), Buffer.from("x"))).message,
-      /expected at most \d+ bytes with the SHA-256/
+      /must be at most \d+ bytes and match the SHA-256/
     )
     assert.isUndefined(cluster.live("a", "hello"))
   })

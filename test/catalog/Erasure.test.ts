@@ -54,7 +54,7 @@ describe("erasing a version", () => {
     const { cluster, erase, live, version } = started()
     assert.include(cluster.error(erase(live)).message, "is live")
     cluster.get(cluster.catalog("a").deploy({ ...leaked, alias: "staging" }))
-    assert.include(cluster.error(erase(version)).message, "in use as staging")
+    assert.include(cluster.error(erase(version)).message, "in use by the alias staging")
     for (const prefix of ["", version.slice(0, 5), "abcdef", "staging"]) {
       assert.deepInclude(cluster.error(erase(prefix)), { reason: "no-version" })
     }

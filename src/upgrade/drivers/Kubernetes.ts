@@ -125,7 +125,7 @@ const retryOnConflict = <A>(
 
 const unknownContainer = ({ metadata }: Objects.Deployment): InfrastructureError =>
   refuse(
-    `cannot tell which container of the Deployment ${metadata.name} runs Shoal: name it in the pod annotation ${Objects.containerAnnotation}`
+    `cannot tell which container of the Deployment ${metadata.name} runs Shoal: set the pod annotation ${Objects.containerAnnotation} to the container's name`
   )
 
 const make = (own: LaunchEnv.Options, place: PodContext): Infrastructure["Service"] => {
@@ -140,7 +140,7 @@ const make = (own: LaunchEnv.Options, place: PodContext): Infrastructure["Servic
       const image = yield* LaunchEnv.imageOf({ installed }, ownImage, "--infrastructure kubernetes")
       if (!Objects.hasTurnLabel(deployment)) {
         return yield* refuse(
-          `the Deployment ${deployment.metadata.name} needs the label "turn" in its selector and its pods, as in examples/kubernetes/shoal.yaml`
+          `the Deployment ${deployment.metadata.name} needs the label "turn" in its selector and pod template, as in examples/kubernetes/shoal.yaml`
         )
       }
       const next = yield* api.deployment(Objects.other(deployment.metadata.name))

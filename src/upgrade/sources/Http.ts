@@ -76,7 +76,7 @@ const isUsableProxy = (proxy: string | undefined): boolean => /^https?:$/.test(U
 const proxyHint = ({ network, url }: Request): string => {
   const variable = /^https:/i.test(url) ? "HTTPS_PROXY" : "HTTP_PROXY"
   const proxy = network.proxyEnv[variable]
-  if (proxy === undefined) return `if it needs a proxy, set ${variable}`
+  if (proxy === undefined) return `if this network requires a proxy, set ${variable}`
   if (!isUsableProxy(proxy)) return `the proxy in ${variable} or .npmrc was ignored because it is not an HTTP(S) URL`
   return supportsProxies()
     ? `requests use the proxy ${redactUrl(proxy)} unless NO_PROXY lists the host`
@@ -137,9 +137,9 @@ const send = Effect.fnUntraced(
     Effect.catchDefect(effect, (cause) =>
       Effect.fail(unreachable(
         url,
-        `cannot be requested (${
+        `could not be fetched (${
           codeOf(cause) ?? "invalid request"
-        }): check the URL, its redirects, the login and the proxy`
+        }): check the URL, its redirects, the credentials and the proxy settings`
       )))
 )
 

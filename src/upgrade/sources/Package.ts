@@ -108,7 +108,11 @@ const packageOf = (files: ReadonlyArray<File>, name: string): Effect.Effect<Pack
   const outside = own.find(({ path }) => !isInside(path))
   if (outside !== undefined) {
     return Effect.fail(
-      malformed(`${name} contains a path outside the package directory, ${JSON.stringify(outside.path)}: do not use it`)
+      malformed(
+        `${name} contains a path outside the package directory, ${
+          JSON.stringify(outside.path)
+        }: do not use this archive`
+      )
     )
   }
   if (!own.some(({ path }) => path === described.entry)) {
@@ -158,7 +162,7 @@ const readArchive = Effect.fnUntraced(function*(
       if (header.type === "Directory") return Effect.void
       if (header.type !== "File") {
         return Effect.fail(
-          malformed(`${name} contains a link, ${JSON.stringify(header.path)}: pack it with \`npm pack\``)
+          malformed(`${name} contains a link, ${JSON.stringify(header.path)}: recreate the archive with \`npm pack\``)
         )
       }
       const bytes = new Uint8Array(keep(header) ? header.size : 0)

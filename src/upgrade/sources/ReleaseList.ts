@@ -29,25 +29,27 @@ const parseEntry = (value: unknown, place: string, at: string): Result.Result<En
   if (!isRecord(value)) return fail(`is ${quote(value)} instead of { "version", "url", "sha256" }`)
   const unknown = Object.keys(value).find((name) => !names.includes(name))
   if (unknown !== undefined) {
-    return fail(`has the unknown field ${quote(unknown)}: valid fields are ${names.join(", ")}`)
+    return fail(`has an unknown field (${quote(unknown)}): valid fields are ${names.join(", ")}`)
   }
   const { sha256, signature, url, version } = value
   const full = typeof version === "string" ? Policy.textOf(version) : Option.none()
   if (Option.isNone(full)) {
-    return fail(`has the invalid version ${quote(version)}: use a full version such as "1.2.3"`)
+    return fail(`has an invalid "version" field (got ${quote(version)}): use a full version such as "1.2.3"`)
   }
   const absolute = typeof url === "string" ? URL.parse(url.trim(), at) : null
   if (absolute === null || !["http:", "https:", "oci:"].includes(absolute.protocol) || absolute.href.length > 900) {
-    return fail(`has the invalid url ${quote(url)}: use a relative or https:// URL of the .tgz file`)
+    return fail(`has an invalid "url" field (got ${quote(url)}): use a relative or https:// URL of the .tgz file`)
   }
   if (absolute.username !== "" || absolute.password !== "") {
     return fail(
-      "has a url with a user name or password, which would appear in logs on every node: remove the credentials"
+      "has a URL that contains a user name or password, which would appear in logs on every node: remove the credentials"
     )
   }
   const hex = typeof sha256 === "string" ? /^(?:sha256:)?([0-9a-f]{64})$/i.exec(sha256.trim())?.[1] : undefined
   if (hex === undefined) {
-    return fail(`has the invalid sha256 ${quote(sha256)}: use the 64 hex digits that \`sha256sum FILE\` prints`)
+    return fail(
+      `has an invalid "sha256" field (got ${quote(sha256)}): use the 64 hex digits that \`sha256sum FILE\` prints`
+    )
   }
   if (signature !== undefined && typeof signature !== "string") return fail("has a signature that is not a string")
   const digest = `sha256:${hex.toLowerCase()}`
@@ -63,9 +65,9 @@ const parseEntry = (value: unknown, place: string, at: string): Result.Result<En
  * list. */
 export const read = (json: unknown, at: string): Result.Result<ReadonlyArray<Entry>, string> => {
   const releases = isRecord(json) ? json["releases"] : undefined
-  if (!isRecord(json) || !Array.isArray(releases)) return Result.fail("has no \"releases\": [...]")
+  if (!isRecord(json) || !Array.isArray(releases)) return Result.fail("has no \"releases\" array")
   const unknown = Object.keys(json).find((name) => name !== "releases" && name !== "$schema")
-  if (unknown !== undefined) return Result.fail(`has the unknown field ${quote(unknown)} next to "releases"`)
+  if (unknown !== undefined) return Result.fail(`has an unknown field (${quote(unknown)}) at the top level`)
   if (releases.length > maxReleases) return Result.fail(`has more than ${maxReleases} releases: remove old ones`)
   return Result.all(releases.map((value, index) => parseEntry(value, `release ${index + 1}`, at)))
 }

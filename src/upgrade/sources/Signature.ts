@@ -40,14 +40,14 @@ export const check = (program: Release, key: KeyObject | undefined): Result.Resu
   const { signature, version } = program
   if (signature === undefined) {
     return refuse(
-      `release ${version} is not signed, but a key is configured: sign it (for npm and OCI registries, in a release.json), ` +
+      `release ${version} is not signed, but a key is configured: sign the release (npm and OCI releases need a release.json to hold the signature), ` +
         "or remove --release-key"
     )
   }
   const bytes = Buffer.from(signature, "base64")
   const isSigned = ["\n", ""].some((end) => verify(null, Buffer.from(message(program) + end), key, bytes))
   return isSigned ? Result.succeed(program) : refuse(
-    `the signature of release ${version} does not match its version and digest, or was made with another key: sign it again, ` +
+    `the signature of release ${version} does not match its version and digest, or was made with another key: sign the release again, ` +
       "or correct --release-key"
   )
 }

@@ -59,11 +59,11 @@ describe("a release.json source", () => {
         ["[]", /has no "releases"/],
         [
           list([entry, { ...entry, sha265: "" }]),
-          /release 2 has the unknown field "sha265": valid fields are version, url, sha256, signature/
+          /release 2 has an unknown field \("sha265"\): valid fields are version, url, sha256, signature/
         ],
-        [list([without]), /release 1 has the invalid sha256 nothing: use the 64 hex digits/],
-        [list([{ ...entry, version: "1.1" }]), /has the invalid version "1\.1": use a full version/],
-        [list([{ ...entry, url: "file:///etc/passwd" }]), /has the invalid url "file:/],
+        [list([without]), /release 1 has an invalid "sha256" field \(got nothing\): use the 64 hex digits/],
+        [list([{ ...entry, version: "1.1" }]), /has an invalid "version" field \(got "1\.1"\): use a full version/],
+        [list([{ ...entry, url: "file:///etc/passwd" }]), /has an invalid "url" field \(got "file:/],
         [list([{ ...entry, url: "http://me:secret@127.0.0.1/x.tgz" }]), /remove the credentials/]
       ]
       for (const [body, expected] of cases) {
