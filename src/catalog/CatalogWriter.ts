@@ -23,6 +23,7 @@ import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Reign from "../cluster/state/Reign.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import { type MemberId, MemberIdSchema } from "../swim/Member.ts"
+import * as Aliases from "./Aliases.ts"
 import { type AntiEntropy, copies } from "./AntiEntropy.ts"
 import type { Bundles } from "./Bundles.ts"
 import * as CatalogMetrics from "./CatalogMetrics.ts"
@@ -298,7 +299,9 @@ const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Paramet
   }
   const { self } = yield* parts.peers.view
   const kept = yield* Effect.result(bundles.ensure(draft.bundle, holder))
-  const refusal = Result.isFailure(kept) ? kept.failure : undefined
+  // Aborting a rollout only moves an alias, so it must also work where the canary's bundle is out of reach.
+  const isAliasOnly = Result.isFailure(kept) && alias === Aliases.rollout && asOf !== undefined
+  const refusal = Result.isFailure(kept) && !isAliasOnly ? kept.failure : undefined
   if (refusal !== undefined && refusal.disk !== true) {
     return yield* new NotDurable({ name: draft.name, copies: 0, needed: 1, detail: `${self}: ${refusal.detail}` })
   }
@@ -313,7 +316,7 @@ const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Paramet
   )
   const push = yield* write(parts, {
     reign,
-    record: isAvailable ? extended : change,
+    record: isAliasOnly ? { ...change, versions: [] } : isAvailable ? extended : change,
     holder: refusal === undefined ? self : holder,
     refusal: refusal?.detail
   })

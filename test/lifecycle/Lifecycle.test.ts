@@ -45,8 +45,11 @@ describe("the lifecycle harness", () => {
 })
 
 describe("lifecycle regressions", () => {
-  it("acknowledges an abort that the next master commits", async () => {
-    const scenario = Scenario.generate(494)
+  it.each([
+    ["acknowledges an abort that the next master commits", 494],
+    ["keeps an abort made on an isolated node that lacks the canary's code", 731]
+  ])("%s", async (_, seed) => {
+    const scenario = Scenario.generate(seed)
     assert.isUndefined(await Operator.run(scenario, SimDriver.make(scenario)))
   })
 })
