@@ -52,10 +52,11 @@ export const list = (items: ReadonlyArray<string>): string =>
   items.slice(0, 10).join(", ") + (items.length > 10 ? ` and ${items.length - 10} more` : "")
 
 const remedies: Readonly<Record<Archive.ArchiveError["reason"], string>> = {
-  "not-a-backup": "Use a file written by `shoal backup`. If it was compressed or encrypted, unpack it first.",
-  "newer-format": "Upgrade Shoal to the version that wrote it.",
-  truncated: "Copy the file again, or use another backup.",
-  corrupt: "Copy the file again, or use another backup."
+  "not-a-backup":
+    "Use a file written by `shoal backup`. If it was compressed or encrypted, decompress or decrypt it first.",
+  "newer-format": "Upgrade Shoal to the version that wrote the backup.",
+  truncated: "Copy the backup from its source again, or use another backup.",
+  corrupt: "Copy the backup from its source again, or use another backup."
 }
 
 /** Opens a backup. The stream can be run repeatedly, and reads the same file even if a newer backup replaces it. */

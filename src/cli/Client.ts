@@ -179,7 +179,7 @@ export const explain = ({ callId = "", component, message, reason }: PlatformErr
 const remedies: Readonly<Record<string, string>> = {
   forbidden:
     "Pass the cluster key with --key-file FILE or SHOAL_KEY, or connect directly from the node's machine, as root or as the user that runs the node.",
-  "not-found": "`shoal functions` lists what is deployed."
+  "not-found": "`shoal functions` lists the deployed functions."
 }
 
 /** Failures inside a function, whose details are only available in the logs. */

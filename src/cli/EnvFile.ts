@@ -70,12 +70,12 @@ const quotedValue = (source: string, start: number): Value | undefined => {
   if (next === -1) return undefined
   const bare = bareValue(source, start)
   if (next > bare.end) {
-    const warning = `spans several lines and the text after its closing ${quote} is ignored`
+    const warning = `spans several lines, and the text after its closing ${quote} is ignored`
     return { text: source.slice(start + 1, next), end: next, warning }
   }
   return bare.text.length > 1 && bare.text.endsWith(quote)
     ? { ...bare, text: bare.text.slice(1, -1) }
-    : { ...bare, warning: `has text after its closing ${quote}, so it is read as unquoted` }
+    : { ...bare, warning: `has text after its closing ${quote}, so the quotes are kept as part of the value` }
 }
 
 export const parse = (text: string): Result.Result<Parsed, Diagnostic> => {

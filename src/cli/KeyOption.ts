@@ -9,7 +9,7 @@ import { type CommandError, fromSettings, type UsageError } from "./Failure.ts"
 export const key: FlagText = {
   flag: "key",
   metavar: "BASE64",
-  description: "Cluster key; visible in process lists, so prefer --key-file or the environment variable",
+  description: "Cluster key; prefer --key-file or SHOAL_KEY, because flags are visible in process lists",
   env: "SHOAL_KEY"
 }
 

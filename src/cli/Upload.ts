@@ -19,7 +19,8 @@ const requestTimeout = "60 seconds"
 const Missing = pick(Schemas.Missing, "missing")
 const ErrorResponse = Schema.Struct({ message: Schema.String })
 
-const unsupportedMessage = "this node's version of Shoal does not support function assets; upgrade it and deploy again"
+const unsupportedMessage =
+  "this node's version of Shoal does not support function assets; upgrade the node and deploy again"
 
 /** Returns an error message if the response shows that the cluster does not accept assets. */
 const findRejection = (reply: Client.BufferedResponse): string | undefined => {
@@ -52,7 +53,7 @@ export const upload = Effect.fn("Upload.upload")(function*(server: URL, { code, 
     if (isNeeded !== false) return yield* new CommandError({ message: refused, retryable: true })
     const session = yield* Session
     yield* session.printError(
-      `shoal: deployed without ${parcel.files - 1} files that a package may need: ${refused}\n`
+      `shoal: deployed without ${parcel.files - 1} files that the function's dependencies may need: ${refused}\n`
     )
     return code
   }

@@ -66,7 +66,7 @@ const parseTimeout = (given: RawValue | undefined): Result.Result<number, string
   const duration = DurationText.parse(given.text)
   return Option.isSome(duration) && Duration.isLessThanOrEqualTo(duration.value, maxTimeout)
     ? Result.succeed(Duration.toMillis(duration.value))
-    : Result.fail(`${given.from}: "${given.text}" must be a duration of up to a day, such as 30s or 10m`)
+    : Result.fail(`${given.from}: "${given.text}" must be a duration of at most 24 hours, such as 30s or 10m`)
 }
 
 /** Parses `EVENT[,EVENT]=COMMAND`. A Serf-style handler that lists no events runs for every event. */

@@ -58,7 +58,7 @@ export const settings = {
     flag: "bind",
     env: "SHOAL_BIND",
     metavar: "HOST:PORT",
-    description: "Gossip address, UDP and TCP; HOST may be an interface (eth0) or a subnet (10.0.0.0/8)",
+    description: "UDP and TCP address for gossip; HOST may be an interface (eth0) or a subnet (10.0.0.0/8)",
     default: "127.0.0.1:7946"
   },
   advertise: {
@@ -72,7 +72,7 @@ export const settings = {
     flag: "join",
     env: "SHOAL_JOIN",
     metavar: "HOST:PORT",
-    description: "Gossip address of a member to join, retried until it responds; repeatable",
+    description: "Join the cluster through this gossip address, retrying until it responds; repeatable",
     repeated: true
   },
   http: {
@@ -86,7 +86,7 @@ export const settings = {
     flag: "admin-auth",
     env: "SHOAL_ADMIN_AUTH",
     metavar: "MODE",
-    description: "Whether local admin API requests need a token: optional or required (recommended in production)",
+    description: "Token authentication for local admin API requests: optional or required (recommended in production)",
     default: "optional"
   },
   keepAlive: {
@@ -116,14 +116,14 @@ export const settings = {
     flag: "rpc",
     env: "SHOAL_RPC",
     metavar: "HOST:PORT",
-    description: "Address for control connections between nodes; port 0 picks a free one",
+    description: "Address for control connections between nodes; use port 0 to pick a free port",
     default: "host of --bind, port 0"
   },
   data: {
     flag: "data",
     env: "SHOAL_DATA",
     metavar: "HOST:PORT",
-    description: "Address for calls forwarded between nodes; port 0 picks a free one",
+    description: "Address for calls forwarded between nodes; use port 0 to pick a free port",
     default: "host of --bind, port 0"
   },
   datagramSize: {
@@ -165,20 +165,20 @@ export const settings = {
     flag: "label",
     env: "SHOAL_LABEL",
     metavar: "LABEL",
-    description: "Cluster name; nodes with a different label are rejected",
+    description: "Label that identifies the cluster; nodes with a different label cannot join",
     default: "shoal"
   },
   membersFile: {
     flag: "members-file",
     env: "SHOAL_MEMBERS_FILE",
     metavar: "FILE",
-    description: "JSON file to keep updated with the member list"
+    description: "Write the member list to this JSON file whenever the list changes"
   },
   linger: {
     flag: "linger",
     env: "SHOAL_LINGER",
     metavar: "DURATION",
-    description: "How long to keep serving during shutdown, giving load balancers time to react",
+    description: "How long to keep serving during shutdown, so load balancers can redirect traffic",
     default: "5s"
   },
   ...HandlerSettings.settings,
@@ -415,7 +415,7 @@ const resolveDataDir = (input: Input, name: string): Result.Result<string, strin
     if (given !== undefined) return Result.succeed(given)
     return input.home === undefined
       ? Result.fail(
-        "--data-dir: specify a data directory; the default, ~/.shoal/NAME, requires a home directory"
+        "--data-dir: specify a data directory; the default, ~/.shoal/NAME, cannot be used because no home directory was found"
       )
       : Result.succeed(`${input.home}/.shoal/${name}`)
   })
@@ -432,7 +432,7 @@ const linger = (input: Input): Result.Result<number | undefined, string> => {
   const duration = DurationText.parse(given.text === "0" ? "0s" : given.text, { allowZero: true })
   return Option.isSome(duration) && Duration.toMillis(duration.value) <= maxLingerMs
     ? Result.succeed(Duration.toMillis(duration.value))
-    : Result.fail(`${given.from}: "${given.text}" must be a duration of up to an hour, such as 0s, 500ms or 30s`)
+    : Result.fail(`${given.from}: "${given.text}" must be a duration of at most one hour, such as 0s, 500ms or 30s`)
 }
 
 const datagramSize = (input: Input): Result.Result<number | undefined, string> => {
@@ -485,7 +485,7 @@ const keepAlive = (input: Input): Result.Result<number | undefined, string> => {
   const duration = DurationText.parse(given.text)
   return Option.isSome(duration) && Duration.isLessThanOrEqualTo(duration.value, maxKeepAlive)
     ? Result.succeed(Duration.toMillis(duration.value))
-    : Result.fail(`${given.from}: "${given.text}" must be a duration of up to a day, such as 75s or 10m`)
+    : Result.fail(`${given.from}: "${given.text}" must be a duration of at most 24 hours, such as 75s or 10m`)
 }
 
 /** Whether the text is an IP address or a subnet such as `10.0.0.0/8`. */

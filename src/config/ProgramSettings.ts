@@ -57,7 +57,12 @@ export const secrets = (keys: ReadonlyArray<Key>): Result.Result<ReadonlyArray<C
 const resolveDataDir = (name: string): Result.Result<string, SettingsError> => {
   const home = findHome()
   if (home === "") {
-    return Result.fail(toSettingsError("dataDir", "specify a directory; the default requires a home directory"))
+    return Result.fail(
+      toSettingsError(
+        "dataDir",
+        "specify a directory; the default is inside the home directory, which could not be found"
+      )
+    )
   }
   return /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(name)
     ? Result.succeed(Path.join(home, ".shoal", name))

@@ -20,6 +20,6 @@ export const parseAll = (text: string): Result.Result<ReadonlyArray<number>, str
   Result.flatMap(Result.all(text.trim().split(/[,;]\s*(?=\d)|\s+(?=\d)/).map(parse)), (all) => {
     const shares = all.filter((share) => share < 100)
     return shares.some((one, i) => i > 0 && one <= (shares[i - 1] ?? 0))
-      ? Result.fail(`"${text}" must be in increasing order`)
+      ? Result.fail(`the percentages in "${text}" must be in increasing order, such as 10%,50%`)
       : Result.succeed(shares)
   })

@@ -22,21 +22,21 @@ export const settings = {
     env: "SHOAL_RELEASE_POLICY",
     metavar: "POLICY",
     description:
-      "Upgrades to accept: patch, minor or any; add prerelease to include prereleases, or announce to wait for `shoal upgrade apply`",
+      "Upgrades to accept: patch, minor or any; add `prerelease` to allow prereleases, or `announce` to wait for `shoal upgrade apply`",
     default: "minor"
   },
   releaseKey: {
     flag: "release-key",
     env: "SHOAL_RELEASE_KEY",
     metavar: "KEY",
-    description: "Ed25519 public key or key file; releases must have a matching signature",
+    description: "Ed25519 public key, or the path to a key file, for verifying release signatures",
     default: "none"
   },
   releaseShares: {
     flag: "release-shares",
     env: "SHOAL_RELEASE_SHARES",
     metavar: "SHARES",
-    description: "Canary traffic steps for upgrades, such as 10%,50%",
+    description: "Canary traffic percentage at each upgrade step, such as 10%,50%",
     default: "10%"
   },
   releaseHold: {
@@ -57,7 +57,7 @@ export const settings = {
     flag: "release-deadline",
     env: "SHOAL_RELEASE_DEADLINE",
     metavar: "DURATION",
-    description: "Time limit for promotion; when it expires, roll back, or pause if there was too little traffic",
+    description: "Roll back if the canary is not promoted within this time (pause instead if traffic was too low)",
     default: "1h"
   },
   infrastructure: {
@@ -100,7 +100,7 @@ export const resolve = (
     if (given === undefined) {
       const lone = keys.map(find).find((one) => one !== undefined)
       return lone === undefined ? undefined : yield* Result.fail(
-        `${lone.from}: requires a release source, such as --releases npm:shoal`
+        `${lone.from}: this setting requires a release source, such as --releases npm:shoal`
       )
     }
     const source = yield* parseSource(given)
@@ -209,7 +209,9 @@ const parsePlan = (find: Find): Result.Result<RolloutState.Plan, string> =>
     const deadlineMs = yield* parseDuration(deadline, Math.min(maxDurationMs, Math.max(3_600_000, 2 * totalHoldMs)))
     if (deadlineMs <= totalHoldMs) {
       return yield* Result.fail(
-        `${deadline?.from ?? find("releaseHold")?.from}: the deadline must exceed the total hold time of all steps`
+        `${
+          deadline?.from ?? find("releaseHold")?.from
+        }: the deadline must exceed the total hold time (--release-hold times the number of canary steps)`
       )
     }
     return {

@@ -72,11 +72,11 @@ describe("Upload", () => {
       assert.strictEqual(yield* sent(old, false), code)
       assert.match(
         printed.stderr,
-        /^shoal: deployed without 2 files that a package may need: n2 cannot run functions\n$/
+        /^shoal: deployed without 2 files that the function's dependencies may need: n2 cannot run functions\n$/
       )
       assert.strictEqual(yield* sent([404, {}], false), code)
       assert.strictEqual((yield* Effect.flip(sent(old, true))).message, "n2 cannot run functions")
-      assert.match((yield* Effect.flip(sent([404, {}], true))).message, /upgrade it and deploy again/)
+      assert.match((yield* Effect.flip(sent([404, {}], true))).message, /upgrade the node and deploy again/)
       assert.match((yield* Effect.flip(sent([500, {}], false))).message, /POST \/system\/files returned 500/)
     }))
 })

@@ -151,13 +151,13 @@ describe("NodeSettings", () => {
     [{ profile: "fast" }, {}, /^--profile: "fast" is not one of lan, wan, local/],
     [{}, { SHOAL_LOG_LEVEL: "loud" }, /^SHOAL_LOG_LEVEL: "loud" is not one of/],
     [{ keepAlive: "75" }, {}, /^--keep-alive: "75" must be a duration/],
-    [{ keepAlive: "1500m" }, {}, /^--keep-alive: "1500m" must be a duration of up to a day/],
+    [{ keepAlive: "1500m" }, {}, /^--keep-alive: "1500m" must be a duration of at most 24 hours/],
     [{ trustProxy: ["10.0.0.1", "proxy.example"] }, {}, /^--trust-proxy: "proxy.example" is not an IP address/],
     [{}, { SHOAL_TRUST_PROXY: "10.0.0.0/33" }, /^SHOAL_TRUST_PROXY: /],
     [{ datagramSize: "900" }, {}, /^--datagram-size: "900" must be between 1200 and 65507 bytes/],
     [{}, { SHOAL_JOIN: "a:1 b:2" }, /^SHOAL_JOIN: .* use a:1,b:2 in an environment variable/],
-    [{ linger: "5" }, {}, /^--linger: "5" must be a duration of up to an hour/],
-    [{}, { SHOAL_LINGER: "61m" }, /^SHOAL_LINGER: "61m" must be a duration of up to an hour/],
+    [{ linger: "5" }, {}, /^--linger: "5" must be a duration of at most one hour/],
+    [{}, { SHOAL_LINGER: "61m" }, /^SHOAL_LINGER: "61m" must be a duration of at most one hour/],
     [{ on: ["./alert.sh"] }, {}, /^--on: ".\/alert.sh" is not EVENT=COMMAND, such as member-failed/],
     [{ on: ["member-failed="] }, {}, /^--on: "member-failed=" is not EVENT=COMMAND/],
     [{ on: ["failed=./alert.sh"] }, {}, /^--on: unknown event "failed"; use member-join, .*query\[:NAME] or \*/],
@@ -166,7 +166,7 @@ describe("NodeSettings", () => {
     [{ eventHandler: [`query:${"x".repeat(65)}=uptime`] }, {}, /^--event-handler: the name .* exceeds 64 bytes/],
     [{ eventHandler: ["user:=a"] }, {}, /^--event-handler: unknown event "user:"/],
     [{ eventHandler: [`user:${"x".repeat(65)}=a`] }, {}, /^--event-handler: the name .* exceeds 64 bytes/],
-    [{ handlerTimeout: "0s" }, {}, /^--handler-timeout: "0s" must be a duration of up to a day/],
+    [{ handlerTimeout: "0s" }, {}, /^--handler-timeout: "0s" must be a duration of at most 24 hours/],
     [{ tag: ["zone"] }, {}, /^--tag: "zone" is not KEY=VALUE/],
     [{ tag: [`a=${"x".repeat(300)}`] }, {}, /^--tag: the tags exceed the limit of 256 bytes/],
     [{ label: "two words" }, {}, /^--label: /],
@@ -312,7 +312,7 @@ describe("with a cluster key", () => {
       NodeSettings.resolve({ flags, env: {}, hostname: "box", home: undefined, version: "1" })
     assert.match(
       Result.getOrThrow(Result.flip(homeless({}))),
-      /^--data-dir: specify a data directory.*requires a home directory/
+      /^--data-dir: specify a data directory.*no home directory was found/
     )
     assert.strictEqual(Result.getOrThrow(homeless({ dataDir: "/data" })).dataDir, "/data")
   })

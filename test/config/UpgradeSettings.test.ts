@@ -75,11 +75,11 @@ describe("UpgradeSettings", () => {
     [{ releasePolicy: "patch, any" }, /^--release-policy: choose one of patch and any/],
     [{ releaseKey: "missing.pub" }, /^--release-key: expected a public key or the path of a readable key file/],
     [{ releaseKey: "notes.txt" }, /^--release-key: expected an Ed25519 public key/],
-    [{ releaseShares: "50%,10%" }, /^--release-shares: "50%,10%" must be in increasing order/],
+    [{ releaseShares: "50%,10%" }, /^--release-shares: the percentages in "50%,10%" must be in increasing order/],
     [{ releaseShares: "100%" }, /^--release-shares: expected 1 to 20 steps below 100%/],
     [{ releaseHold: "soon" }, /^--release-hold: "soon" must be a duration/],
     [{ releaseCalls: "-1" }, /^--release-calls: "-1" is not a non-negative integer/],
-    [{ releaseDeadline: "40s" }, /^--release-deadline: the deadline must exceed the total hold time of all steps/],
+    [{ releaseDeadline: "40s" }, /^--release-deadline: the deadline must exceed the total hold time \(--release-hold/],
     [{ infrastructure: "podman" }, /^--infrastructure: "podman" is not one of processes, .*command:COMMAND/],
     [{ infrastructure: "command:" }, /^--infrastructure: /]
   ]
@@ -103,7 +103,7 @@ describe("UpgradeSettings", () => {
     const resolved = resolve({ releasePolicy: "any" })
     assert.deepStrictEqual(
       resolved,
-      Result.fail("--release-policy: requires a release source, such as --releases npm:shoal")
+      Result.fail("--release-policy: this setting requires a release source, such as --releases npm:shoal")
     )
   })
 })

@@ -24,7 +24,7 @@ export const explainOldNode = (error: CommandError): CommandError =>
     ? new CommandError({
       reason: "unsupported",
       message: "this node does not support backup and restore",
-      remedy: "Upgrade it to Shoal 0.3.0 or later, or choose an upgraded node with --server URL."
+      remedy: "Upgrade the node to Shoal 0.3.0 or later, or choose an upgraded node with --server URL."
     })
     : error
 
@@ -34,7 +34,7 @@ const failed = (server: URL, reason: string, problem: string): CommandError =>
     retryable: reason !== "newer-format",
     message: `the backup from ${server.origin} ${problem}; no file was written`,
     remedy: reason === "newer-format"
-      ? "Use the same version of Shoal as the node."
+      ? "Run this command with the version of Shoal that the node is running."
       : "Try again, or choose another node with --server URL."
   })
 
@@ -67,7 +67,9 @@ const download = Effect.fnUntraced(function*(server: URL) {
 
 export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file, ...flags }: Flags) {
   const { printError, env, print } = yield* Session
-  if (file === "-" || file === "") return yield* new UsageError({ message: "expected a file name, such as backup.tar" })
+  if (file === "-" || file === "") {
+    return yield* new UsageError({ message: "expected a file name for the backup, such as backup.tar" })
+  }
   const server = yield* Client.serverUrl(flags.server, env)
   const output = yield* BackupFile.create(file)
   const inventory = new BackupFile.Inventory()

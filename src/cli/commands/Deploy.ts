@@ -93,7 +93,7 @@ export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
     readonly remedy?: string
   }
 ) {
-  if (paths.includes("")) return yield* new UsageError({ message: "PATH must not be empty" })
+  if (paths.includes("")) return yield* new UsageError({ message: "the path to deploy must not be empty" })
   const results = yield* Effect.forEach(paths, (path) => Effect.result(bundle(path, external)))
   const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
   if (failures.length > 0) {
@@ -251,7 +251,7 @@ const reportResults = Effect.fnUntraced(
 
 /** Describes the new rollout, or explains why none was needed. */
 const describeRollout = ({ name, rollout, version }: Deployed, style: Table.Style): string => {
-  if (rollout === undefined) return `${name} has no previous version, so this one receives all traffic`
+  if (rollout === undefined) return `${name} has no previous version, so the new version receives all traffic`
   return rollout === null
     ? `${Report.shortVersion(version)} already receives all traffic`
     : Rollout.describe(rollout, style)
@@ -320,7 +320,7 @@ const parseLimits = (flags: DeployFlags): Effect.Effect<Record<string, number>, 
       const size = Option.flatMap(ByteSize.fromString(text), ByteSize.toNumber)
       if (Option.isNone(size)) {
         return yield* new UsageError({
-          message: `--body: "${flags.body}" is not a size; use a value such as 500kB or 10MiB`
+          message: `--body: "${flags.body}" is not a valid size; use a value such as 500kB or 10MiB`
         })
       }
       yield* set("body", "bodyBytes", size.value)

@@ -37,7 +37,9 @@ const call = Effect.fnUntraced(function*<A, I>(
     Client.json(server, request, waitMs + 15_000),
     (error) =>
       error.answer?.["reason"] === "not-found"
-        ? new CommandError({ message: `${server.origin} does not support this command; upgrade it to Shoal 0.3.0` })
+        ? new CommandError({
+          message: `${server.origin} does not support this command; upgrade the node to Shoal 0.3.0 or later`
+        })
         : error
   )
   const response = yield* Inspect.decode(schema, value, path)

@@ -59,7 +59,7 @@ export const token = Effect.fn("Key.token")(function*(flags: Flags) {
   const token = (yield* Credentials) ?? (yield* findLocalToken((request) => Client.send(server, request)))
   if (token === undefined) {
     return yield* new CommandError({
-      message: `no key was given, and ${server.origin} has no token file that this user can read`,
+      message: `no key was given, and you cannot read a local token file for the node at ${server.origin}`,
       remedy: "Pass the cluster key with --key-file FILE or SHOAL_KEY. For a node with --admin-auth required, " +
         "you can instead run this command on the node's machine, as root or as the user that runs the node."
     })
@@ -117,7 +117,7 @@ const step = Effect.fn("Key.step")(function*(
   const names = failed.map(({ node, problem }) => `${node} (${problem ?? ""})`).join(", ")
   return yield* new CommandError({
     message: Table.clean(`the key change failed on ${names}`),
-    remedy: "Run the command again."
+    remedy: "Run the command again to retry the change on those members."
   })
 })
 

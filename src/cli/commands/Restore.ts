@@ -133,7 +133,8 @@ const select = Effect.fnUntraced(function*(inventory: BackupFile.Inventory, { al
   return yield* new CommandError({
     reason: "incomplete",
     message: `${file} lacks the code or assets of ${BackupFile.list(missing)}; nothing was restored`,
-    remedy: "Pass --allow-missing to restore everything else. Aliases then fall back to their previous versions.",
+    remedy:
+      "Pass --allow-missing to restore everything else. An alias that points to a missing version will fall back to an earlier version.",
     answer: { missing }
   })
 })

@@ -46,7 +46,7 @@ export const parsePlan = Effect.fnUntraced(function*(flags: StepFlags) {
     const lone = Object.entries({ hold, calls, deadline, "by-hand": byHand || undefined })
       .find(([, value]) => value !== undefined)
     if (lone === undefined) return undefined
-    return yield* new UsageError({ message: `--${lone[0]}: requires --share, for example --share 10%` })
+    return yield* new UsageError({ message: `--${lone[0]}: this flag requires --share, for example --share 10%` })
   }
   const shares = yield* checkShare(ShareText.parseAll(share))
   if (shares.length === 0) return undefined
@@ -78,7 +78,7 @@ export const Rollout = Schema.Struct({
 export type Rollout = typeof Rollout.Type
 
 const reasons: Readonly<Record<string, string>> = {
-  judged: "it performed as well as the baseline",
+  judged: "the canary performed as well as the baseline",
   "by-hand": "an operator requested it",
   errors: "the canary failed significantly more often than the baseline",
   deadline: "the deadline passed",
@@ -114,7 +114,7 @@ const describeNextStep = ({ byHand, calls, deadline, name, paused, phase, shares
   if (paused !== null) return `\`shoal rollout ${name} promote\` advances to ${next}, \`abort\` rolls back`
   return byHand
     ? `\`shoal rollout ${name} promote\` advances to ${next}; ${until}`
-    : `${next} after ${calls} calls if the canary performs as well as the baseline; ${until}`
+    : `advances to ${next} after ${calls} calls if the canary performs as well as the baseline; ${until}`
 }
 
 /** Formats a rollout's status. */
@@ -152,11 +152,11 @@ export const rollout = Effect.fn("Rollout.rollout")(function*(flags: Flags) {
   const session = yield* Session
   const { action = "status", json, name } = flags
   if (!actions.includes(action)) {
-    return yield* new UsageError({ message: `"${action}" is not one of ${actions.join(", ")}` })
+    return yield* new UsageError({ message: `the action "${action}" is not one of ${actions.join(", ")}` })
   }
   const share = flags.share === undefined ? undefined : yield* checkShare(ShareText.parse(flags.share))
   if (share !== undefined && action !== "promote") {
-    return yield* new UsageError({ message: "--share: can only be used with `promote`" })
+    return yield* new UsageError({ message: "--share: this flag can only be used with `promote`" })
   }
   const server = yield* Client.serverUrl(flags.server, session.env)
   const path = `${yield* Versions.pathOf(name)}/rollout`

@@ -58,7 +58,7 @@ export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly
   yield* print(
     `${dim("url  ")}  ${url.href}${opened ? "" : dim("   open this address in a browser")}\n` +
       `${dim("token")}  ${token}${
-        dim("   paste it into the dashboard; valid until the node stops or the key is removed")
+        dim("   paste this token into the dashboard; it expires when the node stops or the cluster key is removed")
       }\n`
   )
 })

@@ -78,7 +78,7 @@ const upgradeLines = (upgrade: Upgrade): ReadonlyArray<readonly [string, string]
 
 const suggestAction = ({ failed, found }: Status): string =>
   failed.some(({ version }) => version === found)
-    ? "the last attempt was aborted; run `shoal upgrade retry` to try again"
+    ? "the last upgrade attempt was aborted; run `shoal upgrade retry` to try again"
     : "run `shoal upgrade apply` to install it"
 
 /** Formats the full upgrade status. */
@@ -182,7 +182,7 @@ export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
   const { action = "status", json, version } = flags
   if (!actions.includes(action)) {
     const hint = /^v?\d+\./.test(action) ? `; did you mean \`shoal upgrade apply ${action}\`?` : ""
-    return yield* new UsageError({ message: `"${action}" is not one of ${actions.join(", ")}${hint}` })
+    return yield* new UsageError({ message: `the action "${action}" is not one of ${actions.join(", ")}${hint}` })
   }
   if (version !== undefined && action !== "apply") {
     return yield* new UsageError({ message: `"${version}": only \`apply\` takes a version` })
@@ -195,7 +195,7 @@ export const upgrade = Effect.fn("Upgrade.upgrade")(function*(flags: Flags) {
       ? { method: "GET", path }
       : { method: "POST", path, body, contentType: "application/json" }
     const send = Effect.mapError(Client.json(server, request, requestTimeout), Versions.explainOldNode)
-    const value = yield* json ? send : Progress.during("waiting for the cluster", send)
+    const value = yield* json ? send : Progress.during("waiting for the cluster to respond", send)
     if (!flags.follow && json) return yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
     before = yield* Inspect.decode(Schemas.ReleaseStatus, value, "the upgrade request")
     if (!flags.follow) return yield* session.print(`${describe(before, Inspect.style(session))}\n`)

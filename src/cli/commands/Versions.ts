@@ -135,7 +135,7 @@ export const erase = Effect.fn("Versions.erase")(function*(flags: Flags) {
   if (!/^[0-9a-f]{6,64}$/i.test(prefix)) {
     return yield* new UsageError({
       message:
-        `"${prefix}" is not a version: use at least the first 6 characters of an ID from \`shoal versions ${name}\``
+        `"${prefix}" is not a version ID; use at least the first 6 characters of an ID from \`shoal versions ${name}\``
     })
   }
   const value = yield* Effect.mapError(Client.json(server, { method: "DELETE", path }, requestTimeout), explainOldNode)

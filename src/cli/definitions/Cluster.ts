@@ -48,7 +48,7 @@ const makeUpgrade = (name: "upgrade" | "release") =>
       "action",
       "status, apply, promote, pause, resume, abort, retry or finalize; status by default"
     ),
-    version: optionalArgument("version", "Version to apply; defaults to the latest eligible release"),
+    version: optionalArgument("version", "Version to install; defaults to the latest that the release policy allows"),
     follow: Flag.withAlias(toggle("follow", "Print progress until the upgrade finishes"), "f"),
     ...client
   }, (flags) => runClient(flags, () => import("../commands/Upgrade.ts"), (_) => _.upgrade(flags)))
@@ -61,8 +61,8 @@ export const upgrade = makeUpgrade("upgrade").pipe(
 export const release = makeUpgrade("release").pipe(Command.withDescription("Alias for `shoal upgrade`"))
 
 const archive = {
-  file: Argument.String("file").pipe(Argument.withDescription("Path of the backup, a tar archive")),
-  allowMissing: toggle("allow-missing", "Skip versions whose code or assets are lost")
+  file: Argument.String("file").pipe(Argument.withDescription("Path to the backup file (a tar archive)")),
+  allowMissing: toggle("allow-missing", "Skip versions whose code or assets are missing")
 }
 
 export const backup = Command.make(

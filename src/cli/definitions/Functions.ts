@@ -25,19 +25,19 @@ export const deploy = Command.make("deploy", {
   concurrency: text({
     flag: "concurrency",
     metavar: "N",
-    description: "Concurrent calls per instance",
+    description: "Maximum concurrent calls per instance",
     default: "100"
   }),
   instances: text({
     flag: "instances",
     metavar: "N",
     description: "Maximum instances per node",
-    default: "based on the core count"
+    default: "based on the CPU count"
   }),
   minInstances: text({
     flag: "min-instances",
     metavar: "N",
-    description: "Instances to keep warm across the cluster",
+    description: "Number of instances to keep warm across the cluster",
     default: "0"
   }),
   body: text({
@@ -60,26 +60,26 @@ export const deploy = Command.make("deploy", {
   external: texts({
     flag: "external",
     metavar: "PACKAGE",
-    description: "Package to exclude from the bundle and, if installed, deploy unbundled; repeatable"
+    description: "Package to leave out of the bundle; if installed, it is uploaded separately; repeatable"
   }),
   share: text({
     flag: "share",
     metavar: "SHARE",
-    description: "Start a canary rollout with these traffic steps, such as 10% or 10%,50%",
+    description: "Start a canary rollout at these traffic percentages, such as 10% or 10%,50%",
     default: "all traffic at once"
   }),
   hold: text({ flag: "hold", metavar: "DURATION", description: "Minimum duration of each canary step", default: "1m" }),
   calls: text({
     flag: "calls",
     metavar: "N",
-    description: "Minimum number of canary calls per step",
+    description: "Minimum number of calls the canary must serve at each step",
     default: "100"
   }),
   byHand: toggle("by-hand", "Wait for `shoal rollout NAME promote` at each step"),
   deadline: text({
     flag: "deadline",
     metavar: "DURATION",
-    description: "Time limit for promotion; when it expires, roll back, or pause if there was too little traffic",
+    description: "Roll back if the canary is not promoted within this time (pause instead if traffic was too low)",
     default: "1h, 24h with --by-hand"
   }),
   ...client
@@ -173,15 +173,15 @@ export const invoke = Command.make("invoke", {
 
 export const logs = Command.make("logs", {
   name: optionalArgument("name", "Function name; omit it to show logs from all functions and nodes"),
-  follow: Flag.withAlias(toggle("follow", "Stream new lines until interrupted"), "f"),
+  follow: Flag.withAlias(toggle("follow", "Stream new log lines until interrupted"), "f"),
   level: text({ flag: "level", metavar: "LEVEL", description: "Minimum level: trace, debug, info, warn, error" }),
-  call: text({ flag: "call", metavar: "ID", description: "Show only the call with this X-Call-Id" }),
+  call: text({ flag: "call", metavar: "ID", description: "Show only logs from the call with this X-Call-Id" }),
   since: text({
     flag: "since",
     metavar: "TIME",
-    description: "Show lines newer than a duration (10m) or timestamp (2026-01-31T12:00:00Z)"
+    description: "Show logs since this time, either relative (10m) or absolute (2026-01-31T12:00:00Z)"
   }),
-  tail: text({ flag: "tail", metavar: "N", description: "Start with the last N lines", default: "all" }),
+  tail: text({ flag: "tail", metavar: "N", description: "Number of recent log lines to show", default: "all" }),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Logs.ts"), (_) => _.logs(flags))).pipe(
   Command.withDescription("Show function logs from all nodes"),

@@ -5,7 +5,7 @@ import { client, runClient } from "./Shared.ts"
 const load = () => import("../commands/Gossip.ts")
 
 const message = {
-  name: Argument.String("name").pipe(Argument.withDescription("Name that handlers subscribe to")),
+  name: Argument.String("name").pipe(Argument.withDescription("Name of the event or query")),
   payload: optionalArgument("payload", "Text that handlers receive on stdin"),
   jsonPayload: toggle("json-payload", "Send the payload as a JSON value instead of a string")
 }

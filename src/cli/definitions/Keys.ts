@@ -14,20 +14,20 @@ const keyToken = Command.make(
   "token",
   client,
   (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.token(flags))
-).pipe(Command.withDescription("Print a bearer token for the admin API, for curl and other clients"))
+).pipe(Command.withDescription("Print an admin API bearer token for use with curl or other clients"))
 
 const keyList = Command.make(
   "list",
   client,
   (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.list(flags))
-).pipe(Command.withDescription("List the installed keys, and how many members use each"))
+).pipe(Command.withDescription("List the installed keys and how many members use each key"))
 
 const keyInstall = Command.make("install", {
   newKey: optionalArgument("key", "New key; visible in process lists, so prefer --from FILE"),
   from: text({ flag: "from", metavar: "FILE", description: "File that holds the new key" }),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.install(flags))).pipe(
-  Command.withDescription("Install a key on all members, so that they can decrypt with it")
+  Command.withDescription("Install a key on all members, so that they accept messages encrypted with it")
 )
 
 const keyStep = {
@@ -40,7 +40,7 @@ const keyUse = Command.make(
   "use",
   keyStep,
   (flags) => runClient(flags, () => import("../commands/Key.ts"), (_) => _.use(flags))
-).pipe(Command.withDescription("Make all members encrypt with an installed key"))
+).pipe(Command.withDescription("Make an installed key the encryption key on all members"))
 
 const keyRemove = Command.make(
   "remove",

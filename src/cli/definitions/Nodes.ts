@@ -58,10 +58,10 @@ export const up = Command.make(
 ).pipe(
   Command.withDescription("Start a node"),
   Command.withExamples([
-    { command: "shoal up", description: "First node of a cluster" },
+    { command: "shoal up", description: "Start the first node of a cluster" },
     {
       command: "shoal up --bind 127.0.0.1:7947 --http 127.0.0.1:8081 --join 127.0.0.1:7946",
-      description: "Second node on the same machine"
+      description: "Add a second node on the same machine"
     }
   ])
 )
@@ -74,7 +74,7 @@ export const agent = Command.make("agent", {
   http: text({
     ...settings.http,
     env: "SHOAL_AGENT_HTTP",
-    description: "HTTP address for the admin API; other commands use 127.0.0.1:8080 by default",
+    description: "HTTP address for the admin API; other commands connect to 127.0.0.1:8080 by default",
     default: "none"
   }),
   adminAuth: text(settings.adminAuth),
@@ -87,7 +87,7 @@ export const agent = Command.make("agent", {
   keyFile: text(KeyOption.keyFile),
   dataDir: text({
     ...settings.dataDir,
-    description: "Directory that stores members and keys across restarts",
+    description: "Directory in which to keep the member list and keys across restarts",
     default: "none"
   }),
   membersFile: text(settings.membersFile),
@@ -98,7 +98,7 @@ export const agent = Command.make("agent", {
   config,
   json: toggle("json", "Print JSON, one object per line")
 }, (flags) => loadAndRun(() => import("../commands/Agent.ts"), (_) => _.agent(flags))).pipe(
-  Command.withDescription("Run a membership-only node, which prints changes and can maintain a members file"),
+  Command.withDescription("Run a membership-only node, which tracks the cluster's members but runs no functions"),
   Command.withExamples([
     { command: "shoal agent --bind 127.0.0.1:0 --name watcher --join 127.0.0.1:7946 --members-file members.json" },
     { command: "shoal agent --http 127.0.0.1:8080 --on query:load=uptime" }
@@ -114,7 +114,7 @@ export const dev = Command.make("dev", {
   port: text({
     flag: "port",
     metavar: "PORT",
-    description: "HTTP port of the first node; the others use consecutive ports, and 0 picks free ones",
+    description: "HTTP port of the first node; other nodes use the next ports; pass 0 to pick free ports",
     default: "8080"
   }),
   dataDir: text({
@@ -133,7 +133,7 @@ export const dev = Command.make("dev", {
   keyFile: text(KeyOption.keyFile),
   json: toggle("json", "Print JSON, one object per line")
 }, (flags) => loadAndRun(() => import("../dev/Dev.ts"), ({ dev }) => dev(flags))).pipe(
-  Command.withDescription("Run a local cluster, and deploy functions whenever they are saved"),
+  Command.withDescription("Run a local cluster, and redeploy functions when their files change"),
   Command.withExamples([{ command: "shoal dev --nodes 5 hello.ts" }, { command: "shoal dev --upgrade" }])
 )
 
@@ -148,7 +148,7 @@ export const simulate = Command.make("simulate", {
   seed: text({
     flag: "seed",
     metavar: "S",
-    description: "Seed for the first run, incremented for each later run",
+    description: "Random seed for the first run, incremented for each later run",
     default: "1"
   }),
   runs: text({ flag: "runs", metavar: "R", description: "Number of runs", default: "1" }),
@@ -168,15 +168,19 @@ export const simulate = Command.make("simulate", {
   duration: text({ flag: "duration", metavar: "DURATION", description: "Scenario-specific duration; see --list" }),
   count: text({ flag: "count", metavar: "N", description: "Scenario-specific count; see --list" }),
   set: texts({ flag: "set", metavar: "NAME=VALUE", description: "Protocol setting; repeatable" }),
-  plan: text({ flag: "plan", metavar: "FILE", description: "JSON file with a plan to run, such as one from --save" }),
+  plan: text({
+    flag: "plan",
+    metavar: "FILE",
+    description: "Run the simulation in this JSON file, such as a file written by --save"
+  }),
   plot: text({ flag: "plot", metavar: "FILE", description: "Write a plot to this .svg or .html file" }),
   save: text({
     flag: "save",
     metavar: "DIR",
-    description: "Directory in which to save the minimized plan of a failing seed"
+    description: "Directory in which to save a minimal reproduction of a failed run"
   }),
-  bytes: toggle("bytes", "Encode and decode every datagram"),
-  fast: toggle("fast", "Skip invariant checks and stop once all members agree"),
+  bytes: toggle("bytes", "Encode and decode every simulated datagram, as real nodes do"),
+  fast: toggle("fast", "Skip invariant checks and stop once the cluster converges"),
   list: toggle("list", "List the scenarios"),
   json: toggle("json", "Print JSON")
 }, (flags) => loadAndRun(() => import("../commands/Simulate.ts"), ({ simulate }) => simulate(flags))).pipe(

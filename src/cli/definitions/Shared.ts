@@ -31,7 +31,7 @@ export const client = {
   server: text({
     flag: "server",
     metavar: "URL",
-    description: "HTTP address of a node",
+    description: "HTTP address of the node to connect to",
     default: "http://127.0.0.1:8080",
     env: "SHOAL_SERVER"
   }),

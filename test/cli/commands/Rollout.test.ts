@@ -55,7 +55,7 @@ describe("shoal rollout", () => {
         "hello     9e9e9e9e9e9e receives 10% of traffic",
         "canary    9e9e9e9e9e9e: 0 of 30 calls failed (0.0%)",
         "baseline  b1b1b1b1b1b1: 9 of 900 calls failed (1.0%)",
-        "next      50% after 100 calls if the canary performs as well as the baseline; the deadline is 2026-01-03 04:04:05Z",
+        "next      advances to 50% after 100 calls if the canary performs as well as the baseline; the deadline is 2026-01-03 04:04:05Z",
         ""
       ])
       assert.deepStrictEqual(JSON.parse(yield* run({ action: "status" }, true)), growing)
@@ -73,7 +73,7 @@ describe("shoal rollout", () => {
       ])
       const wrong: ReadonlyArray<readonly [Parameters<typeof run>[0], RegExp]> = [
         [{ action: "undo" }, /"undo" is not one of status, promote, pause, resume, abort/],
-        [{ action: "abort", share: "3%" }, /--share: can only be used with `promote`/],
+        [{ action: "abort", share: "3%" }, /--share: this flag can only be used with `promote`/],
         [{ action: "promote", share: "much" }, /--share: "much" is not a valid percentage; use a value such as 10%/]
       ]
       for (const [flags, message] of wrong) {
