@@ -266,7 +266,7 @@ const restart = Effect.fnUntraced(function*(
   if (!Cause.hasDies(cause)) return yield* Effect.fail(Cause.Done())
   shell.restarts++
   yield* Metric.update(Metrics.restarts, 1)
-  yield* Effect.logError("cluster manager failed with a defect, restarting it").pipe(
+  yield* Effect.logError("cluster manager is restarting after an internal error").pipe(
     Effect.annotateLogs({ restarts: shell.restarts, cause: Cause.pretty(cause) })
   )
   const { election, registrations, succession, topology } = shell.state
@@ -429,7 +429,7 @@ const inBackground = (
     Effect.tapCause(effect, (cause) =>
       Cause.hasInterruptsOnly(cause)
         ? Effect.void
-        : Effect.logError("cluster manager failed to send a message because of a defect").pipe(
+        : Effect.logError("cluster manager failed to send a message because of an internal error").pipe(
           Effect.annotateLogs({ cause: Cause.pretty(cause) })
         )),
     shell.scope,

@@ -185,7 +185,7 @@ const maxLease = 600_000
 
 const validateVoters = (voters: ReadonlyArray<string>, lease: number): string | undefined => {
   const twice = voters.find((voter, i) => voters.indexOf(voter) !== i)
-  if (twice !== undefined) return `"${twice}" is listed twice; list three or five different members`
+  if (twice !== undefined) return `the voter "${twice}" is listed twice; list three or five different members`
   if (![1, 3, 5].includes(voters.length)) {
     return `${voters.length} voters are listed; list three or five members, so that a majority remains when one fails, `
       + "or a single member for development"
@@ -193,7 +193,7 @@ const validateVoters = (voters: ReadonlyArray<string>, lease: number): string | 
   const name = voters.find((voter) => voter.trim() !== voter || voter === "")
   if (name !== undefined) return `"${name}" is not a valid member name; remove the spaces around it`
   const isLease = lease >= minLease && lease <= maxLease
-  return isLease ? undefined : `a lease of ${lease} ms is out of range; choose 1 second to 10 minutes`
+  return isLease ? undefined : `a lease of ${lease} ms is out of range; choose a duration from 1 second to 10 minutes`
 }
 
 /** Elects a leader by a majority of fixed voters, so that at most one member leads at a time.

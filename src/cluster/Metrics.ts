@@ -17,12 +17,12 @@ export const reigns = Metric.counter("shoal_cluster_reign_changes_total", {
 })
 
 export const restarts = Metric.counter("shoal_cluster_restarts_total", {
-  description: "Cluster manager restarts caused by a defect",
+  description: "Cluster manager restarts caused by an internal error",
   incremental: true
 })
 
 export const mailbox = Metric.gauge("shoal_cluster_mailbox", {
-  description: "Messages waiting for the cluster manager"
+  description: "Messages queued for the cluster manager"
 })
 
 export const batches = Metric.counter("shoal_cluster_batches_total", {

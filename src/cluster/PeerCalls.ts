@@ -223,7 +223,7 @@ export const mapFailure = <E>(
 
 /** Logs a local or remote defect. The caller treats the peer as unavailable. */
 const logDefect = (to: Run, cause: Cause.Cause<unknown>): Effect.Effect<void> =>
-  Effect.logError("call to a peer failed with a defect").pipe(
+  Effect.logError("call to a peer failed with an internal error").pipe(
     Effect.annotateLogs({ to: to.id, cause: Cause.pretty(cause) })
   )
 

@@ -50,7 +50,7 @@ export const make: Effect.Effect<ReignStore, Store.StoreError, Store.Store> = Ef
   const found = yield* store.read(path)
   const read = Option.match(found, { onNone: () => none, onSome: fromBytes })
   if (read === undefined) {
-    yield* Effect.logError("reign file is damaged, starting without it").pipe(
+    yield* Effect.logError("ignoring the damaged file that records the last known master").pipe(
       Effect.annotateLogs({ path: store.location(path) })
     )
   }
@@ -66,11 +66,14 @@ export const make: Effect.Effect<ReignStore, Store.StoreError, Store.Store> = Ef
         written = next
         return true
       })),
-      Effect.catchTag("StoreError", (error) =>
-        Effect.logError("could not save the reign").pipe(
-          Effect.annotateLogs({ reason: error.reason, detail: error.detail }),
-          Effect.as(false)
-        ))
+      Effect.catchTag(
+        "StoreError",
+        (error) =>
+          Effect.logError("could not save the current master and epoch to disk").pipe(
+            Effect.annotateLogs({ reason: error.reason, detail: error.detail }),
+            Effect.as(false)
+          )
+      )
     )
   })
   return {

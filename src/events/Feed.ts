@@ -20,7 +20,7 @@ export const anyName = ""
  * never matches them. */
 export const isReserved = (name: string): boolean => name.startsWith("shoal/") || name === "shoal-release"
 
-export const nameRule = "a name must be 1 to 64 bytes long, and cannot be shoal-release or start with shoal/"
+export const nameRule = "a name must be 1 to 64 bytes long, and cannot be `shoal-release` or start with `shoal/`"
 
 export const isValidName = (name: string): boolean =>
   name !== "" && new TextEncoder().encode(name).length <= 64 && !isReserved(name)

@@ -173,22 +173,33 @@ interface Exited {
 
 const toFailure = ({ code, signal }: Exited, output: Output): RunFailure | undefined => {
   if (output.isOverLimit) {
-    return { problem: "killed after writing more than 1 MiB of output", remedy: "redirect its output to a file" }
+    return {
+      problem: "killed after writing more than 1 MiB of output",
+      remedy: "redirect the handler's output to a file"
+    }
   }
   if (code === 0) return undefined
   const lastOutput = output.lastLine === "" ? {} : { output: output.lastLine }
   if (code === 127) {
     return {
-      problem: "a command was not found",
+      problem: "the handler's command was not found",
       remedy: `use an absolute path, or one relative to ${workingDirectory()}`,
       ...lastOutput
     }
   }
   if (code === 126) {
-    return { problem: "a file cannot be executed", remedy: "make it executable: chmod +x", ...lastOutput }
+    return {
+      problem: "the handler's command cannot be executed",
+      remedy: "make the script executable with chmod +x",
+      ...lastOutput
+    }
   }
   const how = signal === null ? `exited with code ${code}` : `killed by ${signal}`
-  return { problem: how, remedy: "run it manually with the same input; it must exit with code 0", ...lastOutput }
+  return {
+    problem: how,
+    remedy: "run the handler manually with the same input to find out why it fails",
+    ...lastOutput
+  }
 }
 
 /** `process.cwd()` throws if the working directory was deleted. */

@@ -49,12 +49,12 @@ export class SlowReader extends Schema.TaggedError<SlowReader>()("SlowReader", {
 }
 
 const causes = {
-  left: "this member has left",
+  left: "this member has left the cluster",
   stopped: "this member has stopped",
   "unknown-member": "the recipient is not a live member",
   "member-gone": "the recipient failed, left or restarted",
   "queue-full": "too many messages to the recipient are awaiting acknowledgment",
-  expired: "the recipient did not acknowledge it in time"
+  expired: "the recipient did not acknowledge the message in time"
 } as const
 
 /** A message type created by `define`. Pass it to the methods of `Membership`. */

@@ -189,9 +189,9 @@ export const resolve = (options: Options): Result.Result<Config, InvalidConfig> 
   const mailbox = options.mailbox ?? 1024
   const changesBuffer = options.changesBuffer ?? 1024
   const maxStreamBytes = options.maxStreamBytes ?? 32 * 1024 * 1024
-  if (!isCount(mailbox, 16, maxMailbox)) return invalid("mailbox", "must be an integer from 16 to 2^20")
-  if (!isCount(changesBuffer, 1, maxMailbox)) return invalid("changesBuffer", "must be an integer from 1 to 2^20")
-  if (!isCount(maxStreamBytes, 65_536, 2 ** 31)) return invalid("maxStreamBytes", "must be 64 KiB to 2 GiB")
+  if (!isCount(mailbox, 16, maxMailbox)) return invalid("mailbox", "must be an integer from 16 to 1048576")
+  if (!isCount(changesBuffer, 1, maxMailbox)) return invalid("changesBuffer", "must be an integer from 1 to 1048576")
+  if (!isCount(maxStreamBytes, 65_536, 2 ** 31)) return invalid("maxStreamBytes", "must be between 64 KiB and 2 GiB")
   if (options.bootId !== undefined && !isCount(options.bootId, 1, Member.maxBootId)) {
     return invalid("bootId", "must be an integer from 1 to 2^48 - 1")
   }
@@ -262,7 +262,7 @@ export const change = (current: Params.Params, options: Changeable): Result.Resu
       : Result.fail(
         new InvalidConfig({
           field,
-          problem: "cannot change while the member is running; restart it with the new value"
+          problem: "cannot change while the member is running; restart the member with the new value"
         })
       )
   })

@@ -51,7 +51,7 @@ export class NameConflict extends Schema.TaggedError<NameConflict>()("NameConfli
 /** This member has left the cluster or its layer was closed. Nothing changed. Rebuild the layer to rejoin. */
 export class HasLeft extends Schema.TaggedError<HasLeft>()("HasLeft", { name: Schema.String }) {
   override get message(): string {
-    return `"${this.name}" has left the cluster; rebuild its layer to rejoin (${this._tag})`
+    return `"${this.name}" has left the cluster; build a new Membership layer to rejoin (${this._tag})`
   }
 }
 
@@ -71,7 +71,7 @@ export class NotFailed extends Schema.TaggedError<NotFailed>()("NotFailed", {
 /** The entry at `index` in a list passed to `merge` is invalid. Nothing was merged. Fix or remove it and retry. */
 export class InvalidMember extends Schema.TaggedError<InvalidMember>()("InvalidMember", { index: Schema.Finite }) {
   override get message(): string {
-    return `cannot merge the member at index ${this.index}: a field is missing or out of range; compare it with an entry of \`members\``
+    return `cannot merge the member at index ${this.index}: a field is missing or out of range; use the same format as the entries of \`members\``
   }
 }
 
@@ -86,7 +86,7 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
 }) {
   override get message(): string {
     if (this.maxKeys !== undefined) {
-      return `the cluster already has ${this.maxKeys} item keys, which is the limit, and keys cannot be removed; reuse a key`
+      return `the cluster has reached its limit of ${this.maxKeys} item keys, and keys cannot be removed; reuse an existing key`
     }
     return `the ${this.what} is ${this.bytes} bytes, but the limit is ${this.limit}`
   }

@@ -97,7 +97,7 @@ const otherReason = "other"
 
 export const members = Metric.gauge("shoal_members", { description: "Known members, by status" })
 export const suspicions = Metric.counter("shoal_suspicions_total", {
-  description: "Suspicions observed by this node, by outcome",
+  description: "Suspected member failures observed by this node, by outcome",
   incremental: true
 })
 export const datagrams = Metric.counter("shoal_datagrams_total", {
@@ -132,7 +132,9 @@ export const messages = Metric.counter("shoal_messages_total", {
   description: "User messages received, by outcome",
   incremental: true
 })
-export const mailbox = Metric.gauge("shoal_membership_mailbox", { description: "Inputs waiting to be processed" })
+export const mailbox = Metric.gauge("shoal_membership_mailbox", {
+  description: "Messages and commands queued for the membership protocol"
+})
 export const gossipQueue = Metric.gauge("shoal_gossip_queue", {
   description: "Messages waiting to be gossiped, by kind"
 })
@@ -146,7 +148,7 @@ export const quarantined = Metric.gauge("shoal_members_quarantined", {
   description: "Members quarantined for repeatedly failing and rejoining"
 })
 export const failures = Metric.counter("shoal_membership_loops_died_total", {
-  description: "Membership loops that crashed with a defect",
+  description: "Background membership tasks that crashed with an internal error",
   incremental: true
 })
 export const probeRtt = Metric.histogram("shoal_probe_rtt_milliseconds", {

@@ -58,7 +58,7 @@ export const open = Effect.fnUntraced(function*(
       yield* Effect.sleep(pause * (0.5 + (yield* Random.next) / 2))
       if (yield* tryAgain) break
     }
-    yield* Effect.annotateLogs(Effect.logInfo("datagram socket is open again"), at)
+    yield* Effect.annotateLogs(Effect.logInfo("reopened the datagram socket"), at)
   })
 
   const pull: Effect.Effect<NonEmptyReadonlyArray<Incoming>> = Effect.suspend(() =>

@@ -92,7 +92,7 @@ export const report = (
       return Effect.annotateLogs(Effect.logDebug("item changed"), { key: event.key })
     case "NameConflict":
       return Effect.andThen(
-        Effect.annotateLogs(Effect.logError("name is taken by another member"), describe(event.other)),
+        Effect.annotateLogs(Effect.logError("this member's name is taken by another member"), describe(event.other)),
         Deferred.fail(signals.conflict, event.other)
       )
     case "LeaveDone":

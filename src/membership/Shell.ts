@@ -357,7 +357,7 @@ const sealingOf = Effect.fnUntraced(function*(label: Envelope.Label, transport: 
   if (transport.secured !== true && transport.datagramOnly !== true) {
     return yield* new InvalidConfig({
       field: "transport",
-      problem: "must encrypt its streams when there is a cluster key"
+      problem: "must support encrypted streams when a cluster key is set"
     })
   }
   return Sealing.sealed({ label, ...keyring.value })
@@ -527,7 +527,7 @@ const supervise = Effect.fnUntraced(function*(
 ) {
   const died = Effect.fnUntraced(function*(cause: Cause.Cause<Transport.TransportError>) {
     if (Cause.hasInterruptsOnly(cause)) return // a normal shutdown
-    yield* Effect.logFatal("membership failed with a defect", cause)
+    yield* Effect.logFatal("membership failed with an internal error", cause)
     yield* Metric.update(Metrics.failures, 1)
     const defect = Cause.die(Cause.squash(cause))
     yield* Deferred.failCause(signals.ready, defect)

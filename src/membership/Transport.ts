@@ -31,7 +31,7 @@ export class TransportError extends Schema.TaggedError<TransportError>()("Transp
 
 const messages = {
   AddressInUse: "the address is already in use",
-  AddressNotAvailable: "this machine does not have the address",
+  AddressNotAvailable: "the address is not assigned to this machine",
   PermissionDenied: "no permission to listen on the address",
   Closed: "the socket was closed",
   Unknown: "the socket failed"
@@ -47,7 +47,7 @@ export class HandshakeFailed extends Schema.TaggedError<HandshakeFailed>()("Hand
   override get message(): string {
     return this.reason === "closed"
       ? "the peer closed the connection during the handshake"
-      : `the peer has no common cluster key (${this.detail})`
+      : `this member and the peer have no common cluster key (${this.detail})`
   }
 }
 

@@ -33,7 +33,7 @@ export class FolderLocked extends Schema.TaggedError<FolderLocked>()("FolderLock
     if (pid === undefined) return `cannot lock the data directory ${folder}: ${detail}`
     return http === undefined
       ? `the data directory ${folder} is in use by process ${pid}; stop that process or use another directory`
-      : `the data directory ${folder} is in use by the node at http://${http}, process ${pid}; inspect it with ` +
+      : `the data directory ${folder} is in use by the node at http://${http}, process ${pid}; inspect that node with ` +
         `\`shoal status --server http://${http}\`, stop it with \`shoal leave --server http://${http}\`, or use another directory`
   }
 }
@@ -167,7 +167,7 @@ const lockOrFail = Effect.fnUntraced(function*(folder: string): Effect.fn.Return
     try: () => take(folder),
     catch: (cause) => refuse(SystemError.explainFile(cause, folder))
   })
-  if (taken === undefined) return yield* refuse("too many processes are trying to lock it")
+  if (taken === undefined) return yield* refuse("too many processes are trying to lock it at the same time")
   if ("number" in taken) {
     yield* Effect.promise(() => Fs.rm(addressFile(folder), { force: true }).catch(() => {})) // left by the previous holder
     return taken

@@ -99,7 +99,7 @@ export const parse = (text: string, { depth = 64, lenient = false } = {}): Value
     } else if (next === "comma" || next === "colon") {
       if (close === undefined) return fail("unexpected text after the end of the document")
       if (next === "comma" && char !== ",") return fail("a comma is missing before this line or entry")
-      if (next === "colon" && char !== ":") return fail("a colon is missing after the name")
+      if (next === "colon" && char !== ":") return fail("a colon is missing after the property name")
       separator = at++
       next = next === "comma" && close === "}" ? "name" : "value"
     } else if (!isName && (char === "{" || char === "[")) {

@@ -113,7 +113,7 @@ export const secured = (options: {
         lookup,
         ca: [],
         servername: "",
-        checkServerIdentity: () => new Error("certificates are not accepted"),
+        checkServerIdentity: () => new Error("the peer must authenticate with the cluster key, not a certificate"),
         pskCallback: () => {
           const key = choice.key()
           open.add(key.id, socket)

@@ -19,13 +19,13 @@ export class NoPeer extends Schema.TaggedError<NoPeer>()("NoPeer", {
       return `no member that serves "${this.service}" could be reached: ${tried}; the call was not sent, so it is safe to retry`
     }
     if (this.announced.includes(this.service)) {
-      return `members serve "${this.service}", but this client's \`where\` filter accepts none of them; the call was not sent. `
+      return `some members serve "${this.service}", but this client's \`where\` filter accepts none of them; the call was not sent. `
         + "Check the filter against the tags of the live members"
     }
     const others = this.announced.length === 0
       ? "no services"
       : this.announced.map((name) => `"${name}"`).join(", ")
-    return `no member serves "${this.service}"; members announce ${others}; the call was not sent. `
+    return `no member serves "${this.service}"; the live members offer ${others}; the call was not sent. `
       + "Start a member with PeerRpc.layerServer for this service, or check the service name"
   }
 }
@@ -66,9 +66,9 @@ export class OtherSchema extends Schema.TaggedError<OtherSchema>()("OtherSchema"
 }
 
 const mismatches = {
-  "procedure-unknown": "it has no procedure named",
-  payload: "it cannot decode the payload of",
-  answer: "this member cannot decode its response to"
+  "procedure-unknown": "that version has no procedure named",
+  payload: "that version cannot decode the payload of",
+  answer: "this member cannot decode the response to"
 } as const
 
 /** A message exceeds 16 MiB. If `what` is `payload`, the call did not run. If it is `answer`, the call ran but its
@@ -83,7 +83,7 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   override get message(): string {
     const what = this.what === "answer" ? "response to" : "payload of"
     return `the ${what} "${this.procedure}" in service "${this.service}" is ${this.bytes} bytes, but the limit is 16 MiB; `
-      + "split it up or use a stream"
+      + "split the data across several calls or use a stream"
   }
 }
 

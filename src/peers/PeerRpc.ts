@@ -202,4 +202,4 @@ const connect = Effect.fnUntraced(function*<Rpcs extends Rpc.Any>(
   return { clientFor, schema, servers }
 })
 
-const neverMade: Failover.Method = () => Effect.die("the group has no such procedure")
+const neverMade: Failover.Method = () => Effect.die("the RPC group has no such procedure")

@@ -180,7 +180,7 @@ const runHandler = Effect.fnUntraced(function*<R, E, A>(
   const served: Handler = (socket) =>
     Effect.contextWith((own: Context.Context<never>) =>
       handler(socket).pipe(
-        Effect.ignoreCause({ log: "Debug", message: "peer connection failed with a defect" }),
+        Effect.ignoreCause({ log: "Debug", message: "peer connection failed with an internal error" }),
         Effect.provideContext(Context.merge(context, own))
       )
     )

@@ -51,7 +51,10 @@ export const define = <A>(schema: Schema.Codec<A, Texts>): Tags<A> => {
       const texts = yield* Effect.fromResult(encode(tags))
       const { self, updateMetadata } = yield* Membership
       if (PeerMeta.write((yield* self).meta, {}) === undefined) {
-        return yield* new TagOptions.TagsRefused({ reason: "metadata", detail: "its metadata is not a JSON object" })
+        return yield* new TagOptions.TagsRefused({
+          reason: "metadata",
+          detail: "the member's metadata is not a JSON object"
+        })
       }
       const change = (meta: Uint8Array) => {
         const rest = { ...PeerMeta.read(meta).tags }

@@ -219,7 +219,7 @@ const inUse = (bind: Address) =>
   new Transport.TransportError({
     reason: "AddressInUse",
     address: Transport.formatAddress(bind),
-    cause: new Error("the simulated port is taken")
+    cause: new Error("the simulated port is already in use")
   })
 
 const openDatagrams = Effect.fnUntraced(function*(net: SimNet, host: Host, bind: Address) {

@@ -27,7 +27,7 @@ export class MemberStalled extends Schema.TaggedError<MemberStalled>()("MemberSt
   seconds: Schema.Finite
 }) {
   override get message(): string {
-    const what = { start: "did not start", run: "did not finish an effect", stop: "did not stop" }[this.task]
+    const what = { start: "did not start", run: "did not finish running an effect", stop: "did not stop" }[this.task]
     return `member "${this.member}" ${what} within ${this.seconds} s of virtual time. It may be waiting on real I/O ` +
       "or a Node.js timer, which never completes in a simulation. Use in-memory layers, " +
       "and omit NodeMember and Node because the cluster already provides membership. If the member " +

@@ -356,7 +356,7 @@ describe("supervision", () => {
       }))
       sim.world.runFor(3000)
       broken.interruptUnsafe()
-      assert.isTrue(sim.trace.some((line) => line.includes("failed with a defect")))
+      assert.isTrue(sim.trace.some((line) => line.includes("cluster manager is restarting")))
       sim.peek()
       assert.strictEqual(sim.common()?.id, "n1")
       assert.strictEqual(sim.common()?.epoch, id === "n1" ? 2 : 1)

@@ -96,7 +96,7 @@ describe("A command", () => {
       run(Effect.gen(function*() {
         const { setItem } = yield* Membership
         for (let i = 0; i < 32; i++) yield* setItem(`key-${i}`, Uint8Array.of(1))
-        assert.include((yield* Effect.flip(setItem("extra", Uint8Array.of(1)))).message, "already has 32 item keys")
+        assert.include((yield* Effect.flip(setItem("extra", Uint8Array.of(1)))).message, "limit of 32 item keys")
         yield* setItem("key-0", Uint8Array.of(2))
       }))))
 

@@ -5,7 +5,7 @@ import { waitUntil } from "../tools/Waiting.ts"
 
 /** Keyed by the expected log message. */
 const handlers = {
-  "a command was not found": "./missing.sh",
+  "the handler's command was not found": "./missing.sh",
   "exited with code 3": "exit 3",
   "timed out after 2s": "for i in $(seq 50); do (while :; do sleep 60; done) & done; wait",
   "killed after writing more than 1 MiB of output": "head -c 100000000 /dev/zero | tr '\\0' x"

@@ -180,7 +180,7 @@ describe("A simulated cluster", () => {
       assert.strictEqual((yield* now) - from, 3000)
       assert.strictEqual(yield* a.run(now), yield* now)
       const error = yield* Effect.flip(a.run(Effect.sleep("1 hour"), { limit: "2 minutes" }))
-      assert.match(error.message, /did not finish an effect within 120 s of virtual time/)
+      assert.match(error.message, /did not finish running an effect within 120 s of virtual time/)
     }))
 
   it.effect("runs test fibers at their scheduled times", () =>

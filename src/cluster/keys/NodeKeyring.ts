@@ -58,7 +58,7 @@ export const make = Effect.fnUntraced(function*(given: ReadonlyArray<ClusterKey.
 })
 
 const sentences = {
-  installed: "installed a configured cluster key",
+  installed: "installed a configured cluster key in the keyring",
   removed: "ignored a configured cluster key: it was removed from the keyring earlier",
   full: "ignored a configured cluster key: the keyring is full"
 } as const

@@ -208,7 +208,7 @@ export const progress = (
   }
   out.push({
     _tag: "Log",
-    message: "abandoned a claim to become master",
+    message: "abandoned an attempt to become master",
     fields: { epoch: claim.reign.epoch, basis: claim.basis, answers: responses.join(" ") }
   })
   abandon(self, now)
@@ -235,7 +235,7 @@ const win = (
 const reasons: Readonly<Record<State.Basis, string>> = {
   vacant: "there was no master",
   departed: "the master has left or failed",
-  witnessed: "a majority of witnesses lost contact with the master",
+  witnessed: "most of the nodes that monitor the master lost contact with it",
   meeting: "another master was discovered",
-  renewal: "the master renewed its reign"
+  renewal: "the same master started a new epoch"
 }

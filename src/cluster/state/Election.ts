@@ -45,7 +45,7 @@ export const hear = (
     return suspend(self, reign, now)
   }
   if (known === undefined || supported) return obey(self, topology, reign, "learned of a newer master", now, out)
-  if (State.sameRun(known, reign)) return obey(self, topology, reign, "the master renewed its reign", now, out)
+  if (State.sameRun(known, reign)) return obey(self, topology, reign, "the same master started a new epoch", now, out)
   if (from !== undefined && State.sameRun(known, from)) {
     return obey(self, topology, reign, "the previous master acknowledged its successor", now, out)
   }
@@ -101,7 +101,7 @@ const obey = (
     { _tag: "SetItem", reign },
     {
       _tag: "Log",
-      message: State.isMaster(self) ? "became master" : "accepted a new reign",
+      message: State.isMaster(self) ? "became master" : "accepted a new master or epoch",
       fields: {
         reason,
         epoch: reign.epoch,

@@ -177,7 +177,7 @@ const settle = (self: Handover, context: Context, out: Array<Output>): Handover 
   const { now } = context
   switch (phase._tag) {
     case "Preparing":
-      if (now >= phase.deadline) return abort(self, "the target did not load the master's state in time", out)
+      if (now >= phase.deadline) return abort(self, "the target node did not load the master's state in time", out)
       return now >= phase.resendAt ? repeat(self, phase, now, out) : self
     case "Closing":
       return now >= phase.deadline ? abort(self, "writes in progress did not finish in time", out) : self
@@ -188,7 +188,7 @@ const settle = (self: Handover, context: Context, out: Array<Output>): Handover 
       return abandon(
         self,
         phase,
-        phase.grant === undefined ? "the old master stopped responding" : "loading took too long",
+        phase.grant === undefined ? "the old master stopped responding" : "loading the master's state took too long",
         out
       )
     case "Reclaiming":
@@ -296,7 +296,7 @@ const drained = (
   const { phase } = self
   if (phase._tag !== "Closing" || phase.attempt !== of) return self
   const startedAt = context.startOf(phase.target)
-  if (startedAt === undefined) return abort(self, "the target is no longer a member", out)
+  if (startedAt === undefined) return abort(self, "the target node is no longer a cluster member", out)
   const { attempt, epoch, reign, target } = phase
   const grant: Reign.Reign = {
     epoch,
@@ -319,7 +319,7 @@ const gone = (self: Handover, run: Run, out: Array<Output>): Handover => {
   if (phase._tag !== "Committing") return abort(self, "the target node is no longer available", out)
   const { attempt, grant, reign } = phase
   out.push(
-    { _tag: "Ended", attempt, outcome: { _tag: "Aborted", reason: "the target stopped before responding" } },
+    { _tag: "Ended", attempt, outcome: { _tag: "Aborted", reason: "the target node stopped before responding" } },
     { _tag: "Reclaim", above: grant.epoch }
   )
   return { ...self, phase: { _tag: "Reclaiming", attempt, reign, grant } }

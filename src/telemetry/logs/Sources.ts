@@ -25,7 +25,7 @@ export interface Source {
 const reasonOf = (cause: Cause.Cause<unknown>): string => {
   const text = Cause.pretty(cause)
   if (text.includes("Unknown request tag")) return "runs an older release that does not store logs"
-  return text.includes("Crowded") ? "has too many readers" : Event.silent
+  return text.includes("Crowded") ? "has too many clients following its logs" : Event.silent
 }
 
 /** Creates a function that lists the log sources in a cluster view. */
@@ -47,7 +47,7 @@ export const make = Effect.gen(function*() {
         member.id === self ? logStore.history(filter, size) : remote(member, (_) => _.LogHistory({ filter, size })),
       follow: (filter, from) =>
         member.id === self
-          ? Stream.mapError(logStore.follow(filter, from), () => "has too many readers")
+          ? Stream.mapError(logStore.follow(filter, from), () => "has too many clients following its logs")
           : remote(member, (_) => _.LogFollow({ filter, from }))
     }))
 })

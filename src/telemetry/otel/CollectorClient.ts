@@ -24,10 +24,10 @@ export const layer = (
     try {
       const text = TextFile.decode(readFileSync(path))
       if (text?.includes("-----BEGIN ") === true) return text
-      onProblem(`${name}: expected a file in PEM format`)
+      onProblem(`${name} must point to a file in PEM format`)
     } catch (cause) {
       // Do not log the value, because the user may have supplied the private key itself instead of a path.
-      onProblem(`${name}: expected the path of a readable file (${SystemError.codeOf(cause)})`)
+      onProblem(`${name} must be the path of a readable file (${SystemError.codeOf(cause)})`)
     }
     return undefined
   }
@@ -35,7 +35,10 @@ export const layer = (
   const identity = { cert: pem("CLIENT_CERTIFICATE"), key: pem("CLIENT_KEY") }
   const hasIdentity = isKeyPair(identity)
   if (!hasIdentity && (identity.cert ?? identity.key) !== undefined) {
-    onProblem("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and _CLIENT_KEY: expected a certificate and its unencrypted key")
+    onProblem(
+      "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and OTEL_EXPORTER_OTLP_CLIENT_KEY "
+        + "must point to a certificate and its unencrypted key"
+    )
   }
   if (ca === undefined && !hasIdentity) return FetchHttpClient.layer
   // `fetch` accepts no TLS options, so use `node:http` with the proxy settings that `fetch` would use.

@@ -124,13 +124,13 @@ export const read = (
   for (const [name, value] of Object.entries(all)) {
     const broken = rules.find(({ accepts, names }) => names.test(name) && !accepts(value))
     if (broken === undefined) variables[name] = value
-    else warnings.push(`${name}: expected ${broken.expected}`)
+    else warnings.push(`${name} must be ${broken.expected}`)
   }
   const protocolOf = (signal: Signal): Protocol | undefined => {
     const name = `OTEL_${signal}_EXPORTER`
     const endpoint = variableFor(all, signal, "ENDPOINT")
     const exporters = (variables[name] ?? (endpoint in all ? "otlp" : "none")).split(",").map((_) => _.trim())
-    if (exporters.some((one) => one !== "otlp" && one !== "none")) warnings.push(`${name}: expected otlp or none`)
+    if (exporters.some((one) => one !== "otlp" && one !== "none")) warnings.push(`${name} must be otlp or none`)
     // An invalid endpoint disables the export. Falling back could send data and credentials to the wrong server.
     if (!exporters.includes("otlp") || endpoint in all && !(endpoint in variables)) return undefined
     variables[name] = "otlp"

@@ -80,7 +80,7 @@ export class Experiment {
     if (again.trace === trace) return
     trial.invariants.violate(
       "M7",
-      `repeating the plan produced trace ${again.trace.toString(16)}, not ${trace.toString(16)}`
+      `running the same plan again produced the trace hash ${again.trace.toString(16)}, not ${trace.toString(16)}`
     )
   }
 

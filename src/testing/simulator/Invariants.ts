@@ -159,7 +159,10 @@ export class Invariants implements Observer {
       const waited = watch.period - period
       if (waited > 2 * watch.most - 1) {
         const { id } = Members.identity(swim.table, row)
-        this.violate("M3", `${watch.node.id} has not probed ${id} for ${waited} periods with up to ${watch.most} peers`)
+        this.violate(
+          "M3",
+          `${watch.node.id} has not probed ${id} for ${waited} periods, despite having at most ${watch.most} peers`
+        )
         probed.delete(row)
       }
       return

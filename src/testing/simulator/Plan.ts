@@ -142,16 +142,16 @@ const profiles: Record<Profile, Params.Params> = { lan: Params.lan, wan: Params.
 /** Resolves a plan's protocol settings, or fails with a message that names the invalid setting. */
 export const params = (self: Plan): Result.Result<Params.Params, string> => {
   const base = { ...profiles[self.profile], ...plain[self.settings] }
-  if (base.relaysUnderLoss < base.relays) return Result.fail("relaysUnderLoss: must be at least relays")
+  if (base.relaysUnderLoss < base.relays) return Result.fail("relaysUnderLoss must be greater than or equal to relays")
   for (const [field, value] of Object.entries(self.params)) {
     const known = Object.entries(base).find(([name]) => name === field)
     if (known === undefined) return Result.fail(`params.${field}: no such setting`)
-    if (typeof known[1] !== typeof value) return Result.fail(`params.${field}: must be a ${typeof known[1]}`)
+    if (typeof known[1] !== typeof value) return Result.fail(`params.${field} must be a ${typeof known[1]}`)
   }
   const merged: Params.Params = { ...base, ...self.params }
   const valid = Params.validate(merged)
   return Result.isFailure(valid)
-    ? Result.fail(`params.${valid.failure.field}: must be ${valid.failure.rule}`)
+    ? Result.fail(`params.${valid.failure.field} must be ${valid.failure.rule}`)
     : Result.succeed(merged)
 }
 
@@ -187,25 +187,25 @@ const named = (action: Action): ReadonlyArray<number> => {
 
 /** Validates a plan. Returns a message naming the first invalid field, if any. */
 export const problem = (self: Plan): string | undefined => {
-  if (!(self.nodes >= 0)) return "nodes: must be at least 0"
-  if (!(self.duration > 0)) return "duration: must be greater than 0"
+  if (!(self.nodes >= 0)) return "nodes must be at least 0"
+  if (!(self.duration > 0)) return "duration must be greater than 0"
   const bad = Latency.problem(self.network.latency)
-  if (bad !== undefined) return `network.latency: ${bad}`
+  if (bad !== undefined) return `network.latency ${bad}`
   for (const share of ["loss", "duplicate", "reorder"] as const) {
-    if (!isShare(self.network[share])) return `network.${share}: must be between 0 and 1`
+    if (!isShare(self.network[share])) return `network.${share} must be between 0 and 1`
   }
   for (const field of ["reorderBy", "ttl", "bandwidth", "mtu"] as const) {
-    if (!(self.network[field] >= 0)) return `network.${field}: must be at least 0`
+    if (!(self.network[field] >= 0)) return `network.${field} must be at least 0`
   }
-  if (!(self.network.buffer >= 1)) return "network.buffer: must be at least 1"
+  if (!(self.network.buffer >= 1)) return "network.buffer must be at least 1"
   const most = size(self)
   for (const [index, action] of self.actions.entries()) {
-    if (!(action.at >= 0)) return `actions.${index}.at: must be at least 0`
+    if (!(action.at >= 0)) return `actions.${index}.at must be at least 0`
     const stranger = named(action).find((node) => !(node >= 0 && node < most))
-    if (stranger !== undefined) return `actions.${index}: there is no member ${stranger}`
-    if (action._tag === "Loss" && !isShare(action.loss)) return `actions.${index}.loss: must be between 0 and 1`
+    if (stranger !== undefined) return `actions.${index} refers to member ${stranger}, which does not exist`
+    if (action._tag === "Loss" && !isShare(action.loss)) return `actions.${index}.loss must be between 0 and 1`
     if (action._tag === "Lossy" && !(isShare(action.egress) && isShare(action.ingress))) {
-      return `actions.${index}: egress and ingress must be between 0 and 1`
+      return `actions.${index}.egress and actions.${index}.ingress must be between 0 and 1`
     }
   }
   const settings = params(self)

@@ -103,7 +103,7 @@ const crashes = define(
 )
 
 const join = define(
-  { name: "join", summary: "One member joins through another", nodes: 10 },
+  { name: "join", summary: "A new member joins the cluster", nodes: 10 },
   (r) => ({ untilKnown: true, actions: [{ _tag: "Start", at: soon(r), nodes: [r.nodes], seeds: [pick(r)] }] })
 )
 
@@ -118,7 +118,7 @@ const leave = define(
 )
 
 const flood = define(
-  { name: "flood", summary: "All members join through one seed within a second", nodes: 100 },
+  { name: "flood", summary: "All members join through one seed node within a second", nodes: 100 },
   (r) => ({
     nodes: 1,
     duration: second,
@@ -175,8 +175,8 @@ const partition = define(
     name: "partition",
     summary: "The cluster splits into two halves, then heals",
     nodes: 10,
-    count: "seeds per member, needed to heal a partition that lasts over a day",
-    duration: "length of the partition"
+    count: "seed nodes per member (required for partitions longer than a day)",
+    duration: "duration of the partition"
   },
   (r) => {
     const end = second + (r.duration ?? 5 * minute)
@@ -198,7 +198,7 @@ const oneWay = define(
     name: "one-way",
     summary: "One member can send to only half of the cluster",
     nodes: 10,
-    duration: "length of the outage"
+    duration: "duration of the outage"
   },
   (r) => {
     const from = pick(r)
@@ -214,7 +214,7 @@ const isolate = define(
     name: "isolate",
     summary: "One member is cut off, then reconnected",
     nodes: 10,
-    duration: "length of the isolation"
+    duration: "how long the member is cut off"
   },
   (r) => {
     const nodes = [pick(r)]
@@ -243,9 +243,9 @@ export const sweepSize = blockedCounts.length * blockedFor.length * blockedEvery
 const slow = define(
   {
     name: "slow",
-    summary: `Lifeguard's slow-member experiment; a full sweep takes ${sweepSize} seeds (alpha 5, beta 6)`,
+    summary: `Slow members, as in the Lifeguard paper; ${sweepSize} runs cover all its cases`,
     nodes: 128,
-    count: "slow members (default: depends on the seed)"
+    count: "slow members (default: depends on the random seed)"
   },
   (r) => {
     const turn = (r.seed - 1) % sweepSize
@@ -322,7 +322,7 @@ const storm = define(
 const broadcasts = define(
   {
     name: "broadcasts",
-    summary: "Broadcasts from random members, one per second",
+    summary: "A random member sends a broadcast every second",
     nodes: 6,
     count: "broadcasts, default 20"
   },
@@ -339,7 +339,7 @@ const broadcasts = define(
 )
 
 const clocks = define(
-  { name: "clocks", summary: "Clocks that drift, jump, or are wrong at a restart", nodes: 10 },
+  { name: "clocks", summary: "Clocks drift, jump, or are wrong after a restart", nodes: 10 },
   (r) => {
     const [fast = 0, slow = 1, leaping = fast, wrong = slow] = sample(r.random, 4, r.nodes)
     return {
@@ -362,7 +362,7 @@ const clocks = define(
 const chaos = define(
   {
     name: "chaos",
-    summary: "A random network and random faults, then everything heals",
+    summary: "Random faults occur, then the cluster recovers",
     nodes: 8,
     count: "faults, default 2 to 12"
   },

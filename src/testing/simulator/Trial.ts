@@ -196,7 +196,7 @@ export class Trial {
       )
     } else {this.invariants.violate(
         "M5",
-        `${this.queued()} messages still queued ${this.seconds()} after the last fault`
+        `${this.queued()} messages are still queued ${this.seconds()} after the last fault`
       )}
     this.end()
   }

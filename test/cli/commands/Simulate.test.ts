@@ -76,7 +76,7 @@ describe("shoal simulate", () => {
     [["--duration", "long"], /--duration: "long" is not a duration/],
     [["--set", "colour=3"], /--set: colour: no such setting/],
     [["--set", "relays"], /--set: "relays" is not NAME=NUMBER/],
-    [["--set", "relays=99"], /--set: relays: must be 0 to 32/],
+    [["--set", "relays=99"], /--set: relays must be 0 to 32/],
     [["--plot", "a.png"], /--plot: "a\.png" must end in \.svg or \.html/],
     [["--plan", "/nowhere.json"], /--plan: cannot read \/nowhere\.json/],
     [["--plan", import.meta.filename], /--plan: .* is not a valid plan/],

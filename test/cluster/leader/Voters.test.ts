@@ -124,7 +124,10 @@ describe("Leader by voters", () => {
     assert.match(problem(["a", "b", "a"]), /"a" is listed twice; list three or five different members/)
     assert.match(problem(["a", "b"]), /2 voters are listed; list three or five/)
     assert.match(problem(["a", "b", "c "]), /"c " is not a valid member name/)
-    assert.match(problem(abc, "1 milli"), /a lease of 1 ms is out of range; choose 1 second to 10 minutes/)
+    assert.match(
+      problem(abc, "1 milli"),
+      /a lease of 1 ms is out of range; choose a duration from 1 second to 10 minutes/
+    )
   })
 
   it("never has two leaders while members are killed, paused and cut off, and clocks drift", () => {

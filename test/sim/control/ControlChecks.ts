@@ -245,9 +245,9 @@ export class ControlChecks implements Watcher {
 
 /** Log messages expected after a full disk or a power loss. */
 const expected = [
-  /could not save the reign/,
+  /could not save the current master and epoch to disk/,
   /cannot write the catalog to disk/,
-  /reign file is damaged/
+  /ignoring the damaged file that records the last known master/
 ]
 
 export const show = (reign: Reign.Reign | undefined): string =>

@@ -94,7 +94,7 @@ describe("Exporters", () => {
         OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE: `${TlsServer.certFile}.missing`
       })
       yield* send(span)
-      assert.match(String(yield* Queue.take(logs)), /^OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE: .*ENOENT/)
+      assert.match(String(yield* Queue.take(logs)), /^OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE must .*ENOENT/)
       assert.strictEqual(yield* Queue.take(logs), "DEPTH_ZERO_SELF_SIGNED_CERT")
     }))
 })

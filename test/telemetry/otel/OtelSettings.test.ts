@@ -44,7 +44,7 @@ describe("OtelSettings.read", () => {
     ]
     for (const [name, value] of wrong) {
       const found = read({ OTEL_TRACES_EXPORTER: "otlp", [name]: value })
-      assert.deepStrictEqual(found.warnings.map((warning) => warning.split(":")[0]), [name])
+      assert.deepStrictEqual(found.warnings.map((warning) => warning.split(" ")[0]), [name])
       assert.notInclude(found.warnings.join(), value)
       assert.deepStrictEqual(found.settings, settings({ OTEL_TRACES_EXPORTER: "otlp" }))
     }
@@ -56,6 +56,6 @@ describe("OtelSettings.read", () => {
       OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: "other:4318"
     })
     assert.deepInclude(found.settings, { traces: undefined, metrics: "http/protobuf" })
-    assert.match(found.warnings.join(), /^OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: expected a URL/)
+    assert.match(found.warnings.join(), /^OTEL_EXPORTER_OTLP_TRACES_ENDPOINT must be a URL/)
   })
 })

@@ -190,13 +190,13 @@ describe("Simulation", () => {
   it("rejects an invalid plan and names the field", () => {
     const problems: ReadonlyArray<readonly [Partial<Plan.Plan>, RegExp]> = [
       [{ duration: 0 }, /^duration/],
-      [{ network: { ...Plan.calm, loss: 2 } }, /^network\.loss: must be between 0 and 1/],
-      [{ network: { ...Plan.calm, latency: { _tag: "Uniform", from: 2, to: 1 } } }, /^network\.latency: must/],
-      [{ actions: [{ _tag: "Crash", at: 0, nodes: [7] }] }, /^actions\.0: there is no member 7/],
+      [{ network: { ...Plan.calm, loss: 2 } }, /^network\.loss must be between 0 and 1/],
+      [{ network: { ...Plan.calm, latency: { _tag: "Uniform", from: 2, to: 1 } } }, /^network\.latency must/],
+      [{ actions: [{ _tag: "Crash", at: 0, nodes: [7] }] }, /^actions\.0 refers to member 7/],
       [{ actions: [{ _tag: "Heal", at: -1 }] }, /^actions\.0\.at/],
       [{ params: { colour: 1 } }, /^params\.colour: no such setting/],
-      [{ params: { askFirst: 1 } }, /^params\.askFirst: must be a boolean/],
-      [{ params: { relays: 99 } }, /^params\.relays: must be 0 to 32/]
+      [{ params: { askFirst: 1 } }, /^params\.askFirst must be a boolean/],
+      [{ params: { relays: 99 } }, /^params\.relays must be 0 to 32/]
     ]
     for (const [change, expected] of problems) assert.match(Plan.problem({ ...base, ...change }) ?? "", expected)
   })
