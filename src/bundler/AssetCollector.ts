@@ -163,7 +163,9 @@ export class AssetCollector {
     if (known !== undefined && known !== folder) {
       throw fileError(
         importer,
-        `needs ${name} from ${displayPath(folder)}, but other modules use ${displayPath(known)}: install one version`
+        `needs ${name} from ${displayPath(folder)}, but other modules use ${
+          displayPath(known)
+        }: install only one version of the package`
       )
     }
     this.packages.set(name, folder)
@@ -213,13 +215,15 @@ export class AssetCollector {
     if (!isInPackage(path) && real !== path && !isInside(this.project, real)) {
       throw fileError(
         path,
-        `is a symlink that points outside ${displayPath(this.project)}, to ${real}: copy the target instead`
+        `is a symlink that points outside ${
+          displayPath(this.project)
+        }, to ${real}: replace the link with a copy of its target`
       )
     }
     const stat = Fs.statSync(real)
     if (stat.isFile()) return [path]
     if (!stat.isDirectory()) return [] // a socket, pipe or device
-    if (around.includes(real)) throw fileError(path, `is a symlink to a parent directory, ${real}: remove it`)
+    if (around.includes(real)) throw fileError(path, `is a symlink to a parent directory, ${real}: remove the link`)
     return Fs.readdirSync(path).filter((name) => name !== "node_modules" && name !== ".git").sort()
       .flatMap((name) => this.listFiles(Path.join(path, name), [...around, real]))
   }

@@ -81,7 +81,10 @@ export const pack = (options: {
     ...(platforms === undefined ? {} : { platforms })
   })
   if (index.length > AssetIndex.maxIndexBytes) {
-    throw fileError(entryFolder, `has too many files with long paths: the index would take ${index.length} bytes`)
+    throw fileError(
+      entryFolder,
+      `has too many files with long paths: the file index (${index.length} bytes) exceeds the size limit; include fewer files`
+    )
   }
   return {
     index,

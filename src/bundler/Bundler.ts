@@ -110,7 +110,10 @@ const generate = async ({ assets, entry, entryFolder, inputs, place }: BuildTarg
     const extraFiles = others.map(({ fileName }) => fileName).filter((name) => name !== chunk.sourcemapFileName)
     assets.addModules(chunk.moduleIds)
     if (extraFiles.length > 0) {
-      throw fileError(entry, `produces extra output files, which are not supported: ${extraFiles.join(", ")}`)
+      throw fileError(
+        entry,
+        `cannot be bundled into a single file because it produces extra output files: ${extraFiles.join(", ")}`
+      )
     }
     return { chunk, unresolved }
   } finally {
@@ -155,7 +158,12 @@ const make = async (path: string, { external = [], files: named = [] }: Options)
   const made = { entry, code, warnings, inputs: [...inputs] }
   if (files.length === 0 && code.length <= maxBundleBytes) return made
   const { isNeeded, platforms } = assets
-  if (platforms?.length === 0) throw fileError(path, "uses native packages that have no platform in common")
+  if (platforms?.length === 0) {
+    throw fileError(
+      path,
+      "uses native packages that have no platform in common: reinstall them for the same OS and CPU"
+    )
+  }
   const parcel = AssetPack.pack({
     entryFolder,
     entry: { path: codeName, bytes: code, executable: false },

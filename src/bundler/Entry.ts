@@ -100,6 +100,6 @@ export const entryOf = async (path: string): Promise<string> => {
     path,
     named.length === 0
       ? `has no entry file: set "main" in its package.json, or add one of ${listed}`
-      : `has no ${named[0]}, the entry point listed in its package.json: build it first`
+      : `is missing ${named[0]}, the entry point listed in its package.json: build the project first`
   )
 }

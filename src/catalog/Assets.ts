@@ -145,7 +145,11 @@ const admit = Effect.fnUntraced(function*(parts: Dependencies, name: string, bun
     discard: true
   })
     .pipe(
-      Effect.mapError(() => new Invalid({ detail: `upload the assets of ${name} first: PUT /system/files/SHA256` }))
+      Effect.mapError(() =>
+        new Invalid({
+          detail: `some assets of ${name} are missing: upload them with PUT /system/files/SHA256, then deploy again`
+        })
+      )
     )
   yield* replicate(parts, name, digests)
 })
@@ -168,7 +172,9 @@ class ExtractedAssets {
     // The read found a corrupt file and set it aside, so fetch the part again.
     yield* bundles.parts.ensure(digest)
     const again = yield* bundles.parts.blobs.read(digest)
-    return Option.isSome(again) ? again.value : yield* new NoCopy({ detail: "cannot read an asset part" })
+    return Option.isSome(again)
+      ? again.value
+      : yield* new NoCopy({ detail: "cannot read part of the function's assets from disk" })
   })
 
   readonly open = Effect.fnUntraced({ self: this }, function*(this: ExtractedAssets, bundle: string) {
@@ -265,7 +271,7 @@ export const make = (parts: Dependencies): Assets => {
         ? Effect.void
         : new NoCopy({
           detail:
-            `too many uploads are waiting for a deploy (limit ${maxWaiting}); unused uploads expire after 10 minutes`
+            `too many uploads have not been deployed yet (the limit is ${maxWaiting}); unused uploads expire after 10 minutes`
         })
     )
   return {

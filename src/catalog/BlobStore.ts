@@ -56,7 +56,7 @@ const fetchFrom = Effect.fnUntraced(function*(id: string, digest: string) {
       Stream.mkUint8Array
     ))
   if ((yield* digests.digestHex(Digest.sha256, bytes)) === digest) return bytes
-  yield* Effect.logWarning("bundle from a peer failed its checksum").pipe(
+  yield* Effect.logWarning("a bundle received from a peer does not match its checksum").pipe(
     Effect.annotateLogs({ peer: id, digest })
   )
   return yield* new NoCopy({ detail: `${id} sent a corrupt bundle` })

@@ -181,7 +181,9 @@ export const commit = Effect.fnUntraced(function*(node: Node, options: RestoreOp
       if (write === undefined) return yield* new Skipped()
       const change = Snapshot.toChange(write, existing, nextStamp)
       if (Object.keys({ ...existing?.aliases, ...change.aliases }).length > CatalogState.maxAliases) {
-        return yield* new Invalid({ detail: `${name} would have more than ${CatalogState.maxAliases} aliases` })
+        return yield* new Invalid({
+          detail: `after the restore, ${name} would have more than ${CatalogState.maxAliases} aliases`
+        })
       }
       yield* Effect.mapError(
         Effect.forEach(bundlesOf(write.versions), (digest) => bundles.ensure(digest, holder)),
@@ -206,7 +208,9 @@ const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
       yield* Effect.fromResult(checkFeature(current, FeatureLevel.v1, `restoring the instance limits of ${name}`))
     }
     if ((yield* writer.manifest(draft)).version === version) continue
-    return yield* new Invalid({ detail: `${name}@${version.slice(0, 12)} does not match its version ID` })
+    return yield* new Invalid({
+      detail: `the manifest of ${name}@${version.slice(0, 12)} does not match its version ID`
+    })
   }
   const { write } = yield* planAt(node, options)
   yield* Effect.forEach(bundlesOf(write?.versions ?? []), (digest) => distribute(node, digest))

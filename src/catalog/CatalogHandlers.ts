@@ -75,7 +75,7 @@ const adopt = Effect.fnUntraced(function*({ digest, holder }: { readonly holder:
   } else yield* bundles.ensure(digest, holder)
   // Check after storing the copy. If this node began leaving during the transfer, its own handover may have missed the
   // copy.
-  if (departure.isLeaving()) return yield* new NoCopy({ detail: "the target node is also leaving" })
+  if (departure.isLeaving()) return yield* new NoCopy({ detail: "the target node is also leaving the cluster" })
 })
 
 const digestOf = Effect.fnUntraced(function*() {

@@ -10,7 +10,7 @@ export const prepared = Metric.gauge("shoal_catalog_prepared", {
 })
 
 export const underReplicated = Metric.gauge("shoal_catalog_under_replicated_versions", {
-  description: "Retained versions with at least one copy, but fewer than min(nodes, 3)"
+  description: "Retained versions that are available but have fewer than 3 copies (or one per node in smaller clusters)"
 })
 
 export const unavailable = Metric.gauge("shoal_catalog_unavailable_versions", {
@@ -19,7 +19,7 @@ export const unavailable = Metric.gauge("shoal_catalog_unavailable_versions", {
 
 /** Labeled by `outcome`: `durable` or `not-durable`. */
 export const writes = Metric.counter("shoal_catalog_writes_total", {
-  description: "Catalog writes by this node as master",
+  description: "Catalog writes that this node coordinated while it was the master",
   incremental: true
 })
 
@@ -56,5 +56,5 @@ export const refused = Metric.counter("shoal_catalog_refused_total", {
 })
 
 export const lastBackup = Metric.gauge("shoal_backup_last_timestamp_seconds", {
-  description: "When this node last finished streaming a complete backup, as Unix time"
+  description: "Unix time at which this node last finished streaming a backup"
 })

@@ -77,7 +77,7 @@ export const layer: Layer.Layer<CatalogPeers, never, ClusterManager | Peers.Peer
       const unreachable = (detail: string) => new Unreachable({ id, detail })
       const asked = Effect.gen(function*() {
         const peer = peerOf(yield* cluster.view, id)
-        if (peer === undefined) return yield* unreachable("not a cluster member, or has no RPC address")
+        if (peer === undefined) return yield* unreachable("the node is not a cluster member, or has no RPC address")
         const client = yield* Effect.mapError(clients(peer), (error) => unreachable(error.detail))
         return yield* use(client)
       })

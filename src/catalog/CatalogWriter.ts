@@ -158,7 +158,7 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
       orElse: () =>
         Effect.sync(() =>
           void reasons.push(
-            `${[...silent].sort().join(", ")} did not acknowledge within ${deadline}; run \`shoal doctor\``
+            `${[...silent].sort().join(", ")} did not acknowledge the write within ${deadline}; run \`shoal doctor\``
           )
         )
     })
@@ -168,7 +168,7 @@ const replicate = Effect.fnUntraced(function*(parts: Dependencies, change: Chang
 
 const detailOf = (error: { readonly _tag: string; readonly detail?: string }): string => {
   if (error.detail !== undefined) return error.detail
-  return error._tag === "LowerReign" ? "follows a newer master" : error._tag
+  return error._tag === "LowerReign" ? "the node already follows a newer master" : error._tag
 }
 
 /** Records and broadcasts an abort. Fails with `NotMaster` if the reign has changed, so that the caller retries with
@@ -181,7 +181,7 @@ const abort = Effect.fnUntraced(function*(parts: Dependencies, { record, reign }
     yield* parts.ledger.merge(mark)
     yield* Effect.forkIn(parts.sync.spread([mark]), parts.scope)
   }
-  yield* Effect.logWarning("catalog write failed to reach enough disks").pipe(
+  yield* Effect.logWarning("a catalog change could not be stored on enough nodes").pipe(
     Effect.annotateLogs({
       function: record.name,
       copies: failure.copies,

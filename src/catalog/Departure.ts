@@ -99,7 +99,9 @@ const plan = Effect.fnUntraced(function*(parts: Parts, { failures, sent }: Progr
 })
 
 const incomplete = (cause: string): Effect.Effect<void> =>
-  Effect.logError("leaving before all code was handed over; keep this node's data directory").pipe(
+  Effect.logError(
+    "leaving the cluster before all function code was copied to other nodes; keep this node's data directory"
+  ).pipe(
     Effect.annotateLogs({ cause })
   )
 
@@ -157,10 +159,12 @@ export const make = (parts: Parts): Departure => {
     // Later calls do not wait for unresponsive peers. By then this node has left the cluster, so its member list may be
     // out of date.
     yield* transferAll(parts, progress, { digests, maxStallMs: earlier === undefined ? stallTimeoutMs : 0 }).pipe(
-      Effect.raceFirst(Effect.forever(Effect.delay(log("handing over code to other nodes"), progressEvery))),
+      Effect.raceFirst(
+        Effect.forever(Effect.delay(log("copying function code to other nodes before leaving"), progressEvery))
+      ),
       Effect.timeoutOrElse({ duration: maxHandoverMs, orElse: () => incomplete("the handover timed out") })
     )
-    if (progress.transfers > 0) yield* log("handed over code to other nodes")
+    if (progress.transfers > 0) yield* log("finished copying function code to other nodes")
   })
   return {
     isLeaving: () => handled !== undefined,

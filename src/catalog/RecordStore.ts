@@ -83,8 +83,8 @@ const reportConflicts = (
     Conflicts.of(after).filter(({ stamp }) => !Conflicts.of(before).some((old) => Stamp.isSameWrite(old.stamp, stamp))),
     ({ alias, lost, serving, stamp }) =>
       (lost === undefined
-        ? Effect.logWarning("a removal lost to a concurrent deploy")
-        : Effect.logWarning("a deploy lost to a concurrent deploy")).pipe(
+        ? Effect.logWarning("a function's removal was overridden by a concurrent deploy")
+        : Effect.logWarning("a deploy was overridden by a concurrent deploy")).pipe(
           Effect.annotateLogs({
             function: after?.name,
             alias,
@@ -245,9 +245,10 @@ export class RecordStore {
     const isNews = this.refused.size === 0
     this.refused.add(id)
     if (!isNews) return Effect.void
-    return Effect.logError("cannot write the catalog to disk; serving it from memory and trying again").pipe(
-      Effect.annotateLogs({ function: id, cause: error.message })
-    )
+    return Effect.logError("cannot write the catalog to disk; keeping the catalog in memory and retrying the write")
+      .pipe(
+        Effect.annotateLogs({ function: id, cause: error.message })
+      )
   }
 
   private flushRecord(id: string): Effect.Effect<void> {

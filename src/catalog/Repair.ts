@@ -88,7 +88,7 @@ export class Repair {
     const wasUnavailable = this.latest?.unavailable ?? 0
     this.latest = report
     if (report.unavailable > wasUnavailable) {
-      yield* Effect.logWarning("no reachable node has the code of some versions").pipe(
+      yield* Effect.logWarning("some function versions are unavailable because no reachable node has their code").pipe(
         Effect.annotateLogs({ versions: report.unavailable, examples: report.examples.join(", ") })
       )
     }

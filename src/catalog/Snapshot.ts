@@ -24,7 +24,9 @@ export type Snapshot = typeof Fields.Type
 const inconsistency = ({ aliases, name, versions }: Snapshot): string | undefined => {
   if (aliases.length === 0) return "expected at least one alias"
   if (new Set(aliases.map(({ alias }) => alias)).size < aliases.length) return "aliases must be unique"
-  if (versions.some((manifest) => manifest.name !== name)) return `expected only versions of ${name}`
+  if (versions.some((manifest) => manifest.name !== name)) {
+    return `expected every version to belong to the function ${name}`
+  }
   const dangling = aliases.find(({ history }) => !versions.some(({ version }) => version === history[0].version))
   return dangling && `the alias ${name}:${dangling.alias} points to a missing version`
 }

@@ -50,7 +50,7 @@ const connect = Effect.fnUntraced(function*({ handle }: AdminHandler["Service"])
     }
   })
   const measure = (): never => {
-    throw new Error("an agent has no function load to measure")
+    throw new Error("cannot measure function load on an agent, because agents do not run functions")
   }
   link.receive({ view: ignore, catalog: ignore, draining: ignore, trial: ignore, measure, reserve: ignore })
   yield* Effect.addFinalizer(() => Effect.sync(() => link.close()))
@@ -62,7 +62,11 @@ const route = (relay: AdminRelay, exchange: Exchange): void => {
   if (path.startsWith("/system/")) return relay.accept(exchange, path, exchange.url.slice(path.length + 1))
   if (path === "/healthz") return exchange.answer(200, "application/json", `{"status":"ok"}`)
   if (path === "/readyz") return exchange.answer(200, "application/json", `{"status":"ready"}`)
-  if (path !== "/metrics") return exchange.error("not-found", { message: "an agent has no functions or dashboard" })
+  if (path !== "/metrics") {
+    return exchange.error("not-found", {
+      message: "this node is an agent, so it does not serve functions or the dashboard"
+    })
+  }
   relay.measure(exchange, (text) => exchange.answer(200, "text/plain; version=0.0.4; charset=utf-8", text))
 }
 

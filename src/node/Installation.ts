@@ -49,7 +49,9 @@ let warned = false
  * incompatible. */
 export const check: Effect.Effect<void> = Effect.withFiber((fiber) => {
   if (Promise.withResolvers === undefined) {
-    return Effect.die(new Error(`Node ${process.versions.node} is too old to run a Shoal node: install 22.19 or newer`))
+    return Effect.die(
+      new Error(`Node.js ${process.versions.node} is too old to run Shoal: install Node.js 22.19 or newer`)
+    )
   }
   if (fiber.constructor === Effect.runFork(Effect.void).constructor) return Effect.void
   if (warned) return Effect.void

@@ -67,7 +67,7 @@ const make = Effect.fnUntraced(function*(
   if (keyring === undefined && !Endpoint.isLoopback(address.host)) {
     yield* Effect.annotateLogs(
       Effect.logWarning(
-        "this member's traffic is not encrypted: anyone who can reach it can read its messages and join; give all members `keys`"
+        "this member's traffic is not encrypted, so anyone on its network can read messages and join the cluster; set the `keys` option on every member"
       ),
       { bind }
     )

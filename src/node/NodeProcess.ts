@@ -76,7 +76,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       if (manager === undefined) return
       const report = successor.next === undefined
         ? ServiceManager.reportStopping(manager, "leaving the cluster and finishing calls in progress")
-        : ServiceManager.reportUpgrading(manager, "restarting with another release once calls have finished")
+        : ServiceManager.reportUpgrading(manager, "restarting with another release once in-flight calls have finished")
       forkReport(Effect.timeoutOption(report, maxLeaveMs))
     }
     if (launched !== undefined) yield* awaitUnlocked(own.dataDir)
@@ -120,7 +120,7 @@ const releaseFlagConflict = ({ release }: NodeConfig) =>
   new Node.NodeError({
     reason: "configuration",
     message:
-      `--release ${release}: cannot be combined with --releases, which sets the release to the Shoal version; use a tag instead`
+      `--release ${release}: cannot be combined with --releases, because automatic upgrades require each node to advertise its Shoal version; to label this node, use --tag KEY=VALUE`
   })
 
 const isWatched = (): boolean =>

@@ -59,7 +59,7 @@ export const localToken = Effect.fnUntraced(function*(
   if (adminAuth === "optional") {
     if (hasKey) {
       yield* Effect.logWarning(
-        "the admin API needs no token on a loopback listener, where a proxy could expose it; set --admin-auth required"
+        "the admin API needs no token on loopback addresses, so a local proxy could expose it to other machines; set --admin-auth required"
       )
     }
     return undefined
@@ -82,7 +82,7 @@ export const make = Effect.fnUntraced(function*(config: NodeConfig): Effect.fn.R
     yield* requireLoopback([config.bind, config.http, config.rpc, config.data])
     return unencrypted
   }
-  yield* Effect.annotateLogs(Effect.logInfo("encrypting with a cluster key"), {
+  yield* Effect.annotateLogs(Effect.logInfo("encrypting traffic between nodes with a cluster key"), {
     key: keyring.ring.primary().id,
     keys: keyring.ring.keys().length
   })
@@ -92,7 +92,7 @@ export const make = Effect.fnUntraced(function*(config: NodeConfig): Effect.fn.R
   const onRefused = ({ reason, remote }: Tcp.Refused) => {
     runFork(Metric.update(Metric.withAttributes(PeerServer.rejected, { reason: `tls ${reason}` }), 1))
     if (!throttle.due(remote, monotonicMillis(clock))) return
-    runFork(Effect.annotateLogs(Effect.logWarning("rejected a connection without a valid cluster key"), {
+    runFork(Effect.annotateLogs(Effect.logWarning("rejected a connection that did not use a valid cluster key"), {
       reason,
       from: remote
     }))

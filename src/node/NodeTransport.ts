@@ -178,7 +178,7 @@ const serve = <R>(
   fromDuplex(Effect.suspend(() => connection.destroyed ? Effect.fail(closedError) : Effect.succeed(connection)))
     .pipe(
       Effect.flatMap(handler),
-      Effect.ignoreCause({ log: "Error", message: "connection handler failed with a defect" }),
+      Effect.ignoreCause({ log: "Error", message: "connection handler failed with an unexpected error" }),
       Effect.ensuring(Effect.sync(() => connection.destroySoon()))
     )
 

@@ -24,14 +24,16 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
   const saved = bytes === undefined ? Result.fail("the file is damaged") : Saved.decode(bytes)
   if (bytes === undefined || Result.isFailure(saved)) {
     const problem = Result.isFailure(saved) ? saved.failure : ""
-    yield* Effect.annotateLogs(Effect.logWarning("cannot use the saved members; falling back to seeds"), { problem })
+    yield* Effect.annotateLogs(Effect.logWarning("cannot use the saved member list; falling back to seeds"), {
+      problem
+    })
     return undefined
   }
   return { bytes, living: saved.success.states.some(({ status }) => Member.isActive(status)) }
 }).pipe(
   Effect.catch((error) =>
     Effect.as(
-      Effect.annotateLogs(Effect.logWarning("cannot read the saved members; falling back to seeds"), {
+      Effect.annotateLogs(Effect.logWarning("cannot read the saved member list; falling back to seeds"), {
         problem: error.message
       }),
       undefined

@@ -23,8 +23,10 @@ export class NoVersion extends Schema.TaggedError<NoVersion>()("NoVersion", {
   fitting: Schema.Finite
 }) {
   override get message(): string {
-    const list = `\`shoal versions ${this.name}\` lists the retained versions`
-    if (this.wanted === undefined) return `${this.name} has no previous version, so specify one: ${list}`
+    const list = `run \`shoal versions ${this.name}\` to list the retained versions`
+    if (this.wanted === undefined) {
+      return `${this.name} has no previous version, so specify the version to roll back to: ${list}`
+    }
     return this.fitting === 0
       ? `${this.name} has no version ${this.wanted}: ${list}`
       : `${this.fitting} versions of ${this.name} start with ${this.wanted}, so use a longer prefix: ${list}`

@@ -35,7 +35,7 @@ export const Plan = Schema.Struct({
       shares.length > 0 && shares.length <= maxShares &&
         shares.every((share, i) => i === 0 || share > (shares[i - 1] ?? 0))
         ? undefined
-        : `expected 1 to ${maxShares} shares in increasing order`
+        : `expected 1 to ${maxShares} traffic shares in increasing order`
     )
   ),
   /** Minimum duration of each stage. */
@@ -219,7 +219,9 @@ const toShare = (release: RolloutState, share: number, now: number): Result.Resu
   const { plan, stage } = release
   const present = shareOf(release)
   if (share <= present) {
-    return Result.fail(`the canary already receives ${present / 100}% of calls: choose a higher share, or abort`)
+    return Result.fail(
+      `the canary already receives ${present / 100}% of calls: choose a higher share, or abort the rollout`
+    )
   }
   const shares = [
     ...plan.shares.slice(0, stage + 1),

@@ -47,10 +47,13 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
       Effect.catch((error) =>
         Effect.gen(function*() {
           refusedAt = yield* Clock.currentTimeMillis
-          yield* Effect.annotateLogs(Effect.logInfo("the next master could not take over yet"), {
-            to,
-            cause: error.message
-          })
+          yield* Effect.annotateLogs(
+            Effect.logInfo("could not hand over the master role to another node; will retry"),
+            {
+              to,
+              cause: error.message
+            }
+          )
         })
       )
     )
@@ -88,7 +91,7 @@ export const run = Effect.fnUntraced(function*(store: UpgradeStore) {
         cause: typeof error === "string" ? error : error.message
       })
     ),
-    Effect.catchCause((cause) => Effect.logError("failed to reconcile the upgrade", cause))
+    Effect.catchCause((cause) => Effect.logError("failed to check and advance the upgrade", cause))
   )
   return yield* Effect.forever(Effect.gen(function*() {
     yield* reconcile

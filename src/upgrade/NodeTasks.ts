@@ -95,13 +95,13 @@ const reasonToLeave = (
 ): string | undefined => {
   const { upgrade } = platform
   if (upgrade?.leaving.some(({ name, run }) => name === own.name && run === own.run) === true) {
-    return "a replacement is serving"
+    return "this node's replacement is serving calls"
   }
   if (own.launch === undefined || own.isInPlace) return undefined
   const launch = launchOf(platform, own)
   if (launch === undefined) {
     return !own.hasAddress && at - own.unnamedSince >= orphanTimeoutMs
-      ? "this node is not part of any upgrade"
+      ? "this node was started for an upgrade that no longer includes it"
       : undefined
   }
   const isNeeded = own.hasAddress && !nodes.some(({ name }) => name === launch.replaces)

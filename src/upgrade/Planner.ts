@@ -173,7 +173,7 @@ const recordTransition = (
   }
   if (phase === "returning") {
     const reason = why ?? (release.verdict?.reason === "deadline"
-      ? "it was not promoted by the deadline"
+      ? "the canary was not promoted by the deadline"
       : `${countsText(numbers.next)}; on ${from}, ${countsText(numbers.former)}`)
     const given = Commands.markFailed(platform, upgrade.program, at, reason)
     return write({ ...view, platform: given }, { ...upgrade, release }, `upgrade to ${to} aborted: ${reason}`)
@@ -217,7 +217,9 @@ const grow = (view: PlanContext, upgrade: Upgrade.Upgrade): Action => {
   const lastFailure = `${last?.name} failed: ${last?.detail}`
   if (ready.length === 0) {
     if (failed.length >= Replacement.maxTries) return back("errors", lastFailure)
-    if (at >= until) return back("deadline", last === undefined ? "no node was ready by the deadline" : lastFailure)
+    if (at >= until) {
+      return back("deadline", last === undefined ? "no upgraded node was ready by the deadline" : lastFailure)
+    }
   }
   const more = pickCanaries(view, upgrade)
   if (more.length > 0) return write(view, addLaunches(view, upgrade, to, more), startText(view, to, more))
@@ -273,7 +275,11 @@ const replace = (view: PlanContext, upgrade: Upgrade.Upgrade, version: string, u
   const { launch, leave } = Replacement.next(version, upgrade, view)
   if (leave.length > 0) {
     const leaving = [...upgrade.leaving, ...leave.map(({ name, run }) => ({ name, run }))]
-    return write(view, { ...upgrade, leaving }, `${asText(leave)} may leave: a replacement is serving`)
+    return write(
+      view,
+      { ...upgrade, leaving },
+      `${asText(leave)} may leave the cluster now that a replacement is serving calls`
+    )
   }
   return launch.length === 0
     ? wait
@@ -294,7 +300,11 @@ const stepFinished = (view: PlanContext, upgrade: Upgrade.Upgrade): Action => {
   const others = Replacement.nodesToReplace(Upgrade.targetVersion(upgrade) ?? release.from, upgrade, view)
     .filter((node) => !isLateCanary(node, upgrade, view)).length
   if (others > left) {
-    return write(view, Commands.reopen(upgrade, view.at), "resuming because a node joined with a different version")
+    return write(
+      view,
+      Commands.reopen(upgrade, view.at),
+      "resuming the upgrade because a node joined with a different version"
+    )
   }
   if (others < left) return write(view, { ...upgrade, left: others })
   if (final || view.at - settledAt < soakMs) return wait

@@ -234,10 +234,10 @@ export default () => { try { return load.mac() } catch (error) { return error.me
         })
       assert.match(
         yield* error("data/out", outside),
-        /data\/out is a symlink that points outside .* copy the target instead$/
+        /data\/out is a symlink that points outside .* replace the link with a copy of its target$/
       )
       assert.match(yield* error("data/self", "self"), /data\/self is a circular symlink: remove it$/)
-      assert.match(yield* error("data/up", "."), /data\/up is a symlink to a parent directory, .*: remove it$/)
+      assert.match(yield* error("data/up", "."), /data\/up is a symlink to a parent directory, .*: remove the link$/)
       assert.match(yield* error("data/gone", "nothing"), /data\/gone is a broken symlink: remove it$/)
     }).pipe(Effect.scoped))
 })

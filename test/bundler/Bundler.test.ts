@@ -259,7 +259,7 @@ export default async () => {
       const { message } = yield* Effect.flip(Bundler.bundle(Path.join(folder, "missing")))
       assert.match(
         message,
-        /missing has no dist\/server\.js, the entry point listed in its package\.json: build it first/
+        /missing is missing dist\/server\.js, the entry point listed in its package\.json: build the project first/
       )
     }).pipe(Effect.scoped))
 

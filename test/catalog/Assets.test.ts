@@ -112,7 +112,7 @@ describe("Assets", () => {
     assert.match(deploy(parcel.bundle), /^b cannot run functions that have assets/)
     cluster.old.clear()
     cluster.tellMembers()
-    assert.match(deploy(parcel.bundle), /upload the assets of hello first/)
+    assert.match(deploy(parcel.bundle), /some assets of hello are missing/)
     assert.match(
       deploy(parcelOf("x", { platforms: ["darwin-arm64"] }).bundle),
       /add-ons for darwin-arm64, but a runs on test-machine/
@@ -131,7 +131,7 @@ describe("Assets", () => {
     for (let i = 0; i < 512; i++) cluster.get(cluster.catalog("a").receivePart(digestOf(part(i)), part(i)))
     assert.match(
       cluster.error(cluster.catalog("a").receivePart(digestOf(part(512)), part(512))).message,
-      /waiting for a deploy \(limit 512\)/
+      /have not been deployed yet \(the limit is 512\)/
     )
     cluster.world.runFor(15 * 60_000)
     cluster.get(cluster.catalog("a").receivePart(digestOf(part(512)), part(512)))

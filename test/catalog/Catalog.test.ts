@@ -425,7 +425,9 @@ describe("records and bundles", () => {
     cluster.disks.get("a")?.set(`bundles/${bundle}`, new TextEncoder().encode("2"))
     cluster.get(cluster.catalog("e").bundlePath(bundle))
     assert.deepStrictEqual(cluster.disks.get("e")?.get(`bundles/${bundle}`), new TextEncoder().encode("1"))
-    assert.isTrue(cluster.logs.some((line) => line.includes("bundle from a peer failed its checksum")))
+    assert.isTrue(
+      cluster.logs.some((line) => line.includes("a bundle received from a peer does not match its checksum"))
+    )
   })
 
   it("that no node has produce an error listing the peers tried", () => {

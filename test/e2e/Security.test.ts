@@ -111,7 +111,7 @@ describe("a cluster with a key", () => {
     assert.deepStrictEqual(settled.members, { alive: 3, suspect: 0, dead: 0, left: 0 })
     const metrics = (await request(`${n1.http}/metrics`)).body
     assert.match(metrics, /shoal_peer_rejected_total\{[^}]*tls unknown-key[^}]*\} [1-9]/)
-    assert.include(n1.stderr, "rejected a connection without a valid cluster key")
+    assert.include(n1.stderr, "rejected a connection that did not use a valid cluster key")
     for (const stranger of [other, none]) {
       stranger.kill("SIGTERM")
       await ended(stranger)

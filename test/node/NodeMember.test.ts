@@ -78,7 +78,7 @@ describe("NodeMember", () => {
     Effect.gen(function*() {
       const clear = (bind: string, given: ReadonlyArray<string> = []) =>
         logged(Effect.scoped(start({ name: "a", bind, advertise: "127.0.0.1:0", keys: given })))
-      const warning = /not encrypted: anyone who can reach it can read its messages and join; give all members `keys`/
+      const warning = /not encrypted, so anyone on its network can read messages and join the cluster; set the `keys`/
       assert.match((yield* clear("0.0.0.0:0")).join("\n"), warning)
       assert.notMatch((yield* clear("0.0.0.0:0", [keys[0]])).join("\n"), warning)
       assert.notMatch((yield* clear("127.0.0.1:0")).join("\n"), warning)

@@ -89,7 +89,10 @@ describe("a rollback", () => {
     assert.strictEqual(cluster.get(back("a")).manifest.version, second)
     assert.strictEqual(cluster.get(back("b")).manifest.version, first)
     const error = cluster.error(back("c"))
-    assert.match(String(error.message), /no previous version, so specify one: `shoal versions hello`/)
+    assert.match(
+      String(error.message),
+      /no previous version, so specify the version to roll back to: run `shoal versions hello`/
+    )
     assert.strictEqual(cluster.live("a", "hello"), first)
     const fourth = deploy("4")
     assert.strictEqual(cluster.get(back("c")).former, fourth)

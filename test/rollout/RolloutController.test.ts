@@ -155,7 +155,10 @@ describe("an automatic promotion on an isolated node", () => {
       cluster.reign(3, "a")
       cluster.world.runFor(8000)
       for (const id of ids) assert.strictEqual(cluster.live(id, name), expected)
-      assert.lengthOf(cluster.logs.filter((line) => line.includes("a deploy lost") && line.includes(next)), ids.length)
+      assert.lengthOf(
+        cluster.logs.filter((line) => line.includes("a deploy was overridden") && line.includes(next)),
+        ids.length
+      )
     })
   }
 })

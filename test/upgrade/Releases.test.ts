@@ -89,8 +89,8 @@ describe("a cluster with a release source", () => {
 
   for (
     const [why, broken, reason] of [
-      ["although calls arrive", undefined, "it was not promoted by the deadline"],
-      ["because its nodes are never started", "slow", "no node was ready by the deadline"]
+      ["although calls arrive", undefined, "the canary was not promoted by the deadline"],
+      ["because its nodes are never started", "slow", "no upgraded node was ready by the deadline"]
     ] as const
   ) {
     it(`rolls back at the deadline when an upgrade stalls ${why}`, () => {

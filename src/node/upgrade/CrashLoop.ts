@@ -39,11 +39,14 @@ export const countStart = (
     const previous = { ...node, ...fallback, crashed: served.version }
     yield* Effect.tryPromise(() => ActiveRelease.write(home, previous))
     yield* reset(home)
-    yield* Effect.annotateLogs(Effect.logWarning("the new release keeps crashing, falling back to the previous one"), {
-      version: served.version,
-      fallback: fallback.version,
-      failedStarts
-    })
+    yield* Effect.annotateLogs(
+      Effect.logWarning("the new release keeps crashing; falling back to the previous release"),
+      {
+        version: served.version,
+        fallback: fallback.version,
+        failedStarts
+      }
+    )
     return previous
   })).pipe(Effect.orElseSucceed(() => served))
 

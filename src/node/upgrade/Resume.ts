@@ -103,7 +103,7 @@ export const resume = Effect.fnUntraced(function*<C extends NodeConfig>(
   if (version !== started.program.version && (resumedBy === undefined || served !== last)) {
     const problem = yield* Effect.promise(() => execRelease(config, { ...started, program: installed }, entry))
     yield* Effect.annotateLogs(
-      Effect.logWarning("cannot start the last active release, falling back to the installed one"),
+      Effect.logWarning("cannot start the last active release; falling back to the installed release"),
       { version, problem }
     )
   }

@@ -35,7 +35,7 @@ const nameOf = (id: string): string => `shoal-launch-${id}`
 
 const server = ({ socket }: Pick<Options, "socket">): ContainerApi.Server => ({
   name: `the container engine at ${socket}`,
-  remedy: "mount its socket into the container, and give the node's user write access",
+  remedy: "mount its socket into the container, and make the socket writable by the user that runs Shoal",
   options: { socketPath: socket, headers: { host: "localhost" } },
   isSecure: false,
   headers: () => Promise.resolve({ host: "localhost" })

@@ -88,7 +88,7 @@ export const layer = (own: Options): Layer.Layer<Infrastructure> =>
         attempt(async () => {
           const folder = Path.join(root, id)
           if (successor.next !== undefined || Fs.existsSync(folder)) return
-          if (process.execve === undefined) throw refuse("this platform does not support restarting in place")
+          if (process.execve === undefined) throw refuse("this platform does not support restarting a node in place")
           const problem = await Preflight.check(entry)
           if (problem !== undefined) throw refuse(problem)
           await DataDirectory.make(folder)

@@ -45,7 +45,7 @@ export const loadInCluster = (env: typeof process.env): Effect.Effect<PodContext
       }
       const server: ContainerApi.Server = {
         name: "the Kubernetes API",
-        remedy: "check that the pods are allowed to reach it",
+        remedy: "check that Shoal's pods are allowed to connect to the API server",
         options,
         isSecure: true,
         headers: async () => ({ authorization: `Bearer ${(await text("token")).trim()}` })
@@ -156,7 +156,7 @@ const make = (own: LaunchEnv.Options, place: PodContext): Infrastructure["Servic
       if (next === undefined) return yield* Effect.flatMap(api.create(Objects.create(deployment, image, entry)), done)
       if ((next.spec.replicas ?? 1) > 0) {
         return yield* refuse(
-          `the Deployment ${next.metadata.name} still has pods running another release: scale it to 0`
+          `the Deployment ${next.metadata.name} still has pods running another release: scale that Deployment to 0 replicas`
         )
       }
       yield* Effect.flatMap(api.change(next.metadata.name, Objects.refill(next, deployment, image, entry)), done)

@@ -78,7 +78,7 @@ export const imageOf = (
     new InfrastructureError({
       reason: "unsupported",
       message:
-        `release ${program.version} is not a container image, which ${kind} requires: point --releases to an OCI image repository`
+        `release ${program.version} is not a container image, but the ${kind} driver can only run images: point --releases to an OCI image repository`
     })
   )
 }

@@ -119,7 +119,7 @@ const settingsOf = async (own: Options, name: string): Promise<Readonly<Record<s
   if (home.ports === undefined && name === home.name) return settings
   if (advertise !== undefined && advertise.port !== bind.port) {
     throw refuse(
-      "--advertise and --bind use different ports, so a second node would be unreachable: use --infrastructure in-place"
+      "--advertise and --bind use different ports, so a replacement node on this machine would be unreachable: use --infrastructure in-place"
     )
   }
   const ports = await Ports.choose(home.ports ?? { bind: bind.port, rpc: rpc.port, data: data.port }, own.config)

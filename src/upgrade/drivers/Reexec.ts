@@ -83,6 +83,6 @@ export const hold = (descriptor: number, tried = 0): () => Promise<boolean> => {
 
 /** Executes the new release. Throws if `execve` is unavailable or fails. */
 export const exec = ({ args, entry, env }: Next): never => {
-  if (process.execve === undefined) throw new Error("this platform does not support restarting in place")
+  if (process.execve === undefined) throw new Error("this platform does not support restarting a node in place")
   return process.execve(process.execPath, [process.execPath, ...process.execArgv, entry, ...args], env)
 }

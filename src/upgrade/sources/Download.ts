@@ -48,6 +48,6 @@ export const fetch = (
     inspect(program, access),
     (found) =>
       "image" in found || found.version === program.version ? Effect.void : Effect.fail(Package.malformed(
-        `the package listed as release ${program.version} contains version ${found.version}: correct the listing`
+        `the package listed as release ${program.version} contains version ${found.version}: correct the version in the release source`
       ))
   )

@@ -80,7 +80,7 @@ const proxyHint = ({ network, url }: Request): string => {
   if (!isUsableProxy(proxy)) return `the proxy in ${variable} or .npmrc was ignored because it is not an HTTP(S) URL`
   return supportsProxies()
     ? `requests use the proxy ${redactUrl(proxy)} unless NO_PROXY lists the host`
-    : "using a proxy requires Node 22.21, or 24.5 and later"
+    : "using a proxy requires Node 22.21 or a later 22.x release, or Node 24.5 or later"
 }
 
 const explain = (request: Request) => (error: HttpClientError.HttpClientError | SourceError): SourceError =>
@@ -158,7 +158,7 @@ export const execute = (request: Request): Effect.Effect<Response, SourceError> 
     if (url.startsWith("https:") && !last.startsWith("https:")) {
       return yield* unreachable(
         url,
-        `redirects to ${redactUrl(last)} without encryption: use a server that stays on HTTPS`
+        `redirects to ${redactUrl(last)} without encryption: use a server that only redirects to HTTPS URLs`
       )
     }
     const bytes = method === "HEAD" ? new Uint8Array() : yield* bodyOf(response, request)

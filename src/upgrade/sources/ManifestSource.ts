@@ -43,7 +43,10 @@ export const make = (url: string, network: Network): List => {
     const response = yield* Effect.flatMap(
       ask({ url, network, maxBytes, within: "30 seconds" }),
       (response) =>
-        Http.accept(response, "allow anonymous access from this machine, and use signatures to protect releases")
+        Http.accept(
+          response,
+          "configure the server to allow anonymous access from this machine, and sign releases to prevent tampering"
+        )
     )
     const releases = yield* Effect.fromResult(
       Result.mapError(read(response.bytes, url), (why) => malformed(`${Http.redactUrl(url)} ${why}`))

@@ -97,7 +97,7 @@ const resolveRelease = (
       return yield* new SourceError({
         reason: "digest",
         message:
-          `${name} has no sha256 or stronger hash in the registry: publish it with a current npm, or list it in a release.json`
+          `${name} has no sha256 or stronger hash in the registry: publish it with a recent version of npm, or list it in a release.json`
       })
     }
     const bytes = yield* fetchArchive(tarball, access)
@@ -122,7 +122,8 @@ export const make = (name: string, environment: NpmConfig.Environment): List => 
     if (registry === undefined) {
       return yield* new SourceError({
         reason: "not-found",
-        message: `no npm registry is configured for ${name}: add \`registry=URL\` to the .npmrc of the node's user`
+        message:
+          `no npm registry is configured for ${name}: add \`registry=URL\` to the .npmrc of the user that runs Shoal`
       })
     }
     const url = `${NpmConfig.withoutLogin(registry)}${name.replace("/", "%2f")}`
@@ -143,7 +144,7 @@ export const make = (name: string, environment: NpmConfig.Environment): List => 
         }),
         NpmPackage.read
       ),
-      (why) => Package.malformed(`${Http.redactUrl(url)} ${why}: check the registry in .npmrc`)
+      (why) => Package.malformed(`${Http.redactUrl(url)} ${why}: check the registry URL in .npmrc`)
     ))
     const offers = published.map((one) => {
       const key = `${one.version} ${one.integrity} ${one.tarball}`

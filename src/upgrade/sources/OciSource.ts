@@ -75,7 +75,7 @@ export const make = (place: OciRegistry.Place): List => {
       path = next === null ? `${firstPage}&last=${encodeURIComponent(last)}` : `${next.pathname}${next.search}`
     }
     return yield* Package.malformed(
-      `${host}/${repository} has more than ${maxTags} tags, or its tag list never ends: remove old tags`
+      `${host}/${repository} has more than ${maxTags} tags, or the registry returned too many pages of tags: remove old tags`
     )
   })
   return Effect.map(tags, (all) => ({
@@ -116,7 +116,7 @@ export const fetchArchive = (
     const manifest = Schema.decodeExit(Manifest)(Buffer.from(bytes).toString())
     if (manifest._tag === "Failure") {
       return yield* Package.malformed(
-        `${host}/${repository} has an invalid manifest at ${digest}: push it again`
+        `${host}/${repository} has an invalid manifest at ${digest}: push the release again`
       )
     }
     const { config, layers = [], manifests } = manifest.value

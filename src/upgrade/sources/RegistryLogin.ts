@@ -80,14 +80,16 @@ const runHelper = (helper: string, server: string, env: Environment): Effect.Eff
   Effect.callback((resume, signal) => {
     const program = `docker-credential-${helper}`
     const fail = (why: string) => resume(Effect.succeed({ problem: `the credential helper ${program} ${why}` }))
-    if (!/^[\w.-]+$/.test(helper)) return fail("has an invalid name: correct credsStore or credHelpers")
+    if (!/^[\w.-]+$/.test(helper)) {
+      return fail("has an invalid name: correct credsStore or credHelpers in the Docker or Podman auth file")
+    }
     const options = { env, signal, timeout: helperTimeoutMs, killSignal: "SIGKILL" } as const
     const child = execFile(program, ["get"], options, (error, stdout) => {
       if (error?.code === "ENOENT") return fail("is not installed: add it to the node's PATH")
       if (error !== null && stdout.includes("credentials not found")) return resume(Effect.succeed({}))
       const output = decodeHelperOutput(stdout)
       if (error !== null || Option.isNone(output)) {
-        return fail(`failed: run \`echo ${server} | ${program} get\` as the node's user to see why`)
+        return fail(`failed: run \`echo ${server} | ${program} get\` as the user that runs Shoal to see the error`)
       }
       const { Secret: password, Username: username } = output.value
       const login = username === "<token>" ? { identitytoken: password } : { username, password }

@@ -40,7 +40,7 @@ export const check = (program: Release, key: KeyObject | undefined): Result.Resu
   const { signature, version } = program
   if (signature === undefined) {
     return refuse(
-      `release ${version} is not signed, but a key is configured: sign the release (npm and OCI releases need a release.json to hold the signature), ` +
+      `release ${version} is not signed, but --release-key requires a signature: sign the release (npm and OCI releases need a release.json to hold the signature), ` +
         "or remove --release-key"
     )
   }

@@ -79,7 +79,10 @@ describe("releases in an npm registry", () => {
       const { pages, source } = yield* started
       for (const body of ["<html>", "[]", "{}"]) {
         pages["/npm/shoal"] = () => ({ body })
-        assert.match(yield* Sources.troubleOf(source.newest("1.0.0")), /^malformed: .*: check the registry in \.npmrc$/)
+        assert.match(
+          yield* Sources.troubleOf(source.newest("1.0.0")),
+          /^malformed: .*: check the registry URL in \.npmrc$/
+        )
       }
     }))
 

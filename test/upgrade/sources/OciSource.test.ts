@@ -146,7 +146,7 @@ describe("releases in an OCI registry", () => {
       server.answer = ({ url }) => ({ body: JSON.stringify({ tags }), headers: { link: `<${url}>; rel="next"` } })
       assert.match(
         yield* Sources.troubleOf(source.newest("1.0.0")),
-        /^malformed: .* tag list never ends: remove old tags/
+        /^malformed: .* too many pages of tags: remove old tags/
       )
       assert.strictEqual(server.asked.length, 2)
     }))
