@@ -103,7 +103,7 @@ export class ClusterGroup extends HttpApiGroup.make("cluster").add(
     error
   }).annotateMerge(summary("Hand over the master role to another member")),
   HttpApiEndpoint.post("forget", "/system/forget", { payload: Schemas.Forget, success: Schemas.Forgotten, error })
-    .annotateMerge(summary("Mark a failed member as having left")),
+    .annotateMerge(summary("Mark a failed member as permanently gone")),
   HttpApiEndpoint.post("leave", "/system/leave", {
     success: Schemas.Leaving.pipe(HttpApiSchema.status(202)),
     error
@@ -191,13 +191,13 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     error
   }).annotateMerge(summary("Erase an unused version from every node")),
   HttpApiEndpoint.post("missingFiles", "/system/files", { payload: Schemas.Parts, success: Schemas.Missing, error })
-    .annotateMerge(summary("List the asset parts that need uploading")),
+    .annotateMerge(summary("List the parts of a function's assets that still need to be uploaded")),
   HttpApiEndpoint.put("sendFile", "/system/files/:digest", {
     params: { digest: Schema.String },
     payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
     success: Schemas.Received,
     error
-  }).annotateMerge(summary("Upload an asset part")),
+  }).annotateMerge(summary("Upload one part of a function's assets")),
   HttpApiEndpoint.get("backup", "/system/backup", {
     query: { allowMissing: Schema.optionalKey(Schema.Boolean) },
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
@@ -258,7 +258,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
     success: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
     error
   }).annotateMerge(
-    summary("Call a function; responds with its status and headers as a line of JSON, then its body")
+    summary("Call a function and return one JSON line with the status and headers, followed by the body")
   )
 ) {}
 

@@ -35,7 +35,7 @@ export const badRequest = (detail: string): AdminError =>
 
 export const decodeBody = <A, I>(schema: Schema.Codec<A, I>, body: Uint8Array | undefined, example: string) => {
   const expected = `expected JSON such as ${example}`
-  if (body === undefined || body.length === 0) return Effect.fail(badRequest(`the body is empty: ${expected}`))
+  if (body === undefined || body.length === 0) return Effect.fail(badRequest(`the request body is empty: ${expected}`))
   return Schema.decodeUnknownEffect(schema)(new TextDecoder().decode(body), { onExcessProperty: "error" }).pipe(
     Effect.mapError((error) => badRequest(`${error.message.slice(0, maxDetail)}: ${expected}`))
   )

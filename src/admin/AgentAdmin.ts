@@ -23,7 +23,8 @@ const notANode = new AdminError({
   component: "admin",
   reason: "not-a-node",
   retryable: false,
-  detail: "this is an agent, which serves only members, tags, events, queries and keys; send this request to a node"
+  detail:
+    "this is an agent, which only handles members, tags, events, queries and keys; send the request to a full node"
 })
 
 export const make = ({ keyring, leave, membership }: Options): Effect.Effect<AdminHandler["Service"]> => {

@@ -39,7 +39,7 @@ const prepareRollout = Effect.fnUntraced(function*(
 ) {
   if (rollout === undefined) return undefined
   if (rollouts === undefined || alias !== undefined) {
-    return yield* badRequest("rollout: cannot be combined with an alias")
+    return yield* badRequest("a rollout cannot be combined with an alias")
   }
   const plan = yield* RolloutRoutes.makePlan(rollout)
   const from = yield* rollouts.check(service)
@@ -74,7 +74,9 @@ const deploy = Effect.fnUntraced(function*({ body, starter }: RouteRequest, opti
       const deployed: Schemas.Deployed = { name: manifest.name, version: manifest.version, nodes, ...more, ...begun }
       const warnings = [...ProcessVariables.warnings(env ?? {}), ...(placer ? yield* placer.warnings(manifest) : [])]
       if (payload.node !== undefined && payload.node !== more.started?.node) {
-        warnings.push(`node ${payload.node.slice(0, 100)} is unknown or unavailable, so another node was used`)
+        warnings.push(
+          `node ${payload.node.slice(0, 100)} is unknown or unavailable, so the startup check ran on another node`
+        )
       }
       return yield* json(200, warnings.length === 0 ? deployed : { ...deployed, warnings })
     }
@@ -94,7 +96,7 @@ const deploy = Effect.fnUntraced(function*({ body, starter }: RouteRequest, opti
 
 const stripTypes = (source: Uint8Array, strip: Options["strip"]): Effect.Effect<Uint8Array, AdminError.AdminError> =>
   strip === undefined
-    ? Effect.fail(badRequest("typescript: this node only accepts JavaScript"))
+    ? Effect.fail(badRequest("this node cannot compile TypeScript; deploy JavaScript instead"))
     : Effect.mapError(
       strip(source),
       (problem) => badRequest(`cannot parse the TypeScript: ${problem.slice(0, maxDetail)}`)

@@ -108,7 +108,7 @@ const changeTags = Effect.fnUntraced(function*(member: Member, request: Request)
   const tags = apply((yield* member.self).meta)
   const { length } = utf8.encode(Object.entries(tags).map((pair) => pair.join("=")).join(""))
   if (length > maxTagBytes) {
-    return yield* tooLarge(`the tags would take ${length} bytes, but the limit is ${maxTagBytes}`)
+    return yield* tooLarge(`the tags would total ${length} bytes, but the limit is ${maxTagBytes}`)
   }
   yield* Effect.mapError(
     member.updateMetadata((meta) => PeerMeta.write(meta, { tags: apply(meta) }) ?? meta),

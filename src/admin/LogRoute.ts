@@ -31,13 +31,13 @@ export const parse = (query: string, now: number): Result.Result<Query, string> 
   const params = new URLSearchParams(query)
   const get = (name: string) => params.get(name) ?? undefined
   const [name, level, callId, since, tail] = ["function", "level", "call", "since", "tail"].map(get)
-  if (name !== undefined && !isName(name)) return Result.fail("function: not a valid function name")
-  if (level !== undefined && !isLevel(level)) return Result.fail(`level: expected one of ${Line.levels.join(", ")}`)
+  if (name !== undefined && !isName(name)) return Result.fail("the `function` parameter is not a valid function name")
+  if (level !== undefined && !isLevel(level)) return Result.fail(`\`level\` must be one of ${Line.levels.join(", ")}`)
   const from = since === undefined ? Option.some(undefined) : Since.parse(since, now)
   if (Option.isNone(from)) {
-    return Result.fail("since: expected a time such as 2026-01-31T12:00:00Z, or a duration such as 10m")
+    return Result.fail("`since` must be a time such as 2026-01-31T12:00:00Z, or a duration such as 10m")
   }
-  if (tail !== undefined && !/^\d{1,9}$/.test(tail)) return Result.fail("tail: expected a non-negative integer")
+  if (tail !== undefined && !/^\d{1,9}$/.test(tail)) return Result.fail("`tail` must be a non-negative integer")
   return Result.succeed({
     filter: {
       ...(name === undefined ? {} : { function: name }),

@@ -26,12 +26,14 @@ export const of = <A>(
   const limit = params.get("limit")
   const after = params.get("after")
   if (limit === null) {
-    return after === null ? Result.succeed({ items, next: undefined }) : Result.fail("after: requires a limit")
+    return after === null
+      ? Result.succeed({ items, next: undefined })
+      : Result.fail("the `after` parameter requires `limit`")
   }
   if (!/^\d{1,4}$/.test(limit) || Number(limit) < 1 || Number(limit) > Schemas.maxPage) {
-    return Result.fail(`limit: expected an integer from 1 to ${Schemas.maxPage}`)
+    return Result.fail(`the \`limit\` parameter must be an integer from 1 to ${Schemas.maxPage}`)
   }
-  if (after !== null && after.length > maxCursor) return Result.fail("after: not a valid cursor")
+  if (after !== null && after.length > maxCursor) return Result.fail("the `after` parameter is not a valid cursor")
   const from = after === null ? 0 : findFirstIndex(items, (item) => nameOf(item) > after)
   const page = items.slice(from, from + Number(limit))
   const last = page.at(-1)

@@ -28,7 +28,7 @@ const fromPercent = (percent: number): number => Math.round(percent * perPercent
 export const makePlan = (steps: Schemas.Steps): Effect.Effect<RolloutState.Plan, AdminError.AdminError> => {
   const { byHand = false, shares, ...given } = steps
   if (given.calls === 0) {
-    return Effect.fail(AdminError.badRequest("rollout: calls: at least 1 call is needed to evaluate the canary"))
+    return Effect.fail(AdminError.badRequest("a rollout needs at least 1 call per step to evaluate the canary"))
   }
   const defaultDeadlineMs = byHand
     ? manualDeadlineMs
@@ -62,7 +62,7 @@ export const runCommand = Effect.fnUntraced(function*(rollouts: Service, name: s
     return yield* AdminError.badRequest("share: only valid with `promote`")
   }
   if (share !== undefined && !(share > 0 && share <= 100)) {
-    return yield* AdminError.badRequest("share: must be greater than 0 and at most 100")
+    return yield* AdminError.badRequest("the traffic share must be greater than 0% and at most 100%")
   }
   const command: RolloutState.Command = action === "promote"
     ? { _tag: action, share: share === undefined ? undefined : fromPercent(share) }

@@ -69,7 +69,7 @@ export const of = (failure: {
   const plain = (error: string, remedy?: string): Diagnosis => ({ error, source, remedy })
   switch (reason) {
     case "no-handler": {
-      const [found = error, remedy = "Export a handler as the default export."] = error.split(/(?<=\.) (?=Export )/)
+      const [found = error, remedy = "Export the handler with `export default`."] = error.split(/(?<=\.) (?=Export )/)
       return plain(found.replace(/\.$/, ""), remedy)
     }
     case "init-timeout":
@@ -79,8 +79,8 @@ export const of = (failure: {
       )
     case "out-of-memory":
       return plain(
-        `it needed more than its ${limits.memoryMb} MiB of memory to load`,
-        "Load less at the top level, or raise the limit with --memory."
+        `it exceeded its memory limit of ${limits.memoryMb} MiB while loading`,
+        "Load less data at startup, or raise the limit with --memory."
       )
     case "crashed":
     case "host-crash":

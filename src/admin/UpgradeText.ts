@@ -27,7 +27,7 @@ export interface Choice {
 export const isRunning = ({ phase }: Pick<Upgrade, "phase">): boolean => phase !== "over"
 
 const reasons: Readonly<Record<string, string>> = {
-  judged: "it performed as well as the previous release",
+  judged: "the new release performed as well as the previous release",
   "by-hand": "an operator requested it",
   errors: "its error rate was significantly higher than the previous release's",
   deadline: "the deadline passed",
@@ -47,7 +47,7 @@ const reasonOf = (upgrade: Upgrade, { numbers, outcome, reason }: NonNullable<Up
     const last = failedNodes(upgrade).findLast(({ version }) => version === upgrade.to)
     if (numbers.next.errors === 0) {
       return last === undefined
-        ? "its nodes did not start"
+        ? "the new nodes did not start"
         : `${last.name} failed: ${last.detail ?? "it did not start"}`
     }
   }
@@ -89,7 +89,7 @@ export const describeNext = (upgrade: Upgrade, time: (iso: string) => string): s
     case "paused":
       return paused === "by-hand"
         ? `roll back to ${from} at ${time(deadline)}`
-        : "waiting for an operator to promote or abort"
+        : "waiting for an operator to promote or abort the upgrade"
     case "promoting": {
       const failed = new Set(failedNodes(upgrade).map(({ replaces }) => replaces)).size
       if (failed > 0) {
@@ -100,12 +100,12 @@ export const describeNext = (upgrade: Upgrade, time: (iso: string) => string): s
         : "replace the remaining nodes one at a time"
     }
     case "returning":
-      return `${from} receives all calls once the new nodes have left`
+      return `${from} will receive all calls once the new nodes have left the cluster`
     case "over":
       if (verdict !== null && verdict.outcome !== "promoted") return `${to} will not be retried automatically`
       return upgrade.final
         ? "none; the upgrade is finalized"
-        : `finalize after an hour; until then you can roll back to ${from}`
+        : `finalize the upgrade after an hour; until then you can roll back to ${from}`
   }
 }
 
@@ -120,13 +120,15 @@ export const choices = (upgrade: Upgrade): ReadonlyArray<Choice> => {
   const abort: Choice = { action: "abort", does: `rolls back to ${from}` }
   switch (phase) {
     case "growing":
-      return [promote, { action: "pause", does: "holds the current traffic share" }, abort]
+      return [promote, { action: "pause", does: "pauses the upgrade at the current share of calls" }, abort]
     case "paused":
       return paused === "by-hand"
         ? [{ action: "resume", does: "resumes the upgrade" }, promote, abort]
         : [promote, abort]
     case "promoting":
-      return failedNodes(upgrade).length > 0 ? [{ action: "retry", does: "retries the failed nodes" }, abort] : [abort]
+      return failedNodes(upgrade).length > 0
+        ? [{ action: "retry", does: "retries the failed node replacements" }, abort]
+        : [abort]
     case "returning":
       return []
     case "over":

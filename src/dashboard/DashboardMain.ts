@@ -45,7 +45,7 @@ const renderLogin = (): Element =>
         }
       }
     },
-    h("h1", {}, "Welcome to the shoal."),
+    h("h1", {}, "Welcome to Shoal."),
     h("p", {}, "Run ", h("code", {}, "shoal ui"), " in a terminal, and paste the token it prints."),
     h(
       "div",
@@ -107,14 +107,14 @@ const banner = (): ReadonlyArray<Child> => {
         "p",
         {},
         status.reign === null || status.reign.master === null
-          ? "There is currently no master. Calls are still served, but deploys must wait."
+          ? "There is currently no master. Calls are still served, but deploys are blocked."
           : current === undefined
           ? `${status.reign.master} is master.`
           : `${Text.reign(current, Date.now())}.`
       ),
       missingCopies !== undefined && h("p", { class: "trouble", role: "alert" }, missingCopies),
       trouble !== undefined &&
-        h("p", { class: "trouble", role: "alert" }, `${trouble} Showing its last known state; retrying.`)
+        h("p", { class: "trouble", role: "alert" }, `${trouble} Showing the last known state while reconnecting.`)
     ),
     ClusterDiagram.view(members, calls >= busy, Upgrade.arriving(cluster)),
     status.functions > 0 && renderTotals(cluster, calls)

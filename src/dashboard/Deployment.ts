@@ -77,7 +77,7 @@ export const start = (): void => {
 export const renderFilePicker = (): Element =>
   h(
     "label",
-    { class: "choose", title: "Or drop it anywhere on this page" },
+    { class: "choose", title: "You can also drop a file anywhere on this page" },
     h("input", {
       class: "unseen",
       type: "file",

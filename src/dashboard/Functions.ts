@@ -40,7 +40,9 @@ const figures = ({ calls }: Schemas.Listed): ReadonlyArray<Child> => {
 
 /** Draws one dot per live node, filled if the function is warm there. */
 const renderWarmNodes = ({ warm }: Schemas.Listed, nodes: ReadonlyArray<string>): Element => {
-  const text = warm.length === 0 ? "not warm; the next call starts it" : `warm on ${warm.toSorted().join(", ")}`
+  const text = warm.length === 0
+    ? "no running instance; the next call will start one"
+    : `warm on ${warm.toSorted().join(", ")}`
   return h(
     "span",
     { class: "warmth", title: text },
@@ -101,7 +103,7 @@ const empty = (): Element =>
       "p",
       {},
       h("strong", {}, "No functions yet."),
-      " Drop a .js or .ts file anywhere on this page, or start with this one:"
+      " Drop a .js or .ts file anywhere on this page, or start with this example:"
     ),
     h("pre", {}, Deployment.example),
     h(
@@ -128,7 +130,7 @@ export const view = ({ functions, members, next, status }: Cluster): Element => 
       ? empty()
       : h("ul", {}, ...shown.map((one) => row(one, nodes))),
     status.functions > 0 && shown.length === 0 &&
-      h("p", { class: "quiet" }, `No function starts with “${state.from}”.`),
+      h("p", { class: "quiet" }, `No function name starts with “${state.from}”.`),
     next !== null && shown.length === functions.length &&
       h("p", { class: "quiet" }, `Showing the first ${shown.length} of ${Text.amount(status.functions)} functions.`)
   )

@@ -90,7 +90,7 @@ const renderLine = ({ at, event, level, lines, node, problem, text }: Line): Ele
     event === "line"
       ? Text.sanitize(text ?? "")
       : event === "lost"
-      ? `${lines} lines were lost here`
+      ? `${lines} log lines were dropped here`
       : `${node}: ${problem}`
   )
 

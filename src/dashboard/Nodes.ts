@@ -24,7 +24,7 @@ const renderForgetButton = (id: string): Element =>
   h("button", {
     type: "button",
     class: "link",
-    title: "Mark this node as having left permanently",
+    title: "Mark this failed node as permanently gone",
     "aria-label": `Forget ${id}`,
     on: { click: () => void forget(id) }
   }, "Forget")

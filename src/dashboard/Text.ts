@@ -36,11 +36,11 @@ const describeCause = ({ cause, former }: Schemas.Reign): string => {
   const other = former ?? "the former master"
   switch (cause) {
     case "first":
-      return ", as the first node"
+      return ", because it was the first node"
     case "joined":
       return ""
     case "handover":
-      return `: ${other} handed over to it`
+      return `, after a handover from ${other}`
     case "failed":
       return `, because ${other} failed`
     case "left":

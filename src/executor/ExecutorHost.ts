@@ -70,7 +70,8 @@ export class ExecutorWorker {
       write: outgoing.write,
       onPending: outgoing.onPending,
       onLoad: (payload) => this.onLoad?.(payload),
-      onBroken: (broken) => this.kill({ kind: "crashed", message: `it violated the worker protocol: ${broken}` })
+      onBroken: (broken) =>
+        this.kill({ kind: "crashed", message: `the worker thread sent an invalid message: ${broken}` })
     })
     socket.on("data", (chunk) => typeof chunk === "string" ? undefined : this.mux.receive(chunk))
     socket.on("error", () => {})
@@ -147,11 +148,11 @@ export class ExecutorHost {
     this.#child.on("message", (message: Control.ToAgent) => this.#receive(message))
     this.#child.on("error", (error) => {
       const lacksRoom = "code" in error && shortages.has(error.code)
-      this.#ended({ message: `it could not be started: ${error.message}`, lacksRoom }, resolve)
+      this.#ended({ message: `the function process could not be started: ${error.message}`, lacksRoom }, resolve)
     })
     this.#child.on(
       "exit",
-      (code, signal) => this.#ended({ message: `its process exited with ${signal ?? code}` }, resolve)
+      (code, signal) => this.#ended({ message: `the function process exited with ${signal ?? code}` }, resolve)
     )
   }
 
@@ -189,7 +190,7 @@ export class ExecutorHost {
       return promise
     }
     const timer = setTimeout(
-      () => this.#failBoot(id, { kind: "crashed", message: "it did not boot in time" }),
+      () => this.#failBoot(id, { kind: "crashed", message: "timed out waiting for the worker thread to start" }),
       BootTimeoutMs
     )
     this.#booting.set(id, { path, timer, resolve, reject, socket: undefined })
@@ -220,7 +221,7 @@ export class ExecutorHost {
   /** Kills the whole process because `worker` could not be terminated. */
   killFor(worker: ExecutorWorker): void {
     this.#culprit ??= worker
-    this.kill({ kind: "host-crash", message: `thread ${worker.id} could not be terminated` })
+    this.kill({ kind: "host-crash", message: `worker thread ${worker.id} could not be terminated` })
   }
 
   /** The worker that caused the process to be killed, if known. */

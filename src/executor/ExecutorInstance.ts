@@ -86,7 +86,7 @@ export class ExecutorInstance implements Executor.Instance {
     const stream = this.#worker.mux.open(Buffer.from(JSON.stringify(head)))
     if (stream === undefined) {
       const ended = this.#worker.reason
-      fail(ended?.kind ?? "capacity", ended?.message ?? "the function's startup settings are too large")
+      fail(ended?.kind ?? "capacity", ended?.message ?? "the function's configuration is too large")
       return promise
     }
     const timer = setTimeout(() => fail("init-timeout", `${name} did not load in ${how.timeoutMs} ms`), how.timeoutMs)
@@ -115,7 +115,7 @@ export class ExecutorInstance implements Executor.Instance {
     }
     const { reason } = this.#worker
     return reason === undefined
-      ? failedStream("capacity", "too many calls, or the request headers are too large")
+      ? failedStream("capacity", "the instance has too many calls in flight, or the request headers are too large")
       : failedStream(reason.kind, reason.message)
   }
 

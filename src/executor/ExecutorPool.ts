@@ -193,8 +193,8 @@ export class ExecutorPool implements Executor.Executor {
     if (this.#closed || this.isFull) {
       this.#waiting.shift()?.()
       throw this.#closed
-        ? startError("closed", "the executor is closed")
-        : startError("capacity", `${this.#settings.maxInstances} instances are already running`)
+        ? startError("closed", "the function executor has shut down")
+        : startError("capacity", `the node has reached its limit of ${this.#settings.maxInstances} instances`)
     }
     this.#running++
     this.#acquiring++
@@ -210,13 +210,13 @@ export class ExecutorPool implements Executor.Executor {
       this.#log(worker, { level: "warn", text, at: Date.now(), callId: undefined, dropped: 0 })
     }
     worker.host.assign(worker.id, spec.limits.memoryMb)
-    const cancel = (): void => void instance.stop("its startup was canceled")
+    const cancel = (): void => void instance.stop("the instance's startup was canceled")
     spec.signal?.addEventListener("abort", cancel)
     if (spec.signal?.aborted === true) cancel()
     try {
       await instance.init({ began, nice: this.#settings.nice, timeoutMs: this.#settings.initTimeoutMs })
     } catch (error) {
-      await instance.stop("it did not start")
+      await instance.stop("the instance failed to start")
       throw await addSyntaxLocation(error, spec)
     } finally {
       spec.signal?.removeEventListener("abort", cancel)
@@ -281,7 +281,7 @@ export class ExecutorPool implements Executor.Executor {
     try {
       const worker = await host.spawnWorker(memoryMb, nice)
       void worker.exited.then(() => {
-        if (host.isFull && host.size === 0) host.kill({ kind: "stopped", message: "its last instance has stopped" })
+        if (host.isFull && host.size === 0) host.kill({ kind: "stopped", message: "the process has no instances left" })
       })
       return worker
     } catch (reason) {
@@ -402,7 +402,7 @@ const spawnDedicated = async (
   memoryMb: number
 ): Promise<ExecutorHost.ExecutorWorker> => {
   const end = (): void => {
-    if (host.size === 0) host.kill({ kind: "stopped", message: "its last instance has stopped" })
+    if (host.size === 0) host.kill({ kind: "stopped", message: "the process has no instances left" })
   }
   try {
     const worker = await host.spawnWorker(memoryMb)

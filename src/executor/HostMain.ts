@@ -75,7 +75,7 @@ const isFull = (): boolean => {
 
 const spawn = ({ id, memoryMb, nice, path }: Extract<Control.ToHost, { readonly _tag: "Spawn" }>): void => {
   folder = Path.dirname(path)
-  if (isFull()) return send({ _tag: "Full", id, message: `the limit on open files is ${openFiles}` })
+  if (isFull()) return send({ _tag: "Full", id, message: `the process is near its limit on open files (${openFiles})` })
   const data: Control.WorkerData = { path, nice, sources: code.sources }
   const worker = new Worker(code.entry, {
     eval: typeof code.entry === "string",
@@ -101,7 +101,7 @@ const spawn = ({ id, memoryMb, nice, path }: Extract<Control.ToHost, { readonly 
   worker.on("error", (error: unknown) => {
     const code = error instanceof Error && "code" in error ? error.code : undefined
     entry.end ??= code === "ERR_WORKER_OUT_OF_MEMORY"
-      ? { kind: "out-of-memory", message: "the heap reached its limit" }
+      ? { kind: "out-of-memory", message: "the JavaScript heap reached its size limit" }
       : { kind: code === "ERR_WORKER_INIT_FAILED" ? "full" : "crashed", message: describe(error) }
   })
   worker.on("exit", (code) => {

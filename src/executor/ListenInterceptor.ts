@@ -46,7 +46,7 @@ export const install = (): void => {
     const open = (): void => {
       Reflect.deleteProperty(this, "address")
       Reflect.deleteProperty(this, "listening")
-      this.on("error", (error) => console.error(`the function could not open port ${port}: ${error.message}`))
+      this.on("error", (error) => console.error(`the function could not listen on port ${port}: ${error.message}`))
       listen.apply(this, [...values].filter((value) => typeof value !== "function"))
     }
     pending.push({ server: this, open })

@@ -41,5 +41,5 @@ export const recordSample = (self: MemoryWatch, heap: number, buffers: number): 
   const isTooMuch = heap > limit + heapSlack / 2 || heap + buffers > limit + bufferSlack
   self.over = isTooMuch ? self.over + 1 : 0
   if (self.over < maxSamplesOver && heap + buffers < 2 * limit + bufferSlack) return undefined
-  return `it used ${Math.round((heap + buffers) / MiB)} MiB, but its limit is ${Math.round(limit / MiB)} MiB`
+  return `the instance used ${Math.round((heap + buffers) / MiB)} MiB, but its limit is ${Math.round(limit / MiB)} MiB`
 }

@@ -136,6 +136,6 @@ export const describe = (error: unknown): string => {
       : `thrown: ${inspect(error)}`
     return text.slice(0, Control.MaxMessage)
   } catch {
-    return "an error that cannot be printed"
+    return "the thrown value could not be converted to text"
   }
 }

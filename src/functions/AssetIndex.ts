@@ -67,18 +67,18 @@ export const encode = (index: Index): Uint8Array =>
 /** Checks the constraints that span several fields. */
 const validate = ({ entry, files, parts }: Index): string | undefined => {
   const paths = new Set(files.map(({ path }) => path))
-  if (paths.size < files.length) return "two files have the same path"
+  if (paths.size < files.length) return "the file list contains the same path twice"
   if (!paths.has(entry)) return "the entry point is missing from the file list"
   const total = parts.reduce((sum, { size }) => sum + size, 0)
   if (total > maxBytes) return `the files total ${total} bytes; the limit is ${maxBytes}`
-  if (parts.some(({ size }) => size > maxPartBytes)) return `a part is larger than ${maxPartBytes} bytes`
+  if (parts.some(({ size }) => size > maxPartBytes)) return `an asset part is larger than ${maxPartBytes} bytes`
   let bytes = 0
   for (const { path, slices } of files) {
     for (let at = path.indexOf("/"); at !== -1; at = path.indexOf("/", at + 1)) {
       if (paths.has(path.slice(0, at))) return `${path.slice(0, at)} is both a file and a directory`
     }
     for (const [part, start, length] of slices) {
-      if (start + length > (parts[part]?.size ?? -1)) return `${path} refers to bytes outside the stored parts`
+      if (start + length > (parts[part]?.size ?? -1)) return `${path} refers to data outside the uploaded asset parts`
       bytes += length
     }
   }

@@ -37,7 +37,7 @@ export const files = ({ NODE_EXTRA_CA_CERTS, OPENSSL_CONF, SSL_CERT_FILE }: Envi
 
 /** Unsupported Node.js options, each with a hint for the user. */
 const unsupported: ReadonlyArray<readonly [option: RegExp, remedy: string]> = [
-  [/^(?:-r|--require|--import|--(?:experimental-)?loader)$/, "import that module in the function's code"],
+  [/^(?:-r|--require|--import|--(?:experimental-)?loader)$/, "import the module in the function's code instead"],
   [/^--max-(?:old|semi|heap)\w*(?:-\w+)*$/, "use --memory to set a function's memory limit"],
   [/^--(?:inspect|debug)\b/, "functions cannot open a debugger port"],
   [/^--(?:experimental-)?permission$/, "functions cannot run under the Node.js permission model"]
@@ -59,7 +59,7 @@ const remedyFor = (option: string): string | undefined =>
 
 const checkOption = (option: string): string | undefined => {
   const remedy = remedyFor(option)
-  return remedy === undefined ? undefined : `NODE_OPTIONS: ${nameOf(option)} has no effect and is ignored; ${remedy}`
+  return remedy === undefined ? undefined : `${nameOf(option)} in NODE_OPTIONS is ignored; ${remedy}`
 }
 
 /** Warns about an invalid time zone, which Node.js would silently treat as UTC. */
@@ -69,15 +69,15 @@ const checkZone = (zone: string): string | undefined => {
   try {
     const { timeZone } = new Intl.DateTimeFormat("en", { timeZone: zone }).resolvedOptions()
     const isMisspelled = timeZone !== zone && timeZone.toLowerCase() === zone.toLowerCase()
-    return isMisspelled ? `TZ: the time zone ${zone} must be spelled ${timeZone}` : undefined
+    return isMisspelled ? `the time zone ${zone} in TZ must be spelled ${timeZone}` : undefined
   } catch {
-    return `TZ: unknown time zone ${zone}; use a name such as Europe/Berlin`
+    return `unknown time zone ${zone} in TZ; use a name such as Europe/Berlin`
   }
 }
 
 const checkCertificates = (value: string): string | undefined =>
   value.includes("-----BEGIN")
-    ? "NODE_EXTRA_CA_CERTS: expected the path of a file on each node, not the certificate itself"
+    ? "NODE_EXTRA_CA_CERTS must be the path of a file on each node, not the certificate itself"
     : undefined
 
 /** Returns a warning for each value that cannot take effect. */

@@ -40,7 +40,7 @@ const timeout = "18 seconds"
 const timedOut: Link.StartupResult = {
   _tag: "NotStarted",
   reason: "capacity",
-  message: "timed out after 18 s waiting for an instance",
+  message: "timed out after 18 s waiting for an instance to start",
   lines: [],
   tookMs: 18_000
 }

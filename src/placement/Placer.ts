@@ -160,7 +160,10 @@ const maintainMinimums = Effect.fnUntraced(function*({ cluster, gateway, reserve
       for (const [name, missing] of plan.missing) {
         if (reported.has(name)) continue
         const fields = { function: name, missing, remedy }
-        yield* Effect.annotateLogs(Effect.logWarning("not enough capacity for minInstances"), fields)
+        yield* Effect.annotateLogs(
+          Effect.logWarning("not enough capacity to run a function's minimum number of instances"),
+          fields
+        )
       }
       reported = plan.missing
     }

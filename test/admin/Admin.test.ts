@@ -198,7 +198,7 @@ describe("Admin", () => {
       return String(error["message"])
     }
     const bundle = base64("1")
-    assert.include(refused(undefined), "the body is empty")
+    assert.include(refused(undefined), "the request body is empty")
     assert.include(refused("{"), "expected JSON such as")
     assert.include(refused({ service: "hello" }), "bundle")
     assert.include(refused({ service: "No Name", bundle }), "lowercase letters")

@@ -19,7 +19,7 @@ describe("dashboard text", () => {
     const one = { epoch: 2, master: "n2", at: 0, former: "n1" }
     const text = (cause: Schemas.Reign["cause"]) => Text.reign({ ...one, cause }, 1000).replace(/\d\d:\d\d/, "TIME")
     assert.strictEqual(text("failed"), "n2 has been master since TIME, because n1 failed")
-    assert.strictEqual(text("handover"), "n2 has been master since TIME: n1 handed over to it")
+    assert.strictEqual(text("handover"), "n2 has been master since TIME, after a handover from n1")
     assert.strictEqual(text("joined"), "n2 is master")
     assert.match(
       Text.describeMasterChange({ ...one, cause: "left" }, 1e9),

@@ -26,7 +26,7 @@ describe("MemoryWatch", () => {
       undefined,
       undefined,
       undefined,
-      "it used 200 MiB, but its limit is 128 MiB"
+      "the instance used 200 MiB, but its limit is 128 MiB"
     ])
   })
 
@@ -37,7 +37,7 @@ describe("MemoryWatch", () => {
     assert.strictEqual(watch.over, 0)
     assert.strictEqual(
       MemoryWatch.recordSample(watch, 50 * MiB, 400 * MiB),
-      "it used 450 MiB, but its limit is 128 MiB"
+      "the instance used 450 MiB, but its limit is 128 MiB"
     )
   })
 })

@@ -39,9 +39,9 @@ describe("AssetIndex", () => {
       { files: [...index.files, { path: "a", slices: [] }] },
       /a is both a file and a directory/
     ],
-    ["bytes beyond a part", { files: [{ path: "a/code.mjs", slices: [[0, 8, 3]] }] }, /outside the stored parts/],
-    ["bytes of no part", { files: [{ path: "a/code.mjs", slices: [[1, 0, 1]] }] }, /outside the stored parts/],
-    ["parts that are too large", { parts: [{ digest, size: AssetIndex.maxPartBytes + 1 }] }, /a part is larger than/],
+    ["bytes beyond a part", { files: [{ path: "a/code.mjs", slices: [[0, 8, 3]] }] }, /outside the uploaded/],
+    ["bytes of no part", { files: [{ path: "a/code.mjs", slices: [[1, 0, 1]] }] }, /outside the uploaded/],
+    ["parts that are too large", { parts: [{ digest, size: AssetIndex.maxPartBytes + 1 }] }, /part is larger than/],
     [
       "too many bytes",
       { parts: Array.from({ length: 65 }, () => ({ digest, size: AssetIndex.maxPartBytes })) },

@@ -22,9 +22,9 @@ describe("ProcessVariables", () => {
   it("warns about unusable values and suggests a fix", () => {
     const problems: ReadonlyArray<readonly [env: Readonly<Record<string, string>>, problem: RegExp]> = [
       [{ TZ: "Asia/Tokio" }, /unknown time zone Asia\/Tokio/],
-      [{ TZ: "asia/tokyo" }, /asia\/tokyo must be spelled Asia\/Tokyo/],
-      [{ NODE_OPTIONS: "--max-old-space-size=4096" }, /--max-old-space-size has no effect.*--memory/],
-      [{ NODE_OPTIONS: "--no-warnings --require dd-trace/init" }, /--require has no effect.*import/],
+      [{ TZ: "asia/tokyo" }, /asia\/tokyo in TZ must be spelled Asia\/Tokyo/],
+      [{ NODE_OPTIONS: "--max-old-space-size=4096" }, /--max-old-space-size in NODE_OPTIONS is ignored.*--memory/],
+      [{ NODE_OPTIONS: "--no-warnings --require dd-trace/init" }, /--require in NODE_OPTIONS is ignored.*import/],
       [{ NODE_OPTIONS: "--max_old_space_size=1" }, /--max-old-space-size/],
       [{ NODE_OPTIONS: "--inspect-brk=9229" }, /--inspect-brk/],
       [{ NODE_EXTRA_CA_CERTS: "-----BEGIN CERTIFICATE-----\nMII" }, /path of a file/]

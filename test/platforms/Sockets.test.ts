@@ -40,7 +40,7 @@ describe("An inherited socket", () => {
     Net.connect(at("http.sock")).on("error", () => {}).end()
     const { code, stderr } = await manager.ended
     assert.strictEqual(code, 1)
-    assert.include(stderr, "is a Unix socket, but a node needs TCP")
+    assert.include(stderr, "inherited a Unix socket, but it needs a TCP socket")
   })
 
   it("queues calls during a restart without losing any or serving stale versions", async () => {

@@ -49,8 +49,11 @@ export const backup = Effect.fnUntraced(function*(query: string) {
     const bytes = yield* catalog.backup.read(digest)
     if (Option.isSome(bytes)) return bytes
     isComplete = false
-    yield* Effect.annotateLogs(Effect.logWarning("backup is incomplete: no reachable node has a blob"), { digest })
-    return allowMissing ? bytes : yield* new NoCopy({ detail: `no reachable node has ${digest}` })
+    yield* Effect.annotateLogs(
+      Effect.logWarning("backup is incomplete: a bundle or asset is missing from all reachable nodes"),
+      { digest }
+    )
+    return allowMissing ? bytes : yield* new NoCopy({ detail: `no reachable node has the bundle or asset ${digest}` })
   })
   yield* Effect.annotateLogs(Effect.logInfo("backup started"), { functions: functions.length })
   const body = Archive.write({ createdAt: yield* DateTime.now, functions, load }).pipe(
@@ -87,7 +90,7 @@ export const restore = Effect.fnUntraced(function*(body: Uint8Array | undefined)
   // Discard the validation error, which could contain the value of an environment variable.
   const { dryRun = false, function: snapshot, overwrite = false, rollout } = yield* Effect.mapError(
     decodeBody(RestoreBody, body, ""),
-    () => badRequest("expected the JSON of a function record from a backup (functions/NAME/record/SHA256)")
+    () => badRequest("the body must contain a JSON function record from a backup (functions/NAME/record/SHA256)")
   )
   const { name } = snapshot
   const { missing, outcome: expected } = yield* catalog.backup.preview({ snapshot, overwrite })

@@ -29,7 +29,7 @@ const members: Check = ({ hasJoined, master, members, self }) => {
     return fail(
       "members",
       `${self} has not reached any other member since it started`,
-      "Check --join, --label, the key and the firewall; `shoal logs --level warn` shows why each address failed."
+      "Check --join, --label, the cluster key and the firewall; `shoal logs --level warn` shows why the join failed."
     )
   }
   const dead = members.filter(({ status }) => status === "dead").map(({ id }) => id)
@@ -74,7 +74,7 @@ const clock: Check = ({ peers, self }) => {
   return pass(
     "clock",
     measured.length === 0
-      ? `no other clock to compare with${rest}`
+      ? `no other node's clock is available for comparison${rest}`
       : `within a second of ${pluralize(measured.length, "other node")}${rest}`
   )
 }
@@ -91,7 +91,11 @@ const streams: Check = ({ peers, self }) => {
   }
   const closed = peers.flatMap((peer) => peer.closed.map((address) => `${peer.id} (${address})`))
   return closed.length > 0
-    ? fail("streams", `${self} cannot connect to ${formatList(closed)}`, "Open these TCP ports between the machines.")
+    ? fail(
+      "streams",
+      `${self} cannot connect to ${formatList(closed)}`,
+      "Allow TCP connections to these addresses in the firewall."
+    )
     : pass("streams", `connected to ${pluralize(peers.length, "other node")}`)
 }
 
@@ -111,8 +115,8 @@ const packetSize: Check = ({ long, peers, self }) => {
   if (stalled.length > 0) {
     return fail(
       "packet size",
-      `full-size TCP packets are lost between ${self} and ${idsOf(stalled)}, so code cannot be copied`,
-      "Lower the MTU of these machines to that of the network between them, or allow ICMP \"fragmentation needed\"."
+      `full-size TCP packets are lost between ${self} and ${idsOf(stalled)}, so function code cannot be replicated`,
+      "Lower the MTU on these machines to match the network, or allow ICMP \"fragmentation needed\" messages."
     )
   }
   const lost = peers.filter(({ datagrams }) => datagrams.short && !datagrams.long)
@@ -120,7 +124,7 @@ const packetSize: Check = ({ long, peers, self }) => {
     ? fail(
       "packet size",
       `datagrams of ${long} bytes are lost on the way to ${idsOf(lost)}, but smaller ones arrive`,
-      "Give all nodes a smaller --datagram-size, such as 1200, or let the network forward fragments."
+      "Restart all nodes with a smaller --datagram-size, such as 1200, or allow IP fragments on the network."
     )
     : pass("packet size", `datagrams of ${long} bytes and full-size TCP packets arrive`)
 }
@@ -156,13 +160,15 @@ const replication: Check = (
     return fail(
       "replication",
       `fewer than ${target} copies of ${pluralize(underReplicated, "version")}, such as ${details}`,
-      `${problems.length === 0 ? "Wait for the repair to finish" : "Fix the listed nodes"} before you remove a machine.`
+      `${
+        problems.length === 0 ? "Wait for replication to finish" : "Fix the listed nodes"
+      } before you remove a machine.`
     )
   }
   return pass(
     "replication",
     unverified.length === 0
-      ? `every version is on ${pluralize(target, "disk")}`
+      ? `every function version is stored on ${pluralize(target, "disk")}`
       : `not verified on ${formatList(unverified)}: nodes older than 0.3.0 do not report which versions they store`
   )
 }
@@ -188,7 +194,7 @@ const memory: Check = ({ machine: { memory } }) =>
     : pass("memory", `${formatSize(memory)} available`)
 
 const key: Check = ({ keys }) => {
-  if (keys === undefined) return pass("key", "none; the node listens only on loopback")
+  if (keys === undefined) return pass("key", "no cluster key is set; the node listens only on loopback")
   const unknown = keys.filter(({ problem }) => problem !== undefined).map(({ node }) => node)
   if (unknown.length > 0) {
     return fail(
@@ -203,7 +209,7 @@ const key: Check = ({ keys }) => {
   if (used.size > 1 || keys.some(({ keys }) => !keys.some(({ id }) => id === first))) {
     return fail(
       "key",
-      "nodes use different keys",
+      "nodes use different cluster keys",
       `Run \`shoal key list\`, then \`shoal key use\` with the ID of the key that all nodes should use.`
     )
   }

@@ -124,7 +124,7 @@ const resultOf = (
   const { promise, reject, resolve } = Promise.withResolvers<unknown>()
   let answered = false
   const answer: Callback = (error, result) => {
-    if (answered) return console.error("the handler responded twice; the second response is ignored")
+    if (answered) return console.error("the handler responded twice; the second response was ignored")
     answered = true
     if (error === undefined || error === null) resolve(result)
     else reject(error)

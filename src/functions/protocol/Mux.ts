@@ -385,7 +385,7 @@ class Stream implements MuxStream {
   head(bytes: Uint8Array): void {
     if (this.#finished || this.#headSent) return
     if (bytes.length > Frame.MaxPayload) {
-      return this.error("head-too-large", "the response head exceeds the maximum frame size")
+      return this.error("head-too-large", "the response headers are too large")
     }
     this.#headSent = true
     this.#mux.send(Frame.Head, this.id, bytes)
@@ -582,5 +582,5 @@ const readError = (payload: Uint8Array): { readonly code: string; readonly messa
   } catch {
     // Fall through to the generic error.
   }
-  return { code: "unknown", message: "the peer sent a malformed error" }
+  return { code: "unknown", message: "the peer sent an error message that could not be decoded" }
 }

@@ -21,7 +21,7 @@ export const indirection = (headers: Request["headers"]): string | undefined => 
   for (const name in headers) {
     // Pages served by functions share the node's origin, and browsers omit `Origin` from same-origin reads.
     if (name === "origin" || (name === "sec-fetch-site" && headers[name] !== "none")) {
-      return "the request comes from a web page (Origin)"
+      return "the request comes from a web page (it has an Origin or Sec-Fetch-Site header)"
     }
     if (proxyHeader.test(name)) return `the request came through a proxy (${name})`
   }

@@ -58,7 +58,7 @@ export class AdminRelay {
     exchange.readBody(maxBytes, (body) => {
       clearTimeout(timer)
       if (this.#access.isRevoked(exchange)) {
-        return exchange.error("forbidden", { message: "the cluster key for this token was removed" })
+        return exchange.error("forbidden", { message: "this token's cluster key has been removed" })
       }
       if (path === DashboardCall.path && server !== undefined) return this.#call(exchange, body, server(), done)
       const method = request.method === "HEAD" ? "GET" : request.method ?? "GET"
@@ -84,7 +84,7 @@ export class AdminRelay {
       if (answer?._tag !== "AdminReply") {
         const idempotent = DispatchState.isIdempotent(question.method)
         return exchange.error("unavailable", {
-          message: "timed out waiting for the control plane",
+          message: "the node timed out while handling this admin request",
           begun: true,
           idempotent
         })

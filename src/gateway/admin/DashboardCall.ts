@@ -43,11 +43,11 @@ const parse = (body: Uint8Array | undefined): Request | string => {
       NodeHttp.validateHeaderName(name)
       NodeHttp.validateHeaderValue(name, value as string)
     } catch {
-      return `headers: ${name.slice(0, 100)} is not a valid header`
+      return `the header ${name.slice(0, 100)} has an invalid name or value`
     }
-    if (!isText(value)) return `headers: ${name.slice(0, 100)} must be a string`
+    if (!isText(value)) return `the value of the header ${name.slice(0, 100)} must be a string`
     if (/^(host|content-length|transfer-encoding|connection|expect|upgrade)$/i.test(name)) {
-      return `headers: ${name} is reserved and cannot be set`
+      return `the header ${name} is reserved and cannot be set`
     }
   }
   return {

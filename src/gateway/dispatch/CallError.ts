@@ -69,10 +69,10 @@ export const kinds: Readonly<Record<Reason, Kind>> = {
 /** Default messages, used when the caller supplies none. */
 const defaultMessages: Readonly<Partial<Record<Reason, string>>> = {
   "request-timeout": "timed out waiting for the complete request",
-  "body-too-large": "the request body exceeds the limit",
-  "expectation-failed": "the Expect header only supports 100-continue",
+  "body-too-large": "the request body is too large",
+  "expectation-failed": "the only supported value of the Expect header is 100-continue",
   concurrency: "the function is overloaded: all of its instances are busy and its queue is full",
-  "headers-too-large": "the request headers exceed the limit",
+  "headers-too-large": "the request headers are too large",
   "handler-error": "the function failed; search the logs for this call ID to find the cause",
   "bad-reply": "the function returned an invalid response",
   crashed: "the function's instance exited during the call",

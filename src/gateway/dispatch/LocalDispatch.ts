@@ -200,7 +200,7 @@ export class LocalDispatch implements Owner<Call> {
       link.request({ _tag: "Bundle", digest: manifest.bundle }, bundleMs, done)
     )
     if (answer?._tag === "Bundled" && answer.path !== undefined) return answer.path
-    throw new TypeError(answer?._tag === "Bundled" ? answer.message : "timed out fetching the bundle")
+    throw new TypeError(answer?._tag === "Bundled" ? answer.message : "timed out fetching the function's code")
   }
 
   async repair(manifest: Link.Version): Promise<boolean> {

@@ -107,7 +107,11 @@ export class ConnectionLimit {
     this.closeIdle(this.#options.keepAliveMs ?? keepAliveMs)
     if (this.#state === "free" || now - this.#pressureAt < recoveryMs) return
     this.#state = "free"
-    this.#options.log({ level: "info", message: "accepting all clients again", fields: { clients: this.clients } })
+    this.#options.log({
+      level: "info",
+      message: "client connections are below the limit again",
+      fields: { clients: this.clients }
+    })
   }
 
   async #count(): Promise<void> {

@@ -55,7 +55,7 @@ const refuse = (exchange: Exchange.Exchange, request: Http.IncomingMessage): boo
   }
   const coding = request.headers["transfer-encoding"]
   if (coding !== undefined && coding.toLowerCase() !== "chunked") {
-    exchange.error("not-implemented", { message: "the only supported transfer coding is chunked" })
+    exchange.error("not-implemented", { message: "the only supported Transfer-Encoding is `chunked`" })
     return true
   }
   return false

@@ -70,8 +70,8 @@ export const listen = (
         return done({ host: bound.address, port: bound.port, descriptor: descriptorOf(server) })
       }
       server.close()
-      const message = `the ${listener} listener: the inherited socket is a Unix socket, but a node needs TCP; ` +
-        "give the socket unit a port, such as ListenStream=127.0.0.1:8080"
+      const message = `the ${listener} listener inherited a Unix socket, but it needs a TCP socket; ` +
+        "set a TCP address in the systemd socket unit, such as ListenStream=127.0.0.1:8080"
       failed(new ListenError({ reason: "failed", listener, port, message }))
     })
   })

@@ -84,7 +84,11 @@ export class GatewayMetrics {
       counter("shoal_gateway_forwarded_total", "Calls forwarded to other nodes", this.forwarded),
       counter("shoal_gateway_received_total", "Calls received from other nodes", this.received),
       counter("shoal_gateway_refused_total", "Forwarded calls that this node refused", this.refused),
-      counter("shoal_gateway_retried_total", "Calls retried after a refusal or a lost instance or peer", this.retried),
+      counter(
+        "shoal_gateway_retried_total",
+        "Calls retried because they were refused or their instance or node failed",
+        this.retried
+      ),
       counter("shoal_gateway_silent_total", "Times a peer stopped responding with calls in flight", this.silent),
       counter("shoal_gateway_lookups_total", "Route lookups", this.lookups),
       counter("shoal_gateway_lookups_timed_out_total", "Route lookups that timed out", this.lookupsTimedOut),
@@ -103,7 +107,7 @@ export class GatewayMetrics {
       gauge("shoal_gateway_queued", "Calls waiting for an instance", gauges.queued),
       gauge("shoal_gateway_instances", "Function instances on this node", gauges.instances),
       gauge("shoal_gateway_spares", "Pre-warmed workers available for new instances", gauges.spares),
-      gauge("shoal_gateway_routes", "Versions in the route cache", gauges.routes),
+      gauge("shoal_gateway_routes", "Function versions in the route cache", gauges.routes),
       gauge("shoal_gateway_peers", "Data connections to other nodes", gauges.peers),
       ...poolGauges(gauges.pools ?? [])
     ]
@@ -166,7 +170,7 @@ const poolGauges = (pools: ReadonlyArray<PoolLoad>): ReadonlyArray<Family> => {
     ),
     gauge(
       "shoal_function_queue_seconds",
-      "Recent queue time of each function's busiest version",
+      "Recent time that calls spent queued, for each function's busiest version",
       each((max, pool) => Math.max(max, pool.queueMs / 1000))
     )
   ]

@@ -108,7 +108,7 @@ describe("Findings", () => {
   })
 
   it("report an unfinished key rotation", () => {
-    only("key", "nodes use different keys", { keys: keys("k1", "k2") })
+    only("key", "nodes use different cluster keys", { keys: keys("k1", "k2") })
     only("key", "k2 is still installed alongside k1", {
       keys: [{ node: "a", problem: undefined, keys: [{ id: "k1", primary: true }, { id: "k2", primary: false }] }]
     })

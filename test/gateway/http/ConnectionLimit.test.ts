@@ -146,7 +146,7 @@ describe("ConnectionLimit", () => {
     await node.pass(2000)
     assert.include((await node.connect("/")).heard(), "200 OK")
     await node.pass(70_000)
-    assert.strictEqual(messages(node.log).at(-1), "accepting all clients again")
+    assert.strictEqual(messages(node.log).at(-1), "client connections are below the limit again")
   })
 
   it("lowers the limit when the node needs more descriptors", async () => {
