@@ -28,7 +28,7 @@ const { values } = parseArgs({
 const warmMs = Number(values.warm) * 1000
 const ms = warmMs + Number(values.seconds) * 1000
 const limits = { instances: 2 }
-const cpuPath = "/cpu/1500000"
+const cpuPath = "/cpu/12000"
 
 type Results = ReadonlyArray<Result>
 

@@ -1,13 +1,12 @@
 /** The benchmark function. `/cpu/N` computes for N iterations, `/wait/MS` waits for a timer, and `/block/MS` blocks
  * its thread without using a core. `/block/MS/PORT` blocks three times as long on the node with that HTTP port.
  * `/mixed/MS` waits for 10 ms before it blocks. */
+import { pbkdf2Sync } from "node:crypto"
+
 const cell = new Int32Array(new SharedArrayBuffer(4))
 
-export const compute = (iterations) => {
-  let state = 1
-  for (let i = 0; i < iterations; i++) state = Math.imul(state ^ (state >>> 15), 0x2c1b3c6d) + i | 0
-  return state
-}
+/** Native code, so that the cost does not depend on JIT compilation. */
+export const compute = (iterations) => pbkdf2Sync("a", "b", iterations || 1, 32, "sha256")[0]
 
 export default async (request) => {
   const [kind, amount, slowPort] = request.url.split("/").slice(3)
