@@ -22,9 +22,6 @@ const MiB = 1024 * 1024
 const MaxMessage = 4096
 const MaxChildren = 1000
 const ThreadFiles = 8
-/** Limits the young generation, because by default V8 lets each busy thread accumulate over 100 MiB of short-lived
- * garbage. */
-const YoungGenerationMb = 24
 
 interface Entry {
   readonly worker: Worker
@@ -84,10 +81,7 @@ const spawn = ({ id, memoryMb, nice, path }: Extract<Control.ToHost, { readonly 
     stdout: true,
     stderr: true,
     name: `function ${id}`,
-    resourceLimits: {
-      maxOldGenerationSizeMb: memoryMb + MemoryWatch.heapSlack / MiB,
-      maxYoungGenerationSizeMb: YoungGenerationMb
-    }
+    resourceLimits: { maxOldGenerationSizeMb: memoryMb + MemoryWatch.heapSlack / MiB }
   })
   const entry: Entry = {
     worker,
