@@ -307,7 +307,7 @@ export const Call = Struct({
   body: optionalKey(String)
 })
 
-/** A request to roll back. `version` may be a prefix and defaults to the previous version. */
+/** A request to roll back. `version` is a version ID or a prefix of one. Default: the previous version. */
 export const Rollback = Struct({ version: optionalKey(String.check(Schema.isMaxLength(100))) })
 /** The result of a rollback, which also restores the version's assets, limits and environment. */
 export const RolledBack = Struct({

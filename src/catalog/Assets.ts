@@ -127,9 +127,9 @@ const platformProblem = (
   platforms === undefined || folders === undefined || platforms.includes(folders.platform)
     ? undefined
     : `the function has native add-ons for ${
-      platforms.join(", ") || "no common platform"
+      platforms.join(", ") || "conflicting platforms"
     }, but ${node} runs on ${folders.platform}: ` +
-      "install the function's packages for that platform (npm install --os --cpu --libc), then deploy again"
+      "install the function's packages for that platform (npm install --os=OS --cpu=CPU --libc=LIBC), then deploy again"
 
 const admit = Effect.fnUntraced(function*(parts: Dependencies, name: string, bundle: Uint8Array) {
   const index = AssetIndex.decode(bundle)

@@ -359,7 +359,7 @@ export class ExecutorPool implements Executor.Executor {
     const taker = this.#workerWaiters.shift()
     if (taker !== undefined) return taker.resolve(worker)
     this.#spares.push(worker)
-    this.#trim() // the burst may have ended while it was booting
+    this.#trim() // the burst may have ended while the worker was booting
     if (this.#spares.length >= this.#wanted) { for (const next of this.#readyWaiters.splice(0)) next() }
     void worker.exited.then(() => {
       if (!this.#spares.includes(worker)) return

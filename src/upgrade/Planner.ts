@@ -180,7 +180,8 @@ const recordTransition = (
   }
   const texts = {
     "no-traffic": "paused: too few calls to evaluate the canary",
-    "cannot-roll-back": `paused: the canary failed, but no node running ${from} is responding (cannot-roll-back)`,
+    "cannot-roll-back":
+      `paused: the canary failed and cannot be rolled back, because no node running ${from} is responding (cannot-roll-back)`,
     "by-hand": "paused"
   }
   const text = paused === undefined ? `${percent(release)} of calls go to ${to}` : texts[paused]

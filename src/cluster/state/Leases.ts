@@ -1,4 +1,4 @@
-/** Start leases, which keep several nodes from cold-starting the same version. They are granted by the version's
+/** A start lease keeps several nodes from cold-starting the same version. Leases are granted by the version's
  * home node, which is the master or a replica, chosen by hashing the version. PURE.
  *
  * A lease lasts 300 ms, is renewed every 100 ms, and ends when its holder registers the version. A version can

@@ -3,7 +3,7 @@
  * These errors contain nothing private, so any origin may read them without credentials. Credentials are allowed
  * only for origins that the function itself has allowed. Functions handle their own preflight requests. */
 
-/** The function and origin pairs for which credentials are allowed, in LRU order. */
+/** The (function, origin) pairs for which credentials are allowed, in LRU order. */
 export type Grants = Set<string>
 
 export const maxGrants = 1000

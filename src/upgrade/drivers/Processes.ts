@@ -47,7 +47,7 @@ const nextSlot = ({ config, home }: Options): string => DataSlots.other(home.dat
 /** The wrapper script's exit code when the PID file already exists. */
 const alreadyStarted = 75
 
-/** Creates the PID file exclusively before executing the node, so that a launch never starts twice, even after a
+/** Creates the PID file (failing if it exists) and then starts the node, so each launch runs at most once, even after a
  * crash. */
 const script = `set -C
 { read -r boot </proc/sys/kernel/random/boot_id; read -r stat </proc/$$/stat; } 2>/dev/null

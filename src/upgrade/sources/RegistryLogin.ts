@@ -81,7 +81,7 @@ const runHelper = (helper: string, server: string, env: Environment): Effect.Eff
     const program = `docker-credential-${helper}`
     const fail = (why: string) => resume(Effect.succeed({ problem: `the credential helper ${program} ${why}` }))
     if (!/^[\w.-]+$/.test(helper)) {
-      return fail("has an invalid name: correct credsStore or credHelpers in the Docker or Podman auth file")
+      return fail("has an invalid name; fix credsStore or credHelpers in the Docker or Podman auth file")
     }
     const options = { env, signal, timeout: helperTimeoutMs, killSignal: "SIGKILL" } as const
     const child = execFile(program, ["get"], options, (error, stdout) => {
