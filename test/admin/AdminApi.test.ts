@@ -113,7 +113,9 @@ describe("AdminApi", () => {
     }
     assert.deepStrictEqual(refused("function=nobody"), [404, "no function or logs found for nobody"])
     for (const query of ["function=%3Cscript%3E", "level=loud", "since=yesterday", "tail=-1"]) {
-      assert.deepStrictEqual(refused(query), [400, query.split("=")[0]])
+      const [status, message] = refused(query)
+      assert.strictEqual(status, 400)
+      assert.include(String(message), `\`${query.split("=")[0]}\``)
     }
   })
 

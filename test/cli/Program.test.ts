@@ -113,7 +113,7 @@ describe("help", () => {
     const { code, stderr, stdout } = await Spawned.run(["up", "--help"])
     assert.strictEqual(code, 0)
     assert.strictEqual(stderr, "")
-    assert.match(stdout, /--bind HOST:PORT +Gossip[^-]*default: 127\.0\.0\.1:7946; env: SHOAL_BIND/)
+    assert.match(stdout, /--bind HOST:PORT +UDP and TCP[^-]*default: 127\.0\.0\.1:7946; env: SHOAL_BIND/)
     assert.notInclude(stdout, "\u001b[")
     assert.notInclude(stdout, "die-with-parent")
   })

@@ -153,7 +153,7 @@ describe("PeerRpc", () => {
         errors[0]?.message ?? "",
         /the payload of "Resize" in service "images" is 1700\d+ bytes, but the limit is 16 MiB/
       )
-      assert.match(errors[1]?.message ?? "", /the response to "Resize" .* split it up/)
+      assert.match(errors[1]?.message ?? "", /the response to "Resize" .* split the data/)
     }))
 
   it.effect("lists the available services when no server matches", () =>

@@ -58,7 +58,7 @@ describe("shoal simulate", () => {
     assert.include(failed.stderr, `reproduce: shoal simulate --plan ${file} --seed 3 --runs 1\n`)
     assert.match(failed.stderr, /\nshoal: an invariant was violated in 1 of 1 runs\n$/)
     const again = /reproduce: shoal simulate --plan (\S+\.json)\n/.exec(
-      failed.stderr.slice(failed.stderr.indexOf("shrunk"))
+      failed.stderr.slice(failed.stderr.lastIndexOf("reproduce:"))
     )
     const kept = again?.[1] ?? ""
     assert.strictEqual(Path.basename(kept), "3-m4-never-heals.json")
