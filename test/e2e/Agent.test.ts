@@ -55,8 +55,7 @@ beforeAll(async () => {
   token = printed.stdout.trim()
   await call("agent", "join", { addresses: [gossip] })
   for (const at of ["agent", "node"] as const) {
-    await waitUntil("the join", async () =>
-      (await call(at, "members")).length === 2)
+    await waitUntil("the join", async () => (await call(at, "members")).length === 2)
   }
 })
 
