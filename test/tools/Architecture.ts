@@ -11,8 +11,8 @@ export type Rule = (files: Files) => ReadonlyArray<string>
 
 /** A folder may import itself and the folders before it. */
 const folders = [
-  "swim os wire membership peers events cluster hooks functions catalog placement telemetry rollout config upgrade admin",
-  "dashboard bundler executor gateway testing node cli"
+  "swim os wire membership peers events cluster hooks functions catalog secrets tokens domains placement telemetry",
+  "jobs rollout config upgrade admin dashboard bundler executor gateway testing node cli"
 ].join(" ").split(" ")
 
 /** Keeps code that runs in its own thread or process from loading the control plane. */
