@@ -25,8 +25,10 @@ interface Reader {
   /** The names of the functions in the initial snapshot that have not been sent yet. */
   readonly first: Iterator<string>
   isWhole: boolean
-  /** Functions that have changed since they were last sent. */
+  /** The names of functions and values that have changed since they were last sent. */
   readonly changed: Set<string>
+  /** The encoded form of each value that the reader holds, by record ID. */
+  readonly values: Map<string, string>
   readonly news: Latch.Latch
   /** The number of the last batch sent. `isTaken` is set when the reader acknowledges it. */
   sent: number
@@ -51,6 +53,25 @@ const canariesOf = (state: CatalogState.CatalogState): Link.Canaries | undefined
     if (found !== undefined) return found
   }
   return undefined
+}
+
+const gatewayValueNames = ({ kinds, values }: CatalogState.CatalogState): ReadonlyArray<string> =>
+  [...values.values()].filter(({ kind = "" }) => kinds.get(kind)?.toGateway !== undefined).map(({ name }) => name)
+
+/** Returns the values with this name that differ from the reader's copies, and marks them as sent. */
+const takeValues = (state: CatalogState.CatalogState, reader: Reader, name: string): ReadonlyArray<Link.Value> => {
+  const values: Array<Link.Value> = []
+  for (const { name: kind, toGateway } of state.kinds.values()) {
+    if (toGateway === undefined) continue
+    const id = `${kind}/${name}`
+    const text = state.values.get(id)?.value?.text
+    if (text === reader.values.get(id)) continue
+    const value = text === undefined ? undefined : toGateway(text)
+    if (text !== undefined && value !== undefined) reader.values.set(id, text)
+    else if (!reader.values.delete(id)) continue
+    values.push({ kind, name, value })
+  }
+  return values
 }
 
 const toListed = (record: CatalogState.FunctionRecord, split: Link.Split | undefined): Link.Function => ({
@@ -117,7 +138,8 @@ export class CatalogFeed {
     const reader: Reader = {
       first: CatalogState.names(this.state),
       isWhole: false,
-      changed: new Set(),
+      changed: new Set(gatewayValueNames(this.state)),
+      values: new Map(),
       news: Latch.makeUnsafe(true),
       sent: 0,
       isTaken: true,
@@ -139,8 +161,10 @@ export class CatalogFeed {
     const { changed, first, news } = reader
     const functions: Array<Link.Function> = []
     const removed: Array<string> = []
+    const values: Array<Link.Value> = []
     const append = (name: string) => {
       changed.delete(name)
+      values.push(...takeValues(this.state, reader, name))
       const record = CatalogState.get(this.state, name)
       if (record !== undefined && CatalogState.isVisible(record)) {
         functions.push(toListed(record, splitOf(this.state, name)))
@@ -165,7 +189,15 @@ export class CatalogFeed {
     const whole = this.isComplete && reader.isWhole && changed.size === 0
     const canaries = canariesOf(this.state)
     const delay = this.isComplete || this.delayedBy === undefined ? {} : { delayedBy: this.delayedBy }
-    return { functions, removed, whole, piece, ...delay, ...(canaries === undefined ? {} : { canaries }) }
+    return {
+      functions,
+      removed,
+      whole,
+      piece,
+      ...delay,
+      ...(canaries && { canaries }),
+      ...(values.length > 0 && { values })
+    }
   }
 }
 

@@ -32,6 +32,8 @@ export interface Known {
   readonly splitOf: (text: string) => Link.Split | undefined
   /** Identifies and reads the value that splits traffic between nodes during an upgrade. */
   readonly canaries: CanarySource<string> | undefined
+  /** Converts a value to the form that gateways receive. Absent if gateways do not use this kind. */
+  readonly toGateway?: ((text: string) => unknown) | undefined
 }
 
 interface CanarySource<A> {
@@ -54,8 +56,11 @@ export const make = <A, I>(options: {
   readonly isOver?: (value: A) => boolean
   readonly splitOf?: (value: A) => Link.Split | undefined
   readonly canaries?: CanarySource<A>
+  /** Sends values of this kind to every gateway's `ValueFeed`. The result must be plain data without secrets, or
+   * undefined to withdraw the value. */
+  readonly toGateway?: (value: A) => unknown
 }): Kind<A> => {
-  const { canaries, isOver, merge, name, schema, splitOf } = options
+  const { canaries, isOver, merge, name, schema, splitOf, toGateway } = options
   const json = Schema.fromJsonString(schema)
   const decodeJson = Schema.decodeResult(json)
   const encodeJson = Schema.encodeResult(json)
@@ -73,6 +78,7 @@ export const make = <A, I>(options: {
     },
     isOver: (text) => isOver !== undefined && Option.exists(decode(text), isOver),
     splitOf: (text) => splitOf === undefined ? undefined : Option.getOrUndefined(Option.map(decode(text), splitOf)),
+    toGateway: toGateway && ((text) => Option.getOrUndefined(Option.map(decode(text), toGateway))),
     canaries: canaries && {
       name: canaries.name,
       of: (text) => Option.getOrUndefined(Option.map(decode(text), canaries.of))

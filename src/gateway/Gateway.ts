@@ -281,6 +281,7 @@ const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts
     },
     catalog: (change) => {
       FunctionIndex.update(router.directory, change)
+      router.values.update(change.values)
       capacity.reserve()
       const isDivided = known.canaries !== undefined || change.canaries !== undefined
       known.canaries = change.canaries

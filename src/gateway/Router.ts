@@ -20,6 +20,7 @@ import * as HttpServer from "./http/HttpServer.ts"
 import * as TrustedProxies from "./http/TrustedProxies.ts"
 import type { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Tracing } from "./metrics/Telemetry.ts"
+import { ValueFeed } from "./ValueFeed.ts"
 
 /** Operator settings for the HTTP listener. */
 export interface Settings extends AdminAccess.Settings {
@@ -54,6 +55,7 @@ const readyPollMs = 20
 export class Router {
   readonly server: HttpServer.Server
   readonly directory = FunctionIndex.make()
+  readonly values = new ValueFeed()
   readonly #options: Options
   readonly #trust: Caller.Trust
   readonly #grants = Cors.make()

@@ -61,10 +61,18 @@ export interface Canaries {
   readonly isPromoted: boolean
 }
 
+/** A catalog value, as returned by its kind's `toGateway`. `value` is undefined if the value was withdrawn. */
+export interface Value {
+  readonly kind: string
+  readonly name: string
+  readonly value: unknown
+}
+
 /** A catalog update: added or changed functions, and the names of removed ones. */
 export interface Functions {
   readonly functions: ReadonlyArray<Function>
   readonly removed: ReadonlyArray<string>
+  readonly values?: ReadonlyArray<Value> | undefined
   /** True if the gateway has the complete catalog after this update. */
   readonly whole: boolean
   /** Why a starting node is not ready, for `/readyz`. */
