@@ -1,7 +1,7 @@
 /** Builds the package into `dist` and checks it with publint: `node test/tools/build.ts`.
  *
- * The library keeps one file per module and imports its dependencies. The CLI, executor, gateway and hook entry
- * points are bundled with theirs for fast startup. */
+ * The library, the CLI and the gateway thread share one set of chunks; `Vendor.ts` explains how each finds Effect.
+ * The executor and hook entry points are small, self-contained bundles. */
 import { spawnSync } from "node:child_process"
 import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
@@ -10,11 +10,13 @@ import process from "node:process"
 import { publint } from "publint"
 import { formatMessage } from "publint/utils"
 import { build, type InputOptions, type OutputOptions, type Plugin } from "rolldown"
+import { parseAst } from "rolldown/parseAst"
 import * as DashboardBuild from "../../src/gateway/admin/DashboardBuild.ts"
 import * as Chunks from "./Chunks.ts"
 import * as Declarations from "./Declarations.ts"
 import * as Entries from "./Entries.ts"
 import * as Published from "./Published.ts"
+import * as Vendor from "./Vendor.ts"
 
 const root = Path.resolve(import.meta.dirname, "../..")
 const src = Path.join(root, "src")
@@ -23,16 +25,15 @@ const dist = Path.join(root, "dist")
 const manifest = Published.source(root)
 
 /** Rewrites `new URL("./Host.ts", import.meta.url)` to point to the built file. `from` is the bundle's directory in
- * dist, or undefined for unbundled modules. */
-const moduleUrls = (from?: string): Plugin => ({
+ * dist. */
+const moduleUrls = (from: string): Plugin => ({
   name: "module-urls",
   transform: (code, id) => {
     if (!id.startsWith(src + Path.sep)) return null
     const found = /new URL\(\s*"(\.[^"]+)\.ts",\s*import\.meta\.url\s*\)/g
     const rewritten = code.replace(found, (_, path: string) => {
       const target = Path.relative(src, Path.resolve(Path.dirname(id), path))
-      const base = from ?? Path.dirname(Path.relative(src, id))
-      const relative = Path.posix.relative(base, target)
+      const relative = Path.posix.relative(from, target)
       return `new URL("${relative.startsWith(".") ? "" : "./"}${relative}.js", import.meta.url)`
     })
     return rewritten === code ? null : { code: rewritten, map: null }
@@ -62,11 +63,63 @@ const bundle = async (entries: ReadonlyArray<string>, input: InputOptions, outpu
   for (const entry of entries) console.log(`built dist/${Published.outputName(entry)}.js`)
 }
 
+const belongsTo = (name: string, id: string): boolean => id === name || id.startsWith(`${name}/`)
+const isPeer = (id: string): boolean => Object.keys(manifest.peerDependencies).some((name) => belongsTo(name, id))
+
 /** Bundles every dependency except the bundler, which is a native binary. */
-const carried = (folder: string): InputOptions => ({
-  external: (id) => isBuiltin(id) || id === "rolldown" || id.startsWith("rolldown/"),
+const carried = (folder: string) => ({
+  external: (id: string) => isBuiltin(id) || belongsTo("rolldown", id),
   plugins: [moduleUrls(folder), builtins]
 })
+
+/** Bundled CommonJS dependencies need `require` for built-in modules. Users may in turn bundle the library as
+ * CommonJS, where `import.meta.url` is undefined. */
+const portableRequire: Plugin = {
+  name: "portable-require",
+  renderChunk: (code) => code.replace(/^var __require = .*\(import\.meta\.url/m, "$& ?? globalThis.process.execPath")
+}
+
+/** Starts each top-level statement on a new line, because Node prints the whole line for an uncaught error. */
+const lineBreaks: Plugin = {
+  name: "line-breaks",
+  generateBundle: (_, output) => {
+    for (const file of Object.values(output)) {
+      if (file.type !== "chunk") continue
+      const { code } = file
+      const ends = parseAst(code).body.map(({ end }) => end)
+      file.code = [0, ...ends].map((start, index) => code.slice(start, ends[index])).join("\n")
+    }
+  }
+}
+
+const inSource = (uses: Chunks.Uses): Chunks.Uses =>
+  Object.fromEntries(Object.entries(uses).map(([use, files]) => [use, files.map((file) => Path.join(src, file))]))
+
+/** Builds the library, the CLI and the gateway thread. */
+const shared = async (): Promise<void> => {
+  const library = Entries.library.flatMap((entry) => Published.modules(root, entry).map(([, file]) => file))
+  const programs = [Entries.command, ...Entries.gateway]
+  const inRoot = (file: string) => Path.join(root, file)
+  const startup = inSource(Chunks.startup)
+  const { external, plugins } = carried("chunks")
+  const vendor = Vendor.plugin({ root, dist, isPeer, startup, entries: programs.map(inRoot), plugins: [builtins] })
+  // The install suite loads `Peers` to compare wire formats across Effect versions.
+  await bundle([...library, ...programs, "src/peers/Peers.ts"], {
+    external: (id) => external(id) || isPeer(id),
+    treeshake: { moduleSideEffects: (id, isExternal) => isExternal && isPeer(id) ? false : undefined },
+    plugins: [...plugins, portableRequire, lineBreaks, vendor]
+  }, {
+    chunkFileNames: ({ name }) => `chunks/${name.replace(/\W.*|_.*/, "")}-[hash].js`,
+    codeSplitting: { groups: Chunks.groups({ ...inSource(Chunks.levels), ...startup }, library.map(inRoot)) },
+    // Function names are kept for stack traces.
+    minify: {
+      compress: { keepNames: { function: true, class: true } },
+      mangle: { keepNames: true }
+    },
+    // Editors read JSDoc from the declaration files.
+    comments: { jsdoc: false, legal: true, annotation: true }
+  })
+}
 
 /** Keeps the index files as plain re-exports, so that users' bundlers can tree-shake them. */
 const indexes = (): void => {
@@ -120,34 +173,10 @@ const judge = async (): Promise<void> => {
   if (messages.some(({ type }) => type !== "suggestion")) throw new Error("publint found mistakes")
 }
 
-const installed = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies })
-const external = (id: string): boolean =>
-  isBuiltin(id) || installed.some((name) => id === name || id.startsWith(`${name}/`))
-
 Fs.rmSync(dist, { recursive: true, force: true })
 Fs.mkdirSync(dist)
-await bundle(Entries.library.flatMap((entry) => Published.modules(root, entry).map(([, file]) => file)), {
-  external,
-  plugins: [moduleUrls()]
-}, {
-  preserveModules: true,
-  preserveModulesRoot: src,
-  // Line breaks and function names are kept for stack traces.
-  minify: {
-    compress: { keepNames: { function: true, class: true } },
-    mangle: { keepNames: true },
-    codegen: { removeWhitespace: false }
-  },
-  // editors read JSDoc from the declaration files
-  comments: { jsdoc: false, legal: true, annotation: true }
-})
+await shared()
 indexes()
-// The gateway shares most of its code with the CLI.
-await bundle([Entries.command, ...Entries.gateway], carried("cli"), {
-  chunkFileNames: "cli/[name]-[hash].js",
-  codeSplitting: { groups: Chunks.groups(src) },
-  minify: true
-})
 for (
   const [folder, entries] of [
     ["executor", Entries.executor],
