@@ -22,6 +22,7 @@ import * as Stream from "effect/Stream"
 import * as Terminal from "effect/Terminal"
 import { UsageError } from "./Failure.ts"
 import * as Help from "./Help.ts"
+import * as Shorthands from "./Shorthands.ts"
 
 export { Argument, Command, Flag }
 
@@ -91,7 +92,7 @@ export const run = <Name extends string, Input, E, R, ContextInput>(
         return Effect.void // Reported as a UsageError below.
     }
   }
-  return Command.runWith(command, { version: options.version })(options.args).pipe(
+  return Command.runWith(command, { version: options.version })(Shorthands.expand(options.args)).pipe(
     Effect.catchIf(isShowHelp, (help) => {
       const [first] = help.errors
       return first === undefined ? Effect.void : Effect.fail(usageError(first, help.commandPath))
@@ -115,8 +116,11 @@ const describe = (error: CliError.NonShowHelpErrors, path: ReadonlyArray<string>
   switch (error._tag) {
     case "UnrecognizedOption":
       return `unknown flag ${error.option} for "${command}"${formatSuggestion(error.suggestions)}`
-    case "UnknownSubcommand":
-      return `unknown command "${error.subcommand}"${formatSuggestion(error.suggestions)}`
+    case "UnknownSubcommand": {
+      const synonym = path.length === 1 ? Shorthands.synonyms.get(error.subcommand) : undefined
+      const suggestions = synonym === undefined ? error.suggestions : [synonym]
+      return `unknown command "${error.subcommand}"${formatSuggestion(suggestions)}`
+    }
     case "MissingOption":
       return `flag --${error.option} is missing`
     case "MissingArgument":

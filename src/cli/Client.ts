@@ -208,6 +208,13 @@ export const failure = (
 const toResponseError = (server: URL, request: Request, reply: BufferedResponse): CommandError => {
   const error = platformError(reply.body)
   if (Option.isSome(error)) return failure(error.value, reply.body)
+  if (reply.status === 413) {
+    return new CommandError({
+      message: `a proxy at ${server.origin} rejected ${request.method} ${request.path} as too large (413)`,
+      remedy:
+        "Raise the proxy's request size limit (client_max_body_size in nginx), or connect directly to a node with --server URL."
+    })
+  }
   const type = reply.headers["content-type"] ?? "no content type"
   return new CommandError({
     message:
@@ -235,11 +242,21 @@ const unreachable = (server: URL, error: NodeJS.ErrnoException): Effect.Effect<n
     return yield* new CommandError({
       reason: "unreachable",
       message: `cannot reach ${server.origin}: ${reasonOf(error)}`,
-      remedy: other === undefined
+      remedy: tlsRemedy(error) ?? (other === undefined
         ? "Start a node with `shoal up` or `shoal dev`, or specify another node with --server URL or SHOAL_SERVER. An agent only accepts commands if it was started with --http."
-        : `Another node is running on this machine; use --server ${other} or set SHOAL_SERVER.`
+        : `Another node is running on this machine; use --server ${other} or set SHOAL_SERVER.`)
     })
   })
+
+const tlsRemedy = ({ code = "" }: NodeJS.ErrnoException): string | undefined => {
+  if (/SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY)|^CERT_UNTRUSTED/.test(code)) {
+    return "The server's certificate is not trusted. If it is self-signed or from a private CA, set NODE_EXTRA_CA_CERTS to the issuer's PEM file."
+  }
+  if (/^CERT_(HAS_EXPIRED|NOT_YET_VALID)/.test(code)) {
+    return "Renew the server's certificate, or correct this machine's clock."
+  }
+  return code === "ERR_TLS_CERT_ALTNAME_INVALID" ? "Use a host name that the server's certificate covers." : undefined
+}
 
 const reasonOf = (error: NodeJS.ErrnoException): string => {
   switch (error.code) {

@@ -16,6 +16,7 @@ import {
 } from "./definitions/Cluster.ts"
 import { deploy, functions, invoke, logs, remove, rollback, rollout, versions } from "./definitions/Functions.ts"
 import { event, join, query, tags } from "./definitions/Gossip.ts"
+import { init } from "./definitions/Init.ts"
 import { key } from "./definitions/Keys.ts"
 import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
 
@@ -24,6 +25,7 @@ const command = Command.make("shoal").pipe(
   Command.withSubcommands([
     up,
     agent,
+    init,
     dev,
     members,
     status,

@@ -274,9 +274,16 @@ const isValue = Schema.is(Schema.Union([Schema.String, Schema.Array(Schema.Strin
 /** `KeySettings` validates these settings. */
 const keySettings = new Set(["key", "key-file"])
 
+/** Keeps a number's spelling, so that `"release": 1.10` does not become 1.1. */
+const numberAsWritten = (text: string, { at, value }: JsonText.Value): string => {
+  const written = /^[^:]*:\s*([\w.+-]+)/.exec(text.slice(at))?.[1]
+  return written !== undefined && Number(written) === value ? written : String(value)
+}
+
 /** Parses a configuration file: a JSON object keyed by flag name, with arrays for repeatable flags. */
 export const parseFile = (path: string, text: string): Result.Result<File, string> => {
-  const root = JsonText.parse(text)
+  // Plain JSON may repeat a key, which the lenient parser rejects.
+  const root = JsonText.parse(text, { lenient: JsonText.mistake(text) !== undefined })
   if ("cause" in root) return Result.fail(`${path}, line ${root.line}: ${root.cause}`)
   if (root.fields === undefined) {
     return Result.fail(
@@ -284,8 +291,11 @@ export const parseFile = (path: string, text: string): Result.Result<File, strin
     )
   }
   const values: Record<string, string | ReadonlyArray<string>> = {}
-  for (const [name, { value }] of root.fields) {
-    if (!isValue(value)) return Result.fail(`${path}: the value of "${name}" must be a string or an array of strings`)
+  for (const [name, field] of root.fields) {
+    const value = typeof field.value === "number" ? numberAsWritten(text, field) : field.value
+    if (!isValue(value)) {
+      return Result.fail(`${path}: the value of "${name}" must be a string, a number or an array of strings`)
+    }
     values[name] = value
     const setting: Setting | undefined = Object.values(settings).find(({ flag }) => flag === name)
     if (keySettings.has(name)) continue

@@ -186,6 +186,14 @@ describe("NodeSettings", () => {
     }
   })
 
+  it.each([
+    [`{ // LAN\r\n "datagram-size": 1400, /* seeds */ "join": ["a:1",], }`, { "datagram-size": "1400", join: ["a:1"] }],
+    [`{ "release": 1.10 }`, { release: "1.10" }],
+    [`{ "name": "a", "name": "b" }`, { name: "b" }]
+  ])("reads the configuration file %j", (text, values) => {
+    assert.deepStrictEqual<unknown>(Result.getOrThrow(NodeSettings.parseFile("f", text)).values, values)
+  })
+
   it("falls back to the configuration file", () => {
     const file = NodeSettings.parseFile(
       "shoal.json",
@@ -218,9 +226,9 @@ describe("NodeSettings", () => {
       const [text, why] of [
         ["[]", /^f: expected a JSON object/],
         ["{", /^f, line 1: the closing } is missing/],
-        ["{\r\n  // first\r\n}", /^f, line 2: JSON does not allow comments/],
-        ["{\n  \"bind\": \"127.0.0.1:1\",\n}", /^f, line 2: remove the comma before the closing }/],
-        ["{ \"bind\": 1 }", /^f: the value of "bind" must be a string/],
+        ["{\r\n  # first\r\n}", /^f, line 2: write comments as/],
+        ["{\n  \"bind\": \"127.0.0.1:1\",,\n}", /^f, line 2: unexpected comma/],
+        ["{ \"bind\": null }", /^f: the value of "bind" must be a string/],
         ["{ \"bnid\": \"x\" }", /^f: unknown setting "bnid"/],
         ["{ \"bind\": [\"127.0.0.1:1\"] }", /^f: bind takes one value/],
         ["{ \"bind\": \"x\" }", /^f: bind: "x" is not HOST:PORT/]

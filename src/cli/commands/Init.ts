@@ -1,0 +1,62 @@
+/** `shoal init`: creates a starter function without overwriting any file. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import { mkdir, readdir, writeFile } from "node:fs/promises"
+import { basename, join, resolve } from "node:path"
+import * as SystemError from "../../os/SystemError.ts"
+import { defaultServer } from "../Client.ts"
+import { CommandError } from "../Failure.ts"
+import { Session } from "../Session.ts"
+
+const handler = `export default (request: Request): Response => {
+  const name = new URL(request.url).searchParams.get("name") ?? "world"
+  return new Response(\`Hello, \${name}!\\n\`)
+}
+`
+
+/** Derives a valid function name from the directory's name. */
+const nameOf = (directory: string): string =>
+  basename(resolve(directory)).normalize("NFKD").replace(/\p{M}/gu, "").toLowerCase()
+    .replace(/[^a-z0-9]+/g, "-").slice(0, 63).replace(/^-|-$/g, "") || "hello"
+
+const quote = (path: string): string => /^[\w./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`
+
+export const init = Effect.fn("Init.init")(
+  function*(flags: { readonly directory: string | undefined; readonly json: boolean }) {
+    const session = yield* Session
+    const directory = flags.directory ?? "."
+    const name = nameOf(directory)
+    const contents = {
+      "index.ts": handler,
+      "function.json": `${Formatter.formatJson({ name, main: "index.ts" }, { space: 2 })}\n`
+    }
+    const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, CommandError> =>
+      Effect.tryPromise({
+        try: run,
+        catch: (cause) =>
+          new CommandError({
+            message: `cannot create a function in ${directory}: ${SystemError.explainFile(cause, directory)}`
+          })
+      })
+    yield* attempt(() => mkdir(directory, { recursive: true }))
+    const existing = (yield* attempt(() => readdir(directory))).find((file) => Object.hasOwn(contents, file))
+    if (existing !== undefined) {
+      return yield* new CommandError({
+        reason: "exists",
+        message: `${join(directory, existing)} already exists, so no files were created`,
+        remedy: `Choose another directory, or run the existing code with \`shoal dev ${quote(directory)}\`.`
+      })
+    }
+    for (const [file, text] of Object.entries(contents)) {
+      yield* attempt(() => writeFile(join(directory, file), text, { flag: "wx" }))
+    }
+    const files = Object.keys(contents).map((file) => join(directory, file))
+    const steps = [
+      `created ${files.join(" and ")}`,
+      `Run the function locally, reloading on every change:\n  shoal dev ${quote(directory)}`,
+      `Call it from another terminal:\n  curl ${defaultServer}/function/${name}`,
+      `Deploy it to a cluster:\n  shoal deploy ${quote(directory)} --server URL`
+    ]
+    return yield* session.print(`${flags.json ? Formatter.formatJson({ name, files }) : steps.join("\n\n")}\n`)
+  }
+)

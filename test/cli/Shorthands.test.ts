@@ -1,0 +1,14 @@
+import { assert, it } from "@effect/vitest"
+import * as Shorthands from "../../src/cli/Shorthands.ts"
+
+it.each([
+  ["help", "--help"],
+  ["help key list", "key list --help"],
+  ["--server a:1 status", "status --server a:1"],
+  ["--json --server=a:1 key list", "key list --json --server=a:1"],
+  ["--key-file help event a -- -b", "event a --key-file help -- -b"],
+  ["invoke help", "invoke help"],
+  ["--server", "--server"]
+])("reads `shoal %s` as `shoal %s`", (given, expected) => {
+  assert.deepStrictEqual(Shorthands.expand(given.split(" ")), expected.split(" "))
+})

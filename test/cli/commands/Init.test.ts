@@ -1,0 +1,39 @@
+import { afterAll, assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fs from "node:fs"
+import * as Os from "node:os"
+import * as Path from "node:path"
+import { init } from "../../../src/cli/commands/Init.ts"
+import { Session } from "../../../src/cli/Session.ts"
+import * as Sessions from "../fixtures/Sessions.ts"
+
+const root = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-init-"))
+afterAll(() => Fs.rmSync(root, { recursive: true }))
+
+const run = (directory: string) => {
+  const { printed, session } = Sessions.make()
+  return init({ directory, json: false }).pipe(Effect.provideService(Session, session), Effect.as(printed))
+}
+
+describe("shoal init", () => {
+  it.effect("creates a working handler with a valid name", () =>
+    Effect.gen(function*() {
+      const directory = Path.join(root, "My App!")
+      assert.include((yield* run(directory)).stdout, `shoal dev '${directory}'`)
+      assert.include(Fs.readFileSync(Path.join(directory, "function.json"), "utf8"), `"name": "my-app"`)
+      const module: { default: (request: Request) => Response } = yield* Effect.promise(() =>
+        import(Path.join(directory, "index.ts"))
+      )
+      const response = module.default(new Request("http://localhost/?name=Ada"))
+      assert.strictEqual(yield* Effect.promise(() => response.text()), "Hello, Ada!\n")
+    }))
+
+  it.effect.each(["index.ts", "function.json"])("changes nothing if %s exists", (file) =>
+    Effect.gen(function*() {
+      const directory = Fs.mkdtempSync(Path.join(root, "taken-"))
+      Fs.writeFileSync(Path.join(directory, file), "mine")
+      assert.strictEqual((yield* Effect.flip(run(directory))).reason, "exists")
+      assert.deepStrictEqual(Fs.readdirSync(directory), [file])
+      assert.strictEqual(Fs.readFileSync(Path.join(directory, file), "utf8"), "mine")
+    }))
+})
