@@ -84,6 +84,7 @@ const toListed = (record: CatalogState.FunctionRecord, split: Link.Split | undef
 export class CatalogFeed {
   private readonly state: CatalogState.CatalogState
   private readonly readers = new Set<Reader>()
+  private readonly listeners = new Set<(name: string) => void>()
   private isComplete = false
   private delayedBy: string | undefined
   private pieces = 0
@@ -105,8 +106,15 @@ export class CatalogFeed {
     for (const reader of this.readers) reader.news.openUnsafe()
   }
 
+  /** Calls `listener` with the name of each function or value that changes. Returns an unsubscribe function. */
+  onChanged(listener: (name: string) => void): () => void {
+    this.listeners.add(listener)
+    return () => this.listeners.delete(listener)
+  }
+
   /** Queues a changed function for every reader. */
   touch(name: string): void {
+    for (const listener of this.listeners) listener(name)
     for (const reader of this.readers) {
       reader.changed.add(name)
       reader.news.openUnsafe()

@@ -26,6 +26,7 @@ import type { Log } from "./Log.ts"
 import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
 import * as Router from "./Router.ts"
+import * as Unsealer from "./Unsealer.ts"
 
 /** Internal timeouts and limits. See `tuning` for the defaults. */
 export interface Tuning {
@@ -91,6 +92,7 @@ export interface Options {
   /** Returns the admin token of each cluster key, starting with the primary key. Undefined if the cluster has no
    * key. */
   readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
+  readonly sealingKeys?: Unsealer.Keys | undefined
   readonly clients?: Router.Settings | undefined
   /** Transport for data connections. Defaults to unencrypted TCP. */
   readonly tcp?: Tcp.Tcp | undefined
@@ -140,6 +142,7 @@ interface Parts extends Drain.Parts {
   readonly metrics: GatewayMetrics
   readonly known: ControlState
   readonly sweeper: Sweeper
+  readonly unsealer: Unsealer.Unsealer
 }
 
 const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
@@ -205,7 +208,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const prewarm = new Prewarm({ self: self.id, dispatcher, peers, now })
   const parts = { router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, now, log, prewarm }
   const sweeper: Sweeper = makeSweeper(parts, tuned.sweepMs)
-  return { ...parts, known, sweeper }
+  return { ...parts, known, sweeper, unsealer: new Unsealer.Unsealer(router.values, options.sealingKeys) }
 }
 
 /** Creates the peer pool and the handshake that identifies this gateway. */
@@ -316,7 +319,7 @@ const explainNotReady = (
 /** How often call statistics are sent to the control plane. */
 const reportMs = 1000
 
-const makeSweeper = (parts: Omit<Parts, "known" | "sweeper">, everyMs: number): Sweeper => {
+const makeSweeper = (parts: Omit<Parts, "known" | "sweeper" | "unsealer">, everyMs: number): Sweeper => {
   const { connectionLimit, dispatcher, link, metrics, now, peers } = parts
   let reportedAt = now()
   const report = (at: number): void => {

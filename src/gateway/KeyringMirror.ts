@@ -7,26 +7,30 @@ import type * as Tcp from "../os/Tcp.ts"
 export interface KeyCopy {
   readonly id: string
   readonly psk: Uint8Array
+  readonly sealing: Uint8Array
   readonly token: string
 }
 
 /** Copies the keys of a keyring, primary first. */
 export const of = (ring: Ring): ReadonlyArray<KeyCopy> => {
   const primary = ring.primary()
-  return [primary, ...ring.keys().filter((key) => key !== primary)].map(({ id, psk, token }) => ({
+  return [primary, ...ring.keys().filter((key) => key !== primary)].map(({ id, psk, sealing, token }) => ({
     id,
     psk: Redacted.value(psk),
+    sealing: Redacted.value(sealing),
     token: Redacted.value(token)
   }))
 }
 
 interface RedactedKey extends Tcp.Key {
+  readonly sealing: Redacted.Redacted<Uint8Array>
   readonly token: Redacted.Redacted<string>
 }
 
 export class KeyringMirror implements Tcp.Keys {
   #keys: ReadonlyArray<RedactedKey>
   readonly #listeners = new Set<(id: string) => void>()
+  #onSealingKey: ((id: string, key: Uint8Array) => void) | undefined
 
   constructor(keys: ReadonlyArray<KeyCopy>) {
     this.#keys = keys.map(redact)
@@ -35,6 +39,7 @@ export class KeyringMirror implements Tcp.Keys {
   update(keys: ReadonlyArray<KeyCopy>): void {
     const before = this.#keys
     this.#keys = keys.map(redact)
+    for (const { id, sealing } of keys) this.#onSealingKey?.(id, sealing)
     for (const { id } of before) {
       if (this.get(id) === undefined) { for (const listener of this.#listeners) listener(id) }
     }
@@ -54,14 +59,21 @@ export class KeyringMirror implements Tcp.Keys {
     this.#listeners.add(listener)
   }
 
+  /** Sets the listener that receives each sealing key, now and after every update. */
+  onSealingKey(listener: (id: string, key: Uint8Array) => void): void {
+    this.#onSealingKey = listener
+    for (const { id, sealing } of this.#keys) listener(id, Redacted.value(sealing))
+  }
+
   /** The admin tokens of all keys, primary first. */
   tokens(): ReadonlyArray<string> {
     return this.#keys.map(({ token }) => Redacted.value(token))
   }
 }
 
-const redact = ({ id, psk, token }: KeyCopy): RedactedKey => ({
+const redact = ({ id, psk, sealing, token }: KeyCopy): RedactedKey => ({
   id,
   psk: Redacted.make(psk, { label: "stream key" }),
+  sealing: Redacted.make(sealing, { label: "sealing key" }),
   token: Redacted.make(token, { label: "token" })
 })

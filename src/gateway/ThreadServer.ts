@@ -125,6 +125,7 @@ class ThreadServer {
         link: { post: (message) => this.#post({ _tag: "Link", message }), onMessage: this.#inbox.onMessage },
         log: (line) => this.#post({ _tag: "Said", line }),
         telemetry: this.#telemetry,
+        sealingKeys: ring,
         keyTokens: ring === undefined ? undefined : () => ring.tokens(),
         tcp: ring === undefined
           ? Tcp.plain

@@ -1,5 +1,5 @@
-/** Parses cluster keys. Each cluster key is used to derive a packet key, a TLS pre-shared key, an admin token and a
- * fingerprint. Key material is wrapped in `Redacted` and never appears in errors. */
+/** Parses cluster keys. Each cluster key is used to derive a packet key, a TLS pre-shared key, a sealing key, an
+ * admin token and a fingerprint. Key material is wrapped in `Redacted` and never appears in errors. */
 import * as Base64 from "effect/encoding/Base64"
 import * as Base64Url from "effect/encoding/Base64Url"
 import * as Hex from "effect/encoding/Hex"
@@ -24,6 +24,8 @@ export interface ClusterKey {
   readonly aead: Aead
   /** The pre-shared key for TLS between nodes. */
   readonly psk: Secret
+  /** Encrypts the secrets and private keys in the catalog. */
+  readonly sealing: Secret
   /** The admin API bearer token, in base64url. */
   readonly token: Redacted.Redacted<string>
 }
@@ -76,6 +78,7 @@ const purposes = {
   id: "shoal/1 key id",
   packets: "shoal/1 packets",
   streams: "shoal/1 streams",
+  sealing: "shoal/1 sealing",
   wrapping: "shoal/1 wrapping",
   administration: "shoal/1 administration"
 } as const
@@ -91,6 +94,7 @@ export const derive = (cipher: Cipher["Service"], secret: Secret): ClusterKey =>
     secret,
     aead: cipher.aead(from(purposes.packets, key.length)),
     psk: Redacted.make(from(purposes.streams, 32), { label: "stream key" }),
+    sealing: Redacted.make(from(purposes.sealing, 32), { label: "sealing key" }),
     token: Redacted.make(token(cipher, secret), { label: "token" })
   }
 }

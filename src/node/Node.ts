@@ -25,6 +25,7 @@ import * as PeerNetwork from "../peers/PeerNetwork.ts"
 import * as PeerServer from "../peers/PeerServer.ts"
 import * as Placer from "../placement/Placer.ts"
 import * as RolloutController from "../rollout/RolloutController.ts"
+import * as Sealing from "../secrets/Sealing.ts"
 import * as Member from "../swim/Member.ts"
 import * as LogStore from "../telemetry/logs/LogStore.ts"
 import * as NodeLogger from "../telemetry/logs/NodeLogger.ts"
@@ -83,9 +84,10 @@ const assemble = (boot: NodeLayers.Boot) => {
   const cluster = NodeLayers.membership(boot).pipe(
     andThen(NodeLayers.election(boot)),
     andThen(NodeLayers.catalog),
+    andThen(Sealing.layer),
     andThen(Placer.layer),
     andThen(NodeLayers.telemetry(boot)),
-    andThen(Layer.mergeAll(NodeRpc.layer, PeerNetwork.layerNode, Keys.layer))
+    andThen(Layer.mergeAll(NodeRpc.layer, PeerNetwork.layerNode, Layer.provide(Sealing.layerKeys, Keys.layer)))
   )
   const operations = NodeLayers.upgrades(boot).pipe(
     andThen(RolloutController.layer),

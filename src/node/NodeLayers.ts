@@ -31,6 +31,7 @@ import * as Peers from "../peers/Peers.ts"
 import * as PeerServer from "../peers/PeerServer.ts"
 import * as RolloutController from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
+import * as Sealing from "../secrets/Sealing.ts"
 import type * as Member from "../swim/Member.ts"
 import * as LogReplicator from "../telemetry/logs/LogReplicator.ts"
 import * as Logs from "../telemetry/logs/Logs.ts"
@@ -171,7 +172,7 @@ export const election = ({ reign }: Boot) =>
 export const catalog = Layer.provideMerge(
   Catalog.layer,
   Layer.provide(CatalogNode.layer, [
-    Layer.succeed(CatalogNode.Kinds, [RolloutRecord.kind, UpgradeRecord.kind]),
+    Layer.succeed(CatalogNode.Kinds, [RolloutRecord.kind, Sealing.kind, UpgradeRecord.kind]),
     Layer.effect(CatalogNode.Spare, NodeStore.temporary)
   ])
 )
