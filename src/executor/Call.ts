@@ -51,6 +51,10 @@ export class Call {
     stream.onError = (_, message) => this.#abort(message)
   }
 
+  get hasTimedOut(): boolean {
+    return performance.now() >= this.#started + this.head.timeoutMs - timeoutSlackMs
+  }
+
   get origin(): string {
     return this.head.origin ?? unknownOrigin
   }
@@ -103,7 +107,7 @@ export class Call {
     backgroundWork.set(this, this.#started + this.head.timeoutMs)
     this.#abortReason = new DOMException(reason, "AbortError")
     this.body?.fail(this.#abortReason)
-    if (performance.now() >= this.#started + this.head.timeoutMs - timeoutSlackMs) {
+    if (this.hasTimedOut) {
       const text = `the call timed out after ${this.head.timeoutMs} ms: it was still waiting for ${this.awaits}`
       LogCapture.currentCall.run(this, () => console.error(text))
     }
@@ -123,6 +127,12 @@ export const hasBackgroundWork = (): boolean => {
   }
   return false
 }
+
+const warnUnfinished = (timeoutMs: number): void =>
+  console.warn(
+    `a waitUntil task is still running after ${timeoutMs} ms and will be lost if the instance stops; ` +
+      "raise --timeout to give it more time"
+  )
 
 class CallContext implements Context {
   readonly callId: string
@@ -148,12 +158,16 @@ class CallContext implements Context {
 
   /** An own property, so that handlers can destructure or spread the context. */
   readonly waitUntil = (work: Promise<unknown>): void => {
-    const until = performance.now() + this.#call.head.timeoutMs
+    const { timeoutMs } = this.#call.head
     const key = {}
-    backgroundWork.set(key, until)
+    backgroundWork.set(key, performance.now() + timeoutMs)
+    const timer = setTimeout(warnUnfinished, timeoutMs, timeoutMs).unref()
     Promise.resolve(work)
       .catch((error: unknown) => console.error("waitUntil:", error))
-      .finally(() => backgroundWork.delete(key))
+      .finally(() => {
+        clearTimeout(timer)
+        backgroundWork.delete(key)
+      })
   }
 }
 

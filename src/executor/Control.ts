@@ -11,16 +11,43 @@ export const LinesPerSecond = 200
 export const LineBurst = 1000
 /** Error messages are truncated to this many characters. */
 export const MaxMessage = 4096
+/** The maximum number of calls and WebSockets on one instance's connection. */
+export const MaxStreams = 65_536
+/** How long a function may take to exit after SIGTERM, in each runtime. */
+export const WorkerGraceMs = 2000
+export const ProcessGraceMs = 5000
+const MaxChildren = 1000
+
+/** Service managers signal every process in a service. Hosts ignore these signals, because the node stops its hosts
+ * after draining their calls. */
+export const ignoredSignals = ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1"] as const
+
+/** The file descriptor to which a Node.js app's process writes `FromWorker` messages. */
+export const messageDescriptor = 3
+
+/** An app for the supervisor to run. */
+export interface AppSpec {
+  /** The directory with the app's cached files. */
+  readonly source: string
+  /** The variables that Node.js reads at startup. The rest arrive in the `StartHead`. */
+  readonly env: Readonly<Record<string, string>>
+  /** How long the app may take to start listening. */
+  readonly listenMs: number
+  readonly graceMs: number
+}
+
+export interface Spawn {
+  readonly _tag: "Spawn"
+  readonly id: number
+  readonly path: string
+  readonly memoryMb: number
+  readonly nice: number
+  readonly app?: AppSpec | undefined
+}
 
 /** Sent by the node process to a host. */
 export type ToHost =
-  | {
-    readonly _tag: "Spawn"
-    readonly id: number
-    readonly path: string
-    readonly memoryMb: number
-    readonly nice: number
-  }
+  | Spawn
   /** Starts enforcing the memory limit of a worker that has become an instance. */
   | { readonly _tag: "Assign"; readonly id: number; readonly memoryMb: number }
   | { readonly _tag: "Kill"; readonly id: number }
@@ -36,6 +63,8 @@ export interface Line {
 /** Sent by a host to the node process. */
 export type ToAgent =
   | { readonly _tag: "Ready"; readonly id: number }
+  /** An app's process group, which the node kills if the supervisor dies. */
+  | { readonly _tag: "Group"; readonly id: number; readonly pid: number }
   /** The host has run out of threads or file descriptors. */
   | { readonly _tag: "Full"; readonly id: number; readonly message: string }
   | { readonly _tag: "Line"; readonly id: number; readonly line: Line }
@@ -58,8 +87,45 @@ export type FromWorker =
   | { readonly _tag: "Ready" }
   | { readonly _tag: "Line"; readonly line: Line }
   | { readonly _tag: "Retired"; readonly cause: string }
+  /** The function listens for a shutdown event, so it needs a grace period. */
+  | { readonly _tag: "Graceful" }
   /** A child process started or exited. */
   | { readonly _tag: "Child"; readonly pid: number; readonly runs: boolean }
+
+const isLine = (value: unknown): value is Line =>
+  typeof value === "object" && value !== null && "text" in value && typeof value.text === "string"
+  && "level" in value && typeof value.level === "string" && "at" in value && typeof value.at === "number"
+  && "dropped" in value && typeof value.dropped === "number"
+  && (!("callId" in value) || value.callId === undefined || typeof value.callId === "string")
+
+/** Validates a worker's message and drops unknown fields. */
+export const parse = (message: unknown): FromWorker | undefined => {
+  if (typeof message !== "object" || message === null) return undefined
+  const { _tag, cause, line, pid, runs }: Readonly<Record<string, unknown>> = { ...message }
+  if (_tag === "Ready" || _tag === "Graceful") return { _tag }
+  if (_tag === "Retired" && typeof cause === "string") return { _tag, cause: cause.slice(0, MaxMessage) }
+  if (_tag === "Child" && typeof pid === "number" && Number.isInteger(pid) && pid > 1) {
+    return { _tag, pid, runs: runs === true }
+  }
+  if (_tag !== "Line" || !isLine(line)) return undefined
+  const { at, callId, dropped, level, text } = line
+  return { _tag, line: { at, callId, dropped, level, text } }
+}
+
+/** Updates the set of a function's running child processes. */
+export const trackChild = (children: Set<number>, child: { readonly pid: number; readonly runs: boolean }): void => {
+  if (!child.runs) children.delete(child.pid)
+  else if (children.size < MaxChildren) children.add(child.pid)
+}
+
+/** The argument of `ProcessMain`. */
+export interface ProcessData extends Pick<AppSpec, "listenMs"> {
+  /** The Unix socket to listen on. */
+  readonly path: string
+  /** The instance's private copy of the app. */
+  readonly root: string
+  readonly port: number
+}
 
 export interface WorkerData {
   /** The Unix socket to listen on. */

@@ -1,4 +1,5 @@
-/** Controls one executor host process and its worker threads from the node process.
+/** Controls one executor host process from the node process. The host's workers are threads in the worker runtime
+ * (`HostMain`) and processes in the process runtime (`SupervisorMain`).
  *
  * The host inherits no environment variables. It leads its own process group, so Ctrl-C does not reach it and
  * killing it also kills its children. Invariants: F2. */
@@ -9,11 +10,13 @@ import process from "node:process"
 import { fileURLToPath } from "node:url"
 import type * as Executor from "../functions/protocol/Executor.ts"
 import * as Mux from "../functions/protocol/Mux.ts"
-import type * as Control from "./Control.ts"
+import * as Control from "./Control.ts"
+import * as ProcessGroup from "./process/ProcessGroup.ts"
 import type { SocketDirectory } from "./SocketDirectory.ts"
 import { WriteBuffer } from "./WriteBuffer.ts"
 
 export interface Options {
+  readonly runtime: keyof typeof runtimes
   /** The socket directory. The node process removes it on shutdown, and the host removes it if the node dies. */
   readonly folder: SocketDirectory
   readonly env: Readonly<Record<string, string>>
@@ -22,9 +25,21 @@ export interface Options {
   readonly onExit: (reason: Executor.ExitReason) => void
 }
 
-const BootTimeoutMs = 15_000
-/** If a thread takes longer than this to terminate, its whole host is killed. */
-const KillTimeoutMs = 3000
+/** If a worker takes longer than `killTimeoutMs` to terminate, its whole host is killed. Booting a process includes
+ * copying its files. */
+const runtimes = {
+  worker: {
+    main: new URL("./HostMain.ts", import.meta.url),
+    bootTimeoutMs: 15_000,
+    killTimeoutMs: Control.WorkerGraceMs + 2000
+  },
+  process: {
+    main: new URL("./SupervisorMain.ts", import.meta.url),
+    bootTimeoutMs: 60_000,
+    killTimeoutMs: Control.ProcessGraceMs + 10_000
+  }
+}
+
 /** How often to check whether a retired thread has finished its calls. */
 const DrainPollMs = 20
 /** How long to wait for the host to report why a connection closed. */
@@ -66,7 +81,7 @@ export class ExecutorWorker {
     const outgoing = new WriteBuffer(socket, () => this.mux)
     this.mux = new Mux.Mux({
       role: "client",
-      maxStreams: 4096,
+      maxStreams: Control.MaxStreams,
       write: outgoing.write,
       onPending: outgoing.onPending,
       onLoad: (payload) => this.onLoad?.(payload),
@@ -88,7 +103,7 @@ export class ExecutorWorker {
     clearTimeout(this.#timer)
     this.host.killWorker(this.id)
     this.mux.closeAll(this.reason.kind, this.reason.message)
-    this.#timer = setTimeout(() => this.host.killFor(this), KillTimeoutMs)
+    this.#timer = setTimeout(() => this.host.killFor(this), runtimes[this.host.runtime].killTimeoutMs)
   }
 
   /** Terminates the thread once its calls have finished or timed out. */
@@ -128,6 +143,8 @@ export class ExecutorHost {
   readonly #options: Options
   readonly #child: ChildProcess
   readonly #workers = new Map<number, ExecutorWorker>()
+  /** The process group of each app, by worker ID. */
+  readonly #groups = new Map<number, number>()
   readonly #booting = new Map<number, Booting>()
   readonly exited: Promise<Executor.ExitReason>
   #lastId = 0
@@ -140,7 +157,7 @@ export class ExecutorHost {
     this.#options = options
     const { promise, resolve } = Promise.withResolvers<Executor.ExitReason>()
     this.exited = promise
-    this.#child = spawn(process.execPath, [fileURLToPath(new URL("./HostMain.ts", import.meta.url))], {
+    this.#child = spawn(process.execPath, [fileURLToPath(runtimes[options.runtime].main)], {
       stdio: ["ignore", "ignore", "ignore", "ipc"],
       env: { ...options.env },
       detached: true
@@ -154,6 +171,10 @@ export class ExecutorHost {
       "exit",
       (code, signal) => this.#ended({ message: `the function process exited with ${signal ?? code}` }, resolve)
     )
+  }
+
+  get runtime(): Options["runtime"] {
+    return this.#options.runtime
   }
 
   get pid(): number | undefined {
@@ -177,8 +198,8 @@ export class ExecutorHost {
     return this.#workers.values()
   }
 
-  /** Boots a worker thread. Rejects with an `Executor.ExitReason`. */
-  spawnWorker(memoryMb: number, nice = 0): Promise<ExecutorWorker> {
+  /** Boots a worker. Rejects with an `Executor.ExitReason`. */
+  spawnWorker(memoryMb: number, nice = 0, app?: Control.AppSpec): Promise<ExecutorWorker> {
     if (this.#reason !== undefined) return Promise.reject(this.#reason)
     const id = ++this.#lastId
     const { promise, reject, resolve } = Promise.withResolvers<ExecutorWorker>()
@@ -190,11 +211,11 @@ export class ExecutorHost {
       return promise
     }
     const timer = setTimeout(
-      () => this.#failBoot(id, { kind: "crashed", message: "timed out waiting for the worker thread to start" }),
-      BootTimeoutMs
+      () => this.#failBoot(id, { kind: "crashed", message: "timed out waiting for the instance to boot" }),
+      runtimes[this.runtime].bootTimeoutMs
     )
     this.#booting.set(id, { path, timer, resolve, reject, socket: undefined })
-    this.#send({ _tag: "Spawn", id, path, memoryMb, nice })
+    this.#send({ _tag: "Spawn", id, path, memoryMb, nice, app })
     return promise
   }
 
@@ -218,6 +239,21 @@ export class ExecutorHost {
     }
   }
 
+  /** Stops the workers, giving them their grace period, and then the host. */
+  async close(reason: Executor.ExitReason): Promise<void> {
+    this.#reason ??= reason
+    for (const id of this.#booting.keys()) this.#failBoot(id, reason)
+    const workers = [...this.#workers.values()]
+    for (const worker of workers) worker.kill(reason)
+    const timer = setTimeout(() => this.kill(reason), runtimes[this.runtime].killTimeoutMs)
+    await Promise.all(workers.map(({ exited }) => exited))
+    // The supervisor removes its working directories when it is disconnected.
+    if (this.runtime === "process" && this.#child.connected) this.#child.disconnect()
+    else this.kill(reason)
+    await this.exited
+    clearTimeout(timer)
+  }
+
   /** Kills the whole process because `worker` could not be terminated. */
   killFor(worker: ExecutorWorker): void {
     this.#culprit ??= worker
@@ -237,6 +273,8 @@ export class ExecutorHost {
     switch (message._tag) {
       case "Ready":
         return this.#connect(message.id)
+      case "Group":
+        return void this.#groups.set(message.id, message.pid)
       case "Full":
         this.#full = true
         return this.#failBoot(message.id, { kind: "crashed", message: message.message })
@@ -248,6 +286,7 @@ export class ExecutorHost {
         return this.#workers.get(message.id)?.retire({ kind: "crashed", message: message.cause })
       case "Exit": {
         const reason: Executor.ExitReason = { kind: message.kind, message: message.message }
+        this.#groups.delete(message.id)
         this.#failBoot(message.id, reason)
         const worker = this.#workers.get(message.id)
         this.#workers.delete(message.id)
@@ -286,6 +325,7 @@ export class ExecutorHost {
     this.#gone = true
     const reason: Executor.ExitReason = this.#reason ?? { kind: "host-crash", ...end }
     this.#reason = reason
+    for (const leader of this.#groups.values()) ProcessGroup.signal(leader, "SIGKILL")
     for (const id of this.#booting.keys()) this.#failBoot(id, reason)
     const workers = [...this.#workers.values()]
     this.#workers.clear()

@@ -1,11 +1,14 @@
-/** Starts and stops function instances, which run as worker threads in executor host processes.
+/** Starts and stops function instances, which run as worker threads in executor hosts or as processes under the
+ * supervisor. Both runtimes share the node's limits on instances and concurrent starts.
  *
  * Spare workers boot in advance, so starting an instance only requires importing its bundle. A version suspected of
  * crashing its host gets a dedicated host. Invariants: F1, F2, M5 (the numbers of instances, pending starts,
  * spares, hosts and suspected versions are bounded). */
 import * as Path from "node:path"
+import process from "node:process"
+import * as Launch from "../functions/Launch.ts"
 import * as Executor from "../functions/protocol/Executor.ts"
-import type * as Control from "./Control.ts"
+import * as Control from "./Control.ts"
 import * as ExecutorHost from "./ExecutorHost.ts"
 import { ExecutorInstance } from "./ExecutorInstance.ts"
 import * as HostEnvironment from "./HostEnvironment.ts"
@@ -26,6 +29,10 @@ export interface Options {
   readonly concurrentStarts?: number
   /** The time limit for loading a bundle. Default: 10,000. */
   readonly initTimeoutMs?: number
+  /** How long an app in the process runtime may take to start listening. Default: 14,000. */
+  readonly listenMs?: number
+  /** How long an app in the process runtime may take to exit after SIGTERM. Default and maximum: 5,000. */
+  readonly graceMs?: number
   /** The nice value of function threads, from 0 to 19. Default: 10. */
   readonly nice?: number
   /** The parent of the socket directory, which must have a short path. Default: the system's temporary directory. */
@@ -54,6 +61,8 @@ interface Settings {
   readonly maxInstances: number
   readonly concurrentStarts: number
   readonly initTimeoutMs: number
+  readonly listenMs: number
+  readonly graceMs: number
   readonly nice: number
   readonly onLog: (log: Executor.Log) => void
 }
@@ -75,6 +84,7 @@ export class ExecutorPool implements Executor.Executor {
   /** Hosts for functions that set process-level variables, keyed by those variables. */
   readonly #hostsByEnv = new Map<string, ExecutorHost.ExecutorHost>()
   #shared: ExecutorHost.ExecutorHost | undefined
+  #supervisor: ExecutorHost.ExecutorHost | undefined
   #spares: Array<ExecutorHost.ExecutorWorker> = []
   #booting = 0
   #running = 0
@@ -95,6 +105,8 @@ export class ExecutorPool implements Executor.Executor {
       maxInstances: options.maxInstances ?? 64,
       concurrentStarts: options.concurrentStarts ?? 4,
       initTimeoutMs: options.initTimeoutMs ?? 10_000,
+      listenMs: options.listenMs ?? 14_000,
+      graceMs: options.graceMs ?? Control.ProcessGraceMs,
       nice: options.nice ?? 10,
       onLog: options.onLog ?? (() => {})
     }
@@ -138,7 +150,7 @@ export class ExecutorPool implements Executor.Executor {
   async start(spec: Executor.StartSpec): Promise<Executor.Instance> {
     const began = performance.now()
     await this.#admit()
-    this.#noteStart()
+    if (!isApp(spec)) this.#noteStart()
     let isCounted = true
     const releaseSlot = (): void => {
       if (!isCounted) return
@@ -163,9 +175,7 @@ export class ExecutorPool implements Executor.Executor {
     for (const next of this.#waiting.splice(0)) next()
     for (const next of this.#readyWaiters.splice(0)) next()
     for (const { reject } of this.#workerWaiters.splice(0)) reject({ kind: "stopped", message: "the executor closed" })
-    const hosts = [...this.#hosts]
-    for (const host of hosts) host.kill({ kind: "stopped", message: "the executor closed" })
-    await Promise.all(hosts.map(({ exited }) => exited))
+    await Promise.all([...this.#hosts].map((host) => host.close({ kind: "stopped", message: "the executor closed" })))
     this.#folder.remove()
   }
 
@@ -214,10 +224,13 @@ export class ExecutorPool implements Executor.Executor {
     spec.signal?.addEventListener("abort", cancel)
     if (spec.signal?.aborted === true) cancel()
     try {
-      await instance.init({ began, nice: this.#settings.nice, timeoutMs: this.#settings.initTimeoutMs })
+      const { initTimeoutMs, listenMs, nice } = this.#settings
+      // An app reports its own timeout with a more helpful message, unless its event loop is blocked.
+      const timeoutMs = Math.max(initTimeoutMs, isApp(spec) ? listenMs + 1000 : 0)
+      await instance.init({ began, nice, timeoutMs })
     } catch (error) {
       await instance.stop("the instance failed to start")
-      throw await addSyntaxLocation(error, spec)
+      throw isApp(spec) ? error : await addSyntaxLocation(error, spec)
     } finally {
       spec.signal?.removeEventListener("abort", cancel)
     }
@@ -231,6 +244,7 @@ export class ExecutorPool implements Executor.Executor {
     const { memoryMb } = spec.limits
     const env = HostEnvironment.resolve(spec.env, (text) => warnings.add(text))
     try {
+      if (isApp(spec)) return { worker: await this.#spawnApp(spec, env), start: "cold" }
       if (this.#isSuspect(spec.version)) {
         return { worker: await spawnDedicated(this.#host(env), memoryMb), start: "cold" }
       }
@@ -253,9 +267,19 @@ export class ExecutorPool implements Executor.Executor {
         warnings.add(`NODE_OPTIONS is ignored: ${cause}`)
         return this.#worker({ ...spec, env: { ...spec.env, NODE_OPTIONS: "" } }, warnings)
       }
-      const kind = reason.lacksRoom === true ? "capacity" : "host-crash"
+      const kind = reason.lacksRoom === true ? "capacity" : isApp(spec) ? reason.kind : "host-crash"
       throw startError(this.#closed ? "closed" : kind, cause ?? reason.message)
     }
+  }
+
+  #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorHost.ExecutorWorker> {
+    if (this.#closed) throw startError("closed", "the function executor has shut down")
+    if (this.#supervisor?.alive !== true) {
+      this.#supervisor = this.#host({ PATH: process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin" }, "process")
+    }
+    const { graceMs, listenMs, nice } = this.#settings
+    const app = { source: Path.dirname(spec.bundlePath), env, listenMs, graceMs }
+    return this.#supervisor.spawnWorker(spec.limits.memoryMb, nice, app)
   }
 
   #hostWith(env: Readonly<Record<string, string>>): ExecutorHost.ExecutorHost {
@@ -291,8 +315,12 @@ export class ExecutorPool implements Executor.Executor {
     }
   }
 
-  #host(env?: Readonly<Record<string, string>>): ExecutorHost.ExecutorHost {
+  #host(
+    env?: Readonly<Record<string, string>>,
+    runtime: ExecutorHost.Options["runtime"] = "worker"
+  ): ExecutorHost.ExecutorHost {
     const host: ExecutorHost.ExecutorHost = new ExecutorHost.ExecutorHost({
+      runtime,
       folder: this.#folder,
       env: env ?? {},
       onLine: (worker, line) => this.#log(worker, line),
@@ -392,6 +420,8 @@ export class ExecutorPool implements Executor.Executor {
     this.#settings.onLog(log)
   }
 }
+
+const isApp = ({ bundlePath }: Executor.StartSpec): boolean => Launch.isLaunchFile(bundlePath)
 
 const startError = (reason: Executor.StartReason, message: string): Executor.StartError =>
   new Executor.StartError({ reason, message })

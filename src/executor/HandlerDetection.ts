@@ -41,23 +41,83 @@ const isListener = (exported: Method, { bundlePath }: Control.StartHead): boolea
     HandlerSignature.isListener(Function.prototype.toString.call(exported), () => readFileSync(bundlePath, "latin1"))
 }
 
+/** Lists a module's named exports. Node.js adds `module.exports` when it imports CommonJS. */
+const namesOf = (module: unknown): ReadonlyArray<string> =>
+  isObject(module) ? Object.keys(module).filter((name) => name !== "default" && name !== "module.exports") : []
+
+/** Returns the module's handler, or undefined if it has neither exported one nor called `listen` yet. */
+export const detect = async (module: unknown, about: Control.StartHead): Promise<Handler.Handler | undefined> => {
+  const { exported } = await defaultOf(module)
+  const handler = await detectLambdaBySignature(exported, about) ?? detectFetch(exported, about) ??
+    detectEffectRouter(module) ?? await detectLambda(module, exported, about)
+  if (handler === undefined) {
+    return await detectServer(module, exported, about) ?? detectNamed(exported ?? module, about)
+  }
+  ListenInterceptor.release()
+  return handler
+}
+
 /** Rejects with `NoHandler`, or with any error that the app throws while initializing. */
 export const find = async (module: unknown, about: Control.StartHead): Promise<Handler.Handler> => {
-  const { exported } = await defaultOf(module)
-  const handler = detectFetch(exported, about) ?? detectEffectRouter(module) ??
-    await detectLambda(module, exported, about)
-  if (handler !== undefined) {
-    ListenInterceptor.release()
-    return handler
-  }
-  const isSilent = exported === undefined && isObject(module) && Object.keys(module).every((name) => name === "default")
-  const app = isObject(exported)
-    ? exported
-    : detectMiddleware(module, about) ?? await ListenInterceptor.first(isSilent ? listenMs : 0)
-  const listener = app === undefined ? undefined : await (await import("./adapters/Listener.ts")).find(app)
-  if (listener === undefined) throw new NoHandler(`it has no handler: ${describeExports(module, exported)}. ${remedy}`)
-  return listener
+  const handler = await detect(module, about)
+  if (handler !== undefined) return handler
+  const isSilent = (await defaultOf(module)).exported === undefined && namesOf(module).length === 0
+  await ListenInterceptor.wait(isSilent ? listenMs : 0)
+  const late = await detect(undefined, about)
+  if (late === undefined) throw new NoHandler(await explain(module))
+  return late
 }
+
+/** Describes what a module exports instead of a handler, and how to fix that. */
+export const explain = async (module: unknown): Promise<string> =>
+  `it has no handler: ${describeExports(module, (await defaultOf(module)).exported)}. ${remedy}`
+
+const detectServer = async (
+  module: unknown,
+  exported: unknown,
+  about: Control.StartHead
+): Promise<Handler.Handler | undefined> => {
+  const app = isObject(exported) ? exported : detectMiddleware(module, about)
+  const server = ListenInterceptor.first()
+  if (app === undefined && server === undefined) return undefined
+  const Listener = await import("./adapters/Listener.ts")
+  // Prefer the server that wraps an exported app, because WebSocket libraries attach to the server.
+  if (server?.listeners("request").some((listener) => listener === app) === true) return Listener.find(server)
+  return await Listener.find(app) ?? Listener.find(server)
+}
+
+const methods = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]
+
+/** Matches one export per HTTP method, or a Lambda handler that is the only exported function. */
+const detectNamed = async (exports: unknown, about: Control.StartHead): Promise<Handler.Handler | undefined> => {
+  const routeOf = (method: string): unknown =>
+    fieldOf(exports, method) ?? (method === "HEAD" ? routeOf("GET") : undefined)
+  const allowed = methods.filter((method) => isFunction(routeOf(method)))
+  if (allowed.length === 0) {
+    const functions = namesOf(exports).map((name) => fieldOf(exports, name)).filter(isFunction)
+    return functions.length === 1
+      ? detectLambdaBySignature(functions[0], about, HandlerSignature.takesEvent)
+      : undefined
+  }
+  return Handler.fetchStyle((request, context) => {
+    const route = allowed.includes(request.method) ? routeOf(request.method) : undefined
+    if (isFunction(route)) return route(request, about.env, context)
+    return new Response(null, {
+      status: request.method === "OPTIONS" ? 204 : 405,
+      headers: { allow: allowed.join(", ") }
+    })
+  })
+}
+
+/** Matches a Lambda handler that is not named `handler`. */
+const detectLambdaBySignature = async (
+  handler: unknown,
+  about: Control.StartHead,
+  matches = HandlerSignature.isLambda
+): Promise<Handler.Handler | undefined> =>
+  isFunction(handler) && matches(Function.prototype.toString.call(handler))
+    ? (await import("./adapters/Lambda.ts")).make(handler, about)
+    : undefined
 
 const detectFetch = (exported: unknown, about: Control.StartHead): Handler.Handler | undefined => {
   const { env } = about
@@ -103,7 +163,7 @@ const describeExports = (module: unknown, exported: unknown): string => {
     const kind = exported === null ? "null" : Array.isArray(exported) ? "an array" : type
     return `its default export is ${kind}${names.length === 0 ? "" : ` with ${names.join(", ")}`}`
   }
-  const names = isObject(module) ? Object.keys(module).filter((name) => name !== "default").slice(0, 5) : []
+  const names = namesOf(module).slice(0, 5)
   return names.length === 0 ? "it exports nothing" : `it exports ${names.join(", ")}, but has no default export`
 }
 

@@ -34,3 +34,13 @@ export const isListener = (source: string, moduleSource: () => string): boolean 
   const module = moduleSource()
   return endsStream.test(module) || !createsResponse.test(module)
 }
+
+const eventParameter = /^(?:async\b)?\s*(?:[\w$\s]*\(\s*)?_?(?:event|evt)\b/
+const lambdaResult = /(?:\breturn|=>)\s*\(?\{\s*statusCode\b|\b(?:callback|cb)\(null\b/
+
+export const takesEvent = (source: string): boolean => eventParameter.test(source)
+
+/** Returns whether a default export is a Lambda handler. A fetch handler may also name its request `event`, so the
+ * function must visibly produce a Lambda result. */
+export const isLambda = (source: string): boolean =>
+  takesEvent(source) && lambdaResult.test(source) && !createsResponse.test(source)

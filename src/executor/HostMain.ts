@@ -9,7 +9,7 @@ import process from "node:process"
 import { Worker } from "node:worker_threads"
 import * as IdleHeap from "../os/IdleHeap.ts"
 import * as OpenFiles from "../os/OpenFiles.ts"
-import type * as Control from "./Control.ts"
+import * as Control from "./Control.ts"
 import * as MemoryWatch from "./MemoryWatch.ts"
 import * as WorkerSource from "./WorkerSource.ts"
 
@@ -19,8 +19,6 @@ const IdleWatchMs = 300
 /** Delays teardown after the node dies, so that it does not compete with a failover on the same machine. */
 const OrphanMs = 500
 const MiB = 1024 * 1024
-const MaxMessage = 4096
-const MaxChildren = 1000
 const ThreadFiles = 8
 
 interface Entry {
@@ -31,6 +29,7 @@ interface Entry {
   readonly children: Set<number>
   end: { readonly kind: "crashed" | "out-of-memory" | "full"; readonly message: string } | undefined
   isReady: boolean
+  isGraceful: boolean
 }
 
 const code = WorkerSource.load(new URL("./WorkerMain.ts", import.meta.url))
@@ -56,7 +55,7 @@ const killGroup = (): never => {
 
 const describe = (error: unknown): string => {
   const text = error instanceof Error ? error.stack ?? error.message : String(error)
-  return text.slice(0, MaxMessage)
+  return text.slice(0, Control.MaxMessage)
 }
 
 const openFiles = OpenFiles.limit()
@@ -70,7 +69,7 @@ const isFull = (): boolean => {
   return workers.size > 0 && openFiles - open - (booting + 1) * ThreadFiles < Math.max(8, Math.min(256, openFiles / 8))
 }
 
-const spawn = ({ id, memoryMb, nice, path }: Extract<Control.ToHost, { readonly _tag: "Spawn" }>): void => {
+const spawn = ({ id, memoryMb, nice, path }: Control.Spawn): void => {
   folder = Path.dirname(path)
   if (isFull()) return send({ _tag: "Full", id, message: `the process is near its limit on open files (${openFiles})` })
   const data: Control.WorkerData = { path, nice, sources: code.sources }
@@ -88,7 +87,8 @@ const spawn = ({ id, memoryMb, nice, path }: Extract<Control.ToHost, { readonly 
     memory: undefined,
     children: new Set(),
     end: undefined,
-    isReady: false
+    isReady: false,
+    isGraceful: false
   }
   workers.set(id, entry)
   worker.on("message", (message: unknown) => fromWorker(id, message))
@@ -134,33 +134,19 @@ const endProcess = (pid: number): void => {
   }
 }
 
-const noteChild = (id: number, pid: unknown, runs: unknown): void => {
-  const children = workers.get(id)?.children
-  if (children === undefined || typeof pid !== "number" || !Number.isInteger(pid) || pid <= 1) return
-  if (runs !== true) children.delete(pid)
-  else if (children.size < MaxChildren) children.add(pid)
+const fromWorker = (id: number, value: unknown): void => {
+  const [entry, message] = [workers.get(id), Control.parse(value)]
+  if (entry === undefined || message === undefined) return
+  if (message._tag === "Ready") entry.isReady = true
+  if (message._tag === "Graceful") entry.isGraceful = true
+  else if (message._tag === "Child") Control.trackChild(entry.children, message)
+  else send({ ...message, id })
 }
 
-const isLine = (value: unknown): value is Control.Line =>
-  typeof value === "object" && value !== null && "text" in value && typeof value.text === "string"
-  && "level" in value && typeof value.level === "string" && "at" in value && typeof value.at === "number"
-  && "dropped" in value && typeof value.dropped === "number"
-  && (!("callId" in value) || value.callId === undefined || typeof value.callId === "string")
-
-const fromWorker = (id: number, message: unknown): void => {
-  if (typeof message !== "object" || message === null || !("_tag" in message)) return
-  if (message._tag === "Ready") {
-    const entry = workers.get(id)
-    if (entry !== undefined) entry.isReady = true
-    send({ _tag: "Ready", id })
-  } else if (message._tag === "Line" && "line" in message && isLine(message.line)) {
-    const { at, callId, dropped, level, text } = message.line
-    send({ _tag: "Line", id, line: { at, callId, dropped, level, text } })
-  } else if (message._tag === "Child" && "pid" in message && "runs" in message) {
-    noteChild(id, message.pid, message.runs)
-  } else if (message._tag === "Retired" && "cause" in message && typeof message.cause === "string") {
-    send({ _tag: "Retired", id, cause: message.cause.slice(0, MaxMessage) })
-  }
+const stop = ({ isGraceful, worker }: Entry): void => {
+  if (!isGraceful) return void worker.terminate()
+  worker.postMessage("SIGTERM")
+  setTimeout(() => void worker.terminate(), Control.WorkerGraceMs)
 }
 
 let isWatching = false
@@ -199,16 +185,15 @@ const receive = (message: Control.ToHost): void => {
       isWatching = true
       return undefined
     }
-    case "Kill":
-      void workers.get(message.id)?.worker.terminate()
-      return undefined
+    case "Kill": {
+      const entry = workers.get(message.id)
+      return entry === undefined ? undefined : stop(entry)
+    }
   }
 }
 
 process.on("disconnect", () => setTimeout(killGroup, OrphanMs))
-// Service managers signal every process in a service. Ignore these signals, because the node kills this host after
-// draining its calls.
-for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1"] as const) process.on(signal, () => {})
+for (const signal of Control.ignoredSignals) process.on(signal, () => {})
 process.on("message", receive)
 process.title = "shoal executor host"
 IdleHeap.shrink()

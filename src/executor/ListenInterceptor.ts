@@ -1,7 +1,7 @@
 /** Intercepts calls such as `app.listen(3000)`, so that many instances of an app can run on one machine.
  *
  * The server appears to listen, and `HandlerDetection` can use it as the handler. Port 0 and non-HTTP servers are
- * not intercepted. */
+ * not intercepted. In the process runtime, a server on the instance's own port really listens, but only on loopback. */
 import * as Net from "node:net"
 
 type Values = ReadonlyArray<unknown>
@@ -15,6 +15,11 @@ interface PendingServer {
 const pending: Array<PendingServer> = []
 let isIntercepting = false
 let onListen: (() => void) | undefined
+/** The instance's own port, and the HTTP server that listens on it. */
+let assigned: { readonly port: number; readonly onListening: () => void; server?: Net.Server } | undefined
+
+/** Only HTTP and HTTPS servers have this property. */
+const isHttp = (server: Net.Server): boolean => "requestTimeout" in server
 
 /** Returns the port passed to `listen`, or 0 if there is none. */
 const portOf = ([first]: Values): number => {
@@ -23,10 +28,19 @@ const portOf = ([first]: Values): number => {
   return typeof number === "number" && Number.isInteger(number) ? number : 0
 }
 
+const restore = (server: Net.Server): void => {
+  for (const name of ["address", "listening", "close"]) Reflect.deleteProperty(server, name)
+}
+
 const simulateListen = (server: Net.Server, port: number, values: Values): void => {
   const host = values.find((value) => typeof value === "string" && Number.isNaN(Number(value)))
   const address = { address: typeof host === "string" ? host : "::", family: "IPv6", port }
-  const own = { address: () => address, listening: true }
+  const close = (done?: unknown): Net.Server => {
+    if (typeof done === "function") server.once("close", () => done())
+    restore(server)
+    return server.close()
+  }
+  const own = { address: () => address, listening: true, close }
   for (const [name, value] of Object.entries(own)) {
     Object.defineProperty(server, name, { value, configurable: true, writable: true })
   }
@@ -41,11 +55,13 @@ export const install = (): void => {
   const listen: (this: Net.Server, ...values: Values) => Net.Server = Reflect.get(prototype, "listen")
   const listenOrKeep = function(this: Net.Server, ...values: Values): Net.Server {
     const port = portOf(values)
-    // Only HTTP and HTTPS servers have this property.
-    if (!isIntercepting || port === 0 || !("requestTimeout" in this)) return listen.apply(this, [...values])
+    if (port === assigned?.port) {
+      if (isHttp(this)) assigned.server ??= this.once("listening", assigned.onListening)
+      return listen.call(this, port, "127.0.0.1", values.find((value) => typeof value === "function"))
+    }
+    if (!isIntercepting || port === 0 || !isHttp(this)) return listen.apply(this, [...values])
     const open = (): void => {
-      Reflect.deleteProperty(this, "address")
-      Reflect.deleteProperty(this, "listening")
+      restore(this)
       this.on("error", (error) => console.error(`the function could not listen on port ${port}: ${error.message}`))
       listen.apply(this, [...values].filter((value) => typeof value !== "function"))
     }
@@ -59,15 +75,27 @@ export const install = (): void => {
 
 /** Waits for the function to call `listen` on a server. This can take a while, because many apps connect to a
  * database first. */
-export const first = async (timeoutMs: number): Promise<Net.Server | undefined> => {
-  if (pending.length === 0) {
-    await new Promise<void>((resolve) => {
-      onListen = resolve
-      setTimeout(resolve, timeoutMs)
-    })
-  }
-  return pending[0]?.server
-}
+export const wait = (timeoutMs: number): Promise<undefined> =>
+  new Promise((resolve) => {
+    if (first() !== undefined) return resolve(undefined)
+    onListen = () => resolve(undefined)
+    setTimeout(onListen, timeoutMs).unref()
+  })
+
+/** Returns the server on the instance's own port, or else the first one that called `listen`. */
+export const first = (): Net.Server | undefined => assigned?.server ?? pending[0]?.server
+
+/** Sets the instance's own port. Resolves once an HTTP server listens on it. */
+export const assign = (port: number): Promise<void> =>
+  new Promise((resolve) => {
+    const onListening = (): void => {
+      resolve()
+      onListen?.()
+    }
+    assigned = { port, onListening }
+  })
+
+export const hasAssigned = (): boolean => assigned?.server !== undefined
 
 /** Stops intercepting `listen` and performs the deferred calls. Used when the function's handler turns out not to be
  * a server. */

@@ -25,17 +25,24 @@ export const decode = (bytes: Uint8Array): Report => ({
 export class LoadMeter {
   readonly #bytes = new Uint8Array(12)
   #at = performance.now()
-  #active = performance.eventLoopUtilization().active
+  readonly #activeMs: () => number
+  #active: number
   #started = 0
   #busyMs = 0
   #calls = 0
+
+  /** `activeMs` returns the instance's total busy time. */
+  constructor(activeMs = (): number => performance.eventLoopUtilization().active) {
+    this.#activeMs = activeMs
+    this.#active = activeMs()
+  }
 
   /** Excludes background work done while the worker was idle from the cost of the next call. Use it when a call
    * reaches an idle worker. */
   resume(): void {
     const pauseMs = performance.now() - this.#at
     if (pauseMs < 10 * SampleMs) return
-    const { active } = performance.eventLoopUtilization()
+    const active = this.#activeMs()
     if (active - this.#active < pauseMs / 2) this.#active = active
   }
 
@@ -49,7 +56,7 @@ export class LoadMeter {
   }
 
   #sample(started: number, now: number): void {
-    const { active } = performance.eventLoopUtilization()
+    const active = this.#activeMs()
     const busyMs = Math.max(0, active - this.#active)
     // The first call includes lazy initialization, so its duration is not representative.
     if (started > 1) {

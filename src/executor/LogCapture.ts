@@ -42,7 +42,7 @@ const maxIndent = 64
 const flushDelayMs = 1000
 
 /** Rate-limits log lines with a token bucket. */
-class Writer {
+export class Writer {
   readonly #sink: Sink
   #tokens = Control.LineBurst
   #filled = performance.now()
@@ -187,12 +187,13 @@ const replaceStreams = (): void => {
   }
 }
 
-/** Redirects this thread's output to `sink`. */
-export const install = (sink: Sink): void => {
+/** Redirects this thread's output to `sink`. Set `hasPipes` if another process already captures direct writes to the
+ * file descriptors. */
+export const install = (sink: Sink, { hasPipes = false } = {}): void => {
   writer = new Writer(sink)
   replaceConsole()
   replaceStreams()
-  StdioCapture.install(writer.text)
+  if (!hasPipes) StdioCapture.install(writer.text)
   process.on("exit", () => {
     writer.end()
     writer.reportDropped()

@@ -10,7 +10,12 @@ export const launcher = "src/cli/shoal.js"
 export const command = "src/cli/main.ts"
 
 /** Process and worker entry points, bundled with their dependencies. */
-export const executor = ["src/executor/HostMain.ts", "src/executor/WorkerMain.ts"]
+export const executor = [
+  "src/executor/HostMain.ts",
+  "src/executor/WorkerMain.ts",
+  "src/executor/SupervisorMain.ts",
+  "src/executor/ProcessMain.ts"
+]
 export const gateway = ["src/gateway/GatewayMain.ts"]
 export const handlers = ["src/hooks/StarterMain.ts"]
 

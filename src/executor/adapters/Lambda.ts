@@ -115,6 +115,16 @@ const contextOf = (call: Call, about: Control.StartHead, answer: Callback): Fiel
 
 type Callback = (error?: unknown, result?: unknown) => void
 
+/** A handler that takes a callback often returns something incidental, such as a timer. Its return value counts only
+ * if it is clearly a response, or if the handler never uses the callback. */
+const isResult = (handler: Method, returned: unknown): boolean => {
+  if (returned === undefined) return handler.length < 2
+  if (handler.length < 3 || (isObject(returned) && "statusCode" in returned)) return true
+  const source = Function.prototype.toString.call(handler)
+  const callback = /^[^()]*,\s*([\w$]+)\s*\)/.exec(source.slice(source.indexOf("(") + 1))?.[1]
+  return source.split(/[^\w$]+/).filter((word) => word === callback).length === 1
+}
+
 /** Settles with the handler's return value or callback result, whichever comes first. */
 const resultOf = (
   handler: Method,
@@ -137,7 +147,7 @@ const resultOf = (
       (result) => result === undefined && answered ? undefined : answer(null, result),
       answer
     )
-  } else if (returned !== undefined || handler.length < 2) answer(null, returned)
+  } else if (isResult(handler, returned)) answer(null, returned)
   return promise
 }
 
@@ -158,8 +168,10 @@ const responseOf = (result: unknown): Response => {
   const all = new Headers()
   for (const [name, value] of entriesOf(headers)) all.set(name, String(value))
   for (const [name, values] of entriesOf(multiValueHeaders)) {
-    all.delete(name)
-    for (const value of Array.isArray(values) ? values : [values]) all.append(name, String(value))
+    const list = (Array.isArray(values) ? values : [values]).map(String)
+    // API Gateway merges both fields, and sends a value that appears in both only once.
+    if (list.some((value) => value === all.get(name))) all.delete(name)
+    for (const value of list) all.append(name, value)
   }
   for (const cookie of Array.isArray(cookies) ? cookies : []) all.append("set-cookie", String(cookie))
   const text = typeof body === "string" || body === undefined || body === null ? body ?? "" : JSON.stringify(body)

@@ -1,0 +1,116 @@
+/** The instance's end of its connection to the gateway, shared by both runtimes.
+ *
+ * The first stream loads the function, and later streams carry calls. Invariants: F1. */
+import * as Net from "node:net"
+import * as Frame from "../functions/protocol/Frame.ts"
+import * as Mux from "../functions/protocol/Mux.ts"
+import * as CallBatcher from "./CallBatcher.ts"
+import * as CallText from "./CallText.ts"
+import * as Control from "./Control.ts"
+import * as Handler from "./Handler.ts"
+import * as HandlerDetection from "./HandlerDetection.ts"
+import { LoadMeter } from "./LoadMeter.ts"
+import * as StackTraces from "./StackTraces.ts"
+import { WriteBuffer } from "./WriteBuffer.ts"
+
+export interface Options {
+  readonly load: (head: Control.StartHead) => Promise<Handler.Handler>
+  readonly hasBackgroundWork: () => boolean
+  /** The instance's total busy time. Default: that of this thread's event loop. */
+  readonly busyMs?: () => number
+  /** Called when the gateway disconnects or violates the protocol. */
+  readonly onClose: () => void
+}
+
+const decode = (bytes: Uint8Array): string => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8")
+
+export class InstanceServer {
+  readonly #options: Options
+  // If the node dies, `allowHalfOpen` postpones socket cleanup so that it does not compete for CPU with a failover.
+  readonly #server = Net.createServer({ allowHalfOpen: true }, (socket) => this.#serve(socket))
+  #socket: Net.Socket | undefined
+  #mux: Mux.Mux | undefined
+  #handler: Handler.Handler | undefined
+  #starting: Mux.MuxStream | undefined
+
+  constructor(options: Options) {
+    this.#options = options
+  }
+
+  /** Accepts a single connection on a Unix socket. */
+  listen(path: string): Promise<void> {
+    return new Promise((resolve, reject) => this.#server.on("error", reject).listen(path, resolve))
+  }
+
+  /** Stops the connection from keeping the event loop alive. */
+  unref(): void {
+    this.#socket?.unref()
+  }
+
+  close(): void {
+    this.#server.close()
+    this.#socket?.destroy()
+    this.#mux?.closeAll("stopped", "the instance has stopped")
+  }
+
+  /** Reports a startup failure. Returns false if the function has already loaded. */
+  readonly failStart = (error: unknown): boolean => {
+    const reason = error instanceof HandlerDetection.NoHandler ? "no-handler" : "import-failed"
+    this.#starting?.error(reason, StackTraces.describe(error))
+    return this.#handler === undefined
+  }
+
+  async #start(stream: Mux.MuxStream, head: Control.StartHead): Promise<void> {
+    this.#starting = stream
+    try {
+      const handler = await this.#options.load(head)
+      // Wait one event loop turn, so that an unhandled rejection during loading is reported as a startup failure.
+      await new Promise((resolve) => setImmediate(resolve))
+      if (stream.finished) return
+      this.#handler = handler
+      stream.end()
+      this.#mux?.flush()
+    } catch (error) {
+      this.failStart(error)
+    }
+  }
+
+  #serve(socket: Net.Socket): void {
+    this.#server.close() // unlinks the socket file
+    const { busyMs, hasBackgroundWork, onClose } = this.#options
+    const outgoing = new WriteBuffer(socket, () => mux)
+    let meter: LoadMeter | undefined
+    const batcher = new CallBatcher.CallBatcher((started, queued) => {
+      // The gateway knows that a call has started once it gets the response. Force a report if any started call has
+      // not finished yet.
+      const report = meter?.report(started, mux.inflight > queued)
+      if (report !== undefined) mux.send(Frame.Load, 0, report)
+      mux.flush()
+    })
+    const onOpen = (stream: Mux.MuxStream, head: Uint8Array): void => {
+      const text = decode(head)
+      if (text === Control.isIdle) return stream.end(Buffer.from(hasBackgroundWork() ? "" : Control.idle))
+      if (this.#handler !== undefined) {
+        meter ??= new LoadMeter(busyMs)
+        if (mux.inflight === 1) meter.resume()
+        return Handler.call(this.#handler, stream, CallText.decode(text), batcher)
+      }
+      if (this.#starting !== undefined) return stream.error("not-ready", "the instance has not started yet")
+      void this.#start(stream, JSON.parse(text))
+    }
+    const mux: Mux.Mux = new Mux.Mux({
+      role: "server",
+      maxStreams: Control.MaxStreams,
+      onOpen,
+      write: outgoing.write,
+      onBroken: () => socket.destroy(),
+      onPending: outgoing.onPending
+    })
+    this.#socket = socket
+    this.#mux = mux
+    socket.on("data", (chunk) => typeof chunk === "string" ? undefined : mux.receive(chunk))
+    socket.on("error", () => {})
+    socket.on("end", onClose)
+    socket.on("close", onClose)
+  }
+}

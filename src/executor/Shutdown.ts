@@ -1,0 +1,24 @@
+/** Lets a function clean up before its instance stops. */
+import process from "node:process"
+
+const events: ReadonlySet<unknown> = new Set(["SIGTERM", "beforeExit", "exit"])
+
+/** Calls `notify` when the function first listens for a shutdown event. Until then, its instance can be stopped
+ * immediately. */
+export const onFirstListener = (notify: () => void): void => {
+  const check = (event: unknown): void => {
+    if (!events.has(event)) return
+    process.off("newListener", check)
+    notify()
+  }
+  process.on("newListener", check)
+}
+
+/** Runs the `beforeExit` and `exit` listeners of a function that does not handle SIGTERM. */
+export const exitUnlessHandled = (): void => {
+  if (process.listenerCount("SIGTERM") > 0) return
+  process.emit("beforeExit", 0)
+  // Asynchronous work that a listener has started may finish within the grace period.
+  if (process.listenerCount("beforeExit") === 0) process.exit(0)
+  process.removeAllListeners("beforeExit")
+}

@@ -1,0 +1,44 @@
+/** The entry point of the supervisor, the executor host that runs each instance as a separate process.
+ *
+ * It handles the same control messages as `HostMain`, but never runs user code itself. When the node disconnects,
+ * the supervisor stops every app and exits. Invariants: F2, M5. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import process from "node:process"
+import { fileURLToPath } from "node:url"
+import * as IdleHeap from "../os/IdleHeap.ts"
+import * as Control from "./Control.ts"
+import { App } from "./process/App.ts"
+import { WorkDirectories } from "./process/WorkDirectories.ts"
+
+const main = fileURLToPath(new URL("./ProcessMain.ts", import.meta.url))
+const apps = new Map<number, App>()
+const directories = new WorkDirectories()
+let socketDirectory: string | undefined
+
+const send = (message: Control.ToAgent): void => {
+  if (process.connected) process.send?.(message, () => {})
+}
+
+const receive = (message: Control.ToHost): void => {
+  if (message._tag === "Kill") return apps.get(message.id)?.stop()
+  if (message._tag !== "Spawn" || message.app === undefined) return
+  socketDirectory = Path.dirname(message.path)
+  const app = new App({ ...message, ...message.app, main, directories, send })
+  apps.set(message.id, app)
+  void app.done.then(() => apps.delete(message.id))
+}
+
+const shutDown = async (): Promise<void> => {
+  for (const app of apps.values()) app.stop()
+  await Promise.all([...apps.values()].map(({ done }) => done))
+  await directories.close()
+  if (socketDirectory !== undefined) Fs.rmSync(socketDirectory, { recursive: true, force: true })
+  process.exit(0)
+}
+
+process.on("disconnect", () => void shutDown())
+for (const signal of Control.ignoredSignals) process.on(signal, () => {})
+process.on("message", receive)
+process.title = "shoal supervisor"
+IdleHeap.shrink()

@@ -1,0 +1,30 @@
+/** Prepares the `command` of an app, and explains why it could not run. PURE. */
+
+export type Command = string | ReadonlyArray<string>
+
+/** Returns the program and its arguments. */
+export const argumentsOf = (
+  command: Command,
+  variables: Readonly<Record<"PORT" | "HOST", string>>
+): ReadonlyArray<string> =>
+  typeof command === "string"
+    ? ["/bin/sh", "-c", command]
+    : command.map((word) =>
+      word.replace(/\$(?:PORT\b|\{PORT\})/g, variables.PORT).replace(/\$(?:HOST\b|\{HOST\})/g, variables.HOST)
+    )
+
+const install = "Install it on every node, in the PATH of the Shoal process, or correct \"command\" in function.json"
+const rebuild = "Make the file executable (chmod +x), and build it for the node's operating system and CPU"
+
+export const explainSpawnError = (program: string, code: string | undefined): string =>
+  code === "ENOENT"
+    ? `${program} or its interpreter was not found on this node. ${install}`
+    : `${program} could not be started (${code})${code === "EACCES" || code === "ENOEXEC" ? `. ${rebuild}` : ""}`
+
+/** Explains an exit during startup. Shells use the codes 126 and 127 for programs that they cannot run. */
+export const explainEarlyExit = (code: number | null): string =>
+  code === 127
+    ? `a program in the command was not found on this node. ${install}`
+    : code === 126
+    ? `a program in the command could not be started. ${rebuild}`
+    : "the command must stay in the foreground and listen on $PORT"

@@ -1,0 +1,55 @@
+/** Reads the pipes of an app's process. Invariants: F2 (a flood of output slows only its writer), M5. */
+import type { Readable } from "node:stream"
+import * as Control from "../Control.ts"
+import * as LogCapture from "../LogCapture.ts"
+
+const PauseMs = 10
+/** Fits the longest log line, even if JSON escapes every character. */
+const MaxMessage = 8 * Control.MaxLine
+
+/** Calls `onLine` for each line. An unfinished line is emitted once it exceeds `maxLength`. */
+const readLines = (pipe: Readable, maxLength: number, onLine: (line: string) => void): void => {
+  let partial = ""
+  pipe.setEncoding("utf8").on("error", () => {})
+  pipe.on("data", (text: string) => {
+    const lines = (partial + text).split(/\r?\n/)
+    partial = (lines.at(-1) ?? "").length > maxLength ? "" : lines.pop() ?? ""
+    for (const line of lines) onLine(line)
+    if (text.length < maxLength) return
+    pipe.pause()
+    setTimeout(() => pipe.resume(), PauseMs)
+  })
+  pipe.on("end", () => partial === "" || onLine(partial))
+}
+
+/** Reads the control messages of a Node.js app, one JSON value per line. */
+export const readMessages = (pipe: Readable, onMessage: (message: unknown) => void): void =>
+  readLines(pipe, MaxMessage, (line) => {
+    try {
+      onMessage(JSON.parse(line))
+    } catch {
+      // The app itself wrote to the descriptor.
+    }
+  })
+
+/** Turns standard output and standard error into rate-limited log lines. */
+export class Output {
+  readonly writer: LogCapture.Writer
+  lastError = ""
+  /** Whether V8 has reported that the heap is full. */
+  isOutOfMemory = false
+
+  constructor(sink: LogCapture.Sink) {
+    this.writer = new LogCapture.Writer(sink)
+  }
+
+  follow({ stderr, stdout }: { readonly stdout: Readable | null; readonly stderr: Readable | null }): void {
+    if (stdout === null || stderr === null) return
+    readLines(stdout, Control.MaxLine, (line) => this.writer.line("info", line))
+    readLines(stderr, Control.MaxLine, (line) => {
+      this.isOutOfMemory ||= line.includes("JavaScript heap out of memory")
+      this.lastError = line.slice(0, Control.MaxMessage) || this.lastError
+      this.writer.line("error", line)
+    })
+  }
+}

@@ -1,0 +1,75 @@
+/** Signals and measures an app's process group. */
+import { execFile } from "node:child_process"
+import * as Fs from "node:fs"
+import process from "node:process"
+
+/** Linux reports CPU time in hundredths of a second. */
+const TickMs = 10
+const hasProc = process.platform === "linux"
+
+/** Returns false if the group no longer exists. */
+export const signal = (leader: number, name: NodeJS.Signals | 0): boolean => {
+  try {
+    return process.kill(-leader, name)
+  } catch {
+    return false
+  }
+}
+
+const read = (pid: number, file: string): string => {
+  try {
+    return Fs.readFileSync(`/proc/${pid}/${file}`, "latin1")
+  } catch {
+    return "" // The process has exited.
+  }
+}
+
+/** Returns the fields that follow the command name in a process's `stat` file. */
+const statOf = (pid: number): ReadonlyArray<string> => {
+  const stat = read(pid, "stat")
+  return stat.slice(stat.lastIndexOf(")") + 2).split(" ")
+}
+
+const sum = (values: ReadonlyArray<number>): number => values.reduce((total, value) => total + (value || 0), 0)
+
+let scan = { at: -Infinity, groups: new Map<number, Array<number>>() }
+
+/** Lists a group's running processes. All groups share one scan of the process table. */
+const membersOf = (leader: number, maxAgeMs = 2000): ReadonlyArray<number> => {
+  if (hasProc && performance.now() - scan.at >= maxAgeMs) {
+    const pids = Fs.readdirSync("/proc").map(Number).filter(Number.isInteger)
+    const groups = Map.groupBy(pids, (pid) => {
+      const [state, , group] = statOf(pid)
+      return state === "Z" ? 0 : Number(group)
+    })
+    scan = { at: performance.now(), groups }
+  }
+  return scan.groups.get(leader) ?? []
+}
+
+const withLeader = (leader: number): ReadonlyArray<number> => [...new Set([leader, ...membersOf(leader)])]
+
+/** Ignores zombies, which stay in the group forever in a container without an init process. */
+export const isRunning = (leader: number): boolean => signal(leader, 0) && (!hasProc || membersOf(leader, 0).length > 0)
+
+/** Returns the group's total CPU time, or 0 outside Linux. */
+export const cpuMs = (leader: number): number =>
+  TickMs * sum(withLeader(leader).flatMap((pid) => statOf(pid).slice(11, 15).map(Number)))
+
+const residentBytes = (leader: number): Promise<number> =>
+  new Promise((resolve) =>
+    execFile("ps", ["-o", "rss=", "-g", String(leader)], (_, output) => {
+      resolve(1024 * sum(output.split("\n").map(Number)))
+    })
+  )
+
+/** Returns the group's memory use. On Linux, mapped files are excluded, and a result above `limit` is measured again
+ * with a slower method that counts pages shared by forked workers only once. */
+export const memoryBytes = async (leader: number, limit: number): Promise<number> => {
+  if (!hasProc) return residentBytes(leader)
+  const members = withLeader(leader)
+  const total = (file: string, field: RegExp): number =>
+    1024 * sum(members.map((pid) => Number(field.exec(read(pid, file))?.[1])))
+  const resident = total("status", /^RssAnon:\s*(\d+)/m)
+  return resident > limit && members.length > 1 ? total("smaps_rollup", /^Pss_Anon:\s*(\d+)/m) || resident : resident
+}
