@@ -87,7 +87,7 @@ describe("ExecutorPool", () => {
       headers: [["content-type", "text/plain"], ["x-two", "1, 2"]],
       body: "ünï",
       env: { GREETING: "hi" },
-      processEnv: { GREETING: "hi" },
+      processEnv: { GREETING: "hi", PORT: "3000" },
       callId: "call-id-1",
       inTime: true
     })
