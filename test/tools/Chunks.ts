@@ -1,8 +1,8 @@
 /** Groups modules into bundle chunks.
  *
- * Loading a file costs more than loading some extra code, so chunks follow a few typical uses rather than every entry
- * point. Modules share a chunk when the same uses need them, which also rules out import cycles between chunks. */
-import type { CodeSplittingGroup } from "rolldown"
+ * Modules share a chunk when the same uses need them, which also rules out import cycles between chunks. Each public
+ * module counts as a use. Individual commands do not, because loading a file costs more than loading some extra code. */
+import type { CodeSplittingGroup, PluginContext } from "rolldown"
 
 /** The modules that each use starts from. */
 export type Uses = Readonly<Record<string, ReadonlyArray<string>>>
@@ -17,13 +17,6 @@ export const startup: Uses = {
   prepare: ["cli/Program.ts", "cli/commands/Up.ts", "node/NodeProgram.ts"]
 }
 
-const protocol = ["swim/Swim.ts", "wire/Codec.ts", "wire/Packet.ts"]
-const membership = [...protocol, "membership/Membership.ts", "membership/Broadcast.ts", "node/NodeTransport.ts"]
-const member = [...membership, "node/NodeMember.ts", "cluster/Leader.ts", "events/Query.ts", "events/UserEvent.ts"]
-
-/** The levels of the library. A program that uses one level does not load or bundle the levels above it. */
-export const levels: Uses = { protocol, membership, member }
-
 /** Returns `roots` and everything that can be reached from them. */
 export const reached = (
   roots: ReadonlyArray<string>,
@@ -34,26 +27,37 @@ export const reached = (
   return found
 }
 
-/** Modules that no use imports statically are left to the bundler. Modules that `library` can reach, even lazily, never
- * share a chunk with the others, which keeps the CLI out of users' bundles. */
+type Context = Pick<PluginContext, "getModuleInfo">
+
+/** Maps each module to the uses that need it. */
+const usesByModule = (uses: Uses, library: ReadonlyArray<string>, context: Context) => {
+  const eager = (id: string) => context.getModuleInfo(id)?.importedIds ?? []
+  const lazy = (id: string) => context.getModuleInfo(id)?.dynamicallyImportedIds ?? []
+  // The library's lazy modules count as uses too. Otherwise they would import the chunk that loads them, and
+  // Rolldown cannot drop such a cycle from a user's bundle.
+  const loadedLater = [...reached(library, (id) => [...eager(id), ...lazy(id)])].flatMap(lazy)
+  const all = [...Object.values(uses), ...[...new Set([...library, ...loadedLater])].map((id) => [id])]
+  if (all.length > maxUses) throw new Error(`there are ${all.length} uses; raise maxUses`)
+  const found = new Map<string, ReadonlyArray<number>>()
+  for (const [use, roots] of all.entries()) {
+    for (const id of reached(roots, eager)) found.set(id, [...found.get(id) ?? [], use])
+  }
+  return found
+}
+
+const maxUses = 100
+
+/** `library` lists the public modules. Modules that no use needs are left to the bundler. */
 export const groups = (uses: Uses, library: ReadonlyArray<string> = []): Array<CodeSplittingGroup> => {
-  let needed: ReadonlyArray<readonly [use: string, modules: ReadonlySet<string>]> | undefined
-  let shared: ReadonlySet<string> | undefined
+  let found: ReadonlyMap<string, ReadonlyArray<number>> | undefined
   // A group also claims its modules' imports, so the modules with the most uses must be claimed first.
-  return Array.from({ length: Object.keys(uses).length + 1 }, (_, index) => ({
+  return Array.from({ length: library.length === 0 ? Object.keys(uses).length : maxUses }, (_, index) => ({
     priority: index + 1,
     debugName: `${index + 1} uses`,
     name: (id, context) => {
-      needed ??= Object.entries(uses).map((
-        [use, roots]
-      ) => [use, reached(roots, (from) => context.getModuleInfo(from)?.importedIds)])
-      shared ??= reached(library, (from) => {
-        const module = context.getModuleInfo(from)
-        return module?.importedIds.concat(module.dynamicallyImportedIds)
-      })
-      const names = needed.filter(([, modules]) => modules.has(id)).map(([use]) => use)
-      if (names.length > 0 && shared.has(id)) names.push("library")
-      return names.length === index + 1 ? names.join("+") : null
+      found ??= usesByModule(uses, library, context)
+      const own = found.get(id)
+      return own?.length === index + 1 ? own.join("-") : null
     }
   }))
 }

@@ -109,8 +109,9 @@ const shared = async (): Promise<void> => {
     treeshake: { moduleSideEffects: (id, isExternal) => isExternal && isPeer(id) ? false : undefined },
     plugins: [...plugins, portableRequire, lineBreaks, vendor]
   }, {
-    chunkFileNames: ({ name }) => `chunks/${name.replace(/\W.*|_.*/, "")}-[hash].js`,
-    codeSplitting: { groups: Chunks.groups({ ...inSource(Chunks.levels), ...startup }, library.map(inRoot)) },
+    chunkFileNames: ({ facadeModuleId, moduleIds }) =>
+      `chunks/${/\w+/.exec(Path.basename(facadeModuleId ?? moduleIds.at(-1) ?? ""))?.[0] ?? "shared"}-[hash].js`,
+    codeSplitting: { groups: Chunks.groups(startup, library.map(inRoot)) },
     // Function names are kept for stack traces.
     minify: {
       compress: { keepNames: { function: true, class: true } },
@@ -167,6 +168,26 @@ const complete = (): void => {
   }
 }
 
+/** Checks that a function that imports `shoal` bundles into one small file, as `shoal deploy` requires. */
+const checkTreeShaking = async (): Promise<void> => {
+  const code = `export { Functions } from ${JSON.stringify(Path.join(dist, "index.js"))}`
+  const { output } = await build({
+    input: "probe",
+    platform: "node",
+    external: isPeer,
+    plugins: [{
+      name: "probe",
+      resolveId: (id) => id === "probe" ? id : null,
+      load: (id) => id === "probe" ? code : null
+    }],
+    write: false,
+    output: { codeSplitting: false, minify: true }
+  })
+  if (output.length > 1 || output[0].code.length > 50_000) {
+    throw new Error("importing Functions bundles unrelated code; look for a lazy module that imports its own loader")
+  }
+}
+
 const judge = async (): Promise<void> => {
   const { messages, pkg } = await publint({ pkgDir: dist, pack: false, strict: true })
   for (const message of messages) console.log(`publint: ${formatMessage(message, pkg) ?? message.code}`)
@@ -188,4 +209,4 @@ for (
 await page()
 if (!process.argv.includes("--runs")) declarations()
 complete()
-if (!process.argv.includes("--runs")) await judge()
+if (!process.argv.includes("--runs")) await Promise.all([judge(), checkTreeShaking()])
