@@ -10,6 +10,7 @@ import { json } from "./AdminError.ts"
 import { AdminHandler } from "./AdminHandler.ts"
 import * as AdminRouter from "./AdminRouter.ts"
 import * as ClusterRoutes from "./ClusterRoutes.ts"
+import * as DomainRoutes from "./DomainRoutes.ts"
 import * as FunctionRoutes from "./FunctionRoutes.ts"
 import * as GossipRoutes from "./GossipRoutes.ts"
 import * as KeyRoutes from "./KeyRoutes.ts"
@@ -38,6 +39,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
     return yield* AdminRouter.make<Catalog | ClusterManager>({
       ...MemberRoutes.make({ ...options, view }),
       ...ClusterRoutes.make(options.reigns ?? (yield* ReignRecorder.make), upgrades !== undefined),
+      ...DomainRoutes.handlers,
       ...FunctionRoutes.make(options),
       ...(options.gossip && GossipRoutes.make(options.gossip)),
       ...(keys && KeyRoutes.make(keys)),

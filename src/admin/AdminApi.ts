@@ -13,6 +13,7 @@ import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as BackupSchemas from "./backup/BackupSchemas.ts"
+import * as DomainSchemas from "./DomainSchemas.ts"
 import * as GossipSchemas from "./GossipSchemas.ts"
 import * as Schemas from "./Schemas.ts"
 
@@ -249,6 +250,19 @@ export class KeysGroup extends HttpApiGroup.make("keys").add(
   }).annotateMerge(summary("Make an installed key the primary key"))
 ) {}
 
+/** Endpoints for the domains that functions are served on. */
+export class DomainsGroup extends HttpApiGroup.make("domains").add(
+  HttpApiEndpoint.get("list", "/system/domains", { query, success: paged(DomainSchemas.Domain), error })
+    .annotateMerge(summary("List the domains")),
+  HttpApiEndpoint.post("add", "/system/domains", { payload: DomainSchemas.Add, success: DomainSchemas.Changed, error })
+    .annotateMerge(summary("Route a domain to a function")),
+  HttpApiEndpoint.delete("remove", "/system/domains", {
+    payload: DomainSchemas.Remove,
+    success: DomainSchemas.Changed,
+    error
+  }).annotateMerge(summary("Remove a domain"))
+) {}
+
 /** Endpoints that support the dashboard at `/ui`. */
 export class PageGroup extends HttpApiGroup.make("page").add(
   HttpApiEndpoint.post("token", "/system/token", { success: Schemas.PageToken, error })
@@ -265,7 +279,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 /** The complete admin API. */
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
-    .add(GossipGroup)
+    .add(GossipGroup).add(DomainsGroup)
     .annotateMerge(
       annotations({
         title: "Shoal",

@@ -6,6 +6,7 @@ import * as Schema from "effect/Schema"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as CatalogState from "./CatalogState.ts"
+import * as Kind from "./Kind.ts"
 
 /** The requested feature is not yet supported by the whole cluster. Nothing was changed. Retry after the upgrade is
  * finalized. */
@@ -24,31 +25,39 @@ export class FeatureUnavailable extends Schema.TaggedError<FeatureUnavailable>()
   }
 }
 
-/** Decodes the stored upgrade state, reading only the fields that are common to all releases. */
-const decodeUpgrade = Schema.decodeUnknownOption(Schema.fromJsonString(Schema.Struct({
+/** The fields of the stored upgrade state that are common to all releases. */
+const Upgrade = Schema.Struct({
   upgrade: Schema.Struct({ final: Schema.Boolean, release: Schema.Struct({ from: Schema.String }) })
-})))
+})
+
+/** For reading only, because `Upgrade` omits most fields. */
+export const upgradeKind = Kind.make({ name: "platform", schema: Upgrade })
 
 export interface Cluster {
   readonly view: Pick<ClusterView, "members">
   readonly state: CatalogState.CatalogState
 }
 
+type Input = Cluster | Pick<Cluster, "view"> & { readonly upgrade: typeof Upgrade.Type | undefined }
+
+const upgradeOf = (cluster: Input): typeof Upgrade.Type | undefined => {
+  if ("upgrade" in cluster) return cluster.upgrade
+  const text = CatalogState.get(cluster.state, "platform/shoal")?.value?.text
+  return text === undefined ? undefined : Option.getOrUndefined(upgradeKind.decode(text))
+}
+
 /** Whether the cluster may use a feature level. While this is false, features that are enabled by default keep using
  * the old format. */
-export const isOpen = ({ state, view }: Cluster, needed: FeatureLevel.FeatureLevel): boolean => {
-  if (FeatureLevel.lagging(view.members, needed).length > 0) return false
-  const text = CatalogState.get(state, "platform/shoal")?.value?.text
-  return text === undefined || !Option.exists(
-    decodeUpgrade(text),
-    ({ upgrade }) => !upgrade.final && FeatureLevel.predates(upgrade.release.from, needed)
-  )
+export const isOpen = (cluster: Input, needed: FeatureLevel.FeatureLevel): boolean => {
+  if (FeatureLevel.lagging(cluster.view.members, needed).length > 0) return false
+  const upgrade = upgradeOf(cluster)?.upgrade
+  return upgrade === undefined || upgrade.final || !FeatureLevel.predates(upgrade.release.from, needed)
 }
 
 /** Fails if a user requests a feature that the cluster cannot use yet. `feature` starts the error message, as in
  * "erasing a version". */
 export const check = (
-  cluster: Cluster,
+  cluster: Input,
   needed: FeatureLevel.FeatureLevel,
   feature: string
 ): Result.Result<void, FeatureUnavailable> =>

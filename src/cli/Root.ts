@@ -14,6 +14,7 @@ import {
   ui,
   upgrade
 } from "./definitions/Cluster.ts"
+import { domains } from "./definitions/Domains.ts"
 import { deploy, functions, invoke, logs, remove, rollback, rollout, versions } from "./definitions/Functions.ts"
 import { event, join, query, tags } from "./definitions/Gossip.ts"
 import { init } from "./definitions/Init.ts"
@@ -33,6 +34,7 @@ const command = Command.make("shoal").pipe(
     ui,
     doctor,
     deploy,
+    domains,
     versions,
     rollout,
     rollback,

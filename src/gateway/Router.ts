@@ -2,7 +2,8 @@
  * read until its route is known.
  *
  * Invariants: F1. */
-import * as Target from "../functions/protocol/Target.ts"
+import type { Route } from "../domains/DomainRecord.ts"
+import type * as Target from "../functions/protocol/Target.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
 import { AdminRelay, type Options as AdminOptions } from "./admin/AdminRelay.ts"
 import * as Dashboard from "./admin/Dashboard.ts"
@@ -18,6 +19,8 @@ import * as Headers from "./http/Headers.ts"
 import { HttpCall } from "./http/HttpCall.ts"
 import * as HttpServer from "./http/HttpServer.ts"
 import * as TrustedProxies from "./http/TrustedProxies.ts"
+import * as Mount from "./ingress/Mount.ts"
+import { type Match, mayBeDomain, RouteTable } from "./ingress/RouteTable.ts"
 import type { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Tracing } from "./metrics/Telemetry.ts"
 import { ValueFeed } from "./ValueFeed.ts"
@@ -51,11 +54,13 @@ export interface Options extends Settings, Omit<AdminOptions, "server"> {
 }
 
 const readyPollMs = 20
+const adminPrefix = "/system/"
 
 export class Router {
   readonly server: HttpServer.Server
   readonly directory = FunctionIndex.make()
   readonly values = new ValueFeed()
+  readonly routes = new RouteTable()
   readonly #options: Options
   readonly #trust: Caller.Trust
   readonly #grants = Cors.make()
@@ -70,6 +75,7 @@ export class Router {
       server: () => options.dispatcher.local.env["SHOAL_SERVER"] ?? ""
     })
     this.#trust = TrustedProxies.trust(options.trustProxy)
+    this.values.subscribe<Route>("domain", (record, route) => this.routes.update(record, route))
     const { bootId, fastHttp = true, keepAliveMs, metrics, dispatcher, read } = options
     const accept = (exchange: Exchange.Exchange) => this.#accept(exchange)
     const acceptCall = (exchange: Exchange.Exchange<Exchange.ResponseSink>) => this.#acceptCall(exchange)
@@ -80,6 +86,8 @@ export class Router {
       keepAliveMs,
       accept,
       read,
+      isCall: ({ headers, url }) =>
+        !url.startsWith(adminPrefix) && this.routes.resolve(headers["host"] ?? "", url) !== undefined,
       acceptCall: fastHttp ? acceptCall : undefined
     })
     if (options.holdUntil !== undefined) this.#hold(options.holdUntil)
@@ -105,10 +113,13 @@ export class Router {
 
   #accept(exchange: Exchange.Exchange): void {
     const { url } = exchange
-    if (url.startsWith(Target.prefix)) return this.#acceptCall(exchange)
+    const host = hostOf(exchange)
+    // A domain that covers this node's own name must neither lock operators out nor receive their tokens.
+    const isOperator = url.startsWith(adminPrefix) && this.#admin.hasValidToken(exchange)
+    if (!isOperator && this.routes.resolve(host, url) !== undefined) return this.#acceptCall(exchange)
     const query = url.indexOf("?")
     const path = query === -1 ? url : url.slice(0, query)
-    if (path.startsWith("/system/")) {
+    if (path.startsWith(adminPrefix)) {
       return this.#admin.accept(exchange, path, query === -1 ? "" : url.slice(query + 1))
     }
     switch (path) {
@@ -125,6 +136,7 @@ export class Router {
       case "*":
         return exchange.answer(200, "text/plain", "", ["Allow", HttpServer.methods])
       default:
+        if (mayBeDomain(host)) return this.#acceptCall(exchange)
         return exchange.error("not-found", {
           message: "no such route; functions are at /function/NAME and the dashboard is at /ui"
         })
@@ -142,12 +154,20 @@ export class Router {
   #invoke(exchange: Exchange.Exchange<Exchange.ResponseSink>, url: string): void {
     const arrivedAt = this.#options.dispatcher.now()
     const { headers, method } = exchange.request
-    const target = Target.parse(url)
+    const resolution = this.routes.resolve(hostOf(exchange), url)
+    const target = resolution === "not-found" ? undefined : resolution
     if (headers.origin !== undefined) {
       exchange.readable = Cors.headers(this.#grants, { name: target?.name ?? "", origin: headers.origin })
     }
     if (method === "TRACE") {
       return this.#reject(exchange, arrivedAt, "method-not-allowed", {}, ["Allow", HttpServer.methods])
+    }
+    if (resolution === undefined) {
+      // A node that is still starting may not have received the domain yet.
+      const delay = this.#options.explainNotReady()
+      return this.#reject(exchange, arrivedAt, delay === undefined ? "not-found" : "unavailable", {
+        message: delay ?? "no domain matches this host; functions are at /function/NAME and the dashboard is at /ui"
+      })
     }
     if (target === undefined) return this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
     const chosen = this.#choose(exchange, target)
@@ -180,7 +200,7 @@ export class Router {
 
   #call(
     exchange: Exchange.Exchange<Exchange.ResponseSink>,
-    wanted: FunctionIndex.Chosen & { readonly target: Target.Target; readonly arrivedAt: number }
+    wanted: FunctionIndex.Chosen & { readonly target: Match; readonly arrivedAt: number }
   ): void {
     const { dispatcher, self } = this.#options
     const { arrivedAt, counted, manifest, target } = wanted
@@ -210,13 +230,20 @@ export class Router {
     }
     if (dispatcher.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
     const { callId } = exchange
+    const { base, url } = Mount.apply({
+      match: target,
+      url: exchange.url,
+      origin: caller.origin,
+      keepPrefix: false,
+      proxyPrefix: this.#proxyPrefix(exchange)
+    }, headers)
     const pool = dispatcher.pool(manifest)
     const { canaries } = dispatcher.forwarder
     const call = new HttpCall({
       info: {
         callId,
         method: request.method ?? "GET",
-        url: target.url,
+        url,
         headers,
         depth,
         hops: 0,
@@ -224,7 +251,7 @@ export class Router {
         entry: true,
         requestUrl: exchange.url,
         origin: caller.origin,
-        base: target.base,
+        base,
         client: caller.client,
         counted,
         canaries,
@@ -260,6 +287,12 @@ export class Router {
     exchange.error(...error)
   }
 
+  /** Like the forwarded host, the prefix is accepted only from proxies that the operator has listed. */
+  #proxyPrefix({ connection, request }: Exchange.Exchange<Exchange.ResponseSink>): string | undefined {
+    const prefix = this.#trust.host ? request.headers["x-forwarded-prefix"] : undefined
+    return typeof prefix === "string" && this.#trust.proxy(connection?.peer ?? "") ? prefix : undefined
+  }
+
   /** Builds the headers passed to the function and identifies the caller. */
   #identifyCaller({ authority, connection, request }: Exchange.Exchange<Exchange.ResponseSink>) {
     const { headers, socket } = request
@@ -281,6 +314,9 @@ export class Router {
 }
 
 const none: ReadonlyArray<string> = []
+
+const hostOf = ({ authority, request }: Exchange.Exchange<Exchange.ResponseSink>): string =>
+  authority ?? request.headers.host ?? ""
 
 /** Returns the affinity key. Calls with the same key reach the same function version and Shoal release. */
 const keyOf = (headers: Exchange.Exchange["request"]["headers"]): string | undefined => {

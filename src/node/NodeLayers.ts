@@ -16,6 +16,7 @@ import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
 import * as NodeMeta from "../cluster/state/NodeMeta.ts"
 import type { Store } from "../cluster/Store.ts"
 import type { NodeConfig } from "../config/NodeConfig.ts"
+import * as DomainRecord from "../domains/DomainRecord.ts"
 import * as QueryChannel from "../events/QueryChannel.ts"
 import { Histograms } from "../functions/protocol/CallHistogram.ts"
 import type { GatewayThread } from "../gateway/GatewayThread.ts"
@@ -172,7 +173,7 @@ export const election = ({ reign }: Boot) =>
 export const catalog = Layer.provideMerge(
   Catalog.layer,
   Layer.provide(CatalogNode.layer, [
-    Layer.succeed(CatalogNode.Kinds, [RolloutRecord.kind, Sealing.kind, UpgradeRecord.kind]),
+    Layer.succeed(CatalogNode.Kinds, [DomainRecord.kind, RolloutRecord.kind, Sealing.kind, UpgradeRecord.kind]),
     Layer.effect(CatalogNode.Spare, NodeStore.temporary)
   ])
 )

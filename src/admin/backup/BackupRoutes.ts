@@ -14,12 +14,14 @@ import { Catalog, NoCopy } from "../../catalog/Catalog.ts"
 import * as CatalogMetrics from "../../catalog/CatalogMetrics.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import * as Snapshot from "../../catalog/Snapshot.ts"
+import * as Domains from "../../domains/Domains.ts"
 import type * as Manifest from "../../functions/Manifest.ts"
 import { RolloutRefused } from "../../rollout/RolloutController.ts"
 import * as RolloutRecord from "../../rollout/RolloutRecord.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
 import { badRequest, decodeBody, json, unavailable } from "../AdminError.ts"
 import type { Reply } from "../AdminHandler.ts"
+import * as DomainRoutes from "../DomainRoutes.ts"
 import * as Archive from "./Archive.ts"
 import { Restore, type Restored, type SavedFunction } from "./BackupSchemas.ts"
 
@@ -33,12 +35,18 @@ export const backup = Effect.fnUntraced(function*(query: string) {
     return yield* unavailable("unavailable", "this node has not joined its cluster yet, so the backup would be empty")
   }
   const rollouts = new Map(yield* catalog.values(RolloutRecord.kind))
+  const owned = yield* Domains.byFunction
   // Skip functions whose aliases all point to erased versions, because such functions cannot be restored.
   const records = (yield* catalog.list).filter((record) => Object.keys(CatalogState.targets(record)).length > 0)
   const functions = yield* Effect.forEach(records, (record) =>
     Effect.sync((): SavedFunction => {
       const rollout = rollouts.get(record.name)
-      return { function: Snapshot.fromRecord(record), ...(rollout === undefined ? {} : { rollout }) }
+      const domains = owned.get(record.name)
+      return {
+        function: Snapshot.fromRecord(record),
+        ...(domains && { domains }),
+        ...(rollout === undefined ? {} : { rollout })
+      }
     }))
   let isComplete = true
   const recordSuccess = Effect.flatMap(
@@ -88,7 +96,7 @@ const RestoreBody = Schema.fromJsonString(Restore)
 export const restore = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
   const catalog = yield* Catalog
   // Discard the validation error, which could contain the value of an environment variable.
-  const { dryRun = false, function: snapshot, overwrite = false, rollout } = yield* Effect.mapError(
+  const { domains = [], dryRun = false, function: snapshot, overwrite = false, rollout } = yield* Effect.mapError(
     decodeBody(RestoreBody, body, ""),
     () => badRequest("the body must contain a JSON function record from a backup (functions/NAME/record/SHA256)")
   )
@@ -99,9 +107,13 @@ export const restore = Effect.fnUntraced(function*(body: Uint8Array | undefined)
     const detail = `${name} has a rollout in progress: run \`shoal rollout ${name} abort\` first`
     return yield* new RolloutRefused({ reason: "running", detail })
   }
-  if (dryRun) return yield* json(200, { name, outcome: expected, missing } satisfies Restored)
+  const finish = Effect.fnUntraced(function*(restored: Restored) {
+    const warnings = restored.outcome === "conflict" ? [] : yield* DomainRoutes.restore(name, domains, dryRun)
+    return yield* json(200, warnings.length === 0 ? restored : { ...restored, warnings })
+  })
+  if (dryRun) return yield* finish({ name, outcome: expected, missing })
   const outcome = yield* catalog.backup.restore({ snapshot, overwrite })
   if (outcome !== "conflict" && rollout !== undefined && Option.isNone(existing)) yield* restoreRollout(name, rollout)
   yield* catalog.follow(name)
-  return yield* json(200, { name, outcome, missing: [] } satisfies Restored)
+  return yield* finish({ name, outcome, missing: [] })
 })

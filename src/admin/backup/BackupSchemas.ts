@@ -3,9 +3,10 @@ import * as Schema from "effect/Schema"
 import * as Snapshot from "../../catalog/Snapshot.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
 
-/** A function and its most recent rollout, as stored in a backup. */
+/** A function with its domains and most recent rollout, as stored in a backup. */
 export const SavedFunction = Schema.Struct({
   function: Snapshot.Snapshot,
+  domains: Schema.optionalKey(Schema.Array(Schema.String)),
   rollout: Schema.optionalKey(RolloutState.RolloutState)
 })
 export type SavedFunction = typeof SavedFunction.Type
@@ -22,6 +23,7 @@ export type Restore = typeof Restore.Type
 export const Restored = Schema.Struct({
   name: Schema.String,
   outcome: Snapshot.Outcome,
+  warnings: Schema.optionalKey(Schema.Array(Schema.String)),
   /** The digests of the bundles that must be uploaded because no node has them. Only filled in by a dry run. */
   missing: Schema.Array(Schema.String)
 })

@@ -20,6 +20,7 @@ import { type Address, isActive } from "../../swim/Member.ts"
 import type * as Schemas from "../Schemas.ts"
 import { ClockRpc } from "./ClockRpc.ts"
 import * as ConflictCheck from "./ConflictCheck.ts"
+import * as DomainCheck from "./DomainCheck.ts"
 import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
 import * as PeerProbe from "./PeerProbe.ts"
@@ -50,6 +51,7 @@ const overheadBytes = 256
 export const make = Effect.fnUntraced(function*({ keys, membership, probes, requiresToken }: Options) {
   const cluster = yield* ClusterManager
   const conflicts = Effect.flatMap((yield* Catalog).list, ConflictCheck.examine)
+  const domains = Effect.provideService(DomainCheck.examine, Catalog, yield* Catalog)
   const clients = yield* Peers.clientsOf(ClockRpc)
   const measure = yield* PeerProbe.make
   const { inspect } = yield* Catalog
@@ -164,7 +166,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
       replication,
       keys: Option.getOrUndefined(held)
     })
-    return { node: view.self, findings: [...findings, yield* conflicts] }
+    return { node: view.self, findings: [...findings, yield* conflicts, ...yield* domains] }
   })
   return { checkup }
 })

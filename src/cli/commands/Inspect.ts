@@ -35,7 +35,8 @@ export const decode = <A, I>(
       })
   )
 
-const makeCommand = <A, I>(
+/** Creates a command that fetches `path` and prints the response. */
+export const makeCommand = <A, I>(
   path: string,
   schema: Schema.Codec<A, I>,
   render: (value: A, style: Table.Style) => string

@@ -80,8 +80,9 @@ const upload = Effect.fnUntraced(function*({ current, flags, server }: Run, { by
 const finish = Effect.fnUntraced(function*(run: Run) {
   if (run.current === undefined) return
   const { preview, request } = run.current
-  const { name, outcome } = run.flags.dryRun ? preview : yield* post(run.server, request)
+  const { name, outcome, warnings = [] } = run.flags.dryRun ? preview : yield* post(run.server, request)
   run.current = undefined
+  run.warnings.push(...warnings)
   run.rows.push({
     name,
     outcome: outcome === "unchanged" && preview.missing.length > 0 ? "repaired" : outcome,

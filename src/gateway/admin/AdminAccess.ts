@@ -48,7 +48,7 @@ export class AdminAccess {
 
   /** Calls `proceed` if the request is allowed, and responds with an error otherwise. */
   check(exchange: Exchange, proceed: () => void): void {
-    if (this.#hasValidToken(exchange)) return proceed()
+    if (this.hasValidToken(exchange)) return proceed()
     if (this.isRevoked(exchange)) return this.#reject(exchange, "the supplied token does not match any cluster key")
     const { bound, localToken } = this.#options
     if (localToken !== undefined) return this.#demand(exchange, localToken)
@@ -62,7 +62,7 @@ export class AdminAccess {
   /** Whether the cluster has a key and the request's token is invalid, for example because its key has been removed. */
   isRevoked(exchange: Exchange): boolean {
     return this.#options.keyTokens !== undefined && exchange.request.headers.authorization !== undefined &&
-      !this.#hasValidToken(exchange)
+      !this.hasValidToken(exchange)
   }
 
   /** Issues a dashboard token, which is valid until the cluster key that authorized the request is removed. If the
@@ -77,7 +77,7 @@ export class AdminAccess {
     )
   }
 
-  #hasValidToken(exchange: Exchange): boolean {
+  hasValidToken(exchange: Exchange): boolean {
     const { keyTokens, localToken } = this.#options
     const token = bearer(exchange)
     if (token === undefined) return false

@@ -44,6 +44,10 @@ export class AdminRelay {
     if (!DashboardAccess.handleCors(exchange)) this.#access.check(exchange, () => this.#handle(exchange, path, query))
   }
 
+  hasValidToken(exchange: Exchange.Exchange): boolean {
+    return this.#access.hasValidToken(exchange)
+  }
+
   #handle(exchange: Exchange.Exchange, path: string, query: string): void {
     const { request } = exchange
     const { maxBodyBytes: maxBytes = defaultMaxBytes, server } = this.#options

@@ -18,7 +18,7 @@ export interface PlainRequest {
 }
 
 /** Matches the request line, unless the URL has a fragment or characters that must be percent-encoded. */
-const firstLine = /^(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (\/function\/[\w!$%&'()*+,\-./:;=?@~]*) HTTP\/1\.1\r\n/
+const firstLine = /^(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (\/[\w!$%&'()*+,\-./:;=?@~]*) HTTP\/1\.1\r\n/
 /** Matches a header line. The name must start with a letter, because JavaScript objects reorder numeric keys. */
 const field = /([A-Za-z][A-Za-z0-9-]*):[ \t]*([!-~\x80-\xff](?:[\t -~\x80-\xff]*[!-~\x80-\xff])?)[ \t]*\r\n/y
 

@@ -180,6 +180,8 @@ export interface Options {
   readonly headMs: number
   /** Defaults to `FastParser.read`. */
   readonly read?: typeof FastParser.read | undefined
+  /** Whether a request is a function call. Other requests are left to `node:http`. */
+  readonly isCall: (request: FastParser.PlainRequest) => boolean
   readonly accept: (request: Exchange.Request, answer: Exchange.ResponseSink) => void
 }
 
@@ -208,14 +210,14 @@ class FastConnection {
   }
 
   take(bytes: Buffer): void {
-    const { accept, read = FastParser.read, state } = this.#options
+    const { accept, isCall, read = FastParser.read, state } = this.#options
     const socket = this.#socket
     const connection = Connection.of(socket)
     if (this.#answer !== undefined || socket.writableLength > 0 || state.draining || connection?.surplus !== false) {
       return this.leave(bytes)
     }
     const request = read(bytes.toString("latin1", 0, maxHead), bytes.length)
-    if (request === undefined) return this.leave(bytes)
+    if (request === undefined || !isCall(request)) return this.leave(bytes)
     if (socket.timeout !== 0) socket.setTimeout(0, onTimeout)
     const answer = this.#answer = new FastResponse(this, new Request(socket, request, bytes))
     accept(answer.req, answer)

@@ -30,6 +30,8 @@ export interface Options {
   readonly accept: (exchange: Exchange.Exchange) => void
   /** Receives calls from the fast path. Omit it to disable the fast path. */
   readonly acceptCall?: ((exchange: Exchange.Exchange<Exchange.ResponseSink>) => void) | undefined
+  /** Selects the requests that `acceptCall` receives. Required for the fast path. */
+  readonly isCall?: FastPath.Options["isCall"]
   /** Defaults to `FastParser.read`. */
   readonly read?: FastPath.Options["read"]
 }
@@ -97,12 +99,13 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
   }, onRequest)
   // A half-closed client still gets its response. `Connection` detects whether it has disconnected.
   Object.assign(server, { httpAllowHalfOpen: true })
-  if (acceptCall !== undefined) {
+  if (acceptCall !== undefined && options.isCall !== undefined) {
     FastPath.install({
       server,
       state,
       headMs,
       read,
+      isCall: options.isCall,
       accept: (request, answer) => acceptCall(exchangeOf(request, answer))
     })
   }

@@ -31,7 +31,7 @@ describe("FastParser", () => {
       `${get}${host}Content-Length: 3\r\n\r\nabcd`,
       `${get}${host.replace("\r", "")}\r\n`,
       ...["get", "TRACE", "CONNECT"].map((method) => `${method}${get.slice(3)}${host}\r\n`),
-      ...["/healthz", "*", "http://a/function/a", "/function/a#b", "/function/\u00fc", "/function/a b"].map((target) =>
+      ...["*", "http://a/function/a", "/function/a#b", "/function/\u00fc", "/function/a b"].map((target) =>
         `GET ${target} HTTP/1.1\r\n${host}\r\n`
       ),
       ...["HTTP/1.0", "HTTP/2.0", "http/1.1"].map((version) => `GET /function/a ${version}\r\n${host}\r\n`),

@@ -1,0 +1,95 @@
+/** The admin routes for domains, and the domain steps of deploys and restores. */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import { Catalog } from "../catalog/Catalog.ts"
+import type { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as DomainPattern from "../domains/DomainPattern.ts"
+import * as Domains from "../domains/Domains.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import { AdminError, badRequest, decodeBody, json, notFound } from "./AdminError.ts"
+import { type Handlers, paginate } from "./AdminRouter.ts"
+import * as DomainSchemas from "./DomainSchemas.ts"
+import { iso } from "./RolloutView.ts"
+
+const parse = (text: string): Effect.Effect<string, AdminError> =>
+  Effect.mapError(Effect.fromResult(DomainPattern.parse(text)), badRequest)
+
+const parseAll = (texts: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>, AdminError> =>
+  Effect.map(Effect.forEach(texts, parse), (domains) => [...new Set(domains)])
+
+/** `context` reports the effect of the conflict on the rest of the request. */
+const conflict = (name: string, context = "") => ({ domain, owner }: Domains.DomainTaken): AdminError =>
+  new AdminError({
+    status: 409,
+    component: "catalog",
+    reason: "domain-taken",
+    retryable: false,
+    detail: `${domain} already belongs to the function ${owner}${context}; ` +
+      `to move the domain, run \`shoal domains add '${domain}' ${name} --force\` once ${name} is deployed`,
+    more: { domain, owner }
+  })
+
+/** Checks a deploy's domains before anything changes. Run `commit` once the version has been published. */
+export const prepare = Effect.fnUntraced(function*(name: string, requested: ReadonlyArray<string> = []) {
+  const request = { function: name, domains: yield* parseAll(requested) }
+  yield* Effect.catchTag(Domains.check(request), "DomainTaken", conflict(name, ", so nothing was deployed"))
+  const all = [...new Set([...request.domains, ...(yield* Domains.byFunction).get(name) ?? []])]
+  return {
+    /** Defaults `NODE_ENV` for a function with a domain, because frameworks otherwise send stack traces to visitors. */
+    environment: (env: Manifest.Manifest["env"] | undefined): Manifest.Manifest["env"] | undefined => {
+      const extended = { NODE_ENV: "production", ...env }
+      return all.length > 0 && Schema.is(Manifest.Environment)(extended) ? extended : env
+    },
+    commit: Domains.add(request).pipe(
+      Effect.catchTag("DomainTaken", conflict(name, `, so ${name} was deployed without it`)),
+      Effect.as(all.length === 0 ? {} : { domains: all })
+    )
+  }
+})
+
+/** Restores a function's domains, and returns a warning for each one that now belongs to another function. */
+export const restore = Effect.fnUntraced(function*(name: string, saved: ReadonlyArray<string>, dryRun: boolean) {
+  if (saved.length === 0) return []
+  const domains = new Set(yield* parseAll(saved))
+  const taken = (yield* Domains.list).filter((each) => each.function !== name && domains.has(each.domain))
+  for (const { domain } of taken) domains.delete(domain)
+  if (!dryRun) {
+    yield* Effect.catchTag(Domains.add({ function: name, domains: [...domains] }), "DomainTaken", conflict(name))
+  }
+  return taken.map((each) => `${each.domain} cannot be restored to ${name} because it now belongs to ${each.function}`)
+})
+
+const toListed = ({ conflicts, domain, function: name, since }: Domains.Domain): DomainSchemas.Domain => ({
+  domain,
+  function: name,
+  createdAt: iso(since),
+  conflicts
+})
+
+const list = Effect.fnUntraced(function*(query: string) {
+  return yield* paginate(query, yield* Domains.list, ({ domain }) => domain, (page) => json(200, page.map(toListed)))
+})
+
+const AddBody = Schema.fromJsonString(DomainSchemas.Add)
+const RemoveBody = Schema.fromJsonString(DomainSchemas.Remove)
+
+const add = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
+  const request = yield* decodeBody(AddBody, body, `{ "domain": "shop.example.com", "function": "shop" }`)
+  const domain = yield* parse(request.domain)
+  const { name } = yield* (yield* Catalog).resolve(request.function, undefined)
+  yield* Effect.catchTag(Domains.add({ ...request, domains: [domain] }), "DomainTaken", conflict(name))
+  return yield* json(200, { domain, function: name })
+})
+
+const remove = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
+  const domain = yield* parse((yield* decodeBody(RemoveBody, body, `{ "domain": "shop.example.com" }`)).domain)
+  const [removed] = yield* Domains.remove((each) => each.domain === domain)
+  if (removed === undefined) return yield* notFound(`unknown domain ${domain}: run \`shoal domains\` to list them`)
+  return yield* json(200, { domain, function: removed.function })
+})
+
+export const handlers: Handlers<Catalog | ClusterManager> = {
+  "domains.list": ({ query }) => list(query),
+  "domains.add": ({ body }) => add(body),
+  "domains.remove": ({ body }) => remove(body)
+}

@@ -1,0 +1,26 @@
+/** Reports domains that were claimed on both sides of a partition, or whose function no longer exists. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import { Catalog } from "../../catalog/Catalog.ts"
+import * as Domains from "../../domains/Domains.ts"
+import type * as Schemas from "../Schemas.ts"
+
+const check = "domains"
+
+/** Produces no finding if the cluster has no domains. */
+export const examine: Effect.Effect<ReadonlyArray<Schemas.Finding>, never, Catalog> = Effect.gen(function*() {
+  const catalog = yield* Catalog
+  const domains = yield* Domains.list
+  for (const { conflicts, domain, function: name } of domains) {
+    if (Option.isNone(yield* catalog.describe(name))) {
+      const remedy = `Deploy ${name} again, or run \`shoal domains remove '${domain}'\`.`
+      return [{ check, isWell: false, text: `${domain} points to ${name}, which is not deployed`, remedy }]
+    }
+    if (conflicts.length > 0) {
+      const text = `${domain} serves ${name}, but was also claimed by ${conflicts.join(", ")} during a partition`
+      const remedy = `Choose its owner with \`shoal domains add '${domain}' FUNCTION --force\`.`
+      return [{ check, isWell: false, text, remedy }]
+    }
+  }
+  return domains.length === 0 ? [] : [{ check, isWell: true, text: "every domain points to a function", remedy: null }]
+})

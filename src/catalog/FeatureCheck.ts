@@ -1,0 +1,14 @@
+/** Applies `FeatureGate` for code that uses the `Catalog` service and has no access to the record store. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import type { FeatureLevel } from "../cluster/state/FeatureLevel.ts"
+import { Catalog } from "./Catalog.ts"
+import * as FeatureGate from "./FeatureGate.ts"
+
+/** Fails unless the cluster may use a feature level. `feature` starts the error message. */
+export const ensure = Effect.fnUntraced(function*(needed: FeatureLevel, feature: string) {
+  const view = yield* (yield* ClusterManager).view
+  const upgrade = Option.getOrUndefined(yield* (yield* Catalog).value(FeatureGate.upgradeKind, "shoal"))
+  yield* Effect.fromResult(FeatureGate.check({ view, upgrade }, needed, feature))
+})
