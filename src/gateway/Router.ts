@@ -19,8 +19,10 @@ import * as Headers from "./http/Headers.ts"
 import { HttpCall } from "./http/HttpCall.ts"
 import * as HttpServer from "./http/HttpServer.ts"
 import * as TrustedProxies from "./http/TrustedProxies.ts"
+import { optionsOf } from "./ingress/IngressOptions.ts"
 import * as Mount from "./ingress/Mount.ts"
 import { type Match, mayBeDomain, RouteTable } from "./ingress/RouteTable.ts"
+import type { StaticSites } from "./ingress/StaticSites.ts"
 import type { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Tracing } from "./metrics/Telemetry.ts"
 import { ValueFeed } from "./ValueFeed.ts"
@@ -53,6 +55,11 @@ export interface Options extends Settings, Omit<AdminOptions, "server"> {
   readonly read?: HttpServer.Options["read"]
 }
 
+interface Routed extends FunctionIndex.Chosen {
+  readonly target: Match
+  readonly arrivedAt: number
+}
+
 const readyPollMs = 20
 const adminPrefix = "/system/"
 
@@ -65,6 +72,7 @@ export class Router {
   readonly #trust: Caller.Trust
   readonly #grants = Cors.make()
   readonly #admin: AdminRelay
+  #sites: Promise<StaticSites> | undefined
   /** Calls waiting for the node to become ready. Undefined when calls are dispatched immediately. */
   #held: Array<Exchange.Exchange<Exchange.ResponseSink>> | undefined
 
@@ -171,7 +179,7 @@ export class Router {
     }
     if (target === undefined) return this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
     const chosen = this.#choose(exchange, target)
-    if (chosen !== undefined) return this.#call(exchange, { target, arrivedAt, ...chosen })
+    if (chosen !== undefined) return this.#serve(exchange, { target, arrivedAt, ...chosen })
     const { link, resolveMs } = this.#options
     link.request({ _tag: "Resolve", name: target.name, ref: target.ref }, resolveMs, (answer) => {
       if (exchange.response.destroyed) return
@@ -181,7 +189,7 @@ export class Router {
         })
       }
       if (answer.manifest !== undefined) {
-        return this.#call(exchange, { target, manifest: answer.manifest, counted: undefined, arrivedAt })
+        return this.#serve(exchange, { target, manifest: answer.manifest, counted: undefined, arrivedAt })
       }
       this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
     })
@@ -198,9 +206,24 @@ export class Router {
     return manifest && { manifest, counted: undefined }
   }
 
+  #serve(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
+    const { arrivedAt, counted, manifest, target } = routed
+    if (optionsOf(manifest)?.static === undefined) return this.#call(exchange, routed)
+    const rollout = counted === undefined ? undefined : this.directory.entries.get(target.name)
+    const peer = manifest === rollout?.live ? rollout.next : rollout?.live
+    this.#sites ??= import("./ingress/StaticSites.ts").then(({ StaticSites }) => new StaticSites(this.#options))
+    this.#sites.then(
+      (sites) => sites.serve({ exchange, manifest, peer, url: target.url, counted, arrivedAt }),
+      () => {
+        this.#sites = undefined
+        this.#reject(exchange, arrivedAt, "unavailable", { message: "cannot load the static file server" })
+      }
+    )
+  }
+
   #call(
     exchange: Exchange.Exchange<Exchange.ResponseSink>,
-    wanted: FunctionIndex.Chosen & { readonly target: Match; readonly arrivedAt: number }
+    wanted: Routed
   ): void {
     const { dispatcher, self } = this.#options
     const { arrivedAt, counted, manifest, target } = wanted
@@ -234,7 +257,7 @@ export class Router {
       match: target,
       url: exchange.url,
       origin: caller.origin,
-      keepPrefix: false,
+      keepPrefix: optionsOf(manifest)?.keepPrefix === true,
       proxyPrefix: this.#proxyPrefix(exchange)
     }, headers)
     const pool = dispatcher.pool(manifest)

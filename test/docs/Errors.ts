@@ -44,6 +44,7 @@ const adminDescriptions: Readonly<Record<string, string>> = {
   busy: "Another handover is in progress.",
   draining: "The node is shutting down and cannot run the startup check.",
   full: "The keyring is full.",
+  "domain-taken": "Another function owns the domain. Move it with `shoal domains add --force`.",
   "in-use": "The key or version is still in use.",
   internal: "Shoal hit a bug. Check the node's log for details.",
   "method-not-allowed": "The route supports only the methods in the `Allow` header.",

@@ -10,6 +10,7 @@ import * as ReignStore from "../../src/cluster/ReignStore.ts"
 import * as NodeMeta from "../../src/cluster/state/NodeMeta.ts"
 import * as Reign from "../../src/cluster/state/Reign.ts"
 import * as Store from "../../src/cluster/Store.ts"
+import * as DomainPattern from "../../src/domains/DomainPattern.ts"
 import * as Frame from "../../src/functions/protocol/Frame.ts"
 import * as Mux from "../../src/functions/protocol/Mux.ts"
 import * as Hop from "../../src/gateway/forward/Hop.ts"
@@ -421,6 +422,17 @@ const keyText = fromOptional(
   }
 )
 
+const domain = fromOptional(
+  "domain",
+  (random) => utf8.encode(`${Prng.below(random, 2) === 0 ? "*" : "Bücher"}.example.com/v${Prng.below(random, 99)}/`),
+  (bytes) => {
+    const parse = (given: string) => Result.getOrUndefined(DomainPattern.parse(given))
+    const parsed = parse(text.decode(bytes))
+    must(parsed === undefined || parse(parsed) === parsed, "a domain that is not canonical")
+    return parsed
+  }
+)
+
 /** Any change to a wrapped key must be detected. */
 const wrappedKey: Target = {
   name: "wrapped-key",
@@ -463,6 +475,7 @@ export const targets: ReadonlyArray<Target> = [
   sealedFile,
   hopRequest,
   hopTrailer,
+  domain,
   keyText,
   wrappedKey
 ]

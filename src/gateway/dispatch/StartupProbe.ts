@@ -8,6 +8,7 @@
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { ControlLink } from "../ControlLink.ts"
+import { optionsOf } from "../ingress/IngressOptions.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
 
 const maxConcurrent = 2
@@ -44,8 +45,11 @@ export class StartupProbe {
   async begin({ instances = 1, manifest, trial }: Of<"Try">): Promise<void> {
     this.#open.set(trial, manifest.version)
     if (!await this.#acquire(trial)) return
-    const outcome = await this.#try(manifest).finally(() => this.#release())
-    if (outcome._tag === "Started" && instances > 1) await this.#options.dispatcher.pool(manifest).warmTo(instances)
+    const isStatic = optionsOf(manifest)?.static !== undefined
+    const outcome = await (isStatic ? this.#extract(manifest) : this.#try(manifest)).finally(() => this.#release())
+    if (outcome._tag === "Started" && instances > 1 && !isStatic) {
+      await this.#options.dispatcher.pool(manifest).warmTo(instances)
+    }
     this.#options.link.post({ _tag: "Tried", trial, outcome })
   }
 
@@ -80,6 +84,19 @@ export class StartupProbe {
       return done(true)
     }
     this.#running--
+  }
+
+  /** A static site has no instance, so it passes the check once its files are on disk. */
+  #extract(manifest: Link.Version): Promise<Link.StartupResult> {
+    const { local, now } = this.#options.dispatcher
+    const began = now()
+    return local.bundle(manifest).then(
+      (entry): Link.StartupResult =>
+        entry.endsWith("index.html")
+          ? { _tag: "Started", tookMs: Math.round(now() - began) }
+          : refused("no-handler", "the entry point of a static site must be index.html"),
+      (error: Error) => refused("capacity", error.message)
+    )
   }
 
   async #try(manifest: Link.Version): Promise<Link.StartupResult> {

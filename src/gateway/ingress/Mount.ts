@@ -26,11 +26,12 @@ const set = (headers: Array<Headers.Pair>, name: string, value: string): void =>
   if (value !== "" && headers.length < Hop.maxHeaders) headers.push([name, value])
 }
 
-/** Returns the URL and base path that the function sees, and updates `headers` to match. */
+/** Returns the URL and base path that the function sees, and updates `headers` to match. An empty base is
+ * omitted, as the forwarding protocol requires. */
 export const apply = (
   { keepPrefix, match, origin, proxyPrefix, url }: Request,
   headers: Array<Headers.Pair>
-): { readonly url: string; readonly base: string } => {
+): { readonly url: string; readonly base: string | undefined } => {
   const outer = parsePrefix(proxyPrefix)
   const base = match.isDomain ? (outer ?? "") + match.base : outer ?? match.base
   if (match.isDomain) {
@@ -42,5 +43,5 @@ export const apply = (
   } else if (!keepPrefix && !headers.some((pair) => pair[0] === "x-forwarded-prefix")) {
     set(headers, "x-forwarded-prefix", base)
   }
-  return { url: keepPrefix ? url : match.url, base }
+  return { url: keepPrefix ? url : match.url, base: base === "" ? undefined : base }
 }
