@@ -64,7 +64,7 @@ const deploy = Effect.fnUntraced(function*({ body, starter }: RouteRequest, opti
   const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent
   const rollout = yield* prepareRollout(payload, options)
   const alias = rollout === undefined ? payload.alias : RolloutRecord.alias
-  const deployment = { name: service, bundle, env, limits, alias }
+  const deployment = { name: service, bundle, env, limits, options: payload.options, alias }
   const { self } = yield* (yield* ClusterManager).view
   const respond = Effect.fnUntraced(
     function*(manifest: Manifest.Manifest, more: Pick<Schemas.Deployed, "started">) {

@@ -9,6 +9,7 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as ClusterView from "../cluster/state/ClusterView.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as Options from "../functions/options/Options.ts"
 import type { Placer } from "../placement/Placer.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
@@ -78,6 +79,7 @@ const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: Runti
     warm: nodes,
     size: manifest?.size ?? 0,
     limits: manifest?.limits ?? Manifest.defaults,
+    ...Options.toField(manifest?.options),
     createdAt: iso(manifest?.createdAt ?? 0),
     ...(release === undefined ? {} : { rollout: toShare(release) })
   }
@@ -138,6 +140,7 @@ export const describe = Effect.fnUntraced(function*(name: string, placer: Placer
       size: manifest.size,
       createdAt: iso(manifest.createdAt),
       limits: manifest.limits,
+      ...Options.toField(manifest.options),
       env: Object.keys(manifest.env).sort(),
       warm: known.warm.get(manifest.version)?.nodes ?? []
     })),

@@ -120,6 +120,7 @@ export const Listed = Struct({
   /** The bundle size in bytes. */
   size: Finite,
   limits: Manifest.Limits,
+  options: Manifest.Manifest.fields.options,
   /** An ISO 8601 timestamp. */
   createdAt: String,
   calls: optionalKey(Calls),
@@ -148,6 +149,7 @@ export const Described = Struct({
     size: Finite,
     createdAt: String,
     limits: Manifest.Limits,
+    options: Manifest.Manifest.fields.options,
     /** The names of the environment variables, without their values. */
     env: Array(String),
     warm: Array(String)
@@ -273,6 +275,7 @@ export const Deploy = Struct({
   typescript: optionalKey(Boolean),
   env: optionalKey(Manifest.Environment),
   limits: optionalKey(Manifest.PartialLimits),
+  options: Manifest.Manifest.fields.options,
   alias: optionalKey(Manifest.Alias),
   /** The node to run the startup check on. Defaults to the node with the most spare capacity. */
   node: optionalKey(String),

@@ -15,6 +15,7 @@ import { NoMaster } from "../cluster/ClusterError.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as FeatureLevel from "../cluster/state/FeatureLevel.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as Options from "../functions/options/Options.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import * as Member from "../swim/Member.ts"
 import * as Aliases from "./Aliases.ts"
@@ -43,6 +44,8 @@ export interface Deployment {
   readonly bundle: Uint8Array
   readonly env?: Readonly<Record<string, string>> | undefined
   readonly limits?: Manifest.PartialLimits | undefined
+  /** Rejected with `Invalid` until every node runs Shoal 0.3.0 or later. */
+  readonly options?: Options.Options | undefined
   /** The alias that will point to the new version. Defaults to `live`. */
   readonly alias?: string | undefined
 }
@@ -156,7 +159,8 @@ const Input = Schema.Struct({
   name: Manifest.FunctionName,
   alias: Manifest.Alias,
   env: Manifest.Environment,
-  limits: Manifest.Limits
+  limits: Manifest.Limits,
+  options: Manifest.Manifest.fields.options
 })
 const decodeInput = Schema.decodeUnknownEffect(Input)
 
@@ -364,13 +368,23 @@ const resolveLimits = Effect.fnUntraced(function*(node: CatalogNode["Service"], 
   }
 })
 
+/** Rejects options until every node supports them, because older nodes would run the function without them. */
+const resolveOptions = Effect.fnUntraced(function*(node: CatalogNode["Service"], given: Deployment["options"]) {
+  const field = Options.toField(given)
+  if (field.options === undefined) return field
+  const cluster = { view: yield* node.peers.view, state: node.ledger.state }
+  const gate = checkFeature(cluster, FeatureLevel.v1, Options.describe(field.options))
+  return gate._tag === "Failure" ? yield* new Invalid({ detail: gate.failure.message }) : field
+})
+
 const stage = Effect.fnUntraced(function*(
   node: CatalogNode["Service"],
   cluster: ClusterManager["Service"],
-  { alias = Manifest.live, bundle, env = {}, limits, name }: Deployment
+  { alias = Manifest.live, bundle, env = {}, limits, name, options: given }: Deployment
 ) {
   const self = (yield* node.peers.view).self
-  const input = yield* decodeInput({ name, alias, env, limits: yield* resolveLimits(node, limits) }).pipe(
+  const settings = { limits: yield* resolveLimits(node, limits), ...yield* resolveOptions(node, given) }
+  const input = yield* decodeInput({ name, alias, env, ...settings }).pipe(
     Effect.mapError((error) => new Invalid({ detail: error.message }))
   )
   if (bundle.length === 0 || bundle.length > Manifest.maxBundleBytes) {

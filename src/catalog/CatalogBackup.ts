@@ -203,9 +203,10 @@ const restore = Effect.fnUntraced(function*(node: Node, cluster: Cluster, option
   yield* checkSupport(node)
   for (const manifest of options.snapshot.versions) {
     const { createdAt: _, version, ...draft } = manifest
-    if ((draft.limits.minInstances ?? draft.limits.maxInstances) !== undefined) {
+    if ((draft.options ?? draft.limits.minInstances ?? draft.limits.maxInstances) !== undefined) {
       const current = { view: yield* peers.view, state: node.ledger.state }
-      yield* Effect.fromResult(checkFeature(current, FeatureLevel.v1, `restoring the instance limits of ${name}`))
+      const settings = draft.options === undefined ? "instance limits" : "options"
+      yield* Effect.fromResult(checkFeature(current, FeatureLevel.v1, `restoring the ${settings} of ${name}`))
     }
     if ((yield* writer.manifest(draft)).version === version) continue
     return yield* new Invalid({

@@ -84,7 +84,8 @@ export const Draft = Schema.Struct({
   bundle: Manifest.Manifest.fields.bundle,
   size: Manifest.Manifest.fields.size,
   limits: Manifest.Manifest.fields.limits,
-  env: Manifest.Manifest.fields.env
+  env: Manifest.Manifest.fields.env,
+  options: Manifest.Manifest.fields.options
 })
 
 /** A compare-and-swap write. `over` is the expected current stamp, and is omitted if the value must not exist yet. */

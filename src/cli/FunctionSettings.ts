@@ -12,6 +12,7 @@ import * as JsonText from "../os/JsonText.ts"
 import * as TextFile from "../os/TextFile.ts"
 import * as EnvFile from "./EnvFile.ts"
 import { CommandError } from "./Failure.ts"
+import * as DeployOptions from "./options/DeployOptions.ts"
 
 const StringOrList = Schema.Union([Schema.String, Schema.Array(Schema.String)])
 
@@ -39,6 +40,8 @@ export interface Settings {
   readonly limits: Readonly<Manifest.PartialLimits>
   readonly external: ReadonlyArray<string>
   readonly files: ReadonlyArray<string>
+  /** Every field in the file, decoded. `DeployOptions` derives the function's options from these. */
+  readonly fields: Readonly<Record<string, unknown>>
   /** The files that these settings were read from. */
   readonly inputs: ReadonlyArray<string>
 }
@@ -78,32 +81,29 @@ const checkNames = ({ fields }: JsonText.Value, known: ReadonlyArray<string>): v
   }
 }
 
-const Fields = Schema.Struct({
-  name: Schema.optionalKey(fields.name),
-  main: Schema.optionalKey(fields.main),
-  env: Schema.optionalKey(fields.env),
-  envFile: Schema.optionalKey(fields.envFile),
-  limits: Schema.optionalKey(fields.limits),
-  external: Schema.optionalKey(fields.external),
-  files: Schema.optionalKey(fields.files)
-})
+const schemas: typeof DeployOptions.fields = { ...fields, ...DeployOptions.fields }
 
-const check = (root: JsonText.Value): typeof Fields.Type => {
+type Fields = { readonly [Name in keyof typeof fields]?: typeof fields[Name]["Type"] }
+
+const check = (root: JsonText.Value): Fields => {
   if (root.fields === undefined) {
     throw new ValidationError(root.at, "expected an object: { \"name\": ... }")
   }
-  checkNames(root, Object.keys(fields))
+  checkNames(root, Object.keys(schemas))
   const limits = root.fields.get("limits")
   if (limits !== undefined) checkNames(limits, Object.keys(Manifest.PartialLimits.fields))
+  const decoded: Record<string, unknown> = {}
   for (const [name, { at, fields: inner, value }] of root.fields) {
-    const schema: Schema.Codec<unknown, unknown> = fields[name as keyof typeof fields]
-    const result = Schema.decodeUnknownResult(schema)(value)
-    if (Result.isSuccess(result)) continue
+    const result = Schema.decodeUnknownResult(schemas[name] ?? Schema.Never)(value, { onExcessProperty: "error" })
+    if (Result.isSuccess(result)) {
+      decoded[name] = result.success
+      continue
+    }
     const [cause = ""] = result.failure.message.split("\n")
     const place = [...inner ?? []].find(([key]) => result.failure.message.includes(`["${key}"]`))
     throw new ValidationError(place?.[1].at ?? at, `"${place === undefined ? name : `${name}.${place[0]}`}": ${cause}`)
   }
-  return Result.getOrThrow(Schema.decodeUnknownResult(Fields)(root.value))
+  return decoded
 }
 
 const list = (value: string | ReadonlyArray<string> = []): ReadonlyArray<string> =>
@@ -120,7 +120,7 @@ const findDirectory = (path: string): Promise<string | undefined> =>
 
 /** Reads a function's settings, or returns the defaults if it has no `function.json`. */
 export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
-  const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], inputs: [] }
+  const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], fields: {}, inputs: [] }
   const directory = yield* Effect.promise(() => findDirectory(path))
   if (directory === undefined) return defaults
   const file = join(directory, "function.json")
@@ -154,6 +154,7 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
     limits: found.limits ?? {},
     external: list(found.external).map((name) => name.trim()),
     files: list(found.files).map((name) => resolve(directory, name)),
+    fields: found,
     inputs: [file, ...envFiles]
   }
   return settings

@@ -3,6 +3,7 @@
  * The version is the SHA-256 of `canonical`, which excludes the deploy time, so identical deploys produce the same
  * version. */
 import * as Schema from "effect/Schema"
+import * as Options from "./options/Options.ts"
 
 const matching = (pattern: RegExp, expected: string) =>
   Schema.makeFilter((text: string) => pattern.test(text) ? undefined : `expected ${expected}`)
@@ -115,6 +116,8 @@ export const Manifest = Schema.Struct({
   size: Schema.Finite.check(between(1, maxBundleBytes, "bytes")),
   limits: Limits,
   env: Environment,
+  /** Absent if no option is set. */
+  options: Schema.optionalKey(Options.Options),
   /** When the version was first deployed, in milliseconds since the Unix epoch. */
   createdAt: Schema.Finite.check(between(0, Number.MAX_SAFE_INTEGER, "milliseconds"))
 })
@@ -128,7 +131,15 @@ const sorted = <A>(record: Readonly<Record<string, A>>): ReadonlyArray<readonly 
 
 /** Serializes a draft for hashing. The SHA-256 of the result is the version. */
 export const canonical = (draft: Draft): string =>
-  JSON.stringify(["shoal-function/1", draft.name, draft.bundle, draft.size, sorted(draft.limits), sorted(draft.env)])
+  JSON.stringify([
+    "shoal-function/1",
+    draft.name,
+    draft.bundle,
+    draft.size,
+    sorted(draft.limits),
+    sorted(draft.env),
+    ...(draft.options === undefined ? [] : [Options.canonical(draft.options)])
+  ])
 
 /** Fills in missing limits from `defaults`. */
 export const withDefaults = (limits: PartialLimits | undefined): Limits => ({ ...defaults, ...limits })

@@ -32,7 +32,7 @@ describe("FunctionSettings", () => {
       for (const text of texts) {
         const { folder, settings } = yield* settingsOf(text, { "thumb/.env": "WIDTH=1\nHEIGHT=50\n" })
         const at = (path: string) => Path.join(folder, "thumb", path)
-        assert.deepStrictEqual(settings, {
+        assert.deepInclude(settings, {
           name: "thumbnail",
           path: at("src/app.ts"),
           env: { WIDTH: "100", HEIGHT: "50", EMPTY: "" },

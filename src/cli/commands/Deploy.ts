@@ -11,12 +11,15 @@ import { readFile } from "node:fs/promises"
 import { dirname, resolve } from "node:path"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as Manifest from "../../functions/Manifest.ts"
+import * as Options from "../../functions/options/Options.ts"
 import * as DurationText from "../../os/DurationText.ts"
 import * as Client from "../Client.ts"
 import * as DeployPath from "../DeployPath.ts"
 import * as EnvFile from "../EnvFile.ts"
 import { CommandError, render, toJson, UsageError } from "../Failure.ts"
 import * as FunctionSettings from "../FunctionSettings.ts"
+import * as DeployOptions from "../options/DeployOptions.ts"
+import type * as OptionFlags from "../options/OptionFlags.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
 import { pick } from "../Responses.ts"
@@ -28,7 +31,7 @@ import type { Flags } from "./Inspect.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Rollout from "./Rollout.ts"
 
-export interface DeployFlags extends Flags, Rollout.StepFlags {
+export interface DeployFlags extends Flags, Rollout.StepFlags, OptionFlags.Values {
   readonly paths: ReadonlyArray<string>
   readonly name: string | undefined
   readonly env: ReadonlyArray<string>
@@ -49,6 +52,7 @@ export interface Bundle extends Artifact {
   readonly folder: string
   /** Settings from `function.json`. */
   readonly settings: Pick<FunctionSettings.Settings, "env" | "limits">
+  readonly options: Options.Options
   /** The source and settings files that went into the bundle. */
   readonly inputs: ReadonlyArray<string>
   /** A warning to print, or an empty string. */
@@ -63,13 +67,22 @@ export const Deployed = Schema.Struct({
 })
 export type Deployed = typeof Deployed.Type
 
+interface BundleFlags extends OptionFlags.Values {
+  readonly external?: ReadonlyArray<string>
+}
+
 /** Bundles a file or directory. Compile errors include `file:line:column`. */
-export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, external: ReadonlyArray<string> = []) {
+export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, flags: BundleFlags = {}) {
   const session = yield* Session
   const bundler = yield* session.loadBundler
   const settings = yield* FunctionSettings.read(path)
+  const options = yield* Effect.catchTag(
+    DeployOptions.resolve(flags, settings.fields),
+    "UsageError",
+    ({ message }) => Effect.fail(new CommandError({ message, reason: "usage" }))
+  )
   const { entry = path, inputs = [entry], warnings = [], ...sent } = yield* Effect.mapError(
-    bundler.bundle(settings.path, { external: [...external, ...settings.external], files: settings.files }),
+    bundler.bundle(settings.path, { external: [...flags.external ?? [], ...settings.external], files: settings.files }),
     ({ message }) => new CommandError({ message, reason: "not-bundled" })
   )
   const warning = warnings.length === 0 ? "" : DeployPath.formatSkippedPackages(warnings)
@@ -78,6 +91,7 @@ export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, externa
     ...sent,
     folder: dirname(entry),
     settings,
+    options,
     inputs: [...inputs, ...settings.inputs],
     warning
   }
@@ -87,15 +101,16 @@ export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, externa
 /** Bundles every path up front, so that compile errors and duplicate names are reported before anything is deployed. */
 export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
   paths: ReadonlyArray<string>,
-  { external, name, remedy }: {
-    readonly external?: ReadonlyArray<string>
+  { name, remedy, ...flags }: BundleFlags & {
     readonly name?: string | undefined
     readonly remedy?: string
   }
 ) {
   if (paths.includes("")) return yield* new UsageError({ message: "the path to deploy must not be empty" })
-  const results = yield* Effect.forEach(paths, (path) => Effect.result(bundle(path, external)))
+  const results = yield* Effect.forEach(paths, (path) => Effect.result(bundle(path, flags)))
   const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
+  const misuse = failures.find(({ reason }) => reason === "usage")
+  if (misuse !== undefined) return yield* new UsageError({ message: misuse.message })
   if (failures.length > 0) {
     return yield* new CommandError({
       message: failures.map(({ message }) => message).join("\n"),
@@ -141,6 +156,7 @@ export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Depl
     bundle: Buffer.from(code).toString("base64"),
     ...(Object.keys(env).length === 0 ? {} : { env }),
     ...(Object.keys(limits).length === 0 ? {} : { limits }),
+    ...Options.toField(wanted.bundle.options),
     ...(wanted.steps === undefined ? {} : { rollout: wanted.steps })
   })
   const request = { method: "POST", path: "/system/functions", body, contentType: "application/json" } as const

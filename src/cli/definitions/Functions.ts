@@ -1,5 +1,6 @@
 /** Flags and help for the commands that deploy, call and manage functions. */
 import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../Cli.ts"
+import * as OptionFlags from "../options/OptionFlags.ts"
 import { client, loadAndRun, runClient, suggestNames } from "./Shared.ts"
 
 export const functions = Command.make(
@@ -62,6 +63,7 @@ export const deploy = Command.make("deploy", {
     metavar: "PACKAGE",
     description: "Package to leave out of the bundle; if installed, it is uploaded separately; repeatable"
   }),
+  ...OptionFlags.flags,
   share: text({
     flag: "share",
     metavar: "SHARE",

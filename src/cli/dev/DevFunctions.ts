@@ -55,8 +55,9 @@ const toBrokenEvent = (name: string, error: CommandError): DevView.Event => {
   return { event: "broken", name, reason, message: error.message, node, source, lines, serving }
 }
 
-/** Returns bytes that change whenever the function's code or assets change. */
-const contentOf = ({ code, parcel }: Deploy.Bundle): Uint8Array => parcel?.index ?? code
+/** Returns bytes that change whenever the function's code, assets or settings change. */
+const contentOf = ({ code, options, parcel, settings: { env, limits } }: Deploy.Bundle): Uint8Array =>
+  Buffer.concat([parcel?.index ?? code, Buffer.from(JSON.stringify([env, limits, options]))])
 
 /** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
 export const follow = Effect.fnUntraced(

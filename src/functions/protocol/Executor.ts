@@ -4,6 +4,7 @@
  * instances.
  *
  * Invariants: F1 (every call's stream ends, even if its instance or host process dies), F2. */
+import type { Options } from "../options/Options.ts"
 import type * as Mux from "./Mux.ts"
 
 /** Why an instance failed to start. `import-failed`: the bundle failed to load. `no-handler`: it exports no handler.
@@ -49,6 +50,7 @@ export interface StartSpec {
   /** The function's entire environment. */
   readonly env: Readonly<Record<string, string>>
   readonly limits: Limits
+  readonly options?: Options | undefined
   /** An additional listener for this instance's log lines. It is not called again after a failed start. */
   readonly onLog?: ((log: Log) => void) | undefined
   /** Aborts the start, which then fails with `stopped`. */

@@ -441,10 +441,10 @@ export class InstancePool<Call extends QueuedCall> {
 
   /** Fetches the bundle and starts an instance. Retries once if the bundle was corrupt and could be repaired. */
   async #loadAndStart(hooks: StartHooks | undefined, evicts: boolean): Promise<Executor.Instance> {
-    const { limits, name, version } = this.manifest
+    const { limits, name, options, version } = this.manifest
     const env = { ...this.#owner.env, ...this.manifest.env }
     const bundlePath = await this.#owner.bundle(this.manifest)
-    const spec = { version, name, bundlePath, env, limits, ...hooks }
+    const spec = { version, name, bundlePath, env, limits, options, ...hooks }
     const start = () => evicts ? this.#startOrEvict(spec) : this.#owner.executor.start(spec)
     try {
       return await start()

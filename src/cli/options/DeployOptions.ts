@@ -1,0 +1,20 @@
+/** Combines the options of all features into the `options` of a deploy request. */
+import * as Effect from "effect/Effect"
+import type { Options } from "../../functions/options/Options.ts"
+import type { DeployOption } from "./DeployOption.ts"
+import * as KeepPrefix from "./KeepPrefix.ts"
+import type * as OptionFlags from "./OptionFlags.ts"
+
+const all: ReadonlyArray<DeployOption> = [
+  KeepPrefix.option
+]
+
+/** The fields that options add to `function.json`. */
+export const fields: DeployOption["fields"] = Object.assign({}, ...all.map((option) => option.fields))
+
+/** Resolves every option. `file` holds the decoded fields of `function.json`. */
+export const resolve: DeployOption["resolve"] = (flags: OptionFlags.Values, file) =>
+  Effect.map(
+    Effect.forEach(all, (option) => option.resolve(flags, file)),
+    (parts): Options => Object.assign({}, ...parts)
+  )

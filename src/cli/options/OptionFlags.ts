@@ -1,0 +1,11 @@
+/** The flags of `shoal deploy` that set function options. Every command loads this file, so it only declares them. */
+import { type Flag, toggle } from "../Cli.ts"
+
+export const flags = {
+  keepPrefix: toggle("keep-prefix", "Pass the full path to the function instead of removing the route's prefix")
+}
+
+/** The parsed flags. They are all absent in `shoal dev`, which only reads `function.json`. */
+export type Values = {
+  readonly [Name in keyof typeof flags]?: typeof flags[Name] extends Flag.Flag<infer Value> ? Value : never
+}

@@ -1,0 +1,31 @@
+/** Lists the optional settings of a function version. Each option has its own schema file in this folder. PURE.
+ *
+ * Options are part of the version hash, so their values must be plain JSON, and an option that is left at its default
+ * must be omitted. The admin API returns them to clients, so they never contain secrets. */
+import * as Predicate from "effect/Predicate"
+import * as Schema from "effect/Schema"
+import * as Runtime from "./Runtime.ts"
+
+/** A version's optional settings. They require Shoal 0.3.0 or later on every node. */
+export const Options = Schema.Struct({
+  /** Whether the function receives the full request path, including the prefix that it is served under. */
+  keepPrefix: Schema.optionalKey(Schema.Boolean),
+  runtime: Schema.optionalKey(Runtime.Runtime),
+  static: Schema.optionalKey(Runtime.Static)
+})
+export type Options = typeof Options.Type
+
+/** Sorts object keys at every level, so that equal options serialize identically. */
+export const canonical = (value: unknown): unknown => {
+  if (Array.isArray(value)) return value.map(canonical)
+  if (!Predicate.isObject(value)) return value
+  return Object.fromEntries(Object.keys(value).sort().map((key) => [key, canonical(value[key])]))
+}
+
+/** Returns the `options` field to spread into a manifest or request. It is omitted if no option is set. */
+export const toField = (options: Options = {}): { readonly options?: Options } =>
+  Object.keys(options).length === 0 ? {} : { options }
+
+/** Names the options for the start of an error message, as in `using "domains"`. */
+export const describe = (options: Options): string =>
+  `using ${Object.keys(options).map((name) => `"${name}"`).join(" and ")}`
