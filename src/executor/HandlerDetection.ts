@@ -83,7 +83,13 @@ const detectServer = async (
   const Listener = await import("./adapters/Listener.ts")
   // Prefer the server that wraps an exported app, because WebSocket libraries attach to the server.
   if (server?.listeners("request").some((listener) => listener === app) === true) return Listener.find(server)
-  return await Listener.find(app) ?? Listener.find(server)
+  return await Listener.find(await withHelpers(app)) ?? Listener.find(server)
+}
+
+const withHelpers = async (app: unknown): Promise<unknown> => {
+  if (!isFunction(app)) return app
+  const helpers = HandlerSignature.helpersOf(Function.prototype.toString.call(app))
+  return helpers === "none" ? app : (await import("./adapters/Vercel.ts")).wrap(app, helpers === "body")
 }
 
 const methods = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]

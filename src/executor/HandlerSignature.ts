@@ -18,14 +18,16 @@ const requestMember = /\.(?:headers\.(?:get|has)|json|text|formData|arrayBuffer|
 const createsResponse = /\bnew Response\b|\bResponse\.(?:json|redirect)\(/
 const endsStream = /\.(?:end|pipe)(?:\.bind|\.call|\.apply)?\(|\bpipeline\b|\btoWeb\b/
 
+const usesIn = (body: string) => (name: string, use: RegExp): boolean =>
+  /^[\w$]+$/.test(name) && new RegExp(`(?<![\\w$.])${name.replaceAll("$", "\\$")}(?:${use.source})`).test(body)
+
 /** Returns whether the function with this source text is a listener. `moduleSource` is read only if the function
  * passes its second argument to other code. */
 export const isListener = (source: string, moduleSource: () => string): boolean => {
   const [head, first, second] = parameters.exec(source) ?? []
   if (head === undefined || first === undefined || second === undefined) return false
   const body = source.slice(head.length)
-  const uses = (name: string, use: RegExp): boolean =>
-    /^[\w$]+$/.test(name) && new RegExp(`(?<![\\w$.])${name.replaceAll("$", "\\$")}(?:${use.source})`).test(body)
+  const uses = usesIn(body)
 
   if (!responseName.test(second) && !uses(second, responseMember)) return false
   if (uses(second, responseWrite) || uses(first, incomingMessageMember)) return true
@@ -44,3 +46,14 @@ export const takesEvent = (source: string): boolean => eventParameter.test(sourc
  * function must visibly produce a Lambda result. */
 export const isLambda = (source: string): boolean =>
   takesEvent(source) && lambdaResult.test(source) && !createsResponse.test(source)
+
+/** Returns which of Vercel's helpers a listener relies on. `body` means that it also needs a parsed request body,
+ * because it reads `body` and neither consumes the request nor passes it to other code. */
+export const helpersOf = (source: string): "none" | "response" | "body" => {
+  const [head = "", request = "", response = ""] = parameters.exec(source) ?? []
+  const uses = usesIn(source.slice(head.length))
+  if (!uses(response, /\s*\.(?:status|json|send|redirect)\(/)) return "none"
+  return /\bbody\b/.test(source) && !uses(request, /\s*[,)[]|\s*\.(?:on|once|pipe|read|toArray)\(/)
+    ? "body"
+    : "response"
+}

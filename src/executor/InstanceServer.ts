@@ -24,6 +24,13 @@ export interface Options {
 
 const decode = (bytes: Uint8Array): string => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8")
 
+/** Defining these globals instead would make libraries misdetect the platform. */
+const hintFor = (error: unknown): string =>
+  error instanceof ReferenceError && /^(?:Deno|Bun) is not defined/.test(error.message)
+    ? "\nFunctions run on Node.js. Replace the call to serve() with `export default { fetch: handler }`, " +
+      "or set \"command\" in function.json to run Deno or Bun."
+    : ""
+
 export class InstanceServer {
   readonly #options: Options
   // If the node dies, `allowHalfOpen` postpones socket cleanup so that it does not compete for CPU with a failover.
@@ -56,7 +63,7 @@ export class InstanceServer {
   /** Reports a startup failure. Returns false if the function has already loaded. */
   readonly failStart = (error: unknown): boolean => {
     const reason = error instanceof HandlerDetection.NoHandler ? "no-handler" : "import-failed"
-    this.#starting?.error(reason, StackTraces.describe(error))
+    this.#starting?.error(reason, StackTraces.describe(error) + hintFor(error))
     return this.#handler === undefined
   }
 
@@ -92,7 +99,7 @@ export class InstanceServer {
       if (text === Control.isIdle) return stream.end(Buffer.from(hasBackgroundWork() ? "" : Control.idle))
       if (this.#handler !== undefined) {
         meter ??= new LoadMeter(busyMs)
-        if (mux.inflight === 1) meter.resume()
+        meter.resume()
         return Handler.call(this.#handler, stream, CallText.decode(text), batcher)
       }
       if (this.#starting !== undefined) return stream.error("not-ready", "the instance has not started yet")

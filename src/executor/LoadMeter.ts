@@ -38,7 +38,7 @@ export class LoadMeter {
   }
 
   /** Excludes background work done while the worker was idle from the cost of the next call. Use it when a call
-   * reaches an idle worker. */
+   * arrives. */
   resume(): void {
     const pauseMs = performance.now() - this.#at
     if (pauseMs < 10 * SampleMs) return

@@ -99,3 +99,33 @@ describe.each(["worker", "process"] as const)("A handler in the %s runtime", (ru
     assert.deepStrictEqual(log.seen.slice(1).map(({ text }) => text), ["beforeExit", "exit"])
   })
 })
+
+describe("A handler from another platform", () => {
+  it("gets Vercel's helpers", async () => {
+    const instance = await pool.start(
+      folder.write(`export default (req, res) => res.status(201).json([req.query, req.body])`)
+    )
+    const post = (body: string) =>
+      Calls.call(instance, "/?a=1", {
+        method: "POST",
+        headers: [["content-type", "application/json"]],
+        body: Buffer.from(body)
+      })
+    assert.include(await post("[2]"), { status: 201, body: `[{"a":"1"},[2]]` })
+    assert.strictEqual((await post("{")).status, 400)
+  })
+
+  it("merges Lambda's headers and multiValueHeaders", async () => {
+    const instance = await pool.start(folder.write(`export const handler = async () => ({
+      statusCode: 200, headers: { "Set-Cookie": "a=1", x: "1" }, multiValueHeaders: { "set-cookie": ["b=2"], x: ["1"] }
+    })`))
+    assert.deepStrictEqual((await Calls.call(instance, "/")).headers, [["set-cookie", "a=1"], ["set-cookie", "b=2"], [
+      "x",
+      "1"
+    ]])
+  })
+
+  it("is told how to replace Deno.serve", async () => {
+    assert.include(await pool.start(folder.write(`Deno.serve(() => {})`)).then(() => "", String), "export default")
+  })
+})

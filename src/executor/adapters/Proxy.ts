@@ -28,6 +28,12 @@ const keepsAlive = (chunk: Buffer): boolean => {
   return /^HTTP\/1\.1 [2-5]/.test(head) && !/^connection:.*\bclose\b/im.test(head)
 }
 
+/** Adds `X-Forwarded-Proto` to a request head, since the server cannot otherwise tell that the client used HTTPS. */
+const withScheme = (call: Call, head: Buffer): Buffer =>
+  call.origin.startsWith("https:") && headerOf(call, "x-forwarded-proto") === undefined
+    ? Buffer.from(head.toString("latin1").replace("\r\n", "\r\nx-forwarded-proto: https\r\n"), "latin1")
+    : head
+
 class Upstream {
   readonly #options: Options
   readonly #idle = new Set<Net.Socket>()
@@ -117,7 +123,8 @@ class Exchange {
     this.#server.on("data", this.#onResponseData).on("drain", this.#onDrain).on("close", this.#onClose).resume()
   }
 
-  readonly #onRequestData = (chunk: Buffer): void => {
+  readonly #onRequestData = (data: Buffer): void => {
+    const chunk = this.#requestHead === undefined ? withScheme(this.#call, data) : data
     this.#unsent -= chunk.length - (this.#requestHead === undefined ? chunk.indexOf("\r\n\r\n") + 4 : 0)
     this.#requestHead ??= chunk
     if (!this.#server.write(chunk)) this.#client.pause()
