@@ -36,7 +36,7 @@ const ExitPollMs = 50
 /** How long to wait for remaining output, since a process that left the group can keep the pipes open. */
 const FlushMs = 500
 /** Copying the next working directory any sooner would slow down this instance's startup. */
-const PrepareMs = 1000
+const PrepareMs = 3000
 
 export class App {
   /** Resolves once the app's processes and files are gone. */
@@ -74,7 +74,7 @@ export class App {
     await this.#start().catch((error: Error) => this.#end(`the app could not be set up: ${error.message}`))
     const prepare = setTimeout(() => directories.prepare(source), PrepareMs)
     const exit = await this.#exit.promise
-    clearTimeout(prepare)
+    if (!this.#isReady) clearTimeout(prepare)
     await this.#terminate()
     this.#output.writer.reportDropped()
     send({ _tag: "Exit", id, ...exit })

@@ -63,6 +63,7 @@ export class WorkDirectories {
   /** Spare copies by source directory, oldest first. A copy that failed resolves to undefined. */
   readonly #spares = new Map<string, Promise<string | undefined>>()
   #sweeper: NodeJS.Timeout | undefined
+  #isClosed = false
 
   /** Returns an unused copy of `source`, which the caller must `remove`. */
   async take(source: string): Promise<string> {
@@ -72,7 +73,7 @@ export class WorkDirectories {
 
   /** Makes a spare copy, which is kept until `source` leaves the cache. */
   prepare(source: string): void {
-    if (this.#spares.has(source)) return
+    if (this.#isClosed || this.#spares.has(source)) return
     const [oldest] = this.#spares.keys()
     if (oldest !== undefined && this.#spares.size >= MaxSpares) void this.#discard(oldest)
     this.#spares.set(source, create(source).catch(() => undefined))
@@ -80,6 +81,7 @@ export class WorkDirectories {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true
     clearInterval(this.#sweeper)
     await Promise.all([...this.#spares.keys()].map((source) => this.#discard(source)))
   }
