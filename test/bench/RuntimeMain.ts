@@ -1,4 +1,4 @@
-/** Compares an app in the process runtime with the same app under plain Node.js. Requires `wrk`.
+/** Compares an app in the process runtime with the same app under plain Node.js. Requires `wrk` and `npm run build`.
  *
  * Usage: `node test/bench/RuntimeMain.ts .next/standalone/server.js [SECONDS]` */
 import { execFile, spawn } from "node:child_process"
@@ -50,7 +50,7 @@ const files = Object.fromEntries(
     .filter((path) => Fs.statSync(Path.join(root, path)).isFile())
     .map((path) => [path, Fs.readFileSync(Path.join(root, path))])
 )
-const cluster = await LocalCluster.start(1)
+const cluster = await LocalCluster.start(1, { entry: Path.resolve(import.meta.dirname, "../../dist/cli/shoal.js") })
 try {
   const node = cluster.node("n1")
   const url = `${node.http}/function/app/`
