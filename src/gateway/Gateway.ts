@@ -293,6 +293,7 @@ const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts
       known.delayedBy = change.delayedBy
       if (!change.whole) return
       known.catalog = true
+      capacity.markReplaced()
       dispatcher.retire(router.directory.versions)
     },
     draining: () => {

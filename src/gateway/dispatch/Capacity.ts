@@ -57,6 +57,14 @@ export class Capacity {
     }
   }
 
+  /** Marks the versions that no longer receive regular traffic. Call this when the catalog changes. */
+  markReplaced(): void {
+    for (const [version, pool] of this.#dispatcher.pools) {
+      const { aliases = {}, split } = this.#index.entries.get(pool.manifest.name)?.function ?? {}
+      pool.isReplaced = split?.to !== version && !Object.values(aliases).includes(version)
+    }
+  }
+
   /** Sets the minimum instance count of each live version. Call this without arguments when the catalog changes. */
   reserve(reserved: Link.NodeLoad["reserved"] = this.#reserved): void {
     if (reserved.length === 0 && this.#reserved.length === 0) return

@@ -21,6 +21,8 @@ const idleWithinMs = 100
 /** Delay before repeating the idle check on a busy instance. */
 const workMs = 1000
 const maxBackoffMs = 5000
+/** The idle timeout of a replaced version, whose timers would otherwise keep running beside its successor's. */
+const replacedIdleMs = 3000
 /** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
 const defaultInstances = 4
 const cores = availableParallelism()
@@ -83,6 +85,8 @@ export class InstancePool<Call extends QueuedCall> {
   leasedUntil = 0
   /** True if the version was removed from the catalog. */
   retired = false
+  /** True if no alias or rollout refers to the version any longer. */
+  isReplaced = false
   usedAt = 0
   /** Idle instances are kept until this time because the version is being deployed. */
   heldUntil = 0
@@ -140,6 +144,16 @@ export class InstancePool<Call extends QueuedCall> {
   get #isCapped(): boolean {
     return this.queue.size > 0 && !this.#isCpuBound && this.#starting === 0 && this.slots.length > 0
       && this.slots.every(({ inflight }) => inflight >= this.manifest.limits.concurrency)
+  }
+
+  get #idleMs(): number {
+    return Math.min(this.manifest.limits.idleMs, this.isReplaced ? replacedIdleMs : Infinity)
+  }
+
+  /** How long a call may wait for an instance. At a concurrency of 1, a queue is normal and does not imply overload. */
+  get #maxQueueMs(): number {
+    const { concurrency, timeoutMs } = this.manifest.limits
+    return Math.max(ScalingPolicy.queueTargetMs(this.#costMs), concurrency === 1 ? timeoutMs / 2 : 0)
   }
 
   get #floor(): number {
@@ -200,13 +214,13 @@ export class InstancePool<Call extends QueuedCall> {
     const [oldest] = this.queue
     if (oldest === undefined) return true
     return this.queue.size < ScalingPolicy.maxQueue
-      && this.#owner.now() - oldest.placedAt < ScalingPolicy.queueTargetMs(this.#costMs) / (this.#isCpuBound ? 1 : 2)
+      && this.#owner.now() - oldest.placedAt < this.#maxQueueMs / (this.#isCpuBound ? 1 : 2)
   }
 
   /** Returns the calls that have waited too long for instances at their concurrency limit. */
   findExpired(now: number): ReadonlyArray<Call> {
     if (!this.#isCapped) return []
-    return [...this.queue].filter(({ placedAt }) => now - placedAt > ScalingPolicy.queueTargetMs(this.#costMs))
+    return [...this.queue].filter(({ placedAt }) => now - placedAt > this.#maxQueueMs)
   }
 
   /** Queues a call and starts another instance if needed. */
@@ -322,7 +336,7 @@ export class InstancePool<Call extends QueuedCall> {
       }
       const idle = slot.inflight === 0 && this.queue.size === 0 && this.heldUntil <= now && slot.workingUntil <= now
       if (slot.surplus) this.#sweepSurplus(slot, now)
-      else if (idle && (this.retired || now - slot.idleSince >= this.manifest.limits.idleMs) && spare-- > 0) {
+      else if (idle && (this.retired || now - slot.idleSince >= this.#idleMs) && spare-- > 0) {
         void this.stopIfIdle(slot, "idle")
       }
     }
