@@ -5,6 +5,7 @@ import * as Schema from "effect/Schema"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as ProcessVariables from "../functions/ProcessVariables.ts"
 import type { NotStarted } from "../functions/StartupCheck.ts"
@@ -15,6 +16,7 @@ import type { Figures } from "../telemetry/stats/CallStats.ts"
 import * as AdminError from "./AdminError.ts"
 import { badRequest, decodeBody, json, maxDetail } from "./AdminError.ts"
 import type { Handlers, RouteRequest } from "./AdminRouter.ts"
+import * as DomainRoutes from "./DomainRoutes.ts"
 import * as Listings from "./Listings.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
 import * as Schemas from "./Schemas.ts"
@@ -64,14 +66,22 @@ const deploy = Effect.fnUntraced(function*({ body, starter }: RouteRequest, opti
   const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent
   const rollout = yield* prepareRollout(payload, options)
   const alias = rollout === undefined ? payload.alias : RolloutRecord.alias
-  const deployment = { name: service, bundle, env, limits, options: payload.options, alias }
+  const domains = yield* DomainRoutes.prepare(service, payload.domains)
+  const deployment = { name: service, bundle, env: domains.environment(env), limits, options: payload.options, alias }
   const { self } = yield* (yield* ClusterManager).view
   const respond = Effect.fnUntraced(
     function*(manifest: Manifest.Manifest, more: Pick<Schemas.Deployed, "started">) {
       const { members } = yield* (yield* ClusterManager).view
       const nodes = members.filter((member) => member.status === "alive").map((member): string => member.id).sort()
       const begun = rollout === undefined ? {} : yield* rollout.begin(manifest)
-      const deployed: Schemas.Deployed = { name: manifest.name, version: manifest.version, nodes, ...more, ...begun }
+      const deployed: Schemas.Deployed = {
+        name: manifest.name,
+        version: manifest.version,
+        nodes,
+        ...more,
+        ...begun,
+        ...yield* domains.commit
+      }
       const warnings = [...ProcessVariables.warnings(env ?? {}), ...(placer ? yield* placer.warnings(manifest) : [])]
       if (payload.node !== undefined && payload.node !== more.started?.node) {
         warnings.push(
@@ -155,6 +165,7 @@ const receivePart = Effect.fnUntraced(function*(digest: string, body: Uint8Array
 const remove = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
   const { functionName } = yield* decodeBody(RemoveBody, body, `{ "functionName": "hello" }`)
   yield* (yield* Catalog).remove(functionName)
+  yield* Domains.remove((domain) => domain.function === functionName)
   return yield* json(200, { name: functionName, removed: true } satisfies Schemas.Removed)
 })
 

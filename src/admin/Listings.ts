@@ -8,6 +8,7 @@ import type { Warm } from "../catalog/CatalogRpc.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as ClusterView from "../cluster/state/ClusterView.ts"
+import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
 import type { Placer } from "../placement/Placer.ts"
@@ -50,6 +51,7 @@ export const status = Effect.fnUntraced(function*(reigns: ReadonlyArray<Schemas.
 const maxRollouts = 100
 
 interface RuntimeState {
+  readonly domains: ReadonlyMap<string, ReadonlyArray<string>>
   /** The nodes that have a running instance, keyed by version. */
   readonly warm: ReadonlyMap<string, Warm>
   /** Rollouts in progress, keyed by function name. */
@@ -63,7 +65,8 @@ const toShare = (release: RolloutState.RolloutState): NonNullable<Schemas.Listed
 })
 
 /** Extends the OpenFaaS listing format with Shoal's own fields. */
-const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: RuntimeState): Schemas.Listed => {
+const toListed = (record: CatalogState.FunctionRecord, { domains, releases, warm }: RuntimeState): Schemas.Listed => {
+  const own = domains.get(record.name)
   const release = releases.get(record.name)
   const move = CatalogState.current(record, Manifest.live) ?? Object.values(record.aliases)[0]?.[0]
   const manifest = move === undefined ? undefined : CatalogState.manifestOf(record, move.version)
@@ -74,6 +77,7 @@ const toListed = (record: CatalogState.FunctionRecord, { releases, warm }: Runti
     namespace: "",
     version: move?.version ?? null,
     aliases: CatalogState.targets(record),
+    ...(own && { domains: own }),
     replicas: nodes.length,
     availableReplicas: nodes.length,
     warm: nodes,
@@ -96,6 +100,7 @@ const readRuntimeState: Effect.Effect<RuntimeState, never, Catalog> = Effect.gen
   const catalog = yield* Catalog
   return {
     warm: new Map((yield* catalog.warm).map((one) => [one.version, one])),
+    domains: yield* Domains.byFunction,
     releases: yield* activeRollouts
   }
 })

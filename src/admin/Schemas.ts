@@ -6,6 +6,7 @@ import * as Manifest from "../functions/Manifest.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import * as Event from "../telemetry/logs/Event.ts"
 import * as Line from "../telemetry/logs/Line.ts"
+import * as DomainSchemas from "./DomainSchemas.ts"
 
 // Destructuring the module would prevent tree shaking.
 const [Array, Boolean, Finite, NullOr] = [Schema.Array, Schema.Boolean, Schema.Finite, Schema.NullOr]
@@ -107,6 +108,7 @@ export type Calls = typeof Calls.Type
 
 /** A function summary. Some field names follow OpenFaaS. */
 export const Listed = Struct({
+  domains: optionalKey(Array(String)),
   name: String,
   image: String,
   namespace: String,
@@ -277,6 +279,8 @@ export const Deploy = Struct({
   limits: optionalKey(Manifest.PartialLimits),
   options: Manifest.Manifest.fields.options,
   alias: optionalKey(Manifest.Alias),
+  /** Domains to add. The function keeps the domains that it already has. */
+  domains: optionalKey(DomainSchemas.Requested),
   /** The node to run the startup check on. Defaults to the node with the most spare capacity. */
   node: optionalKey(String),
   rollout: optionalKey(Steps)
@@ -286,6 +290,8 @@ export const Deploy = Struct({
 export const Deployed = Struct({
   name: String,
   version: String,
+  /** All of the function's domains, if it has any. */
+  domains: optionalKey(Array(String)),
   /** The names of all live nodes. */
   nodes: Array(String),
   /** The node that ran the startup check, and how long startup took. */

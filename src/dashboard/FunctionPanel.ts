@@ -137,6 +137,7 @@ export const view = (one: Schemas.Listed): Element =>
   h(
     "div",
     { class: "panel" },
+    one.domains && h("p", { class: "quiet" }, `Domains: ${one.domains.join(", ")}`),
     h(
       "div",
       { class: "tabs", role: "tablist", "aria-label": one.name, on: { keydown: move } },

@@ -19,6 +19,7 @@ import * as EnvFile from "../EnvFile.ts"
 import { CommandError, render, toJson, UsageError } from "../Failure.ts"
 import * as FunctionSettings from "../FunctionSettings.ts"
 import * as DeployOptions from "../options/DeployOptions.ts"
+import * as Domains from "../options/Domains.ts"
 import type * as OptionFlags from "../options/OptionFlags.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
@@ -53,6 +54,7 @@ export interface Bundle extends Artifact {
   /** Settings from `function.json`. */
   readonly settings: Pick<FunctionSettings.Settings, "env" | "limits">
   readonly options: Options.Options
+  readonly domains: ReadonlyArray<string>
   /** The source and settings files that went into the bundle. */
   readonly inputs: ReadonlyArray<string>
   /** A warning to print, or an empty string. */
@@ -61,7 +63,7 @@ export interface Bundle extends Artifact {
 
 /** The response to a deploy request. */
 export const Deployed = Schema.Struct({
-  ...pick(Schemas.Deployed, "name", "version", "started", "warnings").fields,
+  ...pick(Schemas.Deployed, "name", "version", "started", "domains", "warnings").fields,
   /** The rollout that a canary deploy started, or null if the version was already live. */
   rollout: Schema.optional(Schema.NullOr(Rollout.Rollout))
 })
@@ -92,6 +94,7 @@ export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, flags: 
     folder: dirname(entry),
     settings,
     options,
+    domains: [...flags.domain ?? [], ...Domains.domainsIn(settings.fields)],
     inputs: [...inputs, ...settings.inputs],
     warning
   }
@@ -156,6 +159,7 @@ export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Depl
     bundle: Buffer.from(code).toString("base64"),
     ...(Object.keys(env).length === 0 ? {} : { env }),
     ...(Object.keys(limits).length === 0 ? {} : { limits }),
+    ...(wanted.bundle.domains.length === 0 ? {} : { domains: wanted.bundle.domains }),
     ...Options.toField(wanted.bundle.options),
     ...(wanted.steps === undefined ? {} : { rollout: wanted.steps })
   })
@@ -206,6 +210,11 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
     return yield* new UsageError({
       message:
         `--name: "${flags.name}" is not a valid name; use 1 to 63 lowercase letters, digits and hyphens, with no hyphen at either end`
+    })
+  }
+  if ((yield* Domains.parseDomains(flags.domain)).length > 0 && flags.paths.length > 1) {
+    return yield* new UsageError({
+      message: `--domain: cannot use the same domain for ${flags.paths.length} functions`
     })
   }
   const bundles = yield* bundleAll(flags.paths, flags)
@@ -274,14 +283,19 @@ const describeRollout = ({ name, rollout, version }: Deployed, style: Table.Styl
 }
 
 /** Formats a successful deploy, with the function's URL on the last line. */
-const describe = (server: URL, { name, started, version }: Deployed, { code, parcel }: Bundle): string => {
+const describe = (
+  server: URL,
+  { domains = [], name, started, version }: Deployed,
+  { code, parcel }: Bundle
+): string => {
   const count = (parcel?.files ?? 1) - 1
   const files = parcel === undefined || count === 0
     ? ""
     : ` and ${count} file${count === 1 ? "" : "s"} totaling ${parcel.bytes - code.byteLength} bytes`
   const where = started === undefined ? "" : `, started on ${started.node} in ${StartupReport.duration(started.tookMs)}`
-  const url = new URL(`/function/${name}`, server)
-  return `deployed ${name} (${Report.shortVersion(version)}, ${code.byteLength} bytes${files})${where}\n${url.href}\n`
+  const urls = [...domains.map((domain) => Domains.urlOf(server, domain)), new URL(`/function/${name}`, server).href]
+    .join("\n")
+  return `deployed ${name} (${Report.shortVersion(version)}, ${code.byteLength} bytes${files})${where}\n${urls}\n`
 }
 
 const parseEnv = (given: ReadonlyArray<string>): Effect.Effect<Record<string, string>, UsageError> => {

@@ -56,8 +56,8 @@ const toBrokenEvent = (name: string, error: CommandError): DevView.Event => {
 }
 
 /** Returns bytes that change whenever the function's code, assets or settings change. */
-const contentOf = ({ code, options, parcel, settings: { env, limits } }: Deploy.Bundle): Uint8Array =>
-  Buffer.concat([parcel?.index ?? code, Buffer.from(JSON.stringify([env, limits, options]))])
+const contentOf = ({ code, domains, options, parcel, settings: { env, limits } }: Deploy.Bundle): Uint8Array =>
+  Buffer.concat([parcel?.index ?? code, Buffer.from(JSON.stringify([env, limits, options, domains]))])
 
 /** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
 export const follow = Effect.fnUntraced(

@@ -2,12 +2,11 @@
 import * as Effect from "effect/Effect"
 import type { Options } from "../../functions/options/Options.ts"
 import type { DeployOption } from "./DeployOption.ts"
+import * as Domains from "./Domains.ts"
 import * as KeepPrefix from "./KeepPrefix.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 
-const all: ReadonlyArray<DeployOption> = [
-  KeepPrefix.option
-]
+const all: ReadonlyArray<DeployOption> = [Domains.option, KeepPrefix.option]
 
 /** The fields that options add to `function.json`. */
 export const fields: DeployOption["fields"] = Object.assign({}, ...all.map((option) => option.fields))

@@ -1,7 +1,12 @@
 /** The flags of `shoal deploy` that set function options. Every command loads this file, so it only declares them. */
-import { type Flag, toggle } from "../Cli.ts"
+import { type Flag, texts, toggle } from "../Cli.ts"
 
 export const flags = {
+  domain: texts({
+    flag: "domain",
+    metavar: "HOST",
+    description: "Serve the function on HOST, *.HOST or HOST/PREFIX; repeatable"
+  }),
   keepPrefix: toggle("keep-prefix", "Pass the full path to the function instead of removing the route's prefix")
 }
 

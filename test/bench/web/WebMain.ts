@@ -1,0 +1,38 @@
+/** Benchmarks for web apps: `npm run bench:web [-- --only NAME,NAME --rounds N --seconds N]`. Requires `wrk`. */
+import process from "node:process"
+import { parseArgs } from "node:util"
+import { machine } from "../Row.ts"
+import type { Benchmark } from "./Comparison.ts"
+import * as ManyDomains from "./ManyDomains.ts"
+import * as StaticFiles from "./StaticFiles.ts"
+
+/** The benchmarks, by their `--only` name. */
+const registry = new Map<string, Benchmark>([
+  ["static", StaticFiles.run],
+  ["domains", ManyDomains.run]
+])
+
+const names = [...registry.keys()].join(",")
+const { values } = parseArgs({
+  options: {
+    only: { type: "string", default: names },
+    rounds: { type: "string", default: "3" },
+    seconds: { type: "string", default: "1" }
+  }
+})
+const selected = values.only.split(",").map((name) => {
+  const benchmark = registry.get(name)
+  if (benchmark === undefined) throw new Error(`unknown benchmark "${name}"; choose from ${names}`)
+  return benchmark
+})
+
+process.stdout.write(`${machine}\n\n| | unit | median | control | ratio |\n|---|---|---|---|---|\n`)
+for (const benchmark of selected) {
+  const rows = await benchmark({ rounds: Number(values.rounds), seconds: Number(values.seconds) })
+  for (const { control, name, p50, unit } of rows) {
+    const versus = control === null
+      ? "|"
+      : `${control.name}: ${control.p50.toFixed(0)} | ${(p50 / control.p50).toFixed(2)}`
+    process.stdout.write(`| ${name} | ${unit} | ${p50} | ${versus} |\n`)
+  }
+}
