@@ -107,7 +107,8 @@ export class Call {
     backgroundWork.set(this, this.#started + this.head.timeoutMs)
     this.#abortReason = new DOMException(reason, "AbortError")
     this.body?.fail(this.#abortReason)
-    if (this.hasTimedOut) {
+    // Once the response has started, only the gateway knows whether the deadline still applies.
+    if (this.hasTimedOut && this.stream.headSent !== true) {
       const text = `the call timed out after ${this.head.timeoutMs} ms: it was still waiting for ${this.awaits}`
       LogCapture.currentCall.run(this, () => console.error(text))
     }

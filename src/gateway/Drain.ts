@@ -49,6 +49,10 @@ export const run = async (parts: Parts, lingerMs: number): Promise<void> => {
   await linger(parts, lingerMs)
   listeners.stop()
   if (dispatcher.calls.size > 0) logInFlight(parts)
+  const connections = dispatcher.connections.size
+  if (connections > 0) {
+    parts.log({ level: "info", message: "draining; waiting for open connections to close", fields: { connections } })
+  }
   // On a shared socket, new connections stay queued for the next process.
   const sharedMs = listeners.isYielded ? handoverIdleMs : idleMs
   await awaitResponses(parts, listeners.isShared ? sharedMs : Math.min(lingerMs, idleMs))
@@ -75,7 +79,7 @@ const awaitResponses = async ({ connectionLimit, listener, now, dispatcher }: Pa
   let until = now() + responsesMs
   for (;;) {
     const clients = connectionLimit.closeIdle(idle)
-    if (dispatcher.calls.size > 0) until = now() + responsesMs
+    if (dispatcher.calls.size + dispatcher.connections.size > 0) until = now() + responsesMs
     else if ((clients === 0 && listener.inflight === 0) || now() > until) return
     await pause(pollMs)
   }

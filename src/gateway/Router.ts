@@ -19,6 +19,7 @@ import * as Headers from "./http/Headers.ts"
 import { HttpCall } from "./http/HttpCall.ts"
 import * as HttpServer from "./http/HttpServer.ts"
 import * as TrustedProxies from "./http/TrustedProxies.ts"
+import { WebSocketCall } from "./http/WebSocketCall.ts"
 import { optionsOf } from "./ingress/IngressOptions.ts"
 import * as Mount from "./ingress/Mount.ts"
 import { type Match, mayBeDomain, RouteTable } from "./ingress/RouteTable.ts"
@@ -65,7 +66,7 @@ const adminPrefix = "/system/"
 
 export class Router {
   readonly server: HttpServer.Server
-  readonly directory = FunctionIndex.make()
+  readonly directory: FunctionIndex.FunctionIndex
   readonly values = new ValueFeed()
   readonly routes = new RouteTable()
   readonly #options: Options
@@ -78,6 +79,7 @@ export class Router {
 
   constructor(options: Options) {
     this.#options = options
+    this.directory = options.dispatcher.directory
     this.#admin = new AdminRelay({
       ...options,
       server: () => options.dispatcher.local.env["SHOAL_SERVER"] ?? ""
@@ -246,7 +248,7 @@ export class Router {
     if (caller === undefined) {
       return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is invalid" })
     }
-    if (headers.length > Hop.maxHeaders) {
+    if (headers.length + (request.upgrade === true ? 2 : 0) > Hop.maxHeaders) {
       return this.#reject(exchange, arrivedAt, "headers-too-large", {
         message: `the request has more than ${Hop.maxHeaders - 1} headers`
       })
@@ -262,7 +264,7 @@ export class Router {
     }, headers)
     const pool = dispatcher.pool(manifest)
     const { canaries } = dispatcher.forwarder
-    const call = new HttpCall({
+    const call = new (request.upgrade === true ? WebSocketCall : HttpCall)({
       info: {
         callId,
         method: request.method ?? "GET",
@@ -272,6 +274,8 @@ export class Router {
         hops: 0,
         path: none,
         entry: true,
+        upgrade: request.upgrade,
+        ref: target.ref,
         requestUrl: exchange.url,
         origin: caller.origin,
         base,

@@ -49,12 +49,14 @@ const toView = (view: ClusterView): Link.ToGateway => ({
   bootId: view.bootId,
   role: view.role,
   epoch: view.reign?.epoch ?? 0,
-  members: view.members.map(({ bootId, id, meta, status }) => ({
+  members: view.members.map(({ bootId, id, meta, startedAt, status }) => ({
     id,
     bootId,
     status,
     data: meta?.data,
-    release: meta?.release
+    release: meta?.release,
+    level: meta?.level,
+    startedAt
   }))
 })
 

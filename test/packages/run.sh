@@ -12,6 +12,6 @@ if ! cmp -s "$here/package-lock.json" "$room/node_modules/.installed.json"; then
   (cd "$room" && npm ci)
   cp "$here/package-lock.json" "$room/node_modules/.installed.json"
 fi
-rm -rf "$room/functions"
-cp -r "$here/functions" "$room"
+rm -rf "$room/functions" "$room/sockets"
+cp -r "$here/functions" "$here/sockets" "$room"
 exec node_modules/.bin/node node_modules/vitest/vitest.mjs run --config test/vitest.config.ts --project packages

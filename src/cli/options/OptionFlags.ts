@@ -1,7 +1,9 @@
 /** The flags of `shoal deploy` that set function options. Every command loads this file, so it only declares them. */
 import { type Flag, texts, toggle } from "../Cli.ts"
+import * as SessionsFlags from "./SessionsFlags.ts"
 
 export const flags = {
+  ...SessionsFlags.flags,
   domain: texts({
     flag: "domain",
     metavar: "HOST",

@@ -4,6 +4,7 @@
  * Invariants: F1 (`answered` settles when the response completes or fails). */
 import { Duplex } from "node:stream"
 import type { Call } from "../Call.ts"
+import { RequestBody } from "../RequestBody.ts"
 import * as ResponseWriter from "../ResponseWriter.ts"
 import * as StackTraces from "../StackTraces.ts"
 import { ResponseParser } from "./ResponseParser.ts"
@@ -35,6 +36,8 @@ export class CallSocket extends Duplex {
   readonly #call: Call
   readonly #parser: ResponseParser
   readonly #settle: { readonly resolve: () => void; readonly reject: (error: unknown) => void }
+  /** The data that the client sends after a WebSocket handshake. */
+  #upgraded: RequestBody | undefined
   #chunked = false
   #begun = false
   #hasCredit = true
@@ -55,7 +58,8 @@ export class CallSocket extends Duplex {
       onData: (chunk) => {
         this.#hasCredit = call.stream.write(chunk)
       },
-      onEnd: resolve
+      onEnd: resolve,
+      onUpgrade: () => this.#upgrade()
     })
     call.stream.onWritable = () => this.#writable()
     call.onAbort(() => this.destroy())
@@ -92,7 +96,16 @@ export class CallSocket extends Duplex {
     this._read()
   }
 
+  #upgrade(): boolean {
+    const { head, stream } = this.#call
+    if (!head.headers.some(([name]) => name === "upgrade")) return false
+    this.#upgraded = new RequestBody(stream)
+    this._read()
+    return true
+  }
+
   override _read(): void {
+    if (this.#upgraded !== undefined) return this.#upgraded.read((chunk) => this.push(chunk ?? null))
     const { body } = this.#call
     if (!this.#begun || body === undefined) return
     body.read((chunk) => {
@@ -131,6 +144,7 @@ export class CallSocket extends Duplex {
     this.#close()
     this.#resume?.()
     this.#call.body?.drop()
+    this.#upgraded?.drop()
     done(error)
   }
 

@@ -10,6 +10,8 @@ export interface Sink {
   }) => void
   readonly onData: (chunk: Uint8Array) => void
   readonly onEnd: () => void
+  /** Called for status 101. If it returns true, all further bytes are passed to `onData`. */
+  readonly onUpgrade?: () => boolean
 }
 
 const maxHead = 120 * 1024
@@ -100,8 +102,10 @@ export class ResponseParser {
     const [first = "", ...lines] = latin1(head.subarray(0, end)).split(/\r?\n/)
     const status = Number(/^HTTP\/1\.[01] (\d{3})\b/.exec(first)?.[1])
     if (Number.isNaN(status)) return "the app wrote an invalid HTTP response"
-    if (status === 101) return "a function cannot switch to another protocol, such as WebSocket"
-    if (status >= 200) this.#begin(status, lines)
+    if (status === 101 && this.#sink.onUpgrade?.() !== true) {
+      return "the app switched protocols, but the request was not a WebSocket handshake"
+    }
+    if (status >= 200 || status === 101) this.#begin(status, lines)
     return head.subarray(end)
   }
 
@@ -120,7 +124,8 @@ export class ResponseParser {
     }
     this.#sink.onHead({ status, headers })
     this.#left = Number(length ?? 0)
-    if (this.#bodiless || status === 204 || status === 304) this.#end()
+    if (status === 101) this.#state = "close"
+    else if (this.#bodiless || status === 204 || status === 304) this.#end()
     else if (chunked) this.#state = "chunk-size"
     else if (length === undefined) this.#state = "close"
     else if (this.#left > 0) this.#state = "length"

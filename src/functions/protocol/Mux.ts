@@ -16,6 +16,8 @@ import { StreamTable } from "./StreamTable.ts"
 export const Window = 256 * 1024
 /** Default limit on concurrent streams per connection. */
 export const MaxStreams = 1024
+/** The limit for connections that carry calls. It covers all of a node's calls and WebSockets. */
+export const MaxCallStreams = 40_960
 
 export type Role = "client" | "server"
 
@@ -68,6 +70,8 @@ export interface MuxStream {
   consumed(bytes: number): void
   /** Once true, callbacks no longer fire and writes are dropped. */
   readonly finished: boolean
+  /** True once this side has sent its head. */
+  readonly headSent?: boolean
   /** True if the peer's message arrived in one frame, so the remaining callbacks fire synchronously. */
   readonly isWhole: boolean
   onHead: ((head: Uint8Array) => void) | undefined
@@ -376,6 +380,10 @@ class Stream implements MuxStream {
     this.#role = role
     this.#headSent = role === "client"
     this.#headReceived = role === "server"
+  }
+
+  get headSent(): boolean {
+    return this.#headSent
   }
 
   get finished(): boolean {

@@ -39,6 +39,15 @@ export class Body {
     return this.#kept !== undefined
   }
 
+  get received(): number {
+    return this.#received
+  }
+
+  /** Stops buffering for retries. */
+  commit(): void {
+    this.#kept = undefined
+  }
+
   /** Appends a chunk. Returns false if the body exceeds its size limit. */
   push(chunk: Uint8Array): boolean {
     this.#received += chunk.length

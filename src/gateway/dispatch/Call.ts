@@ -10,6 +10,7 @@ import type { Canaries } from "./Canaries.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { InstancePool } from "./InstancePool.ts"
 import type * as ScalingPolicy from "./ScalingPolicy.ts"
+import type * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
 
 export type Pool = InstancePool<Call>
@@ -32,6 +33,10 @@ export interface CallInfo {
   readonly client?: string | undefined
   /** During a rollout, the key under which the call is counted for the baseline or canary version. */
   readonly counted?: string | undefined
+  /** True for a WebSocket handshake. */
+  readonly upgrade?: boolean | undefined
+  /** The alias or version that the client asked for. Set only on the entry node. */
+  readonly ref?: string | undefined
   /** See `Hop.Request`. */
   readonly starts?: boolean | undefined
   /** The canary nodes at the time the call arrived. `wantsCanary` is true if the call was assigned to them. */
@@ -75,6 +80,12 @@ export abstract class Call {
   /** The load report for the peer that received this call. Its `inflight` count includes the call. */
   report: ScalingPolicy.Report | undefined
   isOnCanary = false
+  /** Set while `OpenConnections` tracks the call. */
+  connection: "reserved" | "open" | undefined
+  deliveredBytes = 0
+  /** Set if the function uses session affinity. */
+  session: SessionTag.Session | undefined
+  findSlot: (() => Slot | undefined) | undefined
   #owed = 0
 
   constructor(
@@ -108,6 +119,12 @@ export abstract class Call {
     if (stream !== undefined) clearCallbacks(stream)
   }
 
+  /** Sends the request body. The stream of a WebSocket handshake stays open for the data that follows. */
+  sendBody(stream: Mux.MuxStream): void {
+    if (this.body !== undefined) this.body.attach(stream)
+    else if (this.info.upgrade !== true) stream.end()
+  }
+
   /** Called when the call is assigned to a local instance. */
   accept(): void {}
 
@@ -115,6 +132,7 @@ export abstract class Call {
    * the sender. */
   deliver(chunk: Uint8Array): void {
     if (this.done) return
+    this.deliveredBytes += chunk.length
     if (this.data(chunk)) this.upstream?.consumed(chunk.length)
     else this.#owed += chunk.length
   }

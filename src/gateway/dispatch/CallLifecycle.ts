@@ -2,16 +2,20 @@
 import type { Call, Pool } from "./Call.ts"
 import type * as CallError from "./CallError.ts"
 import type * as DispatchState from "./DispatchState.ts"
+import type { FunctionIndex } from "./FunctionIndex.ts"
 import type { InFlightCalls } from "./InFlightCalls.ts"
 
 export interface CallLifecycle {
   readonly calls: InFlightCalls
   readonly pools: ReadonlyMap<string, Pool>
+  readonly directory: FunctionIndex
   readonly draining: boolean
   /** Feeds an event to the call's state machine and carries out the resulting action. */
   step(call: Call, event: DispatchState.Event): void
   /** Detaches the call from its stream, queue and instance. */
   release(call: Call): void
+  /** Records that a valid response head has arrived. */
+  replied(call: Call): void
   complete(call: Call, trailer: Uint8Array): void
   fail(call: Call, reason: CallError.Reason, detail?: CallError.Detail): void
 }

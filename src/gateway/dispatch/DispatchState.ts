@@ -186,6 +186,22 @@ export const step = (self: DispatchState, event: Event, routing: RoutingView): A
   }
 }
 
+/** Returns the reason to fail a call that cannot move to another node, or undefined if it can be attempted again. */
+export const findStickyFailure = (self: DispatchState, event: Event): CallError.Reason | undefined => {
+  switch (event._tag) {
+    case "Refused":
+      return event.refusal === "failing" ? "start-failed" : event.replayable ? undefined : "no-capacity"
+    case "PeerLost":
+      return !event.replayable || (event.sent && !self.idempotent) ? "peer-lost" : undefined
+    case "InstanceLost":
+      return !event.replayable || ++self.losses > maxLosses ? "crashed" : undefined
+    case "NoRoom":
+      return "no-capacity"
+    default:
+      return undefined
+  }
+}
+
 /** Runs, queues or refuses a call forwarded by a peer. */
 const acceptFromPeer = (self: DispatchState, local: Local, draining: boolean): Action => {
   switch (local) {

@@ -9,10 +9,13 @@ import type * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as DispatchState from "./DispatchState.ts"
 import { Forwarder, type Options as ForwardOptions } from "./Forwarder.ts"
+import * as FunctionIndex from "./FunctionIndex.ts"
 import { InFlightCalls } from "./InFlightCalls.ts"
 import { InstancePool } from "./InstancePool.ts"
 import { LocalDispatch, type Options as LocalOptions } from "./LocalDispatch.ts"
+import { limitOf, OpenConnections } from "./OpenConnections.ts"
 import { type Options as LookupOptions, RouteLookup } from "./RouteLookup.ts"
+import { StickyRouting } from "./StickyRouting.ts"
 
 export interface Options extends LocalOptions, LookupOptions, ForwardOptions {
   /** Runs after each new call has been dispatched. */
@@ -30,9 +33,12 @@ export class Dispatcher implements CallLifecycle {
   readonly now: () => number
   readonly calls = new InFlightCalls()
   readonly pools = new Map<string, Pool>()
+  readonly directory = FunctionIndex.make()
+  readonly connections: OpenConnections = new OpenConnections(this)
   readonly local: LocalDispatch
   readonly forwarder: Forwarder
   draining = false
+  readonly #sticky: StickyRouting
   readonly #lookup: RouteLookup
   readonly #options: Options
   #sweptAt = 0
@@ -42,6 +48,7 @@ export class Dispatcher implements CallLifecycle {
     this.now = options.now
     this.local = new LocalDispatch(options, this)
     this.forwarder = new Forwarder(options, this)
+    this.#sticky = new StickyRouting(options, this)
     this.#lookup = new RouteLookup(options, this)
   }
 
@@ -69,19 +76,54 @@ export class Dispatcher implements CallLifecycle {
     this.calls.add(call)
     if (call.info.entry) call.pool.balancer.calledAt = call.arrivedAt
     this.#options.tracing?.arrived(call)
+    if (call.info.upgrade === true) this.#admitWebSocket(call)
     this.step(call, DispatchState.begin(this.draining))
     // Runs last so that it adds no latency to the call.
     this.#options.onBegin?.()
+  }
+
+  #admitWebSocket(call: Call): void {
+    call.dispatchState.tried.push(...this.#options.peers.listLegacy())
+    if (this.connections.reserve(call)) return
+    if (!call.info.entry && !call.pool.isSticky) return this.#refuse(call, "busy")
+    const limit = limitOf(call.pool.manifest)
+    this.fail(call, "no-capacity", {
+      message:
+        `too many open connections (the function allows ${limit} per node); raise --max-connections or add a node`
+    })
+  }
+
+  replied(call: Call): void {
+    call.replied = true
+    if (call.connection === "reserved" && call.status === 101) this.#keepOpen(call, this.now())
+  }
+
+  /** Records a call as successful and hands it to `OpenConnections`, so that its lifetime does not count as latency. */
+  #keepOpen(call: Call, now: number): void {
+    this.calls.remove(call)
+    this.#options.tracing?.ended(call, "ok")
+    this.#record(call, "ok", now)
+    this.#options.metrics.connectionsOpened++
+    this.connections.open(call, now)
   }
 
   /** Finishes a call and records its metrics. */
   settle(call: Call, outcome: string): void {
     if (call.done) return
     call.done = true
+    const now = this.now()
+    if (call.connection !== undefined) this.connections.remove(call, now)
+    if (call.connection === "open") {
+      this.#options.metrics.closeConnection(outcome)
+      return call.detach()
+    }
     this.calls.remove(call)
     this.#options.tracing?.ended(call, outcome)
-    const now = this.now()
     this.release(call, now)
+    this.#record(call, outcome, now)
+  }
+
+  #record(call: Call, outcome: string, now: number): void {
     const { metrics } = this.#options
     const ms = now - call.arrivedAt
     metrics.call(outcome, call.start, ms / 1000)
@@ -107,7 +149,10 @@ export class Dispatcher implements CallLifecycle {
     if (call.done) return
     call.upstream?.cancel()
     // The handler may be stuck in a loop, so check the instance at the call's deadline.
-    if (call.slot !== undefined) call.slot.checkAt = Math.min(call.slot.checkAt, call.deadline)
+    if (call.slot !== undefined) {
+      const checkAt = call.connection === "open" ? this.now() + call.pool.manifest.limits.timeoutMs : call.deadline
+      call.slot.checkAt = Math.min(call.slot.checkAt, checkAt)
+    }
     this.settle(call, "aborted")
   }
 
@@ -116,14 +161,21 @@ export class Dispatcher implements CallLifecycle {
     const late = now - this.#sweptAt > lateMs
     this.#sweptAt = now
     this.calls.forEach((call) => {
+      const isLongStream = call.replied && call.pool.manifest.options?.connections?.streams === true
+      if (isLongStream && call.connection === undefined && this.connections.reserve(call)) {
+        return this.#keepOpen(call, now)
+      }
       if (call.deadline > now) return
+      if (call.replied) this.local.logStreamTimeout(call)
       if (call.slot !== undefined) call.pool.check(call.slot)
       this.fail(call, "timeout")
     })
+    this.connections.sweep(now)
     for (const [version, pool] of this.pools) {
+      if (pool.isSingle) this.#sticky.sweep(pool, this.connections, now)
       pool.sweep(now, late)
-      if (pool.policy.isHot) this.#rebalance(pool, now)
-      if (!this.draining && !pool.retired) pool.balancer.sweep(now)
+      if (pool.policy.isHot && !pool.isSingle) this.#rebalance(pool, now)
+      if (!this.draining && !pool.retired && !pool.isSingle) pool.balancer.sweep(now)
       if (pool.queue.size > 0) this.#shed(pool, now)
       if (pool.isIdle && (pool.retired || now - pool.usedAt > pool.manifest.limits.idleMs)) this.pools.delete(version)
     }
@@ -134,7 +186,7 @@ export class Dispatcher implements CallLifecycle {
     this.#lookup.discover(pool, now)
     for (const call of pool.queue) {
       if (pool.queue.size <= pool.slots.length) return
-      if (!DispatchState.mayOffload(call.dispatchState)) continue
+      if (!DispatchState.mayOffload(call.dispatchState) || call.findSlot !== undefined) continue
       const node = pool.balancer.offload(shortQueueMs + 2 * pool.load.costMs)
       if (node === undefined) return
       this.release(call)
@@ -145,7 +197,7 @@ export class Dispatcher implements CallLifecycle {
   /** Rejects queued calls that have waited too long because every instance is at its concurrency limit. */
   #shed(pool: Pool, now: number): void {
     for (const call of pool.findExpired(now)) {
-      if (call.info.entry) this.fail(call, "concurrency")
+      if (call.info.entry || pool.isSingle || call.findSlot !== undefined) this.fail(call, "concurrency")
       else this.#refuse(call, "busy")
     }
   }
@@ -158,10 +210,12 @@ export class Dispatcher implements CallLifecycle {
   step(call: Call, event: DispatchState.Event): void {
     if (call.done) return
     const { pool } = call
-    const action = DispatchState.step(call.dispatchState, event, pool.routing)
+    const sticky = pool.isSticky ? this.#sticky.step(call, event) : undefined
+    if (sticky === "parked") return
+    const action = sticky ?? DispatchState.step(call.dispatchState, event, pool.routing)
     switch (action._tag) {
       case "Run": {
-        const slot = pool.place()
+        const slot = pool.place(call.findSlot?.())
         call.placedAt = this.now()
         return slot === undefined ? pool.join(call) : this.local.run(call, slot)
       }

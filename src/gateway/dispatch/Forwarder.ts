@@ -79,6 +79,8 @@ export class Forwarder {
   forward(call: Call, { node, starts }: DispatchState.Action & { readonly _tag: "Forward" }, now: number): void {
     const { metrics, peers, self } = this.#options
     const { version } = call.pool.manifest
+    const { upgrade } = call.info
+    if (upgrade === true && peers.listLegacy().includes(node.id)) return this.#onPeerLost(call, node, { sent: false })
     call.node = node.id
     call.report = call.pool.balancer.report(node.id)
     call.report.inflight++
@@ -102,7 +104,8 @@ export class Forwarder {
       origin,
       base,
       client,
-      starts: starts || undefined
+      starts: starts || undefined,
+      upgrade: upgrade || undefined
     })
     peers.open(node, head, (stream) => this.#onOpen(call, node, stream))
   }
@@ -119,9 +122,8 @@ export class Forwarder {
     stream.onEnd = (trailer) => this.#lifecycle.complete(call, trailer)
     stream.onCancel = () => this.#onPeerLost(call, node, { sent: true })
     stream.onError = (code, message) => this.#onError(call, node, { code, message })
-    if (call.body === undefined) stream.end()
-    else if (call.offered) this.#offer(call, stream)
-    else call.body.attach(stream)
+    if (call.offered) this.#offer(call, stream)
+    else call.sendBody(stream)
   }
 
   /** Holds back a large body until the peer accepts the call. See `Hop.Request.large`. */
@@ -142,7 +144,7 @@ export class Forwarder {
 
   #onHead(call: Call, raw: Uint8Array): void {
     if (call.done) return
-    if (call.remoteHead(raw)) call.replied = true
+    if (call.remoteHead(raw)) this.#lifecycle.replied(call)
     else this.#lifecycle.fail(call, "bad-reply")
   }
 

@@ -72,6 +72,11 @@ const isOwed = (entry: Entry, share: number): boolean => {
   return true
 }
 
+/** Whether new calls with the reference `ref` can still reach a version. */
+export const selects = (self: FunctionIndex, { name, version }: Link.Version, ref: string | undefined): boolean =>
+  resolve(self, name, ref)?.version === version
+  || (ref === undefined && self.entries.get(name)?.next?.version === version)
+
 /** Minimum length of a version prefix. */
 const shortest = 6
 

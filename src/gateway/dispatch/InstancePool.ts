@@ -37,6 +37,8 @@ interface QueuedCall {
   /** Set on the call that caused a cold start. */
   start: Executor.Instance["start"] | "warm"
   initMs: number
+  /** Returns the instance that holds the call's session, if any. */
+  readonly findSlot?: (() => Slot | undefined) | undefined
 }
 
 export interface Owner<Call> {
@@ -74,6 +76,14 @@ export class InstancePool<Call extends QueuedCall> {
   readonly limit: number
   /** The maximum number of instances that `ScalingPolicy` may scale up to. */
   readonly scaleLimit: number
+  /** True if the cluster runs only one instance of the version. */
+  readonly isSingle: boolean
+  /** True if `StickyRouting` routes the version's calls. */
+  readonly isSticky: boolean
+  /** True if the single instance belongs on another node. */
+  isStandby = false
+  /** WebSockets and long-lived streams that pass through this node, including pending handshakes. */
+  connections = 0
   readonly slots: Array<Slot> = []
   readonly queue = new Set<Call>()
   readonly heads = new ResponseHeadCache()
@@ -111,7 +121,10 @@ export class InstancePool<Call extends QueuedCall> {
   constructor(manifest: Link.Version, owner: Owner<Call>, peers: Peers) {
     this.manifest = manifest
     this.#owner = owner
-    const { instances, maxInstances } = manifest.limits
+    this.isSingle = manifest.options?.singleInstance === true
+    this.isSticky = this.isSingle || manifest.options?.affinity !== undefined
+    const { instances } = manifest.limits
+    const maxInstances = this.isSingle ? 1 : manifest.limits.maxInstances
     this.scaleLimit = maxInstances ?? (instances === defaultInstances ? cores : instances)
     this.limit = maxInstances ?? Math.max(instances, this.scaleLimit)
     this.policy = ScalingPolicy.make(owner.now())
@@ -157,12 +170,12 @@ export class InstancePool<Call extends QueuedCall> {
   }
 
   get #floor(): number {
-    return this.retired ? 0 : this.minimum
+    return this.retired || this.isStandby ? 0 : this.minimum
   }
 
   get isIdle(): boolean {
     return this.slots.length === 0 && this.#starting === 0 && this.queue.size === 0 && this.locating === undefined
-      && this.waiting.length === 0 && this.#floor === 0
+      && this.waiting.length === 0 && this.#floor === 0 && this.connections === 0
   }
 
   /** Whether a start, a queued call or a health check is pending. */
@@ -192,12 +205,13 @@ export class InstancePool<Call extends QueuedCall> {
     return failing || this.#fullUntil > now ? "full" : "grow"
   }
 
-  /** Returns the least loaded instance that can take a call. */
-  place(): Slot | undefined {
+  /** Returns the least loaded instance that can take a call. A call with a session can use `only` that instance. */
+  place(only?: Slot): Slot | undefined {
     const { concurrency } = this.manifest.limits
     let best: Slot | undefined
     let least = Infinity
     for (const slot of this.slots) {
+      if (only !== undefined && slot !== only) continue
       const { backlog = 0, costMs = 0, isClosed = false } = slot.instance
       const load = backlog + slot.inflight / concurrency
       if (slot.inflight >= concurrency || slot.surplus || isClosed || load >= least) continue
@@ -252,7 +266,8 @@ export class InstancePool<Call extends QueuedCall> {
 
   /** Stops sending calls to up to `count` instances, and returns them. Each stops once it is idle. */
   shrink(count: number): ReadonlyArray<Slot> {
-    const active = this.slots.filter(({ surplus }) => !surplus).sort((a, b) => b.inflight - a.inflight)
+    const active = this.slots.filter(({ surplus }) => !surplus)
+      .sort((a, b) => b.connections - a.connections || b.inflight - a.inflight)
     const extra = active.slice(Math.max(1, this.#floor, active.length - count))
     for (const slot of extra) slot.surplus = true
     return extra
@@ -262,7 +277,10 @@ export class InstancePool<Call extends QueuedCall> {
   #scale(now: number): void {
     const count = this.slots.length
     let [busy, used, cost, measured] = [0, 0, 0, 0]
-    for (const { inflight, instance: { costMs = 0, utilization = 0 } } of this.slots) {
+    for (const { connections, idleSince, inflight, instance } of this.slots) {
+      const { costMs = 0 } = instance
+      // Open connections cannot move to a new instance, so their work alone is no reason to start one.
+      const utilization = connections > 0 && inflight === 0 && now - idleSince > 100 ? 0 : instance.utilization ?? 0
       busy += utilization
       used += Math.max(utilization, inflight / this.manifest.limits.concurrency)
       cost += costMs
@@ -284,7 +302,8 @@ export class InstancePool<Call extends QueuedCall> {
     // Do not scale up soon after a crash, because the new instances would probably crash too.
     if (now - this.#crashedAt < maxBackoffMs) this.policy.isSaturated = false
     else if (change > 0) void this.warmTo(count + change)
-    if (change < 0 && this.heldUntil <= now) this.shrink(-change)
+    // An instance that may hold sessions stops only after its idle timeout.
+    if (change < 0 && !this.isSticky && this.heldUntil <= now) this.shrink(-change)
     if (count + this.#starting < this.#floor && now - this.#crashedAt >= workMs) void this.warmTo(this.#floor)
   }
 
@@ -335,6 +354,7 @@ export class InstancePool<Call extends QueuedCall> {
         this.#owner.stuck(slot)
       }
       const idle = slot.inflight === 0 && this.queue.size === 0 && this.heldUntil <= now && slot.workingUntil <= now
+      if (slot.connections > 0 && !slot.surplus) continue
       if (slot.surplus) this.#sweepSurplus(slot, now)
       else if (idle && (this.retired || now - slot.idleSince >= this.#idleMs) && spare-- > 0) {
         void this.stopIfIdle(slot, "idle")
@@ -345,8 +365,9 @@ export class InstancePool<Call extends QueuedCall> {
   }
 
   #sweepSurplus(slot: Slot, now: number): void {
-    if (slot.inflight === 0 && slot.workingUntil <= now) void this.stopIfIdle(slot, "no longer needed")
-    else if (this.queue.size > 0 && now - slot.idleSince > workMs) {
+    if (slot.inflight + slot.connections === 0 && slot.workingUntil <= now) {
+      void this.stopIfIdle(slot, "no longer needed")
+    } else if (this.queue.size > 0 && now - slot.idleSince > workMs) {
       // A long call or background task is keeping the instance alive, so put it back to work.
       slot.surplus = false
     }
@@ -381,7 +402,7 @@ export class InstancePool<Call extends QueuedCall> {
     const now = this.#owner.now()
     let best: Slot | undefined
     for (const slot of this.slots) {
-      if (slot.inflight > 0 || slot.workingUntil > now) continue
+      if (slot.inflight + slot.connections > 0 || slot.workingUntil > now) continue
       if (best === undefined || slot.idleSince < best.idleSince) best = slot
     }
     return best
@@ -393,7 +414,7 @@ export class InstancePool<Call extends QueuedCall> {
     const idle = await slot.instance.isIdle(idleWithinMs)
     slot.workingUntil = this.#owner.now() + workMs
     // The instance may have received a call or exited during the check.
-    if (!idle || slot.inflight > 0 || !this.slots.includes(slot)) return false
+    if (!idle || slot.inflight + slot.connections > 0 || !this.slots.includes(slot)) return false
     await this.stop(slot, reason)
     return true
   }
@@ -424,7 +445,9 @@ export class InstancePool<Call extends QueuedCall> {
 
   #drainQueue(): void {
     for (const call of this.queue) {
-      const slot = this.place()
+      const only = call.findSlot?.()
+      const slot = this.place(only)
+      if (slot === undefined && only !== undefined) continue
       if (slot === undefined) return
       this.queue.delete(call)
       this.#owner.run(call, slot)

@@ -3,6 +3,7 @@ import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { LogThrottle } from "../../membership/LogThrottle.ts"
 import type { ControlLink } from "../ControlLink.ts"
+import * as Hop from "../forward/Hop.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import type { Tracing } from "../metrics/Telemetry.ts"
 import type { Call, Pool } from "./Call.ts"
@@ -10,6 +11,7 @@ import * as CallError from "./CallError.ts"
 import type { CallLifecycle } from "./CallLifecycle.ts"
 import * as DispatchState from "./DispatchState.ts"
 import type { Owner } from "./InstancePool.ts"
+import * as SessionTag from "./SessionTag.ts"
 import type { Slot } from "./Slot.ts"
 
 export interface Options {
@@ -67,21 +69,20 @@ export class LocalDispatch implements Owner<Call> {
       callId,
       method,
       url,
-      headers,
+      headers: call.session === undefined ? headers : SessionTag.strip(call.pool.manifest, headers),
       timeoutMs,
       depth,
       origin,
       base,
       client,
-      hasBody: call.body !== undefined
+      hasBody: call.body !== undefined || call.info.upgrade === true
     })
     call.upstream = stream
     stream.onHead = (raw) => this.#onHead(call, raw)
     stream.onData = (chunk) => call.deliver(chunk)
     stream.onEnd = (trailer) => this.#lifecycle.complete(call, trailer)
     stream.onError = (code, message) => this.#onError(call, slot, { code, message })
-    if (call.body === undefined) stream.end()
-    else call.body.attach(stream)
+    call.sendBody(stream)
   }
 
   /** Retries the idempotent calls that a blocked instance has not read yet. Other calls wait until the instance
@@ -90,6 +91,7 @@ export class LocalDispatch implements Owner<Call> {
     this.#lifecycle.calls.forEach((call) => {
       const { idempotent, losses } = call.dispatchState
       if (call.slot !== slot || call.replied || !slot.ignored(call.startedAt)) return
+      if (call.pool.isSingle || call.findSlot !== undefined) return
       if (!idempotent || !call.replayable || losses >= DispatchState.maxLosses) return
       call.upstream?.cancel()
       this.#retry(call)
@@ -115,10 +117,26 @@ export class LocalDispatch implements Owner<Call> {
       init: call.initMs,
       exec: now - call.startedAt
     }
-    if (call.localHead(raw, execution)) call.replied = true
+    if (call.localHead(this.#tagSession(call, raw), execution)) this.#lifecycle.replied(call)
     else {this.#lifecycle.fail(call, "bad-reply", {
         message: "the function returned an invalid status or invalid headers"
       })}
+  }
+
+  #tagSession({ info, pool, session, slot }: Call, raw: Uint8Array): Uint8Array {
+    if (session === undefined || slot === undefined) return raw
+    const head = Hop.decodeReplyHead(raw, info.upgrade)
+    if (head === undefined) return raw
+    const tag = { node: SessionTag.ofNode(this.#options.self), instance: slot.tag }
+    const headers = SessionTag.add(pool.manifest, head.headers, { session, tag })
+    return new TextEncoder().encode(JSON.stringify({ ...head, headers }))
+  }
+
+  /** Explains why a response that had already started is being cut off. */
+  logStreamTimeout({ info: { callId }, pool: { manifest: { limits, name, version } } }: Call): void {
+    const cause = `the call timed out after ${limits.timeoutMs} ms while its response was still streaming; ` +
+      "raise --timeout, or deploy with --long-streams to keep active streams open"
+    this.log("error", Executor.logged.failure, { function: name, version, callId, cause })
   }
 
   #onError(call: Call, slot: Slot, error: { readonly code: string; readonly message: string }): void {

@@ -16,7 +16,11 @@ export const deadMs = 1000
 
 export class Slot {
   readonly instance: Executor.Instance
+  /** Identifies the instance in session tags. It is not a secret. */
+  readonly tag = Math.floor(Math.random() * 2 ** 48).toString(36)
   inflight = 0
+  /** Open WebSockets and long-lived streams, which `inflight` excludes. */
+  connections = 0
   idleSince: number
   /** When the instance last responded. */
   heardAt: number

@@ -21,6 +21,8 @@ export interface Options {
   readonly role: Mux.Role
   /** Builds our handshake message at the time it is sent. */
   readonly hello: () => Hello.Hello
+  /** True if the peer runs a release before 0.3.0, which accepts fewer streams. */
+  readonly isLegacy?: boolean
   readonly helloMs: number
   readonly onOpen?: (stream: Mux.MuxStream, head: Uint8Array, from: Hello.Hello) => void
   /** Called when the handshake is complete and streams may be opened. */
@@ -57,7 +59,7 @@ export class DataSocket {
     socket.setNoDelay(true)
     this.mux = new Mux.Mux({
       role: options.role,
-      maxStreams: 4096,
+      maxStreams: options.isLegacy === true ? 4096 : Mux.MaxCallStreams,
       write: (chunks) => this.#write(chunks),
       onOpen: (stream, head) => {
         if (this.#from !== undefined) options.onOpen?.(stream, head, this.#from)

@@ -29,6 +29,8 @@ export interface Request {
   /** Allows the receiver to start an instance for this call. Nodes on 0.1.0 ignore this field and refuse the call if
    * they have no instance. */
   readonly starts?: boolean | undefined
+  /** True for a WebSocket handshake, which may get status 101. Never sent to nodes before 0.3.0. */
+  readonly upgrade?: boolean | undefined
 }
 
 export type Start = "warm" | "prewarmed" | "cold"
@@ -116,16 +118,19 @@ export const decodeRequest = (bytes: Uint8Array): Request | undefined => {
   if (!isCount(timeoutMs) || !isCount(depth) || !isCount(hops) || !isPath(path) || !isPairs(headers)) return undefined
   if (!isOptionalText(origin, 1024) || !isOptionalText(base, 1024) || !isOptionalText(client, 64)) return undefined
   const common = { callId, version, method, url, headers, timeoutMs, depth, hops, path, large, origin, base, client }
+  if (read["upgrade"] === true) return { ...common, starts: starts === true, upgrade: true }
   return starts === true ? { ...common, starts } : common
 }
 
 /** Decodes an instance's response head. Returns undefined if it is invalid. */
-export const decodeReplyHead = (bytes: Uint8Array): ReplyHead | undefined => readReplyHead(parse(bytes))
+export const decodeReplyHead = (bytes: Uint8Array, upgrade = false): ReplyHead | undefined =>
+  readReplyHead(parse(bytes), upgrade)
 
-const readReplyHead = (read: unknown): ReplyHead | undefined => {
+const readReplyHead = (read: unknown, upgrade: boolean): ReplyHead | undefined => {
   if (!isRecord(read)) return undefined
   const { headers, status } = read
-  if (typeof status !== "number" || !Number.isInteger(status) || status < 200 || status > 599) return undefined
+  if (typeof status !== "number" || !Number.isInteger(status) || status > 599) return undefined
+  if (status < 200 && !(upgrade && status === 101)) return undefined
   return isPairs(headers) ? { status, headers } : undefined
 }
 
@@ -158,11 +163,12 @@ const readLoad = (value: unknown): Load | undefined => {
 }
 
 export const decodeReply = (
-  bytes: Uint8Array
+  bytes: Uint8Array,
+  upgrade = false
 ): { readonly told: ExecutionInfo; readonly head: ReplyHead; readonly load?: Load } | undefined => {
   const read = parse(bytes)
   const told = read?.["told"]
-  const head = readReplyHead(read?.["reply"])
+  const head = readReplyHead(read?.["reply"], upgrade)
   if (head === undefined || !isRecord(told)) return undefined
   const { exec, init, node, queue, start } = told
   if (start !== "warm" && start !== "prewarmed" && start !== "cold") return undefined

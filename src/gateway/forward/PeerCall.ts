@@ -14,6 +14,7 @@ export interface Driver {
 export class PeerCall extends Call {
   readonly #stream: Mux.MuxStream
   readonly #large: boolean
+  #status: number | undefined
 
   constructor(options: {
     readonly stream: Mux.MuxStream
@@ -29,7 +30,7 @@ export class PeerCall extends Call {
     this.#large = request.large
     const body = new Body(
       { took: (bytes) => stream.consumed(bytes), pause: () => {}, resume: () => {} },
-      { limit: pool.manifest.limits.bodyBytes, announced: undefined }
+      { limit: request.upgrade === true ? Infinity : pool.manifest.limits.bodyBytes, announced: undefined }
     )
     this.body = body
     stream.onData = (chunk) => {
@@ -43,11 +44,17 @@ export class PeerCall extends Call {
     stream.onWritable = () => this.drained()
   }
 
+  /** Known only for WebSocket handshakes, because other response heads are relayed without being parsed. */
+  override get status(): number | undefined {
+    return this.#status
+  }
+
   override accept(): void {
     if (this.#large) this.#stream.head(Hop.accepted)
   }
 
   localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
+    if (this.info.upgrade === true) this.#status = Hop.decodeReplyHead(raw, true)?.status
     const head = Hop.encodeReply(execution, raw, this.pool.load)
     if (this.#large) this.#stream.write(Hop.prefixed(head))
     else this.#stream.head(head)

@@ -46,6 +46,8 @@ interface Waiting {
   readonly opened: Opened
 }
 
+const isLegacy = ({ level = 0 }: Link.Member): boolean => level < 1
+
 class Peer {
   member: Link.Member
   skippedUntil = 0
@@ -73,6 +75,7 @@ export class PeerPool {
   readonly #clock = new PeerLiveness.ActiveClock(pauseMs)
   /** When set, idle peers are pinged before use, so that no call is sent to a peer that has just stopped. */
   pingsIdlePeers = false
+  #view: ReadonlyArray<Link.Member> = []
   #closed = false
 
   constructor(options: Options) {
@@ -89,8 +92,22 @@ export class PeerPool {
     return Array.from(this.#peers.values(), ({ member }) => member)
   }
 
+  /** Lists the nodes that run a release before 0.3.0, which cannot carry WebSockets. */
+  listLegacy(): ReadonlyArray<string> {
+    return this.#view.filter(isLegacy).map(({ id }) => id)
+  }
+
+  /** Lists the nodes, including this one, that run functions and are neither dead nor leaving. */
+  listServing(): ReadonlyArray<Link.Member> {
+    return this.#view.filter((member) =>
+      (member.status === "alive" || member.status === "suspect") && member.data !== undefined && !isLegacy(member)
+      && this.#peers.get(member.id)?.leaving !== member.bootId
+    )
+  }
+
   /** Applies a new member list. */
   update(members: ReadonlyArray<Link.Member>): void {
+    this.#view = members
     const seen = new Set<string>()
     for (const member of members) {
       if (member.id === this.#options.self) continue
@@ -286,6 +303,7 @@ export class PeerPool {
     const connection: DataSocket.DataSocket = new DataSocket.DataSocket({
       socket,
       role: "client",
+      isLegacy: isLegacy(peer.member),
       hello: this.#options.hello,
       helloMs: this.#options.connectMs,
       onReady: (from) => {

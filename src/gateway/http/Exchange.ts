@@ -32,6 +32,8 @@ export interface Request
 {
   /** The complete body, or undefined if it is streamed. */
   readonly body?: Uint8Array
+  /** True for a WebSocket handshake. */
+  readonly upgrade?: boolean
   on(event: "data" | "end", listener: (chunk: Uint8Array) => void): unknown
   once(event: "close", listener: () => void): unknown
   pause(): unknown

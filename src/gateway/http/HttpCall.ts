@@ -98,17 +98,17 @@ export class HttpCall extends Call.Call {
   }
 
   localHead(raw: Uint8Array, execution: Hop.ExecutionInfo): boolean {
-    return this.#take(this.pool.heads.read(raw), execution)
+    return this.take(this.pool.heads.read(raw, this.info.upgrade), execution)
   }
 
   remoteHead(raw: Uint8Array): boolean {
-    const reply = Hop.decodeReply(raw)
+    const reply = Hop.decodeReply(raw, this.info.upgrade)
     if (reply !== undefined) this.start = reply.told.start
     if (reply?.load !== undefined && this.report !== undefined) this.pool.balancer.record(this.report, reply.load)
-    return this.#take(reply && ResponseHeadCache.of(reply.head), reply?.told)
+    return this.take(reply && ResponseHeadCache.of(reply.head), reply?.told)
   }
 
-  #take(head: ResponseHeadCache.Head | undefined, execution: Hop.ExecutionInfo | undefined): boolean {
+  protected take(head: ResponseHeadCache.Head | undefined, execution: Hop.ExecutionInfo | undefined): boolean {
     if (head === undefined || execution === undefined || head.status < 200) return false
     this.#head = head
     this.#execution = execution

@@ -7,6 +7,7 @@ import { Connection } from "./Connection.ts"
 import * as Exchange from "./Exchange.ts"
 import * as FastPath from "./FastPath.ts"
 import * as Headers from "./Headers.ts"
+import * as WebSocketUpgrade from "./WebSocketUpgrade.ts"
 
 /** Timeout for the request head. Each route sets its own timeout for the body. */
 const headMs = 60_000
@@ -88,6 +89,7 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
     if (!refuse(exchange, request)) accept(exchange)
   }
   const server: Server = NodeHttp.createServer<typeof Http.IncomingMessage, typeof Exchange.Response>({
+    IncomingMessage: WebSocketUpgrade.Request,
     ServerResponse: Exchange.Response,
     ...connections,
     // Node's keep-alive timeout would create two timers per request, so `ConnectionLimit` closes idle connections
@@ -115,6 +117,10 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
   // Defer `100 Continue` until the body is needed.
   server.on("checkContinue", onRequest)
   server.on("checkExpectation", (request, response) => exchangeOf(request, response).error("expectation-failed"))
+  server.on("upgrade", (request, _, rest) => {
+    const response = WebSocketUpgrade.makeResponse(request, rest)
+    if (response !== undefined) onRequest(request, response)
+  })
   server.on("connect", ({ socket }) => {
     socket.on("error", () => {}) // Node.js has removed its own handler.
     Connection.of(socket)?.refuse({ reason: "method-not-allowed" }, `Allow: ${methods}\r\n`)

@@ -37,12 +37,12 @@ export class ResponseHeadCache {
   #next = 0
 
   /** Parses an instance's response head. Returns undefined if it is invalid. */
-  read(bytes: Uint8Array): Head | undefined {
+  read(bytes: Uint8Array, upgrade = false): Head | undefined {
     for (const known of this.#known) if (isSame(known.bytes, bytes)) return known.head
-    const read = Hop.decodeReplyHead(bytes)
+    const read = Hop.decodeReplyHead(bytes, upgrade)
     if (read === undefined) return undefined
     const head = of(read)
-    if (bytes.length > maxBytes) return head
+    if (upgrade || bytes.length > maxBytes) return head
     this.#known[this.#next] = { bytes: bytes.slice(), head }
     this.#next = (this.#next + 1) % maxKnown
     return head

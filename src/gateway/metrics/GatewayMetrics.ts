@@ -29,6 +29,8 @@ export class GatewayMetrics {
   #count = 0
   #shortest = Infinity
   #longest = 0
+  readonly #connectionsClosed = new Map<string, number>()
+  connectionsOpened = 0
   forwarded = 0
   received = 0
   refused = 0
@@ -53,6 +55,11 @@ export class GatewayMetrics {
     if (seconds > this.#longest) this.#longest = seconds
   }
 
+  /** Records the end of a WebSocket or long-lived stream. */
+  closeConnection(outcome: string): void {
+    this.#connectionsClosed.set(outcome, (this.#connectionsClosed.get(outcome) ?? 0) + 1)
+  }
+
   /** Counts rejected input from a peer or client. */
   reject(reason: string): void {
     if (this.#rejected.size >= 64 && !this.#rejected.has(reason)) return
@@ -65,6 +72,8 @@ export class GatewayMetrics {
       [...starts].map(([start, value]) => ({ labels: { outcome, start }, value }))
     )
     const rejected = [...this.#rejected].map(([reason, value]) => ({ labels: { reason }, value }))
+    const closed = [...this.#connectionsClosed].map(([outcome, value]) => ({ labels: { outcome }, value }))
+    const open = closed.reduce((count, { value }) => count - value, this.connectionsOpened)
     let sum = 0
     const counts = bounds.map((_, at) => (sum += this.#buckets[at] ?? 0))
     return [
@@ -103,6 +112,8 @@ export class GatewayMetrics {
         this.clientsRefused
       ),
       gauge("shoal_gateway_clients", "Open client connections", gauges.clients),
+      counter("shoal_gateway_connections_closed_total", "Closed WebSockets and long-lived streams, by outcome", closed),
+      gauge("shoal_gateway_connections", "Open WebSockets and long-lived streams", open),
       gauge("shoal_gateway_inflight", "Calls in flight", gauges.inflight),
       gauge("shoal_gateway_queued", "Calls waiting for an instance", gauges.queued),
       gauge("shoal_gateway_instances", "Function instances on this node", gauges.instances),

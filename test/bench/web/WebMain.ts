@@ -3,12 +3,14 @@ import process from "node:process"
 import { parseArgs } from "node:util"
 import { machine } from "../Row.ts"
 import type { Benchmark } from "./Comparison.ts"
+import * as IdleSockets from "./IdleSockets.ts"
 import * as ManyDomains from "./ManyDomains.ts"
 import * as StaticFiles from "./StaticFiles.ts"
 
 /** The benchmarks, by their `--only` name. */
 const registry = new Map<string, Benchmark>([
   ["static", StaticFiles.run],
+  ["sockets", IdleSockets.run],
   ["domains", ManyDomains.run]
 ])
 

@@ -1,0 +1,67 @@
+/** Reads and writes the tags that tie a session to an instance. PURE.
+ *
+ * The client carries the tag, either in a cookie or as a prefix of the session ID that the function issued, so any node
+ * can route the session without shared state. The prefix is removed before the function sees the ID. */
+import type * as Link from "../../functions/protocol/Link.ts"
+import { hash } from "../../swim/TextHash.ts"
+import type * as Headers from "../http/Headers.ts"
+
+export interface Tag {
+  readonly node: string
+  readonly instance: string
+}
+
+export interface Session {
+  readonly tag: Tag | undefined
+  /** The value of the affinity header, without its tag. */
+  readonly key: string | undefined
+}
+
+type Version = Pick<Link.Version, "name" | "options">
+
+const tagged = /^shoal\.([0-9a-z]{1,12})\.([0-9a-z]{1,12})\./
+
+export const ofNode = (id: string): string => (hash(id) >>> 0).toString(36)
+
+const format = ({ instance, node }: Tag): string => `shoal.${node}.${instance}.`
+
+const parse = (text = ""): Tag | undefined => {
+  const [, node, instance] = tagged.exec(text) ?? []
+  return node === undefined || instance === undefined ? undefined : { node, instance }
+}
+
+const headerOf = ({ options }: Version): string | undefined => options?.affinity?.split(":")[1]?.toLowerCase()
+
+const cookieOf = ({ name }: Version): string => `shoal-affinity-${name}=`
+
+export const read = (version: Version, headers: ReadonlyArray<Headers.Pair>): Session => {
+  const header = headerOf(version)
+  const value = headers.find(([name]) => name === (header ?? "cookie"))?.[1]
+  if (header !== undefined) return { tag: parse(value), key: value?.replace(tagged, "") }
+  const prefix = cookieOf(version)
+  const cookie = value?.split(";").map((part) => part.trim()).find((part) => part.startsWith(prefix))
+  return { tag: parse(cookie?.slice(prefix.length)), key: undefined }
+}
+
+/** Returns the request headers with the session ID as the function issued it. */
+export const strip = (version: Version, headers: ReadonlyArray<Headers.Pair>): Array<Headers.Pair> => {
+  const header = headerOf(version)
+  return headers.map(([name, value]) => [name, name === header ? value.replace(tagged, "") : value])
+}
+
+/** Adds an instance's tag to response headers. A key that the client chose is echoed unchanged. */
+export const add = (
+  version: Version,
+  headers: ReadonlyArray<Headers.Pair>,
+  { session, tag }: { readonly session: Session; readonly tag: Tag }
+): ReadonlyArray<Headers.Pair> => {
+  const header = headerOf(version)
+  if (header === undefined) {
+    if (session.tag?.instance === tag.instance) return headers
+    return [...headers, ["set-cookie", `${cookieOf(version)}${format(tag)}; Path=/; HttpOnly; SameSite=Lax`]]
+  }
+  return headers.map(([name, value]) => {
+    const isIssued = name.toLowerCase() === header && (session.tag !== undefined || value !== session.key)
+    return [name, isIssued ? format(tag) + value : value]
+  })
+}

@@ -1,0 +1,118 @@
+/** Routes calls that must reach one particular instance, because of session affinity or `singleInstance`. Such a call
+ * waits for its instance instead of moving to a less loaded one.
+ *
+ * A single instance runs on the node that started first. Nodes with the same member list agree on that node without
+ * coordination, and adding a node does not move the instance.
+ *
+ * Invariants: F1 (a waiting call keeps its deadline), M5 (queues and buckets are bounded). */
+import type * as Link from "../../functions/protocol/Link.ts"
+import { hash } from "../../swim/TextHash.ts"
+import type { PeerPool } from "../forward/PeerPool.ts"
+import type { Call, Pool } from "./Call.ts"
+import type { CallLifecycle } from "./CallLifecycle.ts"
+import * as DispatchState from "./DispatchState.ts"
+import type { OpenConnections } from "./OpenConnections.ts"
+import * as ScalingPolicy from "./ScalingPolicy.ts"
+import * as SessionTag from "./SessionTag.ts"
+import type { Slot } from "./Slot.ts"
+
+/** Delay before retrying a node that is unreachable but has not been declared dead. */
+const retryMs = 100
+/** Keys that clients choose are hashed into this many buckets, and each bucket stays on one instance. */
+const bucketCount = 256
+
+interface Options {
+  readonly self: string
+  readonly peers: PeerPool
+}
+
+/** `parked` means that the call will be retried shortly, and undefined that it can run anywhere. */
+type Decision = DispatchState.Action | "parked" | undefined
+
+export class StickyRouting {
+  readonly #options: Options
+  readonly #lifecycle: CallLifecycle
+  readonly #buckets = new WeakMap<Pool, Map<number, Slot>>()
+
+  constructor(options: Options, lifecycle: CallLifecycle) {
+    this.#options = options
+    this.#lifecycle = lifecycle
+  }
+
+  step(call: Call, event: DispatchState.Event): Decision {
+    const { info, pool } = call
+    const { peers, self } = this.#options
+    if (!pool.isSingle) call.session ??= SessionTag.read(pool.manifest, info.headers)
+    const node = pool.isSingle ? this.#findOwner() : this.#findSessionNode(call)
+    if (node === undefined) return undefined
+    const failure = DispatchState.findStickyFailure(call.dispatchState, event)
+    if (failure !== undefined) return { _tag: "Fail", reason: failure }
+    if (node.id === self) return this.#runHere(call)
+    if (!info.entry) return { _tag: "Refuse", refusal: "busy" }
+    if (event._tag === "Begin" && peers.load(node) >= 0) return { _tag: "Forward", node, starts: true }
+    setTimeout(() => this.#lifecycle.step(call, DispatchState.begin(this.#lifecycle.draining)), retryMs)
+    return "parked"
+  }
+
+  /** Stops a single instance that belongs on another node, once its calls finish. */
+  sweep(pool: Pool, connections: OpenConnections, now: number): void {
+    const owner = this.#findOwner()
+    pool.isStandby = owner !== undefined && owner.id !== this.#options.self
+    const [slot] = pool.slots
+    if (slot === undefined || pool.heldUntil === Infinity) return
+    if (pool.isStandby && slot.connections > 0) connections.closeLocal(pool)
+    if (slot.inflight + slot.connections + pool.queue.size > 0 || slot.workingUntil > now) return
+    if (pool.isStandby) void pool.stopIfIdle(slot, "another instance has taken over")
+  }
+
+  #listNodes(): ReadonlyArray<Link.Member> {
+    const { peers, self } = this.#options
+    const nodes = peers.listServing()
+    return this.#lifecycle.draining && nodes.length > 1 ? nodes.filter(({ id }) => id !== self) : nodes
+  }
+
+  #findOwner(): Link.Member | undefined {
+    return findLowest(this.#listNodes(), ({ startedAt = 0 }) => startedAt)
+  }
+
+  #findSessionNode({ session }: Call): Link.Member | undefined {
+    const { key, tag } = session ?? {}
+    const node = tag && this.#listNodes().find(({ id }) => SessionTag.ofNode(id) === tag.node)
+    if (node !== undefined || key === undefined) return node
+    const digest = String(hash(key))
+    return findLowest(this.#listNodes(), ({ id }) => ScalingPolicy.rank(digest, id))
+  }
+
+  #runHere(call: Call): DispatchState.Action {
+    const { pool, session } = call
+    if (pool.queue.size >= ScalingPolicy.maxQueue) return { _tag: "Fail", reason: "concurrency" }
+    if (pool.local() === "failing") return { _tag: "Fail", reason: "start-failed" }
+    if (session === undefined) return { _tag: pool.queue.size === 0 ? "Run" : "Join" }
+    call.findSlot = () =>
+      pool.slots.find(({ tag }) => tag === session.tag?.instance) ?? this.#findBucketSlot(pool, session.key)
+    return { _tag: "Run" }
+  }
+
+  #findBucketSlot(pool: Pool, key: string | undefined): Slot | undefined {
+    if (key === undefined) return undefined
+    const buckets = this.#buckets.get(pool) ?? new Map<number, Slot>()
+    this.#buckets.set(pool, buckets)
+    const bucket = (hash(key) >>> 0) % bucketCount
+    const known = buckets.get(bucket)
+    if (known !== undefined && pool.slots.includes(known)) return known
+    const slot = pool.place()
+    if (slot !== undefined) buckets.set(bucket, slot)
+    return slot
+  }
+}
+
+const findLowest = (
+  nodes: ReadonlyArray<Link.Member>,
+  score: (node: Link.Member) => number
+): Link.Member | undefined => {
+  let best: Link.Member | undefined
+  for (const node of nodes) {
+    if (best === undefined || (score(node) - score(best) || (node.id < best.id ? -1 : 1)) < 0) best = node
+  }
+  return best
+}

@@ -1,0 +1,19 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as SessionTag from "../../../src/gateway/dispatch/SessionTag.ts"
+import * as Fakes from "../Fakes.ts"
+
+const version = { ...Fakes.manifestOf("app"), options: { affinity: "header:Session" } }
+const tag = { node: SessionTag.ofNode("n1"), instance: "abc" }
+
+describe("SessionTag", () => {
+  it.each(["1234", "a.b.c", "shoal.a.b.c", ""])("restores the issued ID %j", (key) => {
+    const sent = SessionTag.add(version, [["session", key]], { session: SessionTag.read(version, []), tag })
+    assert.deepStrictEqual(SessionTag.read(version, sent), { key, tag })
+    assert.deepStrictEqual(SessionTag.strip(version, sent), [["session", key]])
+  })
+
+  it("echoes a key that the client chose", () => {
+    const session = SessionTag.read(version, [["session", "mine"]])
+    assert.deepStrictEqual(SessionTag.add(version, [["Session", "mine"]], { session, tag }), [["Session", "mine"]])
+  })
+})
