@@ -20,7 +20,6 @@ import { HttpCall } from "./http/HttpCall.ts"
 import * as HttpServer from "./http/HttpServer.ts"
 import * as TrustedProxies from "./http/TrustedProxies.ts"
 import { WebSocketCall } from "./http/WebSocketCall.ts"
-import { optionsOf } from "./ingress/IngressOptions.ts"
 import * as Mount from "./ingress/Mount.ts"
 import { type Match, mayBeDomain, RouteTable } from "./ingress/RouteTable.ts"
 import type { StaticSites } from "./ingress/StaticSites.ts"
@@ -210,7 +209,7 @@ export class Router {
 
   #serve(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
     const { arrivedAt, counted, manifest, target } = routed
-    if (optionsOf(manifest)?.static === undefined) return this.#call(exchange, routed)
+    if (manifest.options?.static === undefined) return this.#call(exchange, routed)
     const rollout = counted === undefined ? undefined : this.directory.entries.get(target.name)
     const peer = manifest === rollout?.live ? rollout.next : rollout?.live
     this.#sites ??= import("./ingress/StaticSites.ts").then(({ StaticSites }) => new StaticSites(this.#options))
@@ -259,7 +258,7 @@ export class Router {
       match: target,
       url: exchange.url,
       origin: caller.origin,
-      keepPrefix: optionsOf(manifest)?.keepPrefix === true,
+      keepPrefix: manifest.options?.keepPrefix === true,
       proxyPrefix: this.#proxyPrefix(exchange)
     }, headers)
     const pool = dispatcher.pool(manifest)
@@ -276,6 +275,7 @@ export class Router {
         entry: true,
         upgrade: request.upgrade,
         ref: target.ref,
+        isDomain: target.isDomain,
         requestUrl: exchange.url,
         origin: caller.origin,
         base,

@@ -27,6 +27,8 @@ export interface CallInfo {
   readonly entry: boolean
   /** The path and query as the client sent them. Set only on the entry node. */
   readonly requestUrl?: string | undefined
+  /** True if the client used one of the function's domains. Set only on the entry node. */
+  readonly isDomain?: boolean | undefined
   /** See `Executor.CallHead`. */
   readonly origin?: string | undefined
   readonly base?: string | undefined

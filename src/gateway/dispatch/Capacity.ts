@@ -5,7 +5,6 @@ import process from "node:process"
 import type * as Link from "../../functions/protocol/Link.ts"
 import * as OpenFiles from "../../os/OpenFiles.ts"
 import * as ConnectionLimit from "../http/ConnectionLimit.ts"
-import { optionsOf } from "../ingress/IngressOptions.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
 import * as FunctionIndex from "./FunctionIndex.ts"
 
@@ -71,7 +70,7 @@ export class Capacity {
     for (const pool of this.#dispatcher.pools.values()) pool.minimum = 0
     this.#reserved = reserved.filter(([name, count]) => {
       const live = FunctionIndex.resolve(this.#index, name, undefined)
-      if (live?.limits.minInstances === undefined || optionsOf(live)?.static !== undefined) return false
+      if (live?.limits.minInstances === undefined || live.options?.static !== undefined) return false
       this.#dispatcher.pool(live).minimum = Math.min(count, live.limits.minInstances, live.limits.instances)
       return true
     })

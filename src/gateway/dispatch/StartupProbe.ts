@@ -8,7 +8,6 @@
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { ControlLink } from "../ControlLink.ts"
-import { optionsOf } from "../ingress/IngressOptions.ts"
 import type { Dispatcher } from "./Dispatcher.ts"
 
 const maxConcurrent = 2
@@ -45,7 +44,7 @@ export class StartupProbe {
   async begin({ instances = 1, manifest, trial }: Of<"Try">): Promise<void> {
     this.#open.set(trial, manifest.version)
     if (!await this.#acquire(trial)) return
-    const isStatic = optionsOf(manifest)?.static !== undefined
+    const isStatic = manifest.options?.static !== undefined
     const outcome = await (isStatic ? this.#extract(manifest) : this.#try(manifest)).finally(() => this.#release())
     if (outcome._tag === "Started" && instances > 1 && !isStatic) {
       await this.#options.dispatcher.pool(manifest).warmTo(instances)

@@ -188,6 +188,7 @@ export class HttpCall extends Call.Call {
     const execution = this.#execution
     if (head === undefined || execution === undefined) return false
     const flat = head.fields.slice()
+    if (this.info.isDomain === true && head.wideScope !== undefined) flat.push("service-worker-allowed", head.wideScope)
     if (origin !== undefined) Cors.learn(this.#grants, { name: this.pool.manifest.name, origin }, flat)
     const bodiless = this.#isBodiless(head.status)
     const declared = whole === undefined || bodiless ? head.length : whole

@@ -13,12 +13,17 @@ export interface Head {
   readonly fields: ReadonlyArray<string>
   /** The declared `Content-Length`. */
   readonly length: number | undefined
+  /** A `Service-Worker-Allowed` value that was left out of `fields` because it is safe only on a domain. */
+  readonly wideScope?: string
 }
 
 export const of = ({ headers, status }: Hop.ReplyHead): Head => {
   const fields: Array<string> = []
   const { length } = Headers.reply(headers, fields)
-  return { status, fields, length }
+  const scope = headers.find(([name]) => /^service-worker-allowed$/i.test(name))
+  return scope === undefined || fields.includes(scope[0])
+    ? { status, fields, length }
+    : { status, fields, length, wideScope: scope[1] }
 }
 
 interface Known {

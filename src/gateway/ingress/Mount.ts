@@ -23,7 +23,8 @@ const parsePrefix = (header: string | undefined): string | undefined =>
 const set = (headers: Array<Headers.Pair>, name: string, value: string): void => {
   const at = headers.findIndex((pair) => pair[0] === name)
   if (at !== -1) headers.splice(at, 1)
-  if (value !== "" && headers.length < Hop.maxHeaders) headers.push([name, value])
+  // Leave room for the two headers that a WebSocket upgrade adds.
+  if (value !== "" && headers.length + 2 < Hop.maxHeaders) headers.push([name, value])
 }
 
 /** Returns the URL and base path that the function sees, and updates `headers` to match. An empty base is

@@ -9,7 +9,6 @@ import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import type { Exchange, ResponseSink } from "../http/Exchange.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as FileResponse from "./FileResponse.ts"
-import { optionsOf } from "./IngressOptions.ts"
 import { type Content, SiteFiles } from "./SiteFiles.ts"
 import * as SiteIndex from "./SiteIndex.ts"
 
@@ -88,7 +87,7 @@ export class StaticSites {
     let site = await this.#files.open(manifest, arrivedAt)
     // During a rollout, a page from one version requests hashed assets that the other version lacks.
     if (
-      peer && optionsOf(peer)?.static !== undefined && path !== undefined && !path.endsWith(".html") && !site.has(path)
+      peer?.options?.static !== undefined && path !== undefined && !path.endsWith(".html") && !site.has(path)
     ) {
       const other = await this.#files.open(peer, arrivedAt).catch(() => undefined)
       if (other?.has(path) === true) site = other
@@ -98,7 +97,7 @@ export class StaticSites {
       path,
       hasSlash: sent.endsWith("/"),
       acceptsHtml: headers.accept?.includes("text/html") === true,
-      spa: optionsOf(manifest)?.static?.spa === true
+      spa: manifest.options?.static?.spa === true
     })
     if (found._tag === "NotFound") return this.#text(request, 404, "Not Found", [])
     if (found._tag === "AddSlash") {

@@ -91,3 +91,11 @@ it("accepts the origin and prefix from a trusted proxy", async () => {
     })
   }
 })
+
+it("allows a service worker to control the whole host only on a domain", async () => {
+  await using cluster = await start({})
+  for (const [host, scope] of [["shop.test", "/"], ["localhost", undefined]]) {
+    const { headers } = await Nodes.call(cluster.first, "/function/shop/sw.js", { headers: { host } })
+    expect(headers["service-worker-allowed"]).toBe(scope)
+  }
+})
