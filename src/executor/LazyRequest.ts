@@ -11,8 +11,15 @@ const commonMethods = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", 
 /** Matches URLs that need no normalization: no dot segments and no characters to escape. */
 const plain = /^(?:\/(?!\.|%2e)[\w\-.~:@,+;=%]*)+(?:\?[\w\-.~:@,+;=%/?&]*)?$/i
 
-const RealRequest = globalThis.Request
-const RealHeaders = globalThis.Headers
+let RealRequest: typeof Request
+let RealHeaders: typeof Headers
+
+/** Reading these globals loads Node's entire `fetch` implementation, which a `node:http` app may never need. */
+const loadClasses = (): void => {
+  RealRequest ??= globalThis.Request
+  RealHeaders ??= globalThis.Headers
+}
+
 const decoder = new TextDecoder()
 
 /** Caches the most recently normalized origin. */
@@ -122,6 +129,7 @@ const makeBodyReader = (
 (light) => LazyRequest.whole(light)?.then(read) ?? LazyRequest.real(light)[name]()
 
 export const install = (): void => {
+  loadClasses()
   LazyPrototype.disguise(LazyRequest, RealRequest.prototype)
   LazyPrototype.overlay<LazyRequest>(RealRequest.prototype, {
     of: LazyRequest.of,
@@ -157,6 +165,7 @@ export const realOf = <A>(value: A): A | Request => {
 
 /** Creates a call's request. It is lazy if `install` has run and the method is a common one. */
 export const make = (call: Call): Request => {
+  loadClasses()
   const light: unknown = commonMethods.has(call.head.method) ? new LazyRequest(call) : undefined
   if (light instanceof RealRequest) return light
   return makeReal(call, makeHeaders(call), hasBody(call) ? call.body?.readable() : undefined)

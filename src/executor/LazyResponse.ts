@@ -4,7 +4,8 @@
  * function reads something other than the status. */
 import * as LazyPrototype from "./LazyPrototype.ts"
 
-const RealResponse = globalThis.Response
+/** Set by `install`, because reading the global loads Node's entire `fetch` implementation. */
+let RealResponse: typeof Response
 
 /** Header names are lowercase and sorted, as `Headers` would list them. */
 export interface Plain {
@@ -108,6 +109,7 @@ const jsonOf = (original: (data: unknown, init?: ResponseInit) => Response) =>
   }
 
 export const install = (): void => {
+  RealResponse = globalThis.Response
   LazyPrototype.disguise(LazyResponse, RealResponse.prototype)
   LazyPrototype.overlay<LazyResponse>(RealResponse.prototype, {
     of: LazyResponse.of,

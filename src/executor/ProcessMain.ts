@@ -56,7 +56,11 @@ const load = async (head: Control.StartHead): Promise<Handler> => {
   const listening = ListenInterceptor.assign(port)
   const module = await Promise.race([runMain(entry), listening])
   const exported = ListenInterceptor.hasAssigned() ? undefined : await HandlerDetection.detect(module, about)
-  if (exported !== undefined) return exported
+  if (exported !== undefined) {
+    // This loads the Fetch API, so servers on PORT start faster without it.
+    AbortSignals.install()
+    return exported
+  }
   // The port may also be opened by a child process, a native add-on or a raw TCP server.
   const found = new AbortController()
   const opened = Ports.waitUntilOpen(port, AbortSignal.any([deadline, found.signal]))
@@ -81,7 +85,6 @@ const server = new InstanceServer({
 StackTraces.install()
 LogCapture.install((line) => post({ _tag: "Line", line }), { hasPipes: true })
 Uncaught.install({ failStart: server.failStart, retire: (cause) => post({ _tag: "Retired", cause }) })
-AbortSignals.install()
 CallDepth.install()
 ChildProcesses.install((child) => post({ _tag: "Child", ...child }))
 FetchedResponse.install()
