@@ -30,6 +30,10 @@ const server = `
     "/leak": () => setInterval(() => kept.length < 40 && kept.push(Buffer.alloc(8 << 20, 1)), 5)
   }
   const server = createServer((req, res) => routes[req.url](req, res)).listen(process.env.PORT, process.env.HOST)
+  server.on("upgrade", (req, socket) => {
+    socket.write("HTTP/1.1 101 Switching Protocols\\r\\nconnection: upgrade\\r\\nupgrade: websocket\\r\\n\\r\\n")
+    socket.once("data", (data) => socket.end(data))
+  })
   process.on("SIGTERM", () => server.close((error) => setTimeout(() => console.log("closed", error), 1)))
 `
 
@@ -59,6 +63,15 @@ describe.each(["worker", "process", "command"] as const)("A server in the %s run
     await instance.stop("done")
     assert.strictEqual(log.seen.at(-1)?.text, "closed undefined")
     assert.strictEqual((await Calls.call(instance, "/env")).error?.code, "stopped")
+  })
+
+  it("passes bytes both ways after an upgrade", async () => {
+    const instance = await pool.start(spec)
+    const stream = Calls.open(instance, "/", { headers: [["upgrade", "websocket"], ["connection", "upgrade"]] })
+    const reply = Calls.read(stream)
+    stream.onHead = () => void stream.write(Buffer.from("ping"))
+    assert.include(await reply, { body: "ping", error: undefined })
+    await instance.stop("done")
   })
 
   it("fails its calls when it exits", async () => {
