@@ -4,6 +4,7 @@ import * as Layer from "effect/Layer"
 import type { Catalog } from "../catalog/Catalog.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { Keys } from "../cluster/keys/Keys.ts"
+import type { SealedBackup } from "../secrets/SealedBackup.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
 import type { Upgrades } from "../upgrade/Upgrades.ts"
 import { json } from "./AdminError.ts"
@@ -18,11 +19,13 @@ import * as LogRoute from "./LogRoute.ts"
 import * as MemberRoutes from "./MemberRoutes.ts"
 import * as ReignRecorder from "./ReignRecorder.ts"
 import type * as Schemas from "./Schemas.ts"
+import * as SecretRoutes from "./SecretRoutes.ts"
 import * as UpgradeRoutes from "./UpgradeRoutes.ts"
 
 /** Omitting a service disables the routes that need it. */
 export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Options, "view"> {
   readonly keys?: Keys["Service"]
+  readonly sealed?: SealedBackup
   readonly doctor?: Effect.Effect<Schemas.Checkup>
   readonly logs?: Logs["Service"]
   readonly upgrades?: Upgrades["Service"] | undefined
@@ -42,10 +45,13 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       ...DomainRoutes.handlers,
       ...FunctionRoutes.make(options),
       ...(options.gossip && GossipRoutes.make(options.gossip)),
+      ...(options.secrets && SecretRoutes.make(options.secrets, options.sealed)),
       ...(keys && KeyRoutes.make(keys)),
       "cluster.doctor": doctor && (() => Effect.flatMap(doctor, (checkup) => json(200, checkup))),
       "cluster.logs": logs && (({ query }) => LogRoute.read(logs, query)),
-      "functions.backup": ({ query }) => Effect.flatMap(loadBackup, (_) => _.backup(query)),
+      "functions.backup": ({ query }) => Effect.flatMap(loadBackup, (_) => _.backup(query, options.sealed)),
+      "functions.backupWithPassphrase": (request) =>
+        Effect.flatMap(loadBackup, (_) => _.backupWithPassphrase(request, options.sealed)),
       "functions.restore": ({ body }) => Effect.flatMap(loadBackup, (_) => _.restore(body)),
       "functions.sendBundle": ({ body, params }) =>
         Effect.flatMap(loadBackup, (_) => _.receiveBundle(params.digest, body)),

@@ -12,6 +12,7 @@ import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as SecretSchemas from "../secrets/SecretSchemas.ts"
 import * as BackupSchemas from "./backup/BackupSchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
 import * as GossipSchemas from "./GossipSchemas.ts"
@@ -204,6 +205,12 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
     error
   }).annotateMerge(summary("Stream a backup of all functions, including their secrets")),
+  HttpApiEndpoint.post("backupWithPassphrase", "/system/backup", {
+    query: { allowMissing: Schema.optionalKey(Schema.Boolean) },
+    payload: SecretSchemas.PassphraseKey,
+    success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
+    error
+  }).annotateMerge(summary("Stream a backup whose secrets can also be restored with a passphrase")),
   HttpApiEndpoint.put("sendBundle", "/system/bundles/:digest", {
     params: { digest: Schema.String },
     payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),
@@ -263,6 +270,29 @@ export class DomainsGroup extends HttpApiGroup.make("domains").add(
   }).annotateMerge(summary("Remove a domain"))
 ) {}
 
+/** Endpoints for managing secrets. They never return a secret's value. */
+export class SecretsGroup extends HttpApiGroup.make("secrets").add(
+  HttpApiEndpoint.get("list", "/system/secrets", { success: Schema.Array(SecretSchemas.Listed), error })
+    .annotateMerge(summary("List secrets and the functions that use them")),
+  HttpApiEndpoint.put("set", "/system/secrets/:name", {
+    params: name,
+    payload: SecretSchemas.SetSecret,
+    success: SecretSchemas.Changed,
+    error
+  }).annotateMerge(summary("Create or rotate a secret")),
+  HttpApiEndpoint.delete("remove", "/system/secrets/:name", {
+    params: name,
+    query: { force: Schema.optionalKey(Schema.Boolean) },
+    success: SecretSchemas.Changed,
+    error
+  }).annotateMerge(summary("Remove a secret")),
+  HttpApiEndpoint.post("restore", "/system/restore/secrets", {
+    payload: SecretSchemas.Restore,
+    success: SecretSchemas.Restored,
+    error
+  }).annotateMerge(summary("Restore one secret from a backup"))
+) {}
+
 /** Endpoints that support the dashboard at `/ui`. */
 export class PageGroup extends HttpApiGroup.make("page").add(
   HttpApiEndpoint.post("token", "/system/token", { success: Schemas.PageToken, error })
@@ -279,7 +309,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 /** The complete admin API. */
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
-    .add(GossipGroup).add(DomainsGroup)
+    .add(GossipGroup).add(SecretsGroup).add(DomainsGroup)
     .annotateMerge(
       annotations({
         title: "Shoal",

@@ -12,6 +12,7 @@ import type { NotStarted } from "../functions/StartupCheck.ts"
 import type { Placer } from "../placement/Placer.ts"
 import type * as RolloutController from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
+import type { Secrets } from "../secrets/Secrets.ts"
 import type { Figures } from "../telemetry/stats/CallStats.ts"
 import * as AdminError from "./AdminError.ts"
 import { badRequest, decodeBody, json, maxDetail } from "./AdminError.ts"
@@ -20,6 +21,7 @@ import * as DomainRoutes from "./DomainRoutes.ts"
 import * as Listings from "./Listings.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
 import * as Schemas from "./Schemas.ts"
+import * as SecretRoutes from "./SecretRoutes.ts"
 import * as StartupError from "./StartupError.ts"
 
 export interface Options {
@@ -27,6 +29,7 @@ export interface Options {
   readonly strip?: (source: Uint8Array) => Effect.Effect<Uint8Array, string>
   readonly rollouts?: RolloutController.RolloutController["Service"]
   readonly placer?: Placer["Service"]
+  readonly secrets?: Secrets["Service"]
   readonly figures?: Figures["Service"]
 }
 
@@ -63,6 +66,7 @@ const deploy = Effect.fnUntraced(function*({ body, starter }: RouteRequest, opti
   const payload = yield* decodeBody(DeployBody, body, example)
   const { bundle: sent, env, limits, service, typescript = false } = payload
   const { placer } = options
+  if (options.secrets !== undefined) yield* SecretRoutes.checkDeploy(options.secrets, payload)
   const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent
   const rollout = yield* prepareRollout(payload, options)
   const alias = rollout === undefined ? payload.alias : RolloutRecord.alias

@@ -8,6 +8,7 @@ import * as Path from "node:path"
 import * as Archive from "../admin/backup/Archive.ts"
 import * as DataDirectory from "../os/DataDirectory.ts"
 import * as SystemError from "../os/SystemError.ts"
+import type * as SecretSchemas from "../secrets/SecretSchemas.ts"
 import { CommandError } from "./Failure.ts"
 
 export const count = (amount: number, noun: string): string => `${amount} ${noun}${amount === 1 ? "" : "s"}`
@@ -15,6 +16,9 @@ export const count = (amount: number, noun: string): string => `${amount} ${noun
 /** Records which functions and versions an archive contains while the archive is being read. */
 export class Inventory {
   readonly functions = new Map<string, { readonly versions: number; readonly missing: ReadonlyArray<string> }>()
+  readonly secrets: Array<SecretSchemas.Saved> = []
+  /** The names of the secrets that each function's versions use. */
+  readonly #references = new Map<string, ReadonlyArray<string>>()
   createdAt = ""
   #expected = 0
   #bytes = 0
@@ -24,16 +28,25 @@ export class Inventory {
       if (event._tag === "Header") {
         this.createdAt = DateTime.formatIso(event.createdAt)
         this.#expected = event.functions
+      } else if (event._tag === "Secret") {
+        this.secrets.push(event.saved)
       } else if (event._tag === "Blob") {
         this.#bytes += event.blob.bytes.length
       } else if (event._tag === "End") {
         const { missing, saved: { function: { name, versions } } } = event
+        this.#references.set(name, versions.flatMap(({ options }) => Object.values(options?.secrets ?? {})))
         this.functions.set(name, { versions: versions.length - missing.length, missing })
       }
     })
 
   get progress(): string {
     return `${this.functions.size} of ${count(this.#expected, "function")}, ${size(this.#bytes)}`
+  }
+
+  /** Returns the secrets that these functions use, or all secrets if no function is named. */
+  secretsOf(names: ReadonlyArray<string>): ReadonlyArray<SecretSchemas.Saved> {
+    const used = new Set(names.flatMap((name) => this.#references.get(name) ?? []))
+    return names.length === 0 ? this.secrets : this.secrets.filter(({ name }) => used.has(name))
   }
 
   /** Lists the incomplete versions of these functions as `NAME@VERSION`. */

@@ -20,6 +20,7 @@ import { event, join, query, tags } from "./definitions/Gossip.ts"
 import { init } from "./definitions/Init.ts"
 import { key } from "./definitions/Keys.ts"
 import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
+import { secret } from "./definitions/Secrets.ts"
 
 const command = Command.make("shoal").pipe(
   Command.withDescription("Run functions on a cluster of your own machines, without a database or containers"),
@@ -35,6 +36,7 @@ const command = Command.make("shoal").pipe(
     doctor,
     deploy,
     domains,
+    secret,
     versions,
     rollout,
     rollback,

@@ -26,6 +26,8 @@ import type { Log } from "./Log.ts"
 import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
 import * as Router from "./Router.ts"
+import type { LogMasks } from "./secrets/LogMasks.ts"
+import { SecretInjector } from "./secrets/SecretInjector.ts"
 import * as Unsealer from "./Unsealer.ts"
 
 /** Internal timeouts and limits. See `tuning` for the defaults. */
@@ -92,6 +94,7 @@ export interface Options {
   /** Returns the admin token of each cluster key, starting with the primary key. Undefined if the cluster has no
    * key. */
   readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
+  readonly masks?: LogMasks | undefined
   readonly sealingKeys?: Unsealer.Keys | undefined
   readonly clients?: Router.Settings | undefined
   /** Transport for data connections. Defaults to unencrypted TCP. */
@@ -123,7 +126,8 @@ export interface Gateway {
 export const makeGateway = async (options: Options): Promise<Gateway> => {
   const bound = new Set([options.http.host])
   const parts = assemble(options, bound)
-  const { router, listener, listeners } = parts
+  const { dispatcher: { local, pools }, router, listener, listeners, unsealer } = parts
+  local.secrets = new SecretInjector({ values: router.values, unsealer, pools, masks: options.masks })
   const http = await listeners.open(options.http)
   bound.add(http.host)
   try {

@@ -19,12 +19,15 @@ import { type Listener, ListenError } from "./http/Listeners.ts"
 import { type KeyCopy, KeyringMirror } from "./KeyringMirror.ts"
 import type { Log } from "./Log.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
+import { LogMasks } from "./secrets/LogMasks.ts"
 
 export interface Settings extends Pick<Gateway.Options, "http" | "data" | "self" | "clients"> {
   /** Number of pre-warmed workers. `ExecutorPool` supplies the default. */
   readonly spares: number | undefined
   /** Secret cluster keys, primary first. Undefined in an unencrypted cluster. */
   readonly keys: ReadonlyArray<KeyCopy> | undefined
+  /** Decrypts secrets in `shoal dev`, where there are no cluster keys. */
+  readonly developmentKeys?: ReadonlyArray<KeyCopy> | undefined
   readonly telemetry?: Otel.Settings | undefined
 }
 
@@ -67,6 +70,7 @@ export const serve = (port: MessagePort): void => {
 class ThreadServer {
   readonly #post: (message: FromGatewayThread) => void
   readonly #inbox = Link.makeInbox<Link.ToGateway>()
+  readonly #masks = new LogMasks()
   #keys: KeyringMirror | undefined
   #executor: ExecutorPool.ExecutorPool | undefined
   #gateway: Gateway.Gateway | undefined
@@ -99,7 +103,11 @@ class ThreadServer {
 
   #makeExecutor(spares: number | undefined): ExecutorPool.ExecutorPool {
     const maxInstances = ConnectionLimit.instances(OpenFiles.limit())
-    return ExecutorPool.make({ spares, maxInstances, onLog: (line) => this.#post({ _tag: "Written", line }) })
+    return ExecutorPool.make({
+      spares,
+      maxInstances,
+      onLog: (line) => this.#post({ _tag: "Written", line: this.#masks.output(line) })
+    })
   }
 
   #prepare(): void {
@@ -110,7 +118,7 @@ class ThreadServer {
     }
   }
 
-  async #open({ clients, data, http, keys, self, spares, telemetry }: Settings): Promise<void> {
+  async #open({ clients, data, developmentKeys, http, keys, self, spares, telemetry }: Settings): Promise<void> {
     const ring = keys === undefined ? undefined : new KeyringMirror(keys)
     this.#keys = ring
     try {
@@ -122,10 +130,14 @@ class ThreadServer {
         self,
         clients,
         executor: this.#executor,
-        link: { post: (message) => this.#post({ _tag: "Link", message }), onMessage: this.#inbox.onMessage },
-        log: (line) => this.#post({ _tag: "Said", line }),
+        link: {
+          post: (message) => this.#post({ _tag: "Link", message: this.#masks.message(message) }),
+          onMessage: this.#inbox.onMessage
+        },
+        log: (line) => this.#post({ _tag: "Said", line: this.#masks.entry(line) }),
+        masks: this.#masks,
         telemetry: this.#telemetry,
-        sealingKeys: ring,
+        sealingKeys: ring ?? (developmentKeys && new KeyringMirror(developmentKeys)),
         keyTokens: ring === undefined ? undefined : () => ring.tokens(),
         tcp: ring === undefined
           ? Tcp.plain

@@ -7,6 +7,7 @@ import * as Executor from "../functions/protocol/Executor.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import type * as Gateway from "../gateway/Gateway.ts"
 import { GatewayThread } from "../gateway/GatewayThread.ts"
+import * as KeyringMirror from "../gateway/KeyringMirror.ts"
 import type { LogStore } from "../telemetry/logs/LogStore.ts"
 import * as NodeLogger from "../telemetry/logs/NodeLogger.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
@@ -40,7 +41,7 @@ export const acquireThread = (started: GatewayThread | undefined): Effect.Effect
 export const make = Effect.fnUntraced(function*(options: {
   readonly config: NodeConfig
   readonly bootId: number
-  readonly security: Pick<NodeSecurity.Security, "keyring" | "onRefused">
+  readonly security: Pick<NodeSecurity.Security, "keyring" | "developmentKeyring" | "onRefused">
   readonly thread: GatewayThread
   readonly logStore: LogStore["Service"]
   /** The file descriptor of an inherited HTTP listener. */
@@ -73,6 +74,7 @@ export const make = Effect.fnUntraced(function*(options: {
             localToken
           },
           ring: security.keyring?.ring,
+          developmentKeys: security.developmentKeyring && KeyringMirror.of(security.developmentKeyring.ring),
           telemetry,
           onSaid: ({ fields, level, message }) => void runFork(Effect.annotateLogs(levels[level](message), fields)),
           onWritten: (line) => {

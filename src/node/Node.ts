@@ -84,7 +84,7 @@ const assemble = (boot: NodeLayers.Boot) => {
   const cluster = NodeLayers.membership(boot).pipe(
     andThen(NodeLayers.election(boot)),
     andThen(NodeLayers.catalog),
-    andThen(Sealing.layer),
+    andThen(NodeLayers.sealing),
     andThen(Placer.layer),
     andThen(NodeLayers.telemetry(boot)),
     andThen(Layer.mergeAll(NodeRpc.layer, PeerNetwork.layerNode, Layer.provide(Sealing.layerKeys, Keys.layer)))

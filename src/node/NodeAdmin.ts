@@ -13,28 +13,44 @@ import { Keys } from "../cluster/keys/Keys.ts"
 import { Membership } from "../membership/Membership.ts"
 import type { Peers } from "../peers/Peers.ts"
 import { Placer } from "../placement/Placer.ts"
+import * as SealedBackup from "../secrets/SealedBackup.ts"
+import * as Secrets from "../secrets/Secrets.ts"
 import { Logs } from "../telemetry/logs/Logs.ts"
 import { Figures } from "../telemetry/stats/CallStats.ts"
 import * as Machine from "./Machine.ts"
+import * as NodeCipher from "./NodeCipher.ts"
 
 export interface Options extends Pick<Admin.Options, "leave" | "reigns" | "rollouts" | "upgrades"> {
   readonly dataDir: string
   readonly requiresToken?: boolean | undefined
 }
 
-export type Services = Catalog | ClusterManager | Figures | Keys | Logs | Membership | Peers | Placer | Scope.Scope
+export type Services =
+  | Catalog
+  | ClusterManager
+  | Figures
+  | Keys
+  | Logs
+  | Membership
+  | Peers
+  | Placer
+  | Scope.Scope
+  | Secrets.Dependencies
 
 export const make = Effect.fnUntraced(function*(
   { dataDir, requiresToken, ...options }: Options
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
   const [keys, membership] = [yield* Keys, yield* Membership]
+  const secrets = Context.get(yield* Layer.build(Layer.fresh(Secrets.layer)), Secrets.Secrets)
   const admin = Admin.layer({
     ...options,
     strip: TypeScript.strip,
     keys,
+    secrets,
+    sealed: yield* Effect.provide(SealedBackup.make([SealedBackup.secrets]), NodeCipher.layer),
     membership,
     gossip: membership,
-    doctor: (yield* Doctor.make({ keys, membership, requiresToken, probes: Machine.probes(dataDir) })).checkup,
+    doctor: (yield* Doctor.make({ secrets, keys, membership, requiresToken, probes: Machine.probes(dataDir) })).checkup,
     placer: yield* Placer,
     logs: yield* Logs,
     figures: yield* Figures

@@ -33,6 +33,7 @@ import * as PeerServer from "../peers/PeerServer.ts"
 import * as RolloutController from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as Sealing from "../secrets/Sealing.ts"
+import * as SecretRecord from "../secrets/SecretRecord.ts"
 import type * as Member from "../swim/Member.ts"
 import * as LogReplicator from "../telemetry/logs/LogReplicator.ts"
 import * as Logs from "../telemetry/logs/Logs.ts"
@@ -108,10 +109,10 @@ export const storage = ({ config: { dataDir: dir } }: Boot) =>
     Layer.provideMerge(Layer.unwrap(Effect.map(Installation.nodeCrypto, (_) => _.layer)))
   )
 
-export const transport = ({ config }: Boot) =>
+export const transport = ({ config, homeDir }: Boot) =>
   Layer.unwrap(Effect.gen(function*() {
     yield* NodeKeyring.check(config.keys ?? [])
-    const security = yield* NodeSecurity.make(config)
+    const security = yield* NodeSecurity.make(config, homeDir)
     return Layer.mergeAll(
       Layer.succeed(Security, security),
       Layer.succeed(Transport, NodeTransport.make(security.tcp)),
@@ -173,9 +174,23 @@ export const election = ({ reign }: Boot) =>
 export const catalog = Layer.provideMerge(
   Catalog.layer,
   Layer.provide(CatalogNode.layer, [
-    Layer.succeed(CatalogNode.Kinds, [DomainRecord.kind, RolloutRecord.kind, Sealing.kind, UpgradeRecord.kind]),
+    Layer.succeed(CatalogNode.Kinds, [
+      DomainRecord.kind,
+      RolloutRecord.kind,
+      Sealing.kind,
+      SecretRecord.kind,
+      UpgradeRecord.kind
+    ]),
     Layer.effect(CatalogNode.Spare, NodeStore.temporary)
   ])
+)
+
+export const sealing = Layer.unwrap(
+  Effect.map(
+    Security,
+    ({ developmentKeyring: keyring }) =>
+      keyring === undefined ? Sealing.layer : Layer.provide(Sealing.layer, Layer.succeed(Keyring, keyring))
+  )
 )
 
 export const telemetry = ({ logStore }: Boot) =>

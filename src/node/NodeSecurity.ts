@@ -5,10 +5,11 @@ import * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
 import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
 import type { Store, StoreError } from "../cluster/Store.ts"
+import * as DevelopmentKey from "../config/DevelopmentKey.ts"
 import * as LocalToken from "../config/LocalToken.ts"
 import type { NodeConfig } from "../config/NodeConfig.ts"
 import { monotonicMillis } from "../membership/Alarm.ts"
-import type * as Keyring from "../membership/Keyring.ts"
+import * as Keyring from "../membership/Keyring.ts"
 import { LogThrottle } from "../membership/LogThrottle.ts"
 import { isLoopback } from "../membership/Loopback.ts"
 import { formatAddress } from "../membership/Transport.ts"
@@ -38,6 +39,8 @@ export class TokenFileError extends Schema.TaggedError<TokenFileError>()("TokenF
 
 export interface Security {
   readonly keyring: Keyring.Keyring["Service"] | undefined
+  /** Encrypts secrets in `shoal dev`, where there is no `keyring`. */
+  readonly developmentKeyring?: Keyring.Keyring["Service"] | undefined
   readonly tcp: Tcp.Tcp
   /** Counts a rejected connection, and logs a warning at most once a minute for each peer. */
   readonly onRefused: (refused: Tcp.Refused) => void
@@ -72,7 +75,7 @@ export const localToken = Effect.fnUntraced(function*(
   })
 })
 
-export const make = Effect.fnUntraced(function*(config: NodeConfig): Effect.fn.Return<
+export const make = Effect.fnUntraced(function*(config: NodeConfig, homeDir: string = config.dataDir): Effect.fn.Return<
   Security,
   KeyNeeded | NodeKeyring.KeyringDamaged | Keyring.KeyringError | StoreError,
   Store
@@ -80,7 +83,10 @@ export const make = Effect.fnUntraced(function*(config: NodeConfig): Effect.fn.R
   const keyring = yield* Effect.provide(NodeKeyring.make(config.keys ?? []), NodeCipher.layer)
   if (keyring === undefined) {
     yield* requireLoopback([config.bind, config.http, config.rpc, config.data])
-    return unencrypted
+    const key = DevelopmentKey.read(homeDir)
+    if (key === undefined) return unencrypted
+    const inMemory = Keyring.make({ given: [key], saved: undefined, save: () => Effect.void })
+    return { ...unencrypted, developmentKeyring: (yield* Effect.provide(inMemory, NodeCipher.layer))?.keyring }
   }
   yield* Effect.annotateLogs(Effect.logInfo("encrypting traffic between nodes with a cluster key"), {
     key: keyring.ring.primary().id,

@@ -1,10 +1,11 @@
 /** The backup file format: a tar archive that is written and read as a stream.
  *
  *     shoal-backup.json                 format version and creation time
+ *     secrets/SHA256                    an encrypted secret or private key
  *     functions/NAME/record/SHA256      versions, environments, aliases and history
  *     functions/NAME/files/SHA256       an asset part, before the first bundle that uses it
  *     functions/NAME/bundles/SHA256     the code of a version
- *     end.json                          the number of entries under functions/
+ *     end.json                          the number of entries under secrets/ and functions/
  *
  * Entries are named by their checksums and counted at the end, so the reader detects corruption and truncation anywhere. Each function
  * is self-contained, and only one entry is held in memory at a time. */
@@ -18,11 +19,13 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as AssetIndex from "../../functions/AssetIndex.ts"
 import * as Manifest from "../../functions/Manifest.ts"
+import * as SecretSchemas from "../../secrets/SecretSchemas.ts"
 import { SavedFunction } from "./BackupSchemas.ts"
 
 const format = 1
 const headerPath = "shoal-backup.json"
 const endPath = "end.json"
+const maxSecrets = 20_000
 const entryPath = /^functions\/([a-z0-9-]{1,63})\/(record|files|bundles)\/([0-9a-f]{64})$/
 
 const FormatJson = Schema.fromJsonString(Schema.Struct({ format: Schema.Int }))
@@ -30,6 +33,7 @@ const HeaderJson = Schema.fromJsonString(
   Schema.Struct({ format: Schema.Literal(format), createdAt: Schema.DateTimeUtcFromString, functions: Schema.Int })
 )
 const RecordJson = Schema.fromJsonString(SavedFunction)
+const SecretJson = Schema.fromJsonString(SecretSchemas.Saved)
 const EndJson = Schema.fromJsonString(Schema.Struct({ entries: Schema.Int }))
 
 /** The archive cannot be used, and reading it again will not help. `message` is worded to follow the file name, as
@@ -70,6 +74,7 @@ const partsOf = (bundle: Uint8Array): ReadonlyArray<string> =>
 export interface Contents<E> {
   readonly createdAt: DateTime.Utc
   readonly functions: ReadonlyArray<SavedFunction>
+  readonly secrets?: ReadonlyArray<SecretSchemas.Saved> | undefined
   /** Loads a bundle or an asset part. A blob that is not found is left out, and the reader reports the affected versions. */
   readonly load: (digest: string) => Effect.Effect<Option.Option<Uint8Array>, E>
 }
@@ -95,11 +100,17 @@ const blobsOf = <E>(saved: SavedFunction, load: Contents<E>["load"]): Stream.Str
 }
 
 /** Encodes a backup. Blobs are loaded only as fast as the output is consumed. */
-export const write = <E>({ createdAt, functions, load }: Contents<E>): Stream.Stream<Uint8Array, E | Tar.TarError> =>
+export const write = <E>(
+  { createdAt, functions, load, secrets = [] }: Contents<E>
+): Stream.Stream<Uint8Array, E | Tar.TarError> =>
   Stream.suspend(() => {
-    let entries = 0
+    let entries = secrets.length
     const file = (path: string, bytes: Uint8Array): Tar.Entry =>
       Tar.file(path, bytes, { mode: 0o600, mtime: DateTime.toDateUtc(createdAt) })
+    const sealed = Stream.mapEffect(Stream.fromIterable(secrets), (saved) => {
+      const bytes = toJson(SecretJson, saved)
+      return Effect.map(checksum(bytes), (digest) => file(`secrets/${digest}`, bytes))
+    })
     const body = Stream.flatMap(Stream.fromIterable(functions), (saved) => {
       const record = toJson(RecordJson, saved)
       return Stream.fromEffect(checksum(record)).pipe(
@@ -113,6 +124,7 @@ export const write = <E>({ createdAt, functions, load }: Contents<E>): Stream.St
     })
     return Stream.succeed(file(headerPath, toJson(HeaderJson, { format, createdAt, functions: functions.length })))
       .pipe(
+        Stream.concat(sealed),
         Stream.concat(body),
         Stream.concat(Stream.sync(() => file(endPath, toJson(EndJson, { entries })))),
         Stream.pipeThroughChannel(Tar.encode<E>())
@@ -122,6 +134,7 @@ export const write = <E>({ createdAt, functions, load }: Contents<E>): Stream.St
 /** A verified piece of an archive. A function's blobs come between its `Begin` and `End`. */
 export type Event =
   | { readonly _tag: "Header"; readonly createdAt: DateTime.Utc; readonly functions: number }
+  | { readonly _tag: "Secret"; readonly saved: SecretSchemas.Saved }
   | { readonly _tag: "Begin"; readonly saved: SavedFunction }
   | { readonly _tag: "Blob"; readonly blob: Blob }
   /** `missing` lists the versions whose code or assets are not in the archive. */
@@ -159,6 +172,14 @@ const readEnd = Effect.fnUntraced(function*(reader: Reader, bytes: Uint8Array): 
   return endFunction(reader)
 })
 
+const readSecret = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
+  if (path !== `secrets/${yield* checksum(bytes)}`) {
+    return yield* corrupt(`${path.slice(0, 200)} does not match its checksum`)
+  }
+  if (++reader.entries > maxSecrets) return yield* corrupt(`it has more than ${maxSecrets} secrets`)
+  return [{ _tag: "Secret", saved: yield* fromJson(SecretJson, bytes, path) }]
+})
+
 const readEntry = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
   const [, name = "", kind, digest] = entryPath.exec(path) ?? []
   const unexpected = (): ArchiveError => corrupt(`unexpected entry ${path.slice(0, 200)}`)
@@ -192,6 +213,7 @@ export const read = <E>(input: Stream.Stream<Uint8Array, E>): Stream.Stream<Even
       if (size > Manifest.maxBundleBytes) return yield* corrupt(`an entry exceeds ${Manifest.maxBundleBytes} bytes`)
       const bytes = yield* Stream.mkUint8Array(body)
       if (reader.phase === "header") return yield* readHeader(reader, bytes)
+      if (path.startsWith("secrets/")) return yield* readSecret(reader, path, bytes)
       return yield* path === endPath ? readEnd(reader, bytes) : readEntry(reader, path, bytes)
     })
     const endedEarly = (): ArchiveError => isBackup ? truncated() : notABackup()

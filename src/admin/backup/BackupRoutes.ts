@@ -19,15 +19,18 @@ import type * as Manifest from "../../functions/Manifest.ts"
 import { RolloutRefused } from "../../rollout/RolloutController.ts"
 import * as RolloutRecord from "../../rollout/RolloutRecord.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
+import type { SealedBackup } from "../../secrets/SealedBackup.ts"
+import { PassphraseKey } from "../../secrets/SecretSchemas.ts"
 import { badRequest, decodeBody, json, unavailable } from "../AdminError.ts"
-import type { Reply } from "../AdminHandler.ts"
+import type { Reply, Request } from "../AdminHandler.ts"
 import * as DomainRoutes from "../DomainRoutes.ts"
+import * as SecretRoutes from "../SecretRoutes.ts"
 import * as Archive from "./Archive.ts"
 import { Restore, type Restored, type SavedFunction } from "./BackupSchemas.ts"
 
 /** Streams the archive. If a blob cannot be found on any node, the response is aborted unless the query has
  * `allowMissing=true`. */
-export const backup = Effect.fnUntraced(function*(query: string) {
+export const backup = Effect.fnUntraced(function*(query: string, sealed?: SealedBackup, passphrase?: PassphraseKey) {
   const catalog = yield* Catalog
   const allowMissing = new URLSearchParams(query).get("allowMissing") === "true"
   const { hasJoined } = yield* catalog.backup.catchUp
@@ -48,6 +51,7 @@ export const backup = Effect.fnUntraced(function*(query: string) {
         ...(rollout === undefined ? {} : { rollout })
       }
     }))
+  const secrets = sealed && (yield* Effect.catchTag(sealed.save(passphrase), "KeyRequired", SecretRoutes.ofKeyRequired))
   let isComplete = true
   const recordSuccess = Effect.flatMap(
     Clock.currentTimeMillis,
@@ -64,7 +68,7 @@ export const backup = Effect.fnUntraced(function*(query: string) {
     return allowMissing ? bytes : yield* new NoCopy({ detail: `no reachable node has the bundle or asset ${digest}` })
   })
   yield* Effect.annotateLogs(Effect.logInfo("backup started"), { functions: functions.length })
-  const body = Archive.write({ createdAt: yield* DateTime.now, functions, load }).pipe(
+  const body = Archive.write({ createdAt: yield* DateTime.now, functions, secrets, load }).pipe(
     // Convert to Uint8Array. `Buffer.slice` does not copy, so posting a slice to the gateway thread would clone the
     // whole blob.
     Stream.map((bytes) => new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)),
@@ -73,6 +77,12 @@ export const backup = Effect.fnUntraced(function*(query: string) {
   )
   return { status: 200, contentType: "application/x-tar", body } satisfies Reply
 })
+
+export const backupWithPassphrase = ({ body, query }: Request, sealed: SealedBackup | undefined) =>
+  Effect.flatMap(
+    SecretRoutes.decodeSecretBody(PassphraseKey, body, `{ "salt": "32 HEX DIGITS", "key": "64 HEX DIGITS" }`),
+    (passphrase) => backup(query, sealed, passphrase)
+  )
 
 export const receiveBundle = Effect.fnUntraced(function*(digest: string, body: Uint8Array | undefined) {
   yield* (yield* Catalog).backup.receive(digest, body ?? new Uint8Array(0))

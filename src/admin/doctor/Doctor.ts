@@ -16,6 +16,7 @@ import * as Discovery from "../../membership/Discovery.ts"
 import type { Membership } from "../../membership/Membership.ts"
 import { formatAddress } from "../../membership/Transport.ts"
 import * as Peers from "../../peers/Peers.ts"
+import type { Secrets } from "../../secrets/Secrets.ts"
 import { type Address, isActive } from "../../swim/Member.ts"
 import type * as Schemas from "../Schemas.ts"
 import { ClockRpc } from "./ClockRpc.ts"
@@ -24,6 +25,7 @@ import * as DomainCheck from "./DomainCheck.ts"
 import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
 import * as PeerProbe from "./PeerProbe.ts"
+import * as SecretCheck from "./SecretCheck.ts"
 
 export interface Probes {
   readonly machine: Effect.Effect<Facts.Machine>
@@ -35,6 +37,7 @@ export interface Options {
   readonly membership: Membership["Service"]
   readonly keys: Keys["Service"]
   readonly probes: Probes
+  readonly secrets?: Secrets["Service"]
   readonly requiresToken?: boolean | undefined
 }
 
@@ -48,7 +51,7 @@ const probe = Broadcast.define({ name: "shoal/probe", schema: Schema.String })
 /** Bytes reserved in a probe datagram for everything other than the payload. */
 const overheadBytes = 256
 
-export const make = Effect.fnUntraced(function*({ keys, membership, probes, requiresToken }: Options) {
+export const make = Effect.fnUntraced(function*({ keys, membership, probes, secrets, requiresToken }: Options) {
   const cluster = yield* ClusterManager
   const conflicts = Effect.flatMap((yield* Catalog).list, ConflictCheck.examine)
   const domains = Effect.provideService(DomainCheck.examine, Catalog, yield* Catalog)
@@ -166,7 +169,15 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, requ
       replication,
       keys: Option.getOrUndefined(held)
     })
-    return { node: view.self, findings: [...findings, yield* conflicts, ...yield* domains] }
+    return {
+      node: view.self,
+      findings: [
+        ...findings,
+        yield* conflicts,
+        ...SecretCheck.examine(secrets ? yield* secrets.list : []),
+        ...yield* domains
+      ]
+    }
   })
   return { checkup }
 })

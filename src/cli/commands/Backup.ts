@@ -5,6 +5,7 @@ import * as Formatter from "effect/Formatter"
 import * as Stream from "effect/Stream"
 import * as Archive from "../../admin/backup/Archive.ts"
 import * as BackupFile from "../BackupFile.ts"
+import * as BackupSecrets from "../BackupSecrets.ts"
 import * as Client from "../Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
@@ -14,6 +15,7 @@ import type * as Inspect from "./Inspect.ts"
 export interface Flags extends Inspect.Flags {
   readonly file: string
   readonly allowMissing: boolean
+  readonly passphraseFile?: string | undefined
 }
 
 const idleTimeout = "2 minutes"
@@ -38,10 +40,14 @@ const failed = (server: URL, reason: string, problem: string): CommandError =>
       : "Try again, or choose another node with --server URL."
   })
 
-const download = Effect.fnUntraced(function*(server: URL) {
+const download = Effect.fnUntraced(function*(server: URL, passphraseFile: string | undefined) {
   // Always let the node skip missing code, so that the download finishes and all incomplete versions can be reported
   // together.
-  const request = { method: "GET", path: "/system/backup?allowMissing=true" } as const
+  const path = "/system/backup?allowMissing=true"
+  const key = passphraseFile === undefined ? undefined : yield* BackupSecrets.deriveKey(server, passphraseFile)
+  const request: Client.Request = key === undefined
+    ? { method: "GET", path }
+    : { method: "POST", path, contentType: "application/json", body: Formatter.formatJson(key) }
   const timedOut = (): CommandError => failed(server, "no-answer", "timed out")
   const response = yield* Effect.timeoutOrElse(Client.open(server, request), {
     duration: idleTimeout,
@@ -76,7 +82,7 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
   yield* Progress.unless(
     flags.json,
     () => `backing up: ${inventory.progress}`,
-    Archive.read(Stream.tap(yield* download(server), output.append)).pipe(
+    Archive.read(Stream.tap(yield* download(server, flags.passphraseFile), output.append)).pipe(
       Stream.runForEach(inventory.add),
       Effect.catchTag("ArchiveError", ({ message, reason }) => failed(server, reason, message))
     )
@@ -93,12 +99,13 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
   }
   const bytes = yield* output.commit
   if (missing.length > 0) yield* printError(`shoal: the backup is incomplete: ${incomplete}\n`)
-  const { createdAt, functions: { size: functions } } = inventory
+  const { createdAt, functions: { size: functions }, secrets: { length: secrets } } = inventory
   const versions = [...inventory.functions.values()].reduce((sum, entry) => sum + entry.versions, 0)
   const details = `${BackupFile.count(versions, "version")}, ${BackupFile.size(bytes)}`
   yield* print(
     flags.json
-      ? `${Formatter.formatJson({ file, createdAt, functions, versions, bytes, missing }, { space: 2 })}\n`
+      ? `${Formatter.formatJson({ file, createdAt, functions, versions, secrets, bytes, missing }, { space: 2 })}\n`
       : `backed up ${BackupFile.count(functions, "function")} (${details}) to ${file}\n`
   )
+  if (secrets > 0 && !flags.json) yield* print(`${BackupSecrets.describe(inventory.secrets)}\n`)
 }, Effect.scoped)

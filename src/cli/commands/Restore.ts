@@ -11,6 +11,7 @@ import * as Snapshot from "../../catalog/Snapshot.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
 import * as BackupFile from "../BackupFile.ts"
+import * as BackupSecrets from "../BackupSecrets.ts"
 import * as Client from "../Client.ts"
 import { CommandError } from "../Failure.ts"
 import * as Progress from "../Progress.ts"
@@ -23,6 +24,7 @@ export interface Flags extends Backup.Flags {
   readonly names: ReadonlyArray<string>
   readonly overwrite: boolean
   readonly dryRun: boolean
+  readonly skipSecrets?: boolean
 }
 
 interface Row {
@@ -106,6 +108,7 @@ const keepUploads = (run: Run): Effect.Effect<never> =>
 const apply = (run: Run, event: Archive.Event): Effect.Effect<void, CommandError> => {
   switch (event._tag) {
     case "Header":
+    case "Secret":
       return Effect.void
     case "Begin":
       return begin(run, event.saved)
@@ -166,6 +169,17 @@ const report = Effect.fnUntraced(function*({ flags, rows, warnings }: Run) {
   for (const warning of warnings) yield* session.printError(`shoal: ${warning}\n`)
 })
 
+/** Secrets are restored first, so that a function can start as soon as it is restored. */
+const restoreSecrets = Effect.fnUntraced(function*(server: URL, inventory: BackupFile.Inventory, flags: Flags) {
+  const saved = flags.skipSecrets === true ? [] : inventory.secretsOf(flags.names)
+  if (saved.length === 0) return []
+  const session = yield* Session
+  const rows = yield* BackupSecrets.restore(saved, { ...flags, server, send })
+  const cells = rows.map(({ name, outcome }) => [name, outcome])
+  if (!flags.json) yield* session.print(`${Table.render(["SECRET", "RESULT"], cells, Inspect.style(session))}\n\n`)
+  return rows
+})
+
 export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
   const { env, print } = yield* Session
   const { dryRun, file } = flags
@@ -176,6 +190,7 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
   const selected = yield* select(inventory, flags)
   const missing = inventory.missing(selected)
   const warnings = missing.length === 0 ? [] : [`skipped incomplete versions: ${BackupFile.list(missing)}`]
+  const secrets = yield* restoreSecrets(server, inventory, flags)
   const run: Run = { server, flags, inventory, selected, rows: [], warnings }
   yield* Effect.forkScoped(keepUploads(run))
   const progress = (): string => `${run.rows.length} of ${BackupFile.count(selected.size, "function")}`
@@ -190,7 +205,7 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
     ),
     Effect.ensuring(report(run))
   )
-  const result = { file, createdAt: inventory.createdAt, dryRun, functions: run.rows, missing }
+  const result = { file, createdAt: inventory.createdAt, dryRun, functions: run.rows, secrets, missing }
   const conflicts = run.rows.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name)
   if (conflicts.length > 0 && !dryRun) {
     return yield* new CommandError({

@@ -62,6 +62,11 @@ export const release = makeUpgrade("release").pipe(Command.withDescription("Alia
 
 const archive = {
   file: Argument.String("file").pipe(Argument.withDescription("Path to the backup file (a tar archive)")),
+  passphraseFile: text({
+    flag: "passphrase-file",
+    metavar: "FILE",
+    description: "File with a passphrase for restoring secrets without the cluster key"
+  }),
   allowMissing: toggle("allow-missing", "Skip versions whose code or assets are missing")
 }
 
@@ -75,6 +80,7 @@ export const restore = Command.make("restore", {
   ...archive,
   names: Argument.String("name").pipe(Argument.variadic(), Argument.withDescription("Restore only these functions")),
   overwrite: toggle("overwrite", "Switch existing functions to the versions in the backup"),
+  skipSecrets: toggle("skip-secrets", "Restore everything except secrets"),
   dryRun: toggle("dry-run", "Verify the backup and show what would change"),
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Restore.ts"), (_) => _.restore(flags))).pipe(

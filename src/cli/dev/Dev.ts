@@ -14,6 +14,7 @@ import { createServer } from "node:net"
 import { tmpdir } from "node:os"
 import * as path from "node:path"
 import * as Schemas from "../../admin/Schemas.ts"
+import * as DevelopmentKey from "../../config/DevelopmentKey.ts"
 import * as NodeSettings from "../../config/NodeSettings.ts"
 import { format, type Secret } from "../../membership/ClusterKey.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
@@ -31,6 +32,7 @@ import * as DevEntry from "./DevEntry.ts"
 import * as DevFunctions from "./DevFunctions.ts"
 import * as DevProcess from "./DevProcess.ts"
 import * as DevScreen from "./DevScreen.ts"
+import * as DevSecrets from "./DevSecrets.ts"
 import * as DevUpgrade from "./DevUpgrade.ts"
 import * as DevView from "./DevView.ts"
 
@@ -54,6 +56,8 @@ const startTimeout = Duration.seconds(30)
 const formationTimeout = Duration.seconds(15)
 const pollInterval = "500 millis"
 
+const nodeName = (index: number): string => `n${index + 1}`
+
 export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
   const session = yield* Session
   const started = yield* Clock.currentTimeMillis
@@ -62,6 +66,8 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
   return yield* Effect.scoped(Effect.gen(function*() {
     const screen = yield* DevScreen.make(flags.json)
     const folder = yield* makeDataDirectory(flags.dataDir)
+    const dataDirs = Array.from({ length: options.count }, (_, index) => path.join(folder, nodeName(index)))
+    if (options.key === undefined) yield* attempt(() => DevelopmentKey.install(dataDirs), `cannot write to ${folder}`)
     const releases = flags.upgrade ? yield* makeReleaseDirectory(folder) : undefined
     // Bundle while the nodes start, so that a compile error aborts startup early.
     const [bundles, nodes] = yield* Effect.all(
@@ -185,7 +191,7 @@ const startNodes = (options: StartOptions) =>
     yield* Effect.addFinalizer(() => stopAll(processes, options.screen))
     const start = (index: number, join: ReadonlyArray<string>) =>
       Effect.gen(function*() {
-        const name = `n${index + 1}`
+        const name = nodeName(index)
         const settings = {
           name,
           bind: "127.0.0.1:0",
@@ -299,7 +305,10 @@ const makeDeployer = (nodes: ReadonlyArray<Node>) => (bundle: Deploy.Bundle) =>
   Effect.suspend(() => {
     const node = nodes.find(({ process }) => process.isRunning())
     if (node === undefined) return Effect.fail(new CommandError({ message: "all nodes have exited" }))
-    return Deploy.send(server(node), { bundle, name: bundle.name, env: {}, limits: {}, omitOutput: true })
+    return Effect.andThen(
+      DevSecrets.provide(server(node), Object.values(bundle.options.secrets ?? {})),
+      Deploy.send(server(node), { bundle, name: bundle.name, env: {}, limits: {}, omitOutput: true })
+    )
   }).pipe(
     Effect.map(({ deployed }) => deployed),
     Effect.retry({ while: isTransient, schedule: Schedule.spaced("200 millis"), times: 50 })

@@ -3,6 +3,11 @@ import { type Flag, texts, toggle } from "../Cli.ts"
 import * as SessionsFlags from "./SessionsFlags.ts"
 
 export const flags = {
+  secret: texts({
+    flag: "secret",
+    metavar: "NAME",
+    description: "Expose a secret as an environment variable; VARIABLE=@NAME renames it"
+  }),
   ...SessionsFlags.flags,
   domain: texts({
     flag: "domain",

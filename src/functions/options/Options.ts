@@ -5,10 +5,12 @@
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as Runtime from "./Runtime.ts"
+import { Secrets } from "./Secrets.ts"
 import * as Sessions from "./Sessions.ts"
 
 /** A version's optional settings. They require Shoal 0.3.0 or later on every node. */
 export const Options = Schema.Struct({
+  secrets: Schema.optionalKey(Secrets),
   ...Sessions.fields,
   /** Whether the function receives the full request path, including the prefix that it is served under. */
   keepPrefix: Schema.optionalKey(Schema.Boolean),

@@ -9,13 +9,15 @@ import type * as Mux from "./Mux.ts"
 
 /** Why an instance failed to start. `import-failed`: the bundle failed to load. `no-handler`: it exports no handler.
  * `init-timeout`: loading timed out. `capacity`: too many instances are running or starting. `closed`: the executor
- * is shutting down. The rest mean that the instance exited while loading (see `ExitReason`). */
+ * is shutting down. `missing-secret`: a secret is not set or cannot be decrypted.
+ * The rest mean that the instance exited while loading (see `ExitReason`). */
 export const startReasons = [
   "import-failed",
   "no-handler",
   "init-timeout",
   "capacity",
   "closed",
+  "missing-secret",
   "stopped",
   "crashed",
   "out-of-memory",

@@ -8,8 +8,10 @@ import { availableParallelism } from "node:os"
 import * as Executor from "../../functions/protocol/Executor.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
+import type { SecretInjector } from "../secrets/SecretInjector.ts"
 import { Balancer, type Options as BalancerOptions } from "./Balancer.ts"
 import type * as DispatchState from "./DispatchState.ts"
+import * as Replacement from "./Replacement.ts"
 import * as ScalingPolicy from "./ScalingPolicy.ts"
 import { Slot } from "./Slot.ts"
 
@@ -48,6 +50,7 @@ export interface Owner<Call> {
   readonly now: () => number
   /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
+  readonly secrets?: Pick<SecretInjector, "start"> | undefined
   readonly bundle: (manifest: Link.Version) => Promise<string>
   /** Evicts the instance that has been idle the longest. If none is idle and `isFirst` is set, a busy instance may
    * be stopped instead. */
@@ -245,7 +248,7 @@ export class InstancePool<Call extends QueuedCall> {
 
   /** Returns a running or starting instance, or starts one if there is none. */
   async warm(hooks: StartHooks): Promise<Executor.Instance | Executor.StartError> {
-    const [slot] = this.slots
+    const slot = this.slots.find(({ outdated }) => !outdated)
     if (slot !== undefined) return slot.instance
     return this.#starting > 0 && this.#newest !== undefined ? this.#newest : this.#start(hooks)
   }
@@ -257,6 +260,18 @@ export class InstancePool<Call extends QueuedCall> {
     if (missing <= 0 && this.slots.length >= count) return
     for (let i = 0; i < missing; i++) starts.push(this.#start(undefined, false))
     await Promise.all(starts)
+  }
+
+  /** Replaces every instance, so that the function picks up a changed secret. */
+  replaceInstances(): Promise<void> {
+    this.#failedUntil = 0 // The new value may fix a failing start.
+    return Replacement.run({
+      slots: this.slots,
+      overlaps: !this.isSingle,
+      timeoutMs: this.manifest.limits.timeoutMs,
+      start: async () => this.retired || this.isStandby ? undefined : this.#start(),
+      remove: (slot) => this.#remove(slot)
+    })
   }
 
   #canStart(): boolean {
@@ -482,7 +497,10 @@ export class InstancePool<Call extends QueuedCall> {
     const env = { ...this.#owner.env, ...this.manifest.env }
     const bundlePath = await this.#owner.bundle(this.manifest)
     const spec = { version, name, bundlePath, env, limits, options, ...hooks }
-    const start = () => evicts ? this.#startOrEvict(spec) : this.#owner.executor.start(spec)
+    const launch = (spec: Executor.StartSpec) => evicts ? this.#startOrEvict(spec) : this.#owner.executor.start(spec)
+    const secrets = options?.secrets && this.#owner.secrets
+    const start = () =>
+      secrets?.start(this.manifest, (values) => launch({ ...spec, env: { ...env, ...values } })) ?? launch(spec)
     try {
       return await start()
     } catch (error) {

@@ -35,6 +35,7 @@ export class LocalDispatch implements Owner<Call> {
   readonly now: () => number
   readonly log: Options["log"]
   env: Readonly<Record<string, string>> = {}
+  secrets: Owner<Call>["secrets"]
   readonly #options: Options
   readonly #lifecycle: CallLifecycle
   readonly #logThrottle = new LogThrottle()

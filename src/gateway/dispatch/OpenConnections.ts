@@ -86,7 +86,8 @@ export class OpenConnections {
       const bytes = call.deliveredBytes + (call.body?.received ?? 0)
       if (bytes !== activity.bytes) activity.activeAt = now
       activity.bytes = bytes
-      const drains = draining || (info.entry && !FunctionIndex.selects(directory, manifest, info.ref))
+      const drains = draining || call.slot?.outdated === true ||
+        (info.entry && !FunctionIndex.selects(directory, manifest, info.ref))
       activity.closeAt = drains ? Math.min(activity.closeAt, now + drainMsOf(manifest)) : Infinity
       if (now >= activity.closeAt) this.#lifecycle.fail(call, "draining")
       else if (now - activity.activeAt >= (manifest.options?.connections?.idleMs ?? defaults.idleMs)) {

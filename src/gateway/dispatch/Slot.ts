@@ -35,6 +35,8 @@ export class Slot {
   stuck = false
   /** True if the instance is being drained before it is stopped. */
   surplus = false
+  /** True if the instance is being replaced because one of its secrets changed. */
+  outdated = false
   /** True once the gateway has logged that the instance's event loop is blocked. */
   noted = false
   /** True if the instance is being killed for not responding. */

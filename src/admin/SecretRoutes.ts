@@ -1,0 +1,69 @@
+/** The admin routes for secrets. No response contains a secret's value. */
+import * as Effect from "effect/Effect"
+import * as Redacted from "effect/Redacted"
+import * as Schema from "effect/Schema"
+import type { Options } from "../functions/options/Options.ts"
+import type { BackupLocked, SealedBackup } from "../secrets/SealedBackup.ts"
+import type { KeyRequired } from "../secrets/Sealing.ts"
+import type { SecretError, Secrets } from "../secrets/Secrets.ts"
+import * as SecretSchemas from "../secrets/SecretSchemas.ts"
+import { AdminError, badRequest, decodeBody, json } from "./AdminError.ts"
+import type { Handlers } from "./AdminRouter.ts"
+
+const ofSecret = ({ message: detail, reason }: SecretError): AdminError =>
+  reason === "no-secret"
+    ? new AdminError({ status: 404, component: "admin", reason: "no-secret", retryable: false, detail })
+    : new AdminError({ status: 409, component: "admin", reason: "secret-in-use", retryable: false, detail })
+
+const ofLocked = ({ message: detail }: BackupLocked): AdminError =>
+  new AdminError({ status: 409, component: "admin", reason: "backup-locked", retryable: false, detail })
+
+export const ofKeyRequired = ({ message: detail }: KeyRequired): AdminError =>
+  new AdminError({ status: 409, component: "admin", reason: "no-ring", retryable: false, detail })
+
+/** Decodes a JSON body. The validation error is discarded because it could quote a secret. */
+export const decodeSecretBody = <A, I>(schema: Schema.Codec<A, I>, body: Uint8Array | undefined, example: string) =>
+  Effect.mapError(
+    decodeBody(Schema.fromJsonString(schema), body, ""),
+    () => badRequest(`expected JSON such as ${example}`)
+  )
+
+/** Rejects a deploy that refers to a missing secret, or that also sets a secret's variable in plain text. */
+export const checkDeploy = (
+  secrets: Secrets["Service"],
+  { env = {}, options }: { readonly env?: object | undefined; readonly options?: Options | undefined }
+): Effect.Effect<void, AdminError> => {
+  const references = options?.secrets ?? {}
+  const duplicate = Object.keys(references).find((variable) => Object.hasOwn(env, variable))
+  return duplicate === undefined
+    ? Effect.mapError(secrets.require(Object.values(references)), ofSecret)
+    : Effect.fail(
+      badRequest(`${duplicate} is both a secret and a plain environment variable: remove the plain variable`)
+    )
+}
+
+export const make = (secrets: Secrets["Service"], backup: SealedBackup | undefined): Handlers => ({
+  "secrets.list": () => Effect.flatMap(secrets.list, (all) => json(200, all)),
+  "secrets.set": ({ body, params }) =>
+    decodeSecretBody(SecretSchemas.SetSecret, body, `{ "value": "TEXT" }`).pipe(
+      Effect.flatMap(({ value }) => secrets.set(params.name, Redacted.make(value))),
+      Effect.catchTag("KeyRequired", ofKeyRequired),
+      Effect.flatMap((changed) => json(200, changed))
+    ),
+  "secrets.remove": ({ params, query }) =>
+    secrets.remove(params.name, { force: new URLSearchParams(query).get("force") === "true" }).pipe(
+      Effect.catchTag("SecretError", ofSecret),
+      Effect.flatMap((changed) => json(200, changed))
+    ),
+  "secrets.restore": backup &&
+    (({ body }) =>
+      decodeSecretBody(
+        SecretSchemas.Restore,
+        body,
+        `{ "saved": ENTRY }, where ENTRY is a file under secrets/ in a backup`
+      ).pipe(
+        Effect.flatMap(backup.restore),
+        Effect.catchTags({ KeyRequired: ofKeyRequired, BackupLocked: ofLocked }),
+        Effect.flatMap((restored) => json(200, restored))
+      ))
+})

@@ -1,0 +1,100 @@
+/** `shoal secret set`, `shoal secret list` and `shoal secret remove`. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Schema from "effect/Schema"
+import { isName, nameRule } from "../../functions/options/Secrets.ts"
+import { Changed, Listed } from "../../secrets/SecretSchemas.ts"
+import { minMaskedLength } from "../../secrets/SecretValue.ts"
+import * as Client from "../Client.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as PlainHttp from "../PlainHttp.ts"
+import * as Report from "../Report.ts"
+import * as SecretInput from "../SecretInput.ts"
+import { Session } from "../Session.ts"
+import * as Table from "../Table.ts"
+import * as Inspect from "./Inspect.ts"
+
+interface Flags extends Inspect.Flags {
+  readonly name: string
+}
+
+const unsupported = new CommandError({
+  reason: "unsupported",
+  message: "this node does not support secrets",
+  remedy: "Upgrade the cluster to Shoal 0.3.0 or later."
+})
+
+const send = <A, I>(server: URL, request: Client.Request, schema: Schema.Codec<A, I>): Effect.Effect<A, CommandError> =>
+  Client.json(server, request, "30 seconds").pipe(
+    Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? unsupported : error),
+    Effect.flatMap((response) => Inspect.decode(schema, response, request.path))
+  )
+
+/** The error omits the name, in case the user typed NAME=VALUE. */
+const checkName = (name: string): Effect.Effect<void, UsageError> =>
+  isName(name) ? Effect.void : Effect.fail(
+    new UsageError({ message: `a secret's name must be ${nameRule}; its value is read from stdin or a prompt` })
+  )
+
+const report = Effect.fnUntraced(function*(flags: Inspect.Flags, changed: Changed, summary: string) {
+  const { print, printError } = yield* Session
+  yield* print(`${flags.json ? Formatter.formatJson(changed, { space: 2 }) : summary}\n`)
+  if (changed.pending.length === 0) return
+  yield* printError(
+    `shoal: warning: ${
+      changed.pending.join(", ")
+    } did not confirm the change and may still use the old value; run \`shoal doctor\`\n`
+  )
+})
+
+export const store = (server: URL, { name, value }: { readonly name: string; readonly value: string }) =>
+  send(server, {
+    method: "PUT",
+    path: `/system/secrets/${name}`,
+    contentType: "application/json",
+    body: JSON.stringify({ value })
+  }, Changed)
+
+export const set = Effect.fn("Secret.set")(function*({ name, ...flags }: Flags) {
+  const { env, printError } = yield* Session
+  yield* checkName(name)
+  const server = yield* Client.serverUrl(flags.server, env)
+  yield* PlainHttp.warn(server, "the secret")
+  const value = yield* SecretInput.read(`Value of ${name}`)
+  if (value.length < minMaskedLength) {
+    yield* printError(`shoal: warning: values shorter than ${minMaskedLength} characters are not masked in logs\n`)
+  }
+  if (value !== value.trim()) {
+    yield* printError("shoal: warning: the value starts or ends with whitespace, which is kept\n")
+  }
+  const changed = yield* store(server, { name, value })
+  const detail = changed.usedBy.length === 0
+    ? `; use it with \`shoal deploy --secret ${name}\``
+    : ` for ${changed.usedBy.join(", ")}`
+  yield* report(flags, changed, `set ${name}${detail}`)
+})
+
+export const remove = Effect.fn("Secret.remove")(
+  function*({ force, name, ...flags }: Flags & { readonly force: boolean }) {
+    yield* checkName(name)
+    const server = yield* Client.serverUrl(flags.server, (yield* Session).env)
+    const changed = yield* send(server, { method: "DELETE", path: `/system/secrets/${name}?force=${force}` }, Changed)
+    const detail = changed.usedBy.length === 0 ? "" : `; ${changed.usedBy.join(", ")} cannot run until it is set again`
+    yield* report(flags, changed, `removed ${name}${detail}`)
+  }
+)
+
+export const list = Effect.fn("Secret.list")(function*(flags: Inspect.Flags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const secrets = yield* send(server, { method: "GET", path: "/system/secrets" }, Schema.Array(Listed))
+  if (flags.json) return yield* session.print(`${Formatter.formatJson(secrets, { space: 2 })}\n`)
+  if (secrets.length === 0) return yield* session.print("no secrets; create one with `shoal secret set NAME`\n")
+  const rows = secrets.map(({ name, status, updatedAt, usedBy }): ReadonlyArray<Table.Cell> => [
+    name,
+    { text: status, color: status === "set" ? "green" : "red" },
+    updatedAt === null ? "-" : Report.time(updatedAt),
+    usedBy.join(", ") || "-"
+  ])
+  yield* session.print(`${Table.render(["NAME", "STATUS", "UPDATED", "USED BY"], rows, Inspect.style(session))}\n`)
+})

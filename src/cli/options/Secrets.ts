@@ -1,0 +1,29 @@
+/** Reads secret references from `--secret` and `function.json`. */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import { isName, nameRule, Secrets } from "../../functions/options/Secrets.ts"
+import { UsageError } from "../Failure.ts"
+import * as DeployOption from "./DeployOption.ts"
+
+/** Parses `NAME` or `VARIABLE=@NAME`. The error omits the input, which may be a value that was passed by mistake. */
+const parse = (source: string) => (text: string): Effect.Effect<readonly [string, string], UsageError> => {
+  const [variable = "", name = variable, ...rest] = text.split("=@")
+  return isName(variable) && isName(name) && rest.length === 0 ? Effect.succeed([variable, name]) : Effect.fail(
+    new UsageError({
+      message:
+        `${source}: expected NAME or VARIABLE=@NAME, with names of ${nameRule}; to store a value, run \`shoal secret set NAME\``
+    })
+  )
+}
+
+export const option = DeployOption.make({
+  fields: { secrets: Schema.Array(Schema.String) },
+  resolve: Effect.fnUntraced(function*(flags, file) {
+    const references = [
+      ...yield* Effect.forEach(file.secrets ?? [], parse(`"secrets" in function.json`)),
+      ...yield* Effect.forEach(flags.secret ?? [], parse("--secret"))
+    ]
+    if (references.length === 0) return {}
+    return { secrets: yield* DeployOption.decodeFlag("secret", Secrets, Object.fromEntries(references)) }
+  })
+})

@@ -1,0 +1,59 @@
+/** Masks secrets in the function output and errors that leave the gateway thread, whichever runtime produced them.
+ *
+ * A function's output is checked only against the values that its own instances received, including replaced values
+ * that a draining instance still holds. Functions without secrets cost one map lookup per line. */
+import type * as Executor from "../../functions/protocol/Executor.ts"
+import type * as Link from "../../functions/protocol/Link.ts"
+import * as Mask from "../../secrets/Mask.ts"
+import type { Log } from "../Log.ts"
+
+type Entry = Parameters<Log>[0]
+
+export class LogMasks {
+  /** For each function, the number of instances that hold each form of a value. */
+  readonly #functions = new Map<string, Map<string, number>>()
+
+  /** Masks values in a function's output until the returned function is called. */
+  add(name: string, values: ReadonlyArray<string>): () => void {
+    const forms = values.flatMap(Mask.formsOf)
+    this.#count(name, forms, 1)
+    return () => this.#count(name, forms, -1)
+  }
+
+  output(line: Executor.Log): Executor.Log {
+    const forms = this.#functions.get(line.name)
+    return forms === undefined ? line : { ...line, text: Mask.apply(line.text, forms.keys()) }
+  }
+
+  /** Masks the fields in which the gateway's own log quotes a function's error. */
+  entry(entry: Entry): Entry {
+    const forms = this.#functions.get(String(entry.fields["function"]))
+    if (forms === undefined) return entry
+    const fields = { ...entry.fields }
+    for (const key of ["cause", "message"]) {
+      const text = fields[key]
+      if (typeof text === "string") fields[key] = Mask.apply(text, forms.keys())
+    }
+    return { ...entry, fields }
+  }
+
+  /** Masks the result of a failed startup check. It does not name its function, so every mask applies. */
+  message(message: Link.ToControl): Link.ToControl {
+    if (message._tag !== "Tried" || message.outcome._tag !== "NotStarted") return message
+    const forms = [...this.#functions.values()].flatMap((counts) => [...counts.keys()])
+    const mask = (text: string): string => Mask.apply(text, forms)
+    const { outcome } = message
+    return { ...message, outcome: { ...outcome, message: mask(outcome.message), lines: outcome.lines.map(mask) } }
+  }
+
+  #count(name: string, forms: ReadonlyArray<string>, change: 1 | -1): void {
+    const counts = this.#functions.get(name) ?? new Map<string, number>()
+    for (const form of forms) {
+      const count = (counts.get(form) ?? 0) + change
+      if (count === 0) counts.delete(form)
+      else counts.set(form, count)
+    }
+    if (counts.size === 0) this.#functions.delete(name)
+    else this.#functions.set(name, counts)
+  }
+}

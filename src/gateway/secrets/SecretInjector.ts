@@ -1,0 +1,100 @@
+/** Passes the current values of a version's secrets to each new instance, and replaces instances when a value changes. */
+import { setTimeout as sleep } from "node:timers/promises"
+import * as Executor from "../../functions/protocol/Executor.ts"
+import type * as Link from "../../functions/protocol/Link.ts"
+import type { Unsealer } from "../Unsealer.ts"
+import type { ValueFeed } from "../ValueFeed.ts"
+import type { LogMasks } from "./LogMasks.ts"
+
+/** How long a start waits for a missing secret. A node that is catching up may receive the function first. */
+const arrivalMs = 2500
+const pollMs = 50
+/** How long output may still arrive after an instance's last call has timed out. */
+const lateOutputMs = 30_000
+
+type Environment = Readonly<Record<string, string>>
+
+export interface Options {
+  readonly values: ValueFeed
+  readonly unsealer: Unsealer
+  readonly masks: LogMasks | undefined
+  readonly pools: ReadonlyMap<string, { readonly manifest: Link.Version; replaceInstances(): Promise<void> }>
+}
+
+const referencesOf = ({ options }: Link.Version) => Object.entries(options?.secrets ?? {})
+
+export class SecretInjector {
+  readonly #options: Options
+  /** Secret names by catalog name. */
+  readonly #names = new Map<string, string>()
+  /** Encrypted values by secret name. They are decrypted only when needed. */
+  readonly #sealed = new Map<string, string>()
+
+  constructor(options: Options) {
+    this.#options = options
+    options.values.subscribe<{ readonly name: string; readonly sealed: string }>("secret", (id, secret) => {
+      const name = secret?.name ?? this.#names.get(id)
+      if (secret === undefined) this.#names.delete(id)
+      else this.#names.set(id, secret.name)
+      if (name !== undefined) this.#update(name, secret?.sealed)
+    })
+  }
+
+  /** Calls `start` with the version's secrets. Starts over if a value changes before the instance is ready. */
+  async start(
+    manifest: Link.Version,
+    start: (secrets: Environment) => Promise<Executor.Instance>
+  ): Promise<Executor.Instance> {
+    while (true) {
+      const secrets = await this.#resolve(manifest)
+      const isCurrent = () => referencesOf(manifest).every(([variable, name]) => this.#read(name) === secrets[variable])
+      const unmask = this.#options.masks?.add(manifest.name, Object.values(secrets))
+      const release = () => void (unmask && setTimeout(unmask, manifest.limits.timeoutMs + lateOutputMs).unref())
+      try {
+        const instance = await start(secrets)
+        void instance.exited.then(release)
+        if (isCurrent()) return instance
+        void instance.stop("a secret changed")
+      } catch (error) {
+        release()
+        if (isCurrent()) throw error
+      }
+    }
+  }
+
+  #read(name: string): string | undefined {
+    const sealed = this.#sealed.get(name)
+    return sealed === undefined ? undefined : this.#options.unsealer.open(sealed)
+  }
+
+  #update(name: string, sealed: string | undefined): void {
+    const before = this.#read(name)
+    if (sealed === undefined) this.#sealed.delete(name)
+    else this.#sealed.set(name, sealed)
+    if (before === this.#read(name)) return
+    for (const pool of this.#options.pools.values()) {
+      if (referencesOf(pool.manifest).some(([, used]) => used === name)) void pool.replaceInstances()
+    }
+  }
+
+  async #resolve(manifest: Link.Version): Promise<Environment> {
+    for (let waited = 0;; waited += pollMs) {
+      const secrets: Record<string, string> = {}
+      let missing: string | undefined
+      for (const [variable, name] of referencesOf(manifest)) {
+        const value = this.#read(name)
+        if (value === undefined) missing ??= name
+        else secrets[variable] = value
+      }
+      if (missing === undefined) return secrets
+      if (waited >= arrivalMs) throw this.#explain(missing)
+      await sleep(pollMs)
+    }
+  }
+
+  #explain(name: string): Executor.StartError {
+    const problem = this.#sealed.has(name) ? "cannot be decrypted with this node's keys" : "is not set"
+    const message = `the secret ${name} ${problem}: run \`shoal secret set ${name}\``
+    return new Executor.StartError({ reason: "missing-secret", message })
+  }
+}

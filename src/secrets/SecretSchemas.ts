@@ -1,0 +1,60 @@
+/** The formats that the admin API and backups use for secrets. PURE. */
+import * as Schema from "effect/Schema"
+import * as Kind from "../catalog/Kind.ts"
+import * as Manifest from "../functions/Manifest.ts"
+
+export const Listed = Schema.Struct({
+  name: Schema.String,
+  /** `missing`: a function uses the secret, but it is not set. `unreadable`: this node lacks the key to decrypt it. */
+  status: Schema.Literals(["set", "missing", "unreadable"]),
+  updatedAt: Schema.NullOr(Schema.Finite),
+  usedBy: Schema.Array(Schema.String)
+})
+export type Listed = typeof Listed.Type
+
+export const SetSecret = Schema.Struct({ value: Schema.String })
+
+export const Changed = Schema.Struct({
+  name: Schema.String,
+  usedBy: Schema.Array(Schema.String),
+  /** The nodes that did not confirm the change in time. They apply it once they are reachable. */
+  pending: Schema.Array(Schema.String)
+})
+export type Changed = typeof Changed.Type
+
+const Salt = Schema.String.check(Schema.isPattern(/^[0-9a-f]{32}$/))
+const Text = Schema.String.check(Schema.isMaxLength(Kind.maxLength))
+
+/** A key that the client derived from a passphrase, and the salt that it used, both in hex. */
+export const PassphraseKey = Schema.Struct({ salt: Salt, key: Schema.String.check(Schema.isPattern(/^[0-9a-f]{64}$/)) })
+export type PassphraseKey = typeof PassphraseKey.Type
+
+/** A secret or private key in a backup. */
+export const Saved = Schema.Struct({
+  kind: Kind.Name,
+  id: Manifest.FunctionName,
+  /** The name to show to users. */
+  name: Schema.String.check(Schema.isMaxLength(512)),
+  /** The fingerprint of the cluster key that encrypts the value in `record`. */
+  key: Schema.String.check(Schema.isMaxLength(16)),
+  /** The encoded catalog record. */
+  record: Text,
+  /** A second copy of the value, encrypted with a passphrase. */
+  passphrase: Schema.optionalKey(Schema.Struct({ salt: Salt, sealed: Text }))
+})
+export type Saved = typeof Saved.Type
+
+export const Restore = Schema.Struct({
+  saved: Saved,
+  passphrase: Schema.optionalKey(PassphraseKey),
+  dryRun: Schema.optionalKey(Schema.Boolean)
+})
+export type Restore = typeof Restore.Type
+
+/** `kept` means that the cluster already has a value, which a restore never replaces. */
+export const Restored = Schema.Struct({
+  kind: Schema.String,
+  name: Schema.String,
+  outcome: Schema.Literals(["restored", "kept"])
+})
+export type Restored = typeof Restored.Type
