@@ -229,8 +229,7 @@ export class Router {
     const { dispatcher, self } = this.#options
     const { arrivedAt, counted, manifest, target } = wanted
     const { request, response } = exchange
-    const deep = request.headers["x-shoal-depth"]
-    const depth = Headers.depth(typeof deep === "string" ? deep : undefined)
+    const depth = Headers.depth(request.headers["x-shoal-depth"]?.toString())
     if (DispatchState.detectLoop({ self, hops: 0, depth, path: [] }) !== undefined) {
       return this.#reject(exchange, arrivedAt, "loop", {
         path: [self],
@@ -248,12 +247,10 @@ export class Router {
       return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is invalid" })
     }
     if (headers.length + (request.upgrade === true ? 2 : 0) > Hop.maxHeaders) {
-      return this.#reject(exchange, arrivedAt, "headers-too-large", {
-        message: `the request has more than ${Hop.maxHeaders - 1} headers`
-      })
+      const message = `the request has more than ${Hop.maxHeaders - 1} headers`
+      return this.#reject(exchange, arrivedAt, "headers-too-large", { message })
     }
     if (dispatcher.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
-    const { callId } = exchange
     const { base, url } = Mount.apply({
       match: target,
       url: exchange.url,
@@ -265,7 +262,7 @@ export class Router {
     const { canaries } = dispatcher.forwarder
     const call = new (request.upgrade === true ? WebSocketCall : HttpCall)({
       info: {
-        callId,
+        callId: exchange.callId,
         method: request.method ?? "GET",
         url,
         headers,
