@@ -32,6 +32,7 @@ import { check as checkFeature, type FeatureUnavailable } from "./FeatureGate.ts
 import type * as Kind from "./Kind.ts"
 import type { Redundancy } from "./Redundancy.ts"
 
+export type { Options } from "../functions/options/Options.ts"
 export type { Stamp } from "./Aliases.ts"
 export { OldNodes } from "./Assets.ts"
 export { Invalid, NoCopy, NotDurable, NotErased, NotFound, type Warm } from "./CatalogRpc.ts"

@@ -1,7 +1,9 @@
 /** Reads confidential text from a pipe, a file or a prompt that does not echo. */
 import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
 import { createInterface } from "node:readline"
 import type { Readable } from "node:stream"
+import * as HttpBody from "../os/HttpBody.ts"
 import * as SystemError from "../os/SystemError.ts"
 import * as TextFile from "../os/TextFile.ts"
 import * as SecretValue from "../secrets/SecretValue.ts"
@@ -24,23 +26,14 @@ const clean = (text: string, what: string): Effect.Effect<string, CommandError> 
   return problem === undefined ? Effect.succeed(value) : Effect.fail(invalid(what, problem))
 }
 
-const collect = async (stream: AsyncIterable<Uint8Array>): Promise<Uint8Array | undefined> => {
-  const chunks: Array<Uint8Array> = []
-  let size = 0
-  for await (const chunk of stream) {
-    if ((size += chunk.length) > maxInputBytes) return undefined
-    chunks.push(chunk)
-  }
-  return Buffer.concat(chunks)
-}
-
 /** Reads a whole stream. `what` names the stream in errors. */
 export const fromStream = Effect.fnUntraced(function*(open: () => Readable, what: string) {
-  const bytes = yield* Effect.tryPromise({
-    try: () => collect(open()),
-    catch: (cause) => invalid(what, SystemError.explainFile(cause, what))
+  const unreadable = (cause: unknown): CommandError => invalid(what, SystemError.explainFile(cause, what))
+  const source = yield* Effect.try({ try: open, catch: unreadable })
+  const bytes = yield* HttpBody.read(Stream.fromAsyncIterable<Uint8Array, CommandError>(source, unreadable), {
+    maxBytes: maxInputBytes,
+    tooLarge: () => invalid(what, SecretValue.tooLarge)
   })
-  if (bytes === undefined) return yield* invalid(what, SecretValue.tooLarge)
   const text = TextFile.decode(bytes)
   return yield* text === undefined ? invalid(what, SecretValue.notText) : clean(text, what)
 })
@@ -59,6 +52,7 @@ const prompt = Effect.fnUntraced(function*(input: Readable, label: string) {
     const finish = () => resume(clean([...lines, reader.line].join("\n"), "the input"))
     reader.on("line", (line) => {
       lines.push(line)
+      // oxlint-disable-next-line effecttsgo/global-timers -- readline reports lines through callbacks
       timer = timer?.refresh() ?? setTimeout(finish, pasteMs)
     })
     reader.on("close", finish)

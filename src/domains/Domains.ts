@@ -51,8 +51,7 @@ export const byFunction: Effect.Effect<ReadonlyMap<string, ReadonlyArray<string>
     )
 )
 
-/** Writes a record, and returns an effect that waits for the gateways to apply it.
- * Record names must be DNS labels, hence the hash. */
+/** Writes a record, and returns its name. Record names must be DNS labels, hence the hash. */
 const update = Effect.fnUntraced(function*<E>(
   domain: string,
   change: (current: DomainRecord.DomainRecord | undefined) => Result.Result<DomainRecord.DomainRecord, E>
@@ -64,14 +63,18 @@ const update = Effect.fnUntraced(function*<E>(
   )
   const name = Manifest.FunctionName.make(digest.slice(0, 40))
   yield* catalog.update(DomainRecord.kind, name, change)
-  return catalog.follow(name)
+  return name
 })
 
 /** Runs all writes before waiting for any gateway, so that an unresponsive node causes only one delay. */
 const updateAll = <E>(domains: ReadonlyArray<string>, change: (domain: string) => Parameters<typeof update<E>>[1]) =>
   Effect.flatMap(
     Effect.forEach(domains, (domain) => update(domain, change(domain)), { concurrency }),
-    (waits) => Effect.timeoutOption(Effect.all(waits, { concurrency, discard: true }), "3 seconds")
+    (names) =>
+      Catalog.use((catalog) => Effect.forEach(names, (name) => catalog.follow(name), { concurrency, discard: true }))
+        .pipe(
+          Effect.timeoutOption("3 seconds")
+        )
   )
 
 export interface Request {

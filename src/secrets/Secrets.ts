@@ -23,7 +23,7 @@ import * as SecretValue from "./SecretValue.ts"
 
 const maxSecrets = 1000
 
-const changes = Metric.counter("shoal_secret_changes_total", {
+export const changes = Metric.counter("shoal_secret_changes_total", {
   description: "Secrets that were set or removed through this node",
   incremental: true
 })

@@ -10,6 +10,7 @@ import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
 import { Membership, NotFailed } from "../../src/membership/Membership.ts"
 import * as RolloutController from "../../src/rollout/RolloutController.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
+import { Secrets } from "../../src/secrets/Secrets.ts"
 import type { Logs } from "../../src/telemetry/logs/Logs.ts"
 import { Figures } from "../../src/telemetry/stats/CallStats.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
@@ -33,6 +34,10 @@ const membership = {
 
 const gossip = Effect.runSync(
   Effect.provide(Membership, Layer.mock(Membership)({ label: "", members: Effect.succeed([]) }))
+)
+
+const secrets = Effect.runSync(
+  Effect.provide(Secrets, Layer.mock(Secrets)({ list: Effect.succeed([]), require: () => Effect.void }))
 )
 
 const at = "2026-01-31T12:00:00.000Z"
@@ -78,6 +83,11 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
           gossip,
           logs,
           rollouts,
+          secrets,
+          sealed: {
+            save: () => Effect.succeed([]),
+            restore: () => Effect.die("the test cluster has no secrets to restore")
+          },
           upgrades,
           leave: Effect.sync(() => void left++)
         }))

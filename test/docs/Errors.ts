@@ -39,6 +39,7 @@ const callDescriptions: Readonly<Record<CallError.Reason, string>> = {
 const adminDescriptions: Readonly<Record<string, string>> = {
   aborted: "The handover was aborted, and the master is unchanged.",
   "already-master": "The handover target is already the master.",
+  "backup-locked": "The backup's secrets need the original cluster key or the passphrase.",
   "bad-key": "The value is not a valid cluster key.",
   "bad-request": "The request is invalid, and the message identifies the field.",
   busy: "Another handover is in progress.",
@@ -55,6 +56,7 @@ const adminDescriptions: Readonly<Record<string, string>> = {
   "no-releases": "The node was started without `--releases`.",
   "no-ring": "The cluster does not use a key.",
   "no-rollout": "The function has no rollout.",
+  "no-secret": "The secret is not set.",
   "no-version": "The version does not exist, or there is none to roll back to.",
   "not-a-member": "The cluster has no member with that name.",
   "not-alive": "The handover target is not alive.",
@@ -70,6 +72,7 @@ const adminDescriptions: Readonly<Record<string, string>> = {
   "release-running": "Another upgrade is in progress.",
   "rollout-decided": "The rollout's current phase does not allow this action.",
   "rollout-running": "The function already has a rollout in progress.",
+  "secret-in-use": "A live, aliased or canary version uses the secret.",
   "start-failed": "The version failed its startup check, so nothing was changed.",
   unavailable: "The node could not confirm whether the function exists.",
   "too-large": "The payload or tags exceed the size limit.",

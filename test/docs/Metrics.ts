@@ -1,12 +1,7 @@
 /** Collects the name, type and description of every metric. */
 import * as Metric from "effect/Metric"
-import * as Catalog from "../../src/catalog/CatalogMetrics.ts"
-import * as Cluster from "../../src/cluster/Metrics.ts"
 import { GatewayMetrics } from "../../src/gateway/metrics/GatewayMetrics.ts"
-import * as Membership from "../../src/membership/Metrics.ts"
-import * as LinkServer from "../../src/node/LinkServer.ts"
-import * as PeerServer from "../../src/peers/PeerServer.ts"
-import * as Releases from "../../src/upgrade/Metrics.ts"
+import { list, read, root } from "./Repository.ts"
 
 interface Row {
   readonly name: string
@@ -14,11 +9,18 @@ interface Row {
   readonly meaning: string
 }
 
+/** The modules that define Effect metrics. A metric is documented only if its module exports it. */
+const modules: ReadonlyArray<object> = await Promise.all(
+  list("src", ".ts").filter((file) => /Metric\.\w+\(\s*"shoal_/.test(read(file))).map((file) =>
+    import(/* @vite-ignore */ `${root}/${file}`)
+  )
+)
+
 const nothing = { inflight: 0, queued: 0, instances: 0, spares: 0, routes: 0, peers: 0, clients: 0 }
 
 export const rows: ReadonlyArray<Row> = [
   ...new GatewayMetrics().families(nothing).map(({ help, name, type }) => ({ name, kind: type, meaning: help })),
-  ...[Cluster, Catalog, LinkServer, Releases, PeerServer, Membership].flatMap((module) =>
+  ...modules.flatMap((module) =>
     Object.values<unknown>({ ...module }).filter(Metric.isMetric).map(({ description, id, type }) => ({
       name: id,
       kind: type.toLowerCase(),

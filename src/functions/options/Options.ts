@@ -4,7 +4,7 @@
  * must be omitted. The admin API returns them to clients, so they never contain secrets. */
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
-import * as Runtime from "./Runtime.ts"
+import * as RuntimeOptions from "./RuntimeOptions.ts"
 import { Secrets } from "./Secrets.ts"
 import * as Sessions from "./Sessions.ts"
 
@@ -14,8 +14,8 @@ export const Options = Schema.Struct({
   ...Sessions.fields,
   /** Whether the function receives the full request path, including the prefix that it is served under. */
   keepPrefix: Schema.optionalKey(Schema.Boolean),
-  runtime: Schema.optionalKey(Runtime.Runtime),
-  static: Schema.optionalKey(Runtime.Static)
+  runtime: Schema.optionalKey(RuntimeOptions.Runtime),
+  static: Schema.optionalKey(RuntimeOptions.Static)
 })
 export type Options = typeof Options.Type
 
