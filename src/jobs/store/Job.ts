@@ -1,0 +1,55 @@
+/** The description of a stored job, shared by the job stores, their RPCs and the admin API. PURE. */
+import * as Schema from "effect/Schema"
+
+/** A `waiting` job may be delayed or backing off. A `dead` job has failed for the last time. */
+export const State = Schema.Literals(["waiting", "running", "succeeded", "dead", "cancelled"])
+export type State = typeof State.Type
+
+export const isFinished = (state: State): boolean => state !== "waiting" && state !== "running"
+
+/** A job without its element. Times are in milliseconds since the Unix epoch. */
+export const Job = Schema.Struct({
+  id: Schema.String,
+  queue: Schema.String,
+  state: State,
+  /** The number of attempts started. */
+  attempts: Schema.Finite,
+  createdAt: Schema.Finite,
+  updatedAt: Schema.Finite,
+  /** The earliest time for the next attempt. */
+  runAt: Schema.Finite,
+  /** Why the last failed attempt failed. */
+  error: Schema.optional(Schema.String),
+  /** The node that owns the job. Jobs in PostgreSQL have no owner. */
+  node: Schema.optional(Schema.String)
+})
+export type Job = typeof Job.Type
+
+export const Filter = Schema.Struct({
+  queue: Schema.optional(Schema.String),
+  states: Schema.optional(Schema.Array(State)),
+  idPrefix: Schema.optional(Schema.String),
+  /** Continues a listing after this job. */
+  after: Schema.optional(Schema.Struct({ createdAt: Schema.Finite, id: Schema.String })),
+  /** Capped at `maxListed`. */
+  limit: Schema.Finite
+})
+export type Filter = typeof Filter.Type
+
+export const maxListed = 1000
+
+/** The number of jobs in each state in one queue. */
+export const Counts = Schema.Struct({
+  queue: Schema.String,
+  waiting: Schema.Finite,
+  running: Schema.Finite,
+  succeeded: Schema.Finite,
+  dead: Schema.Finite,
+  cancelled: Schema.Finite,
+  /** The earliest `runAt` of the waiting jobs, which is in the future if all of them are delayed. */
+  nextRunAt: Schema.optional(Schema.Finite)
+})
+export type Counts = typeof Counts.Type
+
+/** The maximum length of an element's JSON, in UTF-16 code units. It leaves room for a 1 MiB body in base64. */
+export const maxElementLength = 1536 * 1024

@@ -1,0 +1,76 @@
+/** Durable storage for jobs: Effect's `PersistedQueueStore`, extended with inspection, retries and cancellation.
+ *
+ * Each function has its own queue. Job IDs must be unique across all queues, and at most 255 characters long.
+ * Delivery is at least once. The stores expire finished jobs by themselves. */
+import * as Context from "effect/Context"
+import type * as Duration from "effect/Duration"
+import type * as Effect from "effect/Effect"
+import type * as Option from "effect/Option"
+import type * as PersistedQueue from "effect/persistence/PersistedQueue"
+import * as Schema from "effect/Schema"
+import type * as Stream from "effect/Stream"
+import type * as Job from "./Job.ts"
+
+/** The store refused or failed a request. After `Unavailable`, the change may still take effect, so a retry is safe
+ * only with the same job ID. For every other reason nothing was changed. */
+export class JobStoreError extends Schema.TaggedError<JobStoreError>()("JobStoreError", {
+  reason: Schema.Literals(["QueueFull", "DiskFull", "TooLarge", "FeatureUnavailable", "Unavailable"]),
+  message: Schema.String
+}) {}
+
+/** Fail a `take` handler with this error to record `message` as the job's error. If `final` is true, the job becomes
+ * a dead letter even if it has attempts left. Any other failure is recorded with its own message and retried. */
+export class AttemptFailed extends Schema.TaggedError<AttemptFailed>()("AttemptFailed", {
+  message: Schema.String,
+  final: Schema.Boolean
+}) {}
+
+export interface NewJob {
+  /** The queue's name. */
+  readonly name: string
+  readonly id: string
+  /** Any JSON value. */
+  readonly element: unknown
+  /** Whether the ID may have been used before. Only these IDs are checked against the other nodes. */
+  readonly isCustomId: boolean
+  readonly delay?: Duration.Duration | undefined
+}
+
+export interface StoredJob extends Job.Job {
+  /** Undefined once the job has succeeded. */
+  readonly element: unknown
+}
+
+/** The result of `retry` or `cancel`. If `changed` is false, the job's state did not allow the change. */
+export interface Change {
+  readonly job: Job.Job
+  readonly changed: boolean
+}
+
+type Base = PersistedQueue.PersistedQueueStore["Service"]
+
+export interface Service extends Base {
+  readonly kind: "embedded" | "postgres"
+  /** Like `offer`, but with typed errors. Succeeds once the job is durable. If an unexpired job has the same ID,
+   * nothing is added and `duplicate` is true. */
+  readonly enqueue: (job: NewJob) => Effect.Effect<{ readonly duplicate: boolean }, JobStoreError>
+  /** Emits the name of each queue that has unfinished jobs for this node to `take`, first for the existing jobs and
+   * then as jobs arrive. Names repeat. Subscribing does not start an unused store. */
+  readonly queues: Stream.Stream<string>
+  /** Finds a job anywhere in the cluster. */
+  readonly get: (id: string) => Effect.Effect<Option.Option<StoredJob>, JobStoreError>
+  /** Lists the cluster's jobs, newest first. */
+  readonly list: (filter: Job.Filter) => Effect.Effect<ReadonlyArray<Job.Job>, JobStoreError>
+  /** Counts jobs by queue. The `node` scope is for metrics: it covers this node's share, so that the sum over all
+   * nodes counts each job once. */
+  readonly counts: (scope: "node" | "cluster") => Effect.Effect<ReadonlyArray<Job.Counts>, JobStoreError>
+  /** Requeues a dead or cancelled job with its attempts reset, or makes a waiting job due now. */
+  readonly retry: (id: string) => Effect.Effect<Option.Option<Change>, JobStoreError>
+  /** Cancels an unfinished job. A running attempt is not interrupted, but its result is ignored. */
+  readonly cancel: (id: string) => Effect.Effect<Option.Option<Change>, JobStoreError>
+  /** Prepares the node to leave: `take` stops returning jobs, and the node's jobs move to other nodes. Waits for the
+   * jobs already taken to be settled. `enqueue` keeps working. */
+  readonly handOver: Effect.Effect<void>
+}
+
+export class JobStore extends Context.Service<JobStore, Service>()("shoal/jobs/store/JobStore") {}
