@@ -10,6 +10,7 @@ import type { GatewayThread } from "../gateway/GatewayThread.ts"
 import type * as Handler from "../hooks/Handler.ts"
 import * as DirectoryLock from "../os/DirectoryLock.ts"
 import * as IdleHeap from "../os/IdleHeap.ts"
+import * as InstalledPackage from "../os/InstalledPackage.ts"
 import * as ServiceManager from "../os/ServiceManager.ts"
 import * as V8Flags from "../os/V8Flags.ts"
 import type * as InPlace from "../upgrade/drivers/InPlace.ts"
@@ -46,6 +47,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       ...resumed.home,
       ...(launchInfo?.installed === undefined ? {} : { installed: launchInfo.installed })
     }
+    InstalledPackage.setInstallation(home.installed.entry)
     // A replacement node cannot become master until it has proved healthy.
     const own = launched === undefined ? resumed.config : {
       ...config,
