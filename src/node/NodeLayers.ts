@@ -10,6 +10,8 @@ import { AdminHandler } from "../admin/AdminHandler.ts"
 import * as ReignRecorder from "../admin/ReignRecorder.ts"
 import * as Catalog from "../catalog/Catalog.ts"
 import * as CatalogNode from "../catalog/CatalogNode.ts"
+import * as CertificateRecord from "../certificates/CertificateRecord.ts"
+import * as OrderRecord from "../certificates/OrderRecord.ts"
 import * as ClusterManager from "../cluster/ClusterManager.ts"
 import * as KeyQuery from "../cluster/keys/KeyQuery.ts"
 import * as NodeKeyring from "../cluster/keys/NodeKeyring.ts"
@@ -175,7 +177,9 @@ export const catalog = Layer.provideMerge(
   Catalog.layer,
   Layer.provide(CatalogNode.layer, [
     Layer.succeed(CatalogNode.Kinds, [
+      CertificateRecord.kind,
       DomainRecord.kind,
+      OrderRecord.kind,
       RolloutRecord.kind,
       Sealing.kind,
       SecretRecord.kind,

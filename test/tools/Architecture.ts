@@ -11,8 +11,8 @@ export type Rule = (files: Files) => ReadonlyArray<string>
 
 /** A folder may import itself and the folders before it. */
 const folders = [
-  "swim os wire membership peers events cluster hooks functions catalog secrets tokens domains placement telemetry",
-  "jobs rollout config upgrade admin dashboard bundler executor gateway testing node cli"
+  "swim os wire membership peers events cluster hooks functions catalog secrets tokens domains certificates",
+  "placement telemetry jobs rollout config upgrade admin dashboard bundler executor gateway testing node cli"
 ].join(" ").split(" ")
 
 /** Keeps code that runs in its own thread or process from loading the control plane. */
@@ -23,7 +23,8 @@ const isIsolatedFrom = (from: string, to: string): boolean =>
 
 /** The folders that may use Node.js APIs. Everything else also runs in the simulator. */
 const platformFolders =
-  "os hooks telemetry/otel config upgrade/sources upgrade/drivers bundler executor gateway node cli".split(" ")
+  "os hooks certificates/acme telemetry/otel config upgrade/sources upgrade/drivers bundler executor gateway node cli"
+    .split(" ")
 
 const longestFile = 600
 const longestFunction = 69
