@@ -25,6 +25,9 @@ export class AttemptFailed extends Schema.TaggedError<AttemptFailed>()("AttemptF
   final: Schema.Boolean
 }) {}
 
+/** Fail a `take` handler with this error to put the job back for `delayMs` without counting the attempt. */
+export class Postponed extends Schema.TaggedError<Postponed>()("Postponed", { delayMs: Schema.Finite }) {}
+
 export interface NewJob {
   /** The queue's name. */
   readonly name: string
