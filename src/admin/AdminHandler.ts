@@ -1,8 +1,9 @@
-/** The service that handles admin requests. The gateway has already authorized each request and limited its body
+/** The service that handles admin requests. The gateway has already authenticated each request and limited its body
  * size. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"
+import type { Grant } from "../functions/protocol/Grant.ts"
 import type { Starter } from "../functions/StartupCheck.ts"
 
 export interface Request {
@@ -13,6 +14,8 @@ export interface Request {
   readonly body: Uint8Array | undefined
   /** The call ID to include in error responses. */
   readonly callId?: string | undefined
+  /** Set if the request presented an access token. Other requests have full access. */
+  readonly grant?: Grant | undefined
 }
 
 export interface Reply {

@@ -6,9 +6,12 @@ import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
 import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
+import * as Grant from "../functions/protocol/Grant.ts"
 import { AdminError, badRequest, decodeBody, json, notFound } from "./AdminError.ts"
+import type { Request } from "./AdminHandler.ts"
 import { type Handlers, paginate } from "./AdminRouter.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
+import * as Permissions from "./Permissions.ts"
 import { iso } from "./RolloutView.ts"
 
 const parse = (text: string): Effect.Effect<string, AdminError> =>
@@ -29,23 +32,40 @@ const conflict = (name: string, context = "") => ({ domain, owner }: Domains.Dom
     more: { domain, owner }
   })
 
-/** Checks a deploy's domains before anything changes. Run `commit` once the version has been published. */
-export const prepare = Effect.fnUntraced(function*(name: string, requested: ReadonlyArray<string> = []) {
-  const request = { function: name, domains: yield* parseAll(requested) }
-  yield* Effect.catchTag(Domains.check(request), "DomainTaken", conflict(name, ", so nothing was deployed"))
-  const all = [...new Set([...request.domains, ...(yield* Domains.byFunction).get(name) ?? []])]
-  return {
-    /** Defaults `NODE_ENV` for a function with a domain, because frameworks otherwise send stack traces to visitors. */
-    environment: (env: Manifest.Manifest["env"] | undefined): Manifest.Manifest["env"] | undefined => {
-      const extended = { NODE_ENV: "production", ...env }
-      return all.length > 0 && Schema.is(Manifest.Environment)(extended) ? extended : env
-    },
-    commit: Domains.add(request).pipe(
-      Effect.catchTag("DomainTaken", conflict(name, `, so ${name} was deployed without it`)),
-      Effect.as(all.length === 0 ? {} : { domains: all })
-    )
+/** A limited token needs permission for every domain that is new to its functions, even an unclaimed one. A new domain
+ * can take traffic from another function's wildcard or path, or from the node's own host name. */
+const authorize = Effect.fnUntraced(function*(grant: Grant.Grant | undefined, request: Domains.Request) {
+  if (grant === undefined || request.domains.length === 0) return
+  yield* (yield* Catalog).refresh
+  const owners = new Map((yield* Domains.list).map((each) => [each.domain, each.function]))
+  for (const domain of request.domains) {
+    const owner = owners.get(domain)
+    if (owner === request.function) continue
+    if (owner !== undefined) yield* Permissions.require(grant, "functions", [owner])
+    if (owner === undefined || grant.functions === undefined) yield* Permissions.require(grant, "domains", [domain])
   }
 })
+
+/** Checks a deploy's domains before anything changes. Run `commit` once the version has been published. */
+export const prepare = Effect.fnUntraced(
+  function*(name: string, requested: ReadonlyArray<string> = [], grant?: Grant.Grant) {
+    const request = { function: name, domains: yield* parseAll(requested) }
+    yield* authorize(grant, request)
+    yield* Effect.catchTag(Domains.check(request), "DomainTaken", conflict(name, ", so nothing was deployed"))
+    const all = [...new Set([...request.domains, ...(yield* Domains.byFunction).get(name) ?? []])]
+    return {
+      /** Defaults `NODE_ENV` for a function with a domain, because frameworks otherwise send stack traces to visitors. */
+      environment: (env: Manifest.Manifest["env"] | undefined): Manifest.Manifest["env"] | undefined => {
+        const extended = { NODE_ENV: "production", ...env }
+        return all.length > 0 && Schema.is(Manifest.Environment)(extended) ? extended : env
+      },
+      commit: Domains.add(request).pipe(
+        Effect.catchTag("DomainTaken", conflict(name, `, so ${name} was deployed without it`)),
+        Effect.as(all.length === 0 ? {} : { domains: all })
+      )
+    }
+  }
+)
 
 /** Restores a function's domains, and returns a warning for each one that now belongs to another function. */
 export const restore = Effect.fnUntraced(function*(name: string, saved: ReadonlyArray<string>, dryRun: boolean) {
@@ -66,30 +86,35 @@ const toListed = ({ conflicts, domain, function: name, since }: Domains.Domain):
   conflicts
 })
 
-const list = Effect.fnUntraced(function*(query: string) {
-  return yield* paginate(query, yield* Domains.list, ({ domain }) => domain, (page) => json(200, page.map(toListed)))
+const list = Effect.fnUntraced(function*({ grant, query }: Request) {
+  const visible = (yield* Domains.list).filter((each) => Grant.covers(grant, "functions", each.function))
+  return yield* paginate(query, visible, ({ domain }) => domain, (page) => json(200, page.map(toListed)))
 })
 
 const AddBody = Schema.fromJsonString(DomainSchemas.Add)
 const RemoveBody = Schema.fromJsonString(DomainSchemas.Remove)
 
-const add = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
+const add = Effect.fnUntraced(function*({ body, grant }: Request) {
   const request = yield* decodeBody(AddBody, body, `{ "domain": "shop.example.com", "function": "shop" }`)
   const domain = yield* parse(request.domain)
+  yield* Permissions.require(grant, "functions", [request.function])
+  yield* authorize(grant, { ...request, domains: [domain] })
   const { name } = yield* (yield* Catalog).resolve(request.function, undefined)
   yield* Effect.catchTag(Domains.add({ ...request, domains: [domain] }), "DomainTaken", conflict(name))
   return yield* json(200, { domain, function: name })
 })
 
-const remove = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
+const remove = Effect.fnUntraced(function*({ body, grant }: Request) {
   const domain = yield* parse((yield* decodeBody(RemoveBody, body, `{ "domain": "shop.example.com" }`)).domain)
-  const [removed] = yield* Domains.remove((each) => each.domain === domain)
+  const [removed] = yield* Domains.remove((each) =>
+    each.domain === domain && Grant.covers(grant, "functions", each.function)
+  )
   if (removed === undefined) return yield* notFound(`unknown domain ${domain}: run \`shoal domains\` to list them`)
   return yield* json(200, { domain, function: removed.function })
 })
 
 export const handlers: Handlers<Catalog | ClusterManager> = {
-  "domains.list": ({ query }) => list(query),
-  "domains.add": ({ body }) => add(body),
-  "domains.remove": ({ body }) => remove(body)
+  "domains.list": list,
+  "domains.add": add,
+  "domains.remove": remove
 }

@@ -19,6 +19,7 @@ import { badRequest, decodeBody, json, maxDetail } from "./AdminError.ts"
 import type { Handlers, RouteRequest } from "./AdminRouter.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
 import * as Listings from "./Listings.ts"
+import * as Permissions from "./Permissions.ts"
 import * as RolloutRoutes from "./RolloutRoutes.ts"
 import * as Schemas from "./Schemas.ts"
 import * as SecretRoutes from "./SecretRoutes.ts"
@@ -60,17 +61,19 @@ const prepareRollout = Effect.fnUntraced(function*(
   }
 })
 
-const deploy = Effect.fnUntraced(function*({ body, starter }: RouteRequest, options: Options) {
+const deploy = Effect.fnUntraced(function*({ body, grant, starter }: RouteRequest, options: Options) {
   const catalog = yield* Catalog
   const example = `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
   const payload = yield* decodeBody(DeployBody, body, example)
   const { bundle: sent, env, limits, service, typescript = false } = payload
   const { placer } = options
+  yield* Permissions.require(grant, "functions", [service])
+  yield* Permissions.require(grant, "secrets", Object.values(payload.options?.secrets ?? {}))
   if (options.secrets !== undefined) yield* SecretRoutes.checkDeploy(options.secrets, payload)
   const bundle = typescript ? yield* stripTypes(sent, options.strip) : sent
   const rollout = yield* prepareRollout(payload, options)
   const alias = rollout === undefined ? payload.alias : RolloutRecord.alias
-  const domains = yield* DomainRoutes.prepare(service, payload.domains)
+  const domains = yield* DomainRoutes.prepare(service, payload.domains, grant)
   const deployment = { name: service, bundle, env: domains.environment(env), limits, options: payload.options, alias }
   const { self } = yield* (yield* ClusterManager).view
   const respond = Effect.fnUntraced(
@@ -166,8 +169,9 @@ const receivePart = Effect.fnUntraced(function*(digest: string, body: Uint8Array
   return yield* json(200, { digest } satisfies Schemas.Received)
 })
 
-const remove = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
+const remove = Effect.fnUntraced(function*({ body, grant }: RouteRequest) {
   const { functionName } = yield* decodeBody(RemoveBody, body, `{ "functionName": "hello" }`)
+  yield* Permissions.require(grant, "functions", [functionName])
   yield* (yield* Catalog).remove(functionName)
   yield* Domains.remove((domain) => domain.function === functionName)
   return yield* json(200, { name: functionName, removed: true } satisfies Schemas.Removed)
@@ -176,12 +180,12 @@ const remove = Effect.fnUntraced(function*(body: Uint8Array | undefined) {
 export const make = (options: Options): Handlers<Catalog | ClusterManager> => {
   const { figures, placer, rollouts } = options
   return {
-    "functions.list": ({ query }) => Listings.functions(query, figures),
+    "functions.list": (request) => Listings.functions(request, figures),
     "functions.describe": ({ params }) => Listings.describe(params.name, placer),
     "functions.describeAsOpenFaas": ({ params }) => Listings.describe(params.name, placer),
     "functions.deploy": (request) => deploy(request, options),
     "functions.update": (request) => deploy(request, options),
-    "functions.remove": ({ body }) => remove(body),
+    "functions.remove": remove,
     "functions.missingFiles": ({ body }) => missingParts(body),
     "functions.sendFile": ({ body, params }) => receivePart(params.digest, body),
     "functions.erase": ({ params: { name, version } }) => RolloutRoutes.erase({ name, version }),

@@ -11,11 +11,13 @@ import * as ClusterView from "../cluster/state/ClusterView.ts"
 import * as Domains from "../domains/Domains.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as Options from "../functions/options/Options.ts"
+import * as Grant from "../functions/protocol/Grant.ts"
 import type { Placer } from "../placement/Placer.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import type { Figures } from "../telemetry/stats/CallStats.ts"
 import { encodeJson, json, notFound } from "./AdminError.ts"
+import type { Request } from "./AdminHandler.ts"
 import { paginate } from "./AdminRouter.ts"
 import { iso } from "./RolloutView.ts"
 import type * as Schemas from "./Schemas.ts"
@@ -107,10 +109,10 @@ const readRuntimeState: Effect.Effect<RuntimeState, never, Catalog> = Effect.gen
 
 type StatsService = Figures["Service"]
 
-export const functions = Effect.fnUntraced(function*(query: string, figures: StatsService | undefined) {
-  const records = yield* (yield* Catalog).list
+export const functions = Effect.fnUntraced(function*({ grant, query }: Request, figures: StatsService | undefined) {
+  const records = (yield* (yield* Catalog).list).filter(({ name }) => Grant.covers(grant, "functions", name))
   const known = yield* readRuntimeState
-  const reply = Effect.fnUntraced(function*(page: typeof records) {
+  const reply = Effect.fnUntraced(function*(page: ReadonlyArray<CatalogState.FunctionRecord>) {
     const names = page.map(({ name }) => name)
     const calls = figures === undefined ? undefined : yield* figures.of(names)
     const listed = (record: CatalogState.FunctionRecord): Schemas.Listed => {
@@ -152,7 +154,13 @@ export const describe = Effect.fnUntraced(function*(name: string, placer: Placer
     history: Object.fromEntries(
       Object.entries(record.aliases).map(([alias, moves]) => [
         alias,
-        moves.map(({ at, stamp, version }) => ({ version, at: iso(at), epoch: stamp.epoch, master: stamp.master }))
+        moves.map(({ at, by, stamp, version }) => ({
+          version,
+          at: iso(at),
+          epoch: stamp.epoch,
+          master: stamp.master,
+          ...(by && { by })
+        }))
       ])
     ),
     previous: CatalogState.previous(record, Manifest.live)?.version ?? null

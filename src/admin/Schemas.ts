@@ -156,7 +156,19 @@ export const Described = Struct({
     env: Array(String),
     warm: Array(String)
   })),
-  history: Record(String, Array(Struct({ version: NullOr(String), at: String, epoch: Finite, master: String }))),
+  history: Record(
+    String,
+    Array(
+      Struct({
+        version: NullOr(String),
+        at: String,
+        epoch: Finite,
+        master: String,
+        /** The access token that deployed the version or rolled back to it, if one was used. */
+        by: optionalKey(Struct({ id: String, name: String }))
+      })
+    )
+  ),
   /** The version that a rollback would restore, if any. */
   previous: optionalKey(NullOr(String))
 })

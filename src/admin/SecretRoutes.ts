@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
 import * as Schema from "effect/Schema"
 import type { Options } from "../functions/options/Options.ts"
+import * as Grant from "../functions/protocol/Grant.ts"
 import type { BackupLocked, SealedBackup } from "../secrets/SealedBackup.ts"
 import type { KeyRequired } from "../secrets/Sealing.ts"
 import type { SecretError, Secrets } from "../secrets/Secrets.ts"
@@ -43,7 +44,8 @@ export const checkDeploy = (
 }
 
 export const make = (secrets: Secrets["Service"], backup: SealedBackup | undefined): Handlers => ({
-  "secrets.list": () => Effect.flatMap(secrets.list, (all) => json(200, all)),
+  "secrets.list": ({ grant }) =>
+    Effect.flatMap(secrets.list, (all) => json(200, all.filter(({ name }) => Grant.covers(grant, "secrets", name)))),
   "secrets.set": ({ body, params }) =>
     decodeSecretBody(SecretSchemas.SetSecret, body, `{ "value": "TEXT" }`).pipe(
       Effect.flatMap(({ value }) => secrets.set(params.name, Redacted.make(value))),

@@ -8,13 +8,19 @@ import { compare as compareStamps, isSameWrite, isTimed, Stamp } from "./Stamp.t
 
 export { compareStamps, Stamp }
 
+/** Identifies an access token. */
+export const Token = Schema.Struct({ id: Schema.String, name: Schema.String })
+export type Token = typeof Token.Type
+
 export const Move = Schema.Struct({
   stamp: Stamp,
   version: Manifest.Digest,
   /** Unix time in milliseconds. */
   at: Schema.Finite,
   /** The move that this one replaced. Two moves that replace the same move were concurrent. */
-  over: Schema.optionalKey(Stamp)
+  over: Schema.optionalKey(Stamp),
+  /** The access token that made the move. Excluded from the digest because older releases drop this field. */
+  by: Schema.optionalKey(Token)
 })
 export type Move = typeof Move.Type
 

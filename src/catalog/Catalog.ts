@@ -20,6 +20,7 @@ import type * as Link from "../functions/protocol/Link.ts"
 import * as Member from "../swim/Member.ts"
 import * as Aliases from "./Aliases.ts"
 import type { Assets } from "./Assets.ts"
+import { Author } from "./Author.ts"
 import * as Batching from "./Batching.ts"
 import * as CatalogBackup from "./CatalogBackup.ts"
 import { listLocalWarm } from "./CatalogHandlers.ts"
@@ -226,7 +227,10 @@ interface Publication {
   readonly holder: string
   readonly over?: Aliases.Stamp
   readonly asOf?: number
+  readonly by?: Aliases.Token
 }
+
+const authorField = Effect.map(Effect.service(Author), (by) => by === undefined ? {} : { by })
 
 /** Sends a deploy to the master, retrying across master changes. */
 const publish = (
@@ -399,7 +403,12 @@ const stage = Effect.fnUntraced(function*(
   )
   yield* node.assets.admit(name, bundle)
   const { alias: moved, ...rest } = input
-  const options = { draft: { ...rest, bundle: digest, size: bundle.length }, alias: moved, holder: self }
+  const options = {
+    draft: { ...rest, bundle: digest, size: bundle.length },
+    alias: moved,
+    holder: self,
+    ...yield* authorField
+  }
   return { manifest: yield* node.writer.manifest(options.draft), publish: publish(node, cluster, options) }
 })
 
@@ -471,7 +480,10 @@ const make = Effect.gen(function*() {
       ),
     stage: (deployment) => stage(node, cluster, deployment),
     point: ({ alias = Manifest.live, manifest: { createdAt: _, version: __, ...draft }, ...only }) =>
-      Effect.flatMap(node.peers.view, ({ self }) => publish(node, cluster, { draft, alias, holder: self, ...only })),
+      Effect.flatMap(
+        Effect.zip(node.peers.view, authorField),
+        ([{ self }, author]) => publish(node, cluster, { draft, alias, holder: self, ...only, ...author })
+      ),
     follow: (name) => follow(node, name),
     refresh: Effect.flatMap(
       node.peers.view,

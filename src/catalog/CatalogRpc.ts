@@ -116,6 +116,7 @@ export class CatalogRpc extends RpcGroup.make(
       over: Schema.optionalKey(Aliases.Stamp),
       /** Backdates the move to this sequence number. Masters older than 0.3.0 ignore this field. */
       asOf: Schema.optionalKey(Schema.Int),
+      by: Schema.optionalKey(Aliases.Token),
       ...epochField
     },
     success: Manifest.Manifest,

@@ -168,11 +168,10 @@ export const deployment = (options: {
   readonly stamp: Stamp.Stamp
   readonly at: number
   readonly over: Stamp.Stamp | undefined
+  readonly by?: Aliases.Token | undefined
 }): FunctionRecord => {
-  const { alias, at, manifest, over, stamp } = options
-  const move: Aliases.Move = over === undefined
-    ? { stamp, version: manifest.version, at }
-    : { stamp, version: manifest.version, at, over }
+  const { alias, at, by, manifest, over, stamp } = options
+  const move: Aliases.Move = { stamp, version: manifest.version, at, ...(over && { over }), ...(by && { by }) }
   return { ...empty(manifest.name), versions: [{ stamp, manifest }], aliases: { [alias]: [move] } }
 }
 

@@ -60,6 +60,7 @@ export interface CatalogWriter {
     readonly holder: string
     readonly over?: Stamp.Stamp
     readonly asOf?: number
+    readonly by?: Aliases.Token
   }) => Effect.Effect<Manifest.Manifest, NotMaster | NotDurable | Invalid>
   readonly remove: (name: Manifest.FunctionName) => Effect.Effect<void, NotMaster | NotDurable | NotFound>
   /** Calls `build` with a function's current record and atomically writes the resulting change. This node must
@@ -283,7 +284,7 @@ const manifestOf = Effect.fnUntraced(function*({ digests, ledger }: Dependencies
 
 const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Parameters<CatalogWriter["deploy"]>[0]) {
   const { bundles, ledger } = parts
-  const { alias, asOf, draft, holder } = options
+  const { alias, asOf, by, draft, holder } = options
   const reign = yield* begin(parts, "ready")
   const before = ledger.get(draft.name) ?? CatalogState.empty(draft.name)
   yield* checkCapacity(parts, draft.name)
@@ -308,7 +309,7 @@ const deploy = Effect.fnUntraced(function*(parts: Dependencies, options: Paramet
   const manifest: Manifest.Manifest = yield* manifestOf(parts, draft)
   const at = yield* Clock.currentTimeMillis
   const stamp = yield* freshStamp(parts, reign)
-  const change = Changes.deploy(before, { manifest, alias, fresh: stamp, at, asOf })
+  const change = Changes.deploy(before, { manifest, alias, fresh: stamp, at, asOf, by })
   const extended = Changes.keepRollbackTarget(before, change, stamp)
   // A rollback target whose bundle is lost must not block the deploy.
   const isAvailable = yield* Effect.isSuccess(

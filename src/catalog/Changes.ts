@@ -29,17 +29,18 @@ const timeMarkers = (stamp: Stamp.Stamp, fresh: Stamp.Stamp): ReadonlyArray<Stam
 
 /** Moves an alias to a version. If `asOf` is given, the move is backdated to that sequence number, but is always
  * ordered after the move that it replaces. */
-export const deploy = (before: FunctionRecord, { alias, asOf, at, fresh, manifest }: {
+export const deploy = (before: FunctionRecord, { alias, asOf, at, by, fresh, manifest }: {
   readonly manifest: Manifest.Manifest
   readonly alias: string
   readonly fresh: Stamp.Stamp
   readonly at: number
   readonly asOf?: number | undefined
+  readonly by?: Aliases.Token | undefined
 }): FunctionRecord => {
   const over = before.aliases[alias]?.[0]?.stamp
   const stamp = asOf === undefined ? fresh : backdate(before, fresh, Math.max(asOf, (over?.sequence ?? 0) + 1))
   const aborted = asOf === undefined ? Conflicts.dismissals(before) : timeMarkers(stamp, fresh)
-  return { ...CatalogState.deployment({ manifest, alias, stamp, at, over }), aborted }
+  return { ...CatalogState.deployment({ manifest, alias, stamp, at, over, by }), aborted }
 }
 
 /** Removes a function. The removal is backdated to just after the newest known deploy, so it does not delete a newer

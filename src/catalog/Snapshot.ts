@@ -7,7 +7,7 @@ import * as Manifest from "../functions/Manifest.ts"
 import * as Aliases from "./Aliases.ts"
 import * as CatalogState from "./CatalogState.ts"
 
-const Move = Schema.Struct({ version: Manifest.Digest, at: Schema.Finite })
+const Move = Schema.Struct({ version: Manifest.Digest, at: Schema.Finite, by: Aliases.Move.fields.by })
 
 const Fields = Schema.Struct({
   name: Manifest.FunctionName,
@@ -44,7 +44,7 @@ export const fromRecord = (record: CatalogState.FunctionRecord): Snapshot => ({
   aliases: Object.entries(record.aliases).flatMap(([alias, moves]) => {
     const head = CatalogState.current(record, alias)
     const history = head === undefined ? [] : moves.slice(moves.indexOf(head))
-    const [current, ...older] = history.map(({ at, version }) => ({ version, at }))
+    const [current, ...older] = history.map(({ at, by, version }) => ({ version, at, ...(by && { by }) }))
     return current === undefined ? [] : [{ alias, history: [current, ...older] as const }]
   })
 })
@@ -111,9 +111,9 @@ export const toChange = (
   const versions = snapshot.versions.toReversed().map((manifest) => ({ stamp: nextStamp(), manifest })).reverse()
   const aliases = snapshot.aliases.map(({ alias, history }) => {
     const moves: Array<Aliases.Move> = []
-    for (const { at, version } of history.toReversed()) {
+    for (const move of history.toReversed()) {
       const over = (moves[0] ?? existing?.aliases[alias]?.[0])?.stamp
-      moves.unshift({ stamp: nextStamp(), version, at, ...(over === undefined ? {} : { over }) })
+      moves.unshift({ stamp: nextStamp(), ...move, ...(over === undefined ? {} : { over }) })
     }
     return [alias, moves] as const
   })

@@ -9,6 +9,7 @@ import * as Archive from "../admin/backup/Archive.ts"
 import * as DataDirectory from "../os/DataDirectory.ts"
 import * as SystemError from "../os/SystemError.ts"
 import type * as SecretSchemas from "../secrets/SecretSchemas.ts"
+import type { TokenRecord } from "../tokens/TokenRecord.ts"
 import { CommandError } from "./Failure.ts"
 
 export const count = (amount: number, noun: string): string => `${amount} ${noun}${amount === 1 ? "" : "s"}`
@@ -17,6 +18,7 @@ export const count = (amount: number, noun: string): string => `${amount} ${noun
 export class Inventory {
   readonly functions = new Map<string, { readonly versions: number; readonly missing: ReadonlyArray<string> }>()
   readonly secrets: Array<SecretSchemas.Saved> = []
+  readonly tokens: Array<TokenRecord> = []
   /** The names of the secrets that each function's versions use. */
   readonly #references = new Map<string, ReadonlyArray<string>>()
   createdAt = ""
@@ -30,6 +32,8 @@ export class Inventory {
         this.#expected = event.functions
       } else if (event._tag === "Secret") {
         this.secrets.push(event.saved)
+      } else if (event._tag === "Token") {
+        this.tokens.push(event.saved)
       } else if (event._tag === "Blob") {
         this.#bytes += event.blob.bytes.length
       } else if (event._tag === "End") {

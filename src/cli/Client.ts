@@ -55,7 +55,7 @@ const maxResponseBytes = 64 * 1024 * 1024
 
 /** Sends an authenticated request and returns once the response headers arrive. Interruption closes the connection. */
 export const open = (server: URL, request: Request): Effect.Effect<IncomingMessage, CommandError> =>
-  authenticate(request, (authenticated) => send(server, authenticated))
+  authenticate(server, request, (authenticated) => send(server, authenticated))
 
 /** Like `open`, but adds no token. */
 export const send = (server: URL, request: Request): Effect.Effect<IncomingMessage, CommandError> =>
@@ -178,7 +178,7 @@ export const explain = ({ callId = "", component, message, reason }: PlatformErr
 
 const remedies: Readonly<Record<string, string>> = {
   forbidden:
-    "Pass the cluster key with --key-file FILE or SHOAL_KEY, or connect directly from the node's machine, as root or as the user that runs the node.",
+    "Run `shoal login URL`, set SHOAL_TOKEN, or pass the cluster key with --key-file FILE or SHOAL_KEY. You can also connect directly from the node's machine, as root or as the user that runs the node.",
   "not-found": "`shoal functions` lists the deployed functions."
 }
 

@@ -1,5 +1,4 @@
-/** Authenticates client commands. If the user supplied a cluster key, the token is derived from that key. Otherwise,
- * the node's local token is used.
+/** Authenticates client commands. If the user supplied no token or cluster key, the node's local token is used.
  *
  * Tokens are sent only to `/system/*`, never to a function. The local token is not cached: before each request, the
  * node must prove that it already knows the token. A process that takes over the node's port therefore cannot
@@ -7,12 +6,16 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { IncomingMessage } from "node:http"
-import type { CommandError, UsageError } from "./Failure.ts"
-import type * as KeyOption from "./KeyOption.ts"
-import { Session } from "./Session.ts"
+import type { CommandError } from "./Failure.ts"
 
-/** The token derived from the cluster key, if the user supplied a key. */
-export const Credentials: Context.Reference<string | undefined> = Context.Reference<string | undefined>(
+export interface Supplied {
+  readonly token: string
+  /** Runs before the token is sent to `server`. */
+  readonly beforeSend: (server: URL) => Effect.Effect<void>
+}
+
+/** The token that the user supplied, or that was derived from the user's cluster key. */
+export const Credentials: Context.Reference<Supplied | undefined> = Context.Reference<Supplied | undefined>(
   "shoal/cli/Credentials",
   { defaultValue: () => undefined }
 )
@@ -63,6 +66,7 @@ const canResend = ({ body = "" }: Request): boolean =>
 
 /** Sends a request, adding a bearer token if the route requires authentication. */
 export const authenticate = Effect.fnUntraced(function*<R extends Request>(
+  server: URL,
   request: R,
   send: Send<R>
 ): Effect.fn.Return<IncomingMessage, CommandError> {
@@ -72,23 +76,10 @@ export const authenticate = Effect.fnUntraced(function*<R extends Request>(
       token === undefined ? request : { ...request, headers: { authorization: `Bearer ${token}`, ...request.headers } }
     )
   const given = yield* Credentials
-  if (given !== undefined) return yield* sendWith(given)
+  if (given !== undefined) return yield* Effect.andThen(given.beforeSend(server), sendWith(given.token))
   if (!canResend(request)) return yield* sendWith(yield* findLocalToken(send))
   const { response, token } = yield* challenge<R>(request, send)
   if (token === undefined) return response
   response.destroy()
   return yield* sendWith(token)
 })
-
-/** Runs a command with `Credentials` derived from the cluster key, if the user supplied a key. */
-export const authorized = <A, E, R>(
-  flags: KeyOption.Flags,
-  command: Effect.Effect<A, E, R>
-): Effect.Effect<A, E | CommandError | UsageError, R | Session> =>
-  Effect.gen(function*() {
-    const { env } = yield* Session
-    const given = [flags.key, flags.keyFile, env["SHOAL_KEY"], env["SHOAL_KEY_FILE"]]
-    if (given.every((text) => text === undefined || text === "")) return yield* command
-    const { tokenOf } = yield* Effect.promise(() => import("./KeyToken.ts"))
-    return yield* Effect.provideService(command, Credentials, yield* tokenOf(flags, env))
-  })

@@ -1,7 +1,7 @@
 /** Accepts the command-line forms that people know from other tools. PURE. */
 
 /** Client flags that may precede the command. */
-const leadingFlag = /^--(?:json$|(?:server|key|key-file)(?:=|$))/
+const leadingFlag = /^--(?:json$|(?:server|context|key|key-file)(?:=|$))/
 
 /** Rewrites `help deploy` to `deploy --help`, and `--server URL status` to `status --server URL`. */
 export const expand = (args: ReadonlyArray<string>): ReadonlyArray<string> => {

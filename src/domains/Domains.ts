@@ -3,6 +3,7 @@
 import * as Clock from "effect/Clock"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Order from "effect/Order"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -57,10 +58,10 @@ const update = Effect.fnUntraced(function*<E>(
   change: (current: DomainRecord.DomainRecord | undefined) => Result.Result<DomainRecord.DomainRecord, E>
 ) {
   const catalog = yield* Catalog
-  const digest = yield* Effect.provide(
-    Digest.Digest.use((digests) => digests.digestHex(Digest.sha256, new TextEncoder().encode(domain))),
-    Digest.layerWebCrypto
-  )
+  // Simulations provide a synchronous implementation.
+  const provided = yield* Effect.serviceOption(Digest.Digest)
+  const digests = Option.isSome(provided) ? provided.value : yield* Effect.provide(Digest.Digest, Digest.layerWebCrypto)
+  const digest = yield* digests.digestHex(Digest.sha256, new TextEncoder().encode(domain))
   const name = Manifest.FunctionName.make(digest.slice(0, 40))
   yield* catalog.update(DomainRecord.kind, name, change)
   return name

@@ -2,10 +2,11 @@
  *
  *     shoal-backup.json                 format version and creation time
  *     secrets/SHA256                    an encrypted secret or private key
+ *     tokens/SHA256                     an access token's hash and permissions
  *     functions/NAME/record/SHA256      versions, environments, aliases and history
  *     functions/NAME/files/SHA256       an asset part, before the first bundle that uses it
  *     functions/NAME/bundles/SHA256     the code of a version
- *     end.json                          the number of entries under secrets/ and functions/
+ *     end.json                          the number of entries in these directories
  *
  * Entries are named by their checksums and counted at the end, so the reader detects corruption and truncation anywhere. Each function
  * is self-contained, and only one entry is held in memory at a time. */
@@ -20,12 +21,14 @@ import * as Stream from "effect/Stream"
 import * as AssetIndex from "../../functions/AssetIndex.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as SecretSchemas from "../../secrets/SecretSchemas.ts"
+import { TokenRecord } from "../../tokens/TokenRecord.ts"
 import { SavedFunction } from "./BackupSchemas.ts"
 
 const format = 1
 const headerPath = "shoal-backup.json"
 const endPath = "end.json"
-const maxSecrets = 20_000
+/** The limit on secrets, private keys and tokens together. */
+const maxCredentials = 40_000
 const entryPath = /^functions\/([a-z0-9-]{1,63})\/(record|files|bundles)\/([0-9a-f]{64})$/
 
 const FormatJson = Schema.fromJsonString(Schema.Struct({ format: Schema.Int }))
@@ -34,6 +37,7 @@ const HeaderJson = Schema.fromJsonString(
 )
 const RecordJson = Schema.fromJsonString(SavedFunction)
 const SecretJson = Schema.fromJsonString(SecretSchemas.Saved)
+const TokenJson = Schema.fromJsonString(TokenRecord)
 const EndJson = Schema.fromJsonString(Schema.Struct({ entries: Schema.Int }))
 
 /** The archive cannot be used, and reading it again will not help. `message` is worded to follow the file name, as
@@ -75,6 +79,7 @@ export interface Contents<E> {
   readonly createdAt: DateTime.Utc
   readonly functions: ReadonlyArray<SavedFunction>
   readonly secrets?: ReadonlyArray<SecretSchemas.Saved> | undefined
+  readonly tokens?: ReadonlyArray<TokenRecord> | undefined
   /** Loads a bundle or an asset part. A blob that is not found is left out, and the reader reports the affected versions. */
   readonly load: (digest: string) => Effect.Effect<Option.Option<Uint8Array>, E>
 }
@@ -101,16 +106,17 @@ const blobsOf = <E>(saved: SavedFunction, load: Contents<E>["load"]): Stream.Str
 
 /** Encodes a backup. Blobs are loaded only as fast as the output is consumed. */
 export const write = <E>(
-  { createdAt, functions, load, secrets = [] }: Contents<E>
+  { createdAt, functions, load, secrets = [], tokens = [] }: Contents<E>
 ): Stream.Stream<Uint8Array, E | Tar.TarError> =>
   Stream.suspend(() => {
-    let entries = secrets.length
+    let entries = secrets.length + tokens.length
     const file = (path: string, bytes: Uint8Array): Tar.Entry =>
       Tar.file(path, bytes, { mode: 0o600, mtime: DateTime.toDateUtc(createdAt) })
-    const sealed = Stream.mapEffect(Stream.fromIterable(secrets), (saved) => {
-      const bytes = toJson(SecretJson, saved)
-      return Effect.map(checksum(bytes), (digest) => file(`secrets/${digest}`, bytes))
-    })
+    const directory = <A>(name: string, schema: Schema.Codec<A, string>, items: ReadonlyArray<A>) =>
+      Stream.mapEffect(Stream.fromIterable(items), (item) => {
+        const bytes = toJson(schema, item)
+        return Effect.map(checksum(bytes), (digest) => file(`${name}/${digest}`, bytes))
+      })
     const body = Stream.flatMap(Stream.fromIterable(functions), (saved) => {
       const record = toJson(RecordJson, saved)
       return Stream.fromEffect(checksum(record)).pipe(
@@ -124,7 +130,8 @@ export const write = <E>(
     })
     return Stream.succeed(file(headerPath, toJson(HeaderJson, { format, createdAt, functions: functions.length })))
       .pipe(
-        Stream.concat(sealed),
+        Stream.concat(directory("secrets", SecretJson, secrets)),
+        Stream.concat(directory("tokens", TokenJson, tokens)),
         Stream.concat(body),
         Stream.concat(Stream.sync(() => file(endPath, toJson(EndJson, { entries })))),
         Stream.pipeThroughChannel(Tar.encode<E>())
@@ -135,6 +142,7 @@ export const write = <E>(
 export type Event =
   | { readonly _tag: "Header"; readonly createdAt: DateTime.Utc; readonly functions: number }
   | { readonly _tag: "Secret"; readonly saved: SecretSchemas.Saved }
+  | { readonly _tag: "Token"; readonly saved: TokenRecord }
   | { readonly _tag: "Begin"; readonly saved: SavedFunction }
   | { readonly _tag: "Blob"; readonly blob: Blob }
   /** `missing` lists the versions whose code or assets are not in the archive. */
@@ -172,12 +180,14 @@ const readEnd = Effect.fnUntraced(function*(reader: Reader, bytes: Uint8Array): 
   return endFunction(reader)
 })
 
-const readSecret = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
-  if (path !== `secrets/${yield* checksum(bytes)}`) {
+const readCredential = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
+  if (path.slice(path.indexOf("/") + 1) !== (yield* checksum(bytes))) {
     return yield* corrupt(`${path.slice(0, 200)} does not match its checksum`)
   }
-  if (++reader.entries > maxSecrets) return yield* corrupt(`it has more than ${maxSecrets} secrets`)
-  return [{ _tag: "Secret", saved: yield* fromJson(SecretJson, bytes, path) }]
+  if (++reader.entries > maxCredentials) return yield* corrupt(`it has more than ${maxCredentials} secrets and tokens`)
+  return path.startsWith("secrets/")
+    ? [{ _tag: "Secret", saved: yield* fromJson(SecretJson, bytes, path) }]
+    : [{ _tag: "Token", saved: yield* fromJson(TokenJson, bytes, path) }]
 })
 
 const readEntry = Effect.fnUntraced(function*(reader: Reader, path: string, bytes: Uint8Array): Step {
@@ -213,7 +223,7 @@ export const read = <E>(input: Stream.Stream<Uint8Array, E>): Stream.Stream<Even
       if (size > Manifest.maxBundleBytes) return yield* corrupt(`an entry exceeds ${Manifest.maxBundleBytes} bytes`)
       const bytes = yield* Stream.mkUint8Array(body)
       if (reader.phase === "header") return yield* readHeader(reader, bytes)
-      if (path.startsWith("secrets/")) return yield* readSecret(reader, path, bytes)
+      if (/^(secrets|tokens)\//.test(path)) return yield* readCredential(reader, path, bytes)
       return yield* path === endPath ? readEnd(reader, bytes) : readEntry(reader, path, bytes)
     })
     const endedEarly = (): ArchiveError => isBackup ? truncated() : notABackup()

@@ -21,6 +21,7 @@ import * as RolloutRecord from "../../rollout/RolloutRecord.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
 import type { SealedBackup } from "../../secrets/SealedBackup.ts"
 import { PassphraseKey } from "../../secrets/SecretSchemas.ts"
+import * as Tokens from "../../tokens/Tokens.ts"
 import { badRequest, decodeBody, json, unavailable } from "../AdminError.ts"
 import type { Reply, Request } from "../AdminHandler.ts"
 import * as DomainRoutes from "../DomainRoutes.ts"
@@ -68,7 +69,13 @@ export const backup = Effect.fnUntraced(function*(query: string, sealed?: Sealed
     return allowMissing ? bytes : yield* new NoCopy({ detail: `no reachable node has the bundle or asset ${digest}` })
   })
   yield* Effect.annotateLogs(Effect.logInfo("backup started"), { functions: functions.length })
-  const body = Archive.write({ createdAt: yield* DateTime.now, functions, secrets, load }).pipe(
+  const body = Archive.write({
+    createdAt: yield* DateTime.now,
+    functions,
+    secrets,
+    tokens: yield* Tokens.records,
+    load
+  }).pipe(
     // Convert to Uint8Array. `Buffer.slice` does not copy, so posting a slice to the gateway thread would clone the
     // whole blob.
     Stream.map((bytes) => new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)),

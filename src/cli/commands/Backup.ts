@@ -99,12 +99,15 @@ export const backup = Effect.fn("Backup.backup")(function*({ allowMissing, file,
   }
   const bytes = yield* output.commit
   if (missing.length > 0) yield* printError(`shoal: the backup is incomplete: ${incomplete}\n`)
-  const { createdAt, functions: { size: functions }, secrets: { length: secrets } } = inventory
+  const { createdAt, functions: { size: functions }, secrets: { length: secrets }, tokens: { length: tokens } } =
+    inventory
   const versions = [...inventory.functions.values()].reduce((sum, entry) => sum + entry.versions, 0)
   const details = `${BackupFile.count(versions, "version")}, ${BackupFile.size(bytes)}`
   yield* print(
     flags.json
-      ? `${Formatter.formatJson({ file, createdAt, functions, versions, secrets, bytes, missing }, { space: 2 })}\n`
+      ? `${
+        Formatter.formatJson({ file, createdAt, functions, versions, secrets, tokens, bytes, missing }, { space: 2 })
+      }\n`
       : `backed up ${BackupFile.count(functions, "function")} (${details}) to ${file}\n`
   )
   if (secrets > 0 && !flags.json) yield* print(`${BackupSecrets.describe(inventory.secrets)}\n`)

@@ -51,12 +51,12 @@ export const generate = Effect.fn("Key.generate")(function*(flags: {
   yield* session.print(`wrote a ${bits}-bit key to ${out}, readable only by you\n`)
 })
 
-/** Prints an admin token. If the user supplied a cluster key, the token is derived from the key without contacting a
- * node. Otherwise, the local token of the node at `--server` is printed. */
+/** Prints an admin token. If the user supplied a token or a cluster key, no node is
+ * contacted. Otherwise, the local token of the node at `--server` is printed. */
 export const token = Effect.fn("Key.token")(function*(flags: Flags) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
-  const token = (yield* Credentials) ?? (yield* findLocalToken((request) => Client.send(server, request)))
+  const token = (yield* Credentials)?.token ?? (yield* findLocalToken((request) => Client.send(server, request)))
   if (token === undefined) {
     return yield* new CommandError({
       message: `no key was given, and you cannot read a local token file for the node at ${server.origin}`,

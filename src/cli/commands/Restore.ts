@@ -1,15 +1,18 @@
 /** `shoal restore FILE [NAME...]`: verifies the whole archive, then loads it into a cluster one function at a time.
  *
  * Each function is restored atomically, and repeating the command is safe. */
+import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type * as Archive from "../../admin/backup/Archive.ts"
 import { type Restore, Restored, type SavedFunction } from "../../admin/backup/BackupSchemas.ts"
 import * as Snapshot from "../../catalog/Snapshot.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as RolloutState from "../../rollout/RolloutState.ts"
+import * as TokenSchemas from "../../tokens/TokenSchemas.ts"
 import * as BackupFile from "../BackupFile.ts"
 import * as BackupSecrets from "../BackupSecrets.ts"
 import * as Client from "../Client.ts"
@@ -25,6 +28,7 @@ export interface Flags extends Backup.Flags {
   readonly overwrite: boolean
   readonly dryRun: boolean
   readonly skipSecrets?: boolean
+  readonly skipTokens?: boolean
 }
 
 interface Row {
@@ -109,6 +113,7 @@ const apply = (run: Run, event: Archive.Event): Effect.Effect<void, CommandError
   switch (event._tag) {
     case "Header":
     case "Secret":
+    case "Token":
       return Effect.void
     case "Begin":
       return begin(run, event.saved)
@@ -180,6 +185,28 @@ const restoreSecrets = Effect.fnUntraced(function*(server: URL, inventory: Backu
   return rows
 })
 
+/** Tokens belong to the cluster rather than to a function, so only a full restore includes them. */
+const restoreTokens = Effect.fnUntraced(function*(server: URL, inventory: BackupFile.Inventory, flags: Flags) {
+  if (flags.skipTokens === true || flags.names.length > 0 || inventory.tokens.length === 0) return []
+  const session = yield* Session
+  const batches = yield* Effect.forEach(Arr.chunksOf(inventory.tokens, TokenSchemas.maxRestoreBatch), (tokens) => {
+    const body = JSON.stringify({ tokens, dryRun: flags.dryRun } satisfies TokenSchemas.Restore)
+    return Effect.flatMap(
+      send(server, { method: "POST", path: "/system/restore/tokens", contentType: "application/json", body }),
+      (response) => Inspect.decode(Schema.Array(TokenSchemas.Restored), response, "the restore")
+    )
+  })
+  const rows = batches.flat()
+  const cells = rows.map(({ id, name, outcome }) => [name, id, outcome])
+  if (!flags.json) yield* session.print(`${Table.render(["TOKEN", "ID", "RESULT"], cells, Inspect.style(session))}\n\n`)
+  if (rows.some(({ outcome }) => outcome === "restored")) {
+    yield* session.printError(
+      "shoal: warning: this cluster has no record of tokens that were revoked elsewhere after the backup; review `shoal token list`\n"
+    )
+  }
+  return rows
+})
+
 export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
   const { env, print } = yield* Session
   const { dryRun, file } = flags
@@ -191,6 +218,7 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
   const missing = inventory.missing(selected)
   const warnings = missing.length === 0 ? [] : [`skipped incomplete versions: ${BackupFile.list(missing)}`]
   const secrets = yield* restoreSecrets(server, inventory, flags)
+  const tokens = yield* restoreTokens(server, inventory, flags)
   const run: Run = { server, flags, inventory, selected, rows: [], warnings }
   yield* Effect.forkScoped(keepUploads(run))
   const progress = (): string => `${run.rows.length} of ${BackupFile.count(selected.size, "function")}`
@@ -205,7 +233,7 @@ export const restore = Effect.fn("Restore.restore")(function*(flags: Flags) {
     ),
     Effect.ensuring(report(run))
   )
-  const result = { file, createdAt: inventory.createdAt, dryRun, functions: run.rows, secrets, missing }
+  const result = { file, createdAt: inventory.createdAt, dryRun, functions: run.rows, secrets, tokens, missing }
   const conflicts = run.rows.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name)
   if (conflicts.length > 0 && !dryRun) {
     return yield* new CommandError({

@@ -5,6 +5,7 @@ import * as Formatter from "effect/Formatter"
 import { spawn } from "node:child_process"
 import { platform } from "node:os"
 import * as Schemas from "../../admin/Schemas.ts"
+import * as TokenText from "../../tokens/TokenText.ts"
 import * as Client from "../Client.ts"
 import { CommandError } from "../Failure.ts"
 import { pick } from "../Responses.ts"
@@ -54,11 +55,12 @@ export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly
   const url = new URL("/ui", server)
   const opened = !flags.noOpen && (yield* openBrowser(url, env))
   if (flags.json) return yield* print(`${Formatter.formatJson({ url: url.href, token, opened }, { space: 2 })}\n`)
+  const note = TokenText.isToken(token)
+    ? "this is your access token, so the dashboard has the same permissions"
+    : "it expires when the node stops or the cluster key is removed"
   const dim = (text: string) => Table.paint(text, "dim", Inspect.style(session))
   yield* print(
     `${dim("url  ")}  ${url.href}${opened ? "" : dim("   open this address in a browser")}\n` +
-      `${dim("token")}  ${token}${
-        dim("   paste this token into the dashboard; it expires when the node stops or the cluster key is removed")
-      }\n`
+      `${dim("token")}  ${token}${dim(`   paste this token into the dashboard; ${note}`)}\n`
   )
 })

@@ -80,6 +80,7 @@ export const restore = Command.make("restore", {
   ...archive,
   names: Argument.String("name").pipe(Argument.variadic(), Argument.withDescription("Restore only these functions")),
   overwrite: toggle("overwrite", "Switch existing functions to the versions in the backup"),
+  skipTokens: toggle("skip-tokens", "Do not restore access tokens"),
   skipSecrets: toggle("skip-secrets", "Restore everything except secrets"),
   dryRun: toggle("dry-run", "Verify the backup and show what would change"),
   ...client

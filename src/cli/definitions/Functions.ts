@@ -1,7 +1,7 @@
 /** Flags and help for the commands that deploy, call and manage functions. */
 import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "../Cli.ts"
 import * as OptionFlags from "../options/OptionFlags.ts"
-import { client, loadAndRun, runClient, suggestNames } from "./Shared.ts"
+import { client, runAnonymous, runClient } from "./Shared.ts"
 
 export const functions = Command.make(
   "functions",
@@ -165,7 +165,7 @@ export const invoke = Command.make("invoke", {
     "H"
   ),
   ...client
-}, (flags) => suggestNames(flags, loadAndRun(() => import("../commands/Invoke.ts"), (_) => _.invoke(flags)))).pipe(
+}, (flags) => runAnonymous(flags, () => import("../commands/Invoke.ts"), (_) => _.invoke(flags))).pipe(
   Command.withDescription("Call a function and print its response"),
   Command.withExamples([
     { command: "shoal invoke hello --data '{\"name\":\"Ada\"}'" },

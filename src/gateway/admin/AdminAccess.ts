@@ -1,10 +1,14 @@
 /** Authenticates requests to `/system/*`.
  *
- * A request may present a token derived from a cluster key, the node's local token, or a dashboard token. Local
- * programs that connect directly need no token, unless the node runs with `--admin-auth required`. */
+ * A token derived from a cluster key, the node's local token and a dashboard token give full access. An access token
+ * gives only what its grant allows. Local programs that connect directly need no token, unless the node runs with
+ * `--admin-auth required`. */
 import * as Crypto from "node:crypto"
 import type { Socket } from "node:net"
 import * as LocalToken from "../../config/LocalToken.ts"
+import * as Grant from "../../functions/protocol/Grant.ts"
+import type { Credential } from "../../tokens/TokenRecord.ts"
+import * as TokenText from "../../tokens/TokenText.ts"
 import type { Exchange } from "../http/Exchange.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as AdminGuard from "./AdminGuard.ts"
@@ -22,6 +26,10 @@ export interface Options extends Settings {
   /** Returns the admin token of each cluster key, starting with the primary key. Undefined if the cluster has no
    * key. */
   readonly keyTokens?: (() => ReadonlyArray<string>) | undefined
+  /** A live view of the access tokens, by record name. Agents have none. */
+  readonly accessTokens?: ReadonlyMap<string, Credential> | undefined
+  /** Explains why the node is not ready, or returns undefined if it is. */
+  readonly explainNotReady?: (() => string | undefined) | undefined
   readonly metrics: Pick<GatewayMetrics, "reject">
 }
 
@@ -30,6 +38,11 @@ const maxLookups = 256
 
 const bearer = ({ request }: Exchange): string | undefined =>
   /^Bearer ([A-Za-z0-9_-]{1,100})$/i.exec(request.headers.authorization ?? "")?.[1]
+
+const accessTokenOf = (exchange: Exchange): string | undefined => {
+  const token = bearer(exchange)
+  return token !== undefined && TokenText.isToken(token) ? token : undefined
+}
 
 const equals = (given: string | undefined, own: string | undefined): boolean =>
   given !== undefined && given.length === own?.length && Crypto.timingSafeEqual(Buffer.from(given), Buffer.from(own))
@@ -40,6 +53,7 @@ export class AdminAccess {
   readonly #proxies = new WeakMap<Socket, Promise<string | undefined>>()
   #lastLookup: Promise<unknown> = Promise.resolve()
   #lookups = 0
+  #hasBeenReady = false
 
   constructor(options: Options) {
     this.#options = options
@@ -47,7 +61,9 @@ export class AdminAccess {
   }
 
   /** Calls `proceed` if the request is allowed, and responds with an error otherwise. */
-  check(exchange: Exchange, proceed: () => void): void {
+  check(exchange: Exchange, proceed: (grant?: Grant.Grant) => void): void {
+    const accessToken = accessTokenOf(exchange)
+    if (accessToken !== undefined) return this.#checkAccessToken(exchange, accessToken, proceed)
     if (this.hasValidToken(exchange)) return proceed()
     if (this.isRevoked(exchange)) return this.#reject(exchange, "the supplied token does not match any cluster key")
     const { bound, localToken } = this.#options
@@ -59,16 +75,42 @@ export class AdminAccess {
     this.#ifDirect(exchange, proceed)
   }
 
-  /** Whether the cluster has a key and the request's token is invalid, for example because its key has been removed. */
+  /** A starting node waits until it has caught up, because its stored records may predate a revocation. */
+  #checkAccessToken(exchange: Exchange, token: string, proceed: (grant: Grant.Grant) => void): void {
+    const delay = this.#hasBeenReady ? undefined : this.#options.explainNotReady?.()
+    if (delay !== undefined) return exchange.error("unavailable", { message: `cannot verify the token yet: ${delay}` })
+    this.#hasBeenReady = true
+    const grant = this.#verify(token)
+    return typeof grant === "string" ? this.#reject(exchange, grant) : proceed(grant)
+  }
+
+  /** Returns an access token's grant, or the reason why the token is invalid. */
+  #verify(token: string): Grant.Grant | string {
+    const { accessTokens } = this.#options
+    if (accessTokens === undefined) return "agents do not accept access tokens"
+    const hash = Crypto.hash("sha256", token)
+    const credential = accessTokens.get(TokenText.recordNameOf(hash))
+    if (credential === undefined || !equals(hash, credential.hash)) {
+      return "this cluster does not know the supplied token"
+    }
+    const { grant, revokedAt } = credential
+    if (revokedAt !== undefined) return `the token ${grant.name} has been revoked`
+    return Grant.isExpired(grant, Date.now()) ? `the token ${grant.name} has expired` : grant
+  }
+
+  /** Whether the request's token is no longer valid, for example because its cluster key has been removed. A node
+   * without a key ignores credentials other than access tokens. */
   isRevoked(exchange: Exchange): boolean {
-    return this.#options.keyTokens !== undefined && exchange.request.headers.authorization !== undefined &&
-      !this.hasValidToken(exchange)
+    const isChecked = this.#options.keyTokens !== undefined || accessTokenOf(exchange) !== undefined
+    return isChecked && exchange.request.headers.authorization !== undefined && !this.hasValidToken(exchange)
   }
 
   /** Issues a dashboard token, which is valid until the cluster key that authorized the request is removed. If the
-   * request used no key, the token is tied to the primary key. */
+   * request used no key, the token is tied to the primary key. An access token is returned unchanged, so that the
+   * dashboard gets the same scope and expiry. */
   pageToken(exchange: Exchange): string {
-    return DashboardAccess.derive(this.#seed, this.#keyOf(bearer(exchange)) ?? this.#options.keyTokens?.()[0])
+    return accessTokenOf(exchange) ??
+      DashboardAccess.derive(this.#seed, this.#keyOf(bearer(exchange)) ?? this.#options.keyTokens?.()[0])
   }
 
   #keyOf(token: string | undefined): string | undefined {
@@ -81,6 +123,7 @@ export class AdminAccess {
     const { keyTokens, localToken } = this.#options
     const token = bearer(exchange)
     if (token === undefined) return false
+    if (TokenText.isToken(token)) return typeof this.#verify(token) !== "string"
     return equals(token, localToken?.token) ||
       (keyTokens === undefined ? equals(token, this.#seed) : this.#keyOf(token) !== undefined)
   }

@@ -1,6 +1,7 @@
 /** Relays `/metrics` and authenticated `/system/*` requests to the control plane.
  *
  * Invariants: M5 (body size, upload time, concurrent requests and streaming responses are all bounded). */
+import type { Grant } from "../../functions/protocol/Grant.ts"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type { ControlLink } from "../ControlLink.ts"
 import * as DispatchState from "../dispatch/DispatchState.ts"
@@ -41,14 +42,16 @@ export class AdminRelay {
   }
 
   accept(exchange: Exchange.Exchange, path: string, query: string): void {
-    if (!DashboardAccess.handleCors(exchange)) this.#access.check(exchange, () => this.#handle(exchange, path, query))
+    if (!DashboardAccess.handleCors(exchange)) {
+      this.#access.check(exchange, (grant) => this.#handle(exchange, path, query, grant))
+    }
   }
 
   hasValidToken(exchange: Exchange.Exchange): boolean {
     return this.#access.hasValidToken(exchange)
   }
 
-  #handle(exchange: Exchange.Exchange, path: string, query: string): void {
+  #handle(exchange: Exchange.Exchange, path: string, query: string, grant: Grant | undefined): void {
     const { request } = exchange
     const { maxBodyBytes: maxBytes = defaultMaxBytes, server } = this.#options
     if (path === DashboardAccess.tokenPath) return DashboardAccess.respond(exchange, this.#access.pageToken(exchange))
@@ -62,11 +65,21 @@ export class AdminRelay {
     exchange.readBody(maxBytes, (body) => {
       clearTimeout(timer)
       if (this.#access.isRevoked(exchange)) {
-        return exchange.error("forbidden", { message: "this token's cluster key has been removed" })
+        return exchange.error("forbidden", { message: "the token was revoked or expired during the request" })
       }
-      if (path === DashboardCall.path && server !== undefined) return this.#call(exchange, body, server(), done)
+      if (path === DashboardCall.path && server !== undefined) {
+        return this.#call(exchange, { body, server: server(), grant }, done)
+      }
       const method = request.method === "HEAD" ? "GET" : request.method ?? "GET"
-      this.#ask(exchange, { _tag: "Admin", method, path, query, body, callId: exchange.callId }, done)
+      this.#ask(exchange, {
+        _tag: "Admin",
+        method,
+        path,
+        query,
+        body,
+        callId: exchange.callId,
+        ...(grant && { grant })
+      }, done)
     })
   }
 
@@ -114,10 +127,10 @@ export class AdminRelay {
   }
 
   /** Dashboard calls count as streams, because a function's response can be long-lived. */
-  #call(exchange: Exchange.Exchange, body: Uint8Array | undefined, server: string, done: () => void): void {
+  #call(exchange: Exchange.Exchange, call: DashboardCall.Options, done: () => void): void {
     if (exchange.request.method !== "POST") return exchange.error("method-not-allowed", {}, ["Allow", "POST"])
     done()
-    if (this.#admitStream(exchange)) DashboardCall.run(exchange, body, server)
+    if (this.#admitStream(exchange)) DashboardCall.run(exchange, call)
   }
 
   /** Relays a streaming response. If this returns early, `ControlLink` cancels the stream. */

@@ -3,6 +3,8 @@
  * The node sends the request to itself, then returns the status and headers as one line of JSON, followed by the
  * body. Wrapping the response stops the browser from acting on it, for example by following a redirect with the
  * token. The function never sees the token. */
+import * as Grant from "../../functions/protocol/Grant.ts"
+import * as Target from "../../functions/protocol/Target.ts"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import type * as Exchange from "../http/Exchange.ts"
 
@@ -61,13 +63,28 @@ const parse = (body: Uint8Array | undefined): Request | string => {
 const pairsOf = (raw: ReadonlyArray<string>): ReadonlyArray<readonly [string, string]> =>
   raw.flatMap((name, at) => at % 2 === 0 ? [[name, raw[at + 1] ?? ""] as const] : [])
 
-/** `server` is this node's base URL. */
-export const run = (exchange: Exchange.Exchange, body: Uint8Array | undefined, server: string): void => {
+export interface Options {
+  readonly body: Uint8Array | undefined
+  /** This node's base URL. */
+  readonly server: string
+  readonly grant: Grant.Grant | undefined
+}
+
+/** Calling a function can change its data, and reaches versions that are not public, so it requires the same access as
+ * deploying the function. */
+const mayCall = (grant: Grant.Grant | undefined, { pathname }: URL): boolean =>
+  Grant.hasScope(grant, "deploy") && Grant.covers(grant, "functions", Target.parse(pathname)?.name ?? "")
+
+export const run = (exchange: Exchange.Exchange, { body, grant, server }: Options): void => {
   const request = parse(body)
   if (isText(request)) return exchange.error("bad-request", { message: request })
+  const url = new URL(request.path, server)
+  if (!mayCall(grant, url)) {
+    return exchange.error("forbidden", { message: "a token can only call the functions that it can deploy" })
+  }
   const { callId, response } = exchange
   const hasBody = request.body.length > 0
-  const call = NodeHttp.request(new URL(request.path, server), {
+  const call = NodeHttp.request(url, {
     method: request.method,
     agent: false,
     headers: { ...request.headers, "x-call-id": callId, ...hasBody ? { "content-length": request.body.length } : {} }

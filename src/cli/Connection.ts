@@ -1,0 +1,78 @@
+/** Chooses the node and the credentials for a client command.
+ *
+ * Flags take precedence over environment variables, and those over the current context. A saved token is only used
+ * with the address that it was saved for. */
+import * as Effect from "effect/Effect"
+import { Credentials } from "./Credentials.ts"
+import { type CommandError, UsageError } from "./Failure.ts"
+import type * as KeyOption from "./KeyOption.ts"
+import * as PlainHttp from "./PlainHttp.ts"
+import { Session } from "./Session.ts"
+
+export interface Flags extends KeyOption.Flags {
+  readonly server: string | undefined
+  readonly context?: string | undefined
+}
+
+type Env = Session["Service"]["env"]
+
+const isSet = (text: string | undefined): text is string => text !== undefined && text !== ""
+
+/** Reads SHOAL_TOKEN. CI systems often add a trailing newline. */
+export const tokenFromEnv = (env: Env): Effect.Effect<string | undefined, UsageError> => {
+  const token = env["SHOAL_TOKEN"]?.trim()
+  return !isSet(token) || /^[\w-]{1,100}$/.test(token) ? Effect.succeed(token || undefined) : Effect.fail(
+    new UsageError({ message: "SHOAL_TOKEN does not contain a token: set it to the output of `shoal token create`" })
+  )
+}
+
+const tokenFromKey = (flags: Flags, env: Env) =>
+  Effect.flatMap(Effect.promise(() => import("./KeyToken.ts")), ({ tokenOf }) => tokenOf(flags, env))
+
+const chooseToken = Effect.fnUntraced(function*(flags: Flags, env: Env, saved: string | undefined) {
+  if (isSet(flags.key) || isSet(flags.keyFile)) return yield* tokenFromKey(flags, env)
+  if (isSet(flags.context) && saved !== undefined) return saved
+  const token = yield* tokenFromEnv(env)
+  if (token !== undefined) return token
+  return isSet(env["SHOAL_KEY"]) || isSet(env["SHOAL_KEY_FILE"]) ? yield* tokenFromKey(flags, env) : saved
+})
+
+/** Runs a command with a token, and warns once about each server that would receive the token unencrypted. */
+const withToken = Effect.fnUntraced(function*<A, E, R>(token: string, command: Effect.Effect<A, E, R>) {
+  const session = yield* Session
+  const warned = new Set<string>()
+  const beforeSend = (server: URL) => {
+    if (warned.has(server.origin)) return Effect.void
+    warned.add(server.origin)
+    return Effect.provideService(PlainHttp.warn(server, "your token"), Session, session)
+  }
+  return yield* Effect.provideService(command, Credentials, { token, beforeSend })
+})
+
+const select = Effect.fnUntraced(function*(flags: Flags) {
+  const session = yield* Session
+  const Contexts = yield* Effect.promise(() => import("./Contexts.ts"))
+  const context = yield* Contexts.select(flags)
+  // Commands read the context's address from SHOAL_SERVER.
+  const server = context?.server ?? (flags.context === undefined ? session.env["SHOAL_SERVER"] : undefined)
+  return { session: { ...session, env: { ...session.env, SHOAL_SERVER: server } }, saved: context?.token }
+})
+
+/** Runs a command that needs a node but no credentials. */
+export const provideServer = <A, E, R>(
+  flags: Flags,
+  command: Effect.Effect<A, E, R>
+): Effect.Effect<A, E | CommandError | UsageError, R | Session> =>
+  Effect.flatMap(select(flags), ({ session }) => Effect.provideService(command, Session, session))
+
+/** Runs a command that uses the admin API. */
+export const provide = <A, E, R>(
+  flags: Flags,
+  command: Effect.Effect<A, E, R>
+): Effect.Effect<A, E | CommandError | UsageError, R | Session> =>
+  Effect.gen(function*() {
+    const { saved, session } = yield* select(flags)
+    const token = yield* chooseToken(flags, session.env, saved)
+    const connected = Effect.provideService(command, Session, session)
+    return yield* token === undefined ? connected : withToken(token, connected)
+  })

@@ -1,0 +1,103 @@
+/** Stores the logins that `shoal login` saves, in a file that only its owner can read. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Schema from "effect/Schema"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import * as DataDirectory from "../os/DataDirectory.ts"
+import * as SystemError from "../os/SystemError.ts"
+import * as TextFile from "../os/TextFile.ts"
+import * as Client from "./Client.ts"
+import { CommandError, UsageError } from "./Failure.ts"
+import { Session } from "./Session.ts"
+
+/** The built-in context, which connects to a node on this machine without a saved token. */
+export const local = "local"
+
+const Context = Schema.Struct({
+  name: Schema.String,
+  /** The origin of the cluster's admin API. */
+  server: Schema.String,
+  token: Schema.String.check(Schema.isPattern(/^[\w-]{1,100}$/))
+})
+export type Context = typeof Context.Type
+
+const Contexts = Schema.Struct({ current: Schema.String, contexts: Schema.Array(Context) })
+export type Contexts = typeof Contexts.Type
+
+const none: Contexts = { current: local, contexts: [] }
+
+const locate = Effect.map(Effect.service(Session), ({ env, home }) => {
+  const configured = env["XDG_CONFIG_HOME"] ?? ""
+  const base = Path.isAbsolute(configured) ? configured : home && Path.join(home, ".config")
+  return base === undefined ? undefined : Path.join(base, "shoal", "contexts.json")
+})
+
+/** Service accounts often run with a home directory that is missing or belongs to another user. */
+const isAbsent = (file: string): Promise<boolean> => Fs.stat(file).then(() => false, () => true)
+
+export const read: Effect.Effect<Contexts, CommandError, Session> = Effect.gen(function*() {
+  const file = yield* locate
+  if (file === undefined || (yield* Effect.promise(() => isAbsent(file)))) return none
+  const bytes = yield* Effect.tryPromise({
+    try: () => Fs.readFile(file),
+    catch: (cause) => new CommandError({ message: SystemError.explainRead(cause, "the saved logins in", file) })
+  })
+  const text = TextFile.decode(bytes)
+  if (text?.trim() === "") return none
+  // The validation error is discarded because it could quote a token.
+  return yield* Effect.mapError(
+    Schema.decodeEffect(Schema.fromJsonString(Contexts))(text ?? ""),
+    () =>
+      new CommandError({
+        message: `${file} is not a valid list of saved logins`,
+        remedy: "Fix the JSON in that file, or delete the file and run `shoal login` again."
+      })
+  )
+})
+
+/** Replaces the file atomically, and returns its path. */
+export const write = Effect.fnUntraced(function*(contexts: Contexts) {
+  const file = yield* locate
+  if (file === undefined) {
+    return yield* new CommandError({
+      message: "cannot save the login because no home directory was found",
+      remedy: "Set XDG_CONFIG_HOME, or use SHOAL_SERVER and SHOAL_TOKEN instead."
+    })
+  }
+  const text = `${Formatter.formatJson(contexts, { space: 2 })}\n`
+  yield* Effect.tryPromise({
+    try: () => DataDirectory.make(Path.dirname(file)).then(() => DataDirectory.put(file, text)),
+    catch: (cause) => new CommandError({ message: `cannot write ${file}: ${SystemError.explainFile(cause, file)}` })
+  })
+  return file
+})
+
+/** Looks up a context by name. Returns undefined for the built-in one. */
+export const find = ({ contexts }: Contexts, name: string): Effect.Effect<Context | undefined, UsageError> => {
+  const context = contexts.find((each) => each.name === name)
+  if (context !== undefined || name === local) return Effect.succeed(context)
+  const names = [local, ...contexts.map((each) => each.name)].join(", ")
+  return Effect.fail(
+    new UsageError({ message: `no context named "${name}"; choose one of ${names}, or run \`shoal login URL\`` })
+  )
+}
+
+/** Chooses the context for a command. If the user gave an address, only a context with that address qualifies. */
+export const select = Effect.fnUntraced(
+  function*(flags: { readonly server: string | undefined; readonly context?: string | undefined }) {
+    const { env } = yield* Session
+    if (flags.context !== undefined && flags.server !== undefined) {
+      return yield* new UsageError({ message: "pass either --context or --server, but not both" })
+    }
+    const saved = yield* read
+    const preferred = flags.context ?? (env["SHOAL_CONTEXT"] || saved.current)
+    if (flags.context !== undefined || (flags.server ?? env["SHOAL_SERVER"] ?? "") === "") {
+      return yield* find(saved, preferred)
+    }
+    if (saved.contexts.length === 0) return undefined
+    const { origin } = yield* Client.serverUrl(flags.server, env)
+    const matches = saved.contexts.filter(({ server }) => server === origin)
+    return matches.find(({ name }) => name === preferred) ?? matches[0]
+  }
+)

@@ -1,0 +1,116 @@
+/** `shoal login`, `shoal logout` and `shoal context`. None of them prints a token. */
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import { isLoopback } from "../../membership/Loopback.ts"
+import { Identity } from "../../tokens/TokenSchemas.ts"
+import * as TokenText from "../../tokens/TokenText.ts"
+import * as Client from "../Client.ts"
+import * as Connection from "../Connection.ts"
+import * as Contexts from "../Contexts.ts"
+import { Credentials } from "../Credentials.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as PlainHttp from "../PlainHttp.ts"
+import * as SecretInput from "../SecretInput.ts"
+import { Session } from "../Session.ts"
+import * as Table from "../Table.ts"
+import * as Inspect from "./Inspect.ts"
+import * as Token from "./Token.ts"
+
+interface Flags {
+  readonly json: boolean
+}
+
+const report = Effect.fnUntraced(function*({ json }: Flags, value: object, summary: string) {
+  yield* (yield* Session).print(`${json ? Formatter.formatJson(value, { space: 2 }) : summary}\n`)
+})
+
+/** An address without a scheme uses HTTPS, unless it is on this machine. */
+const parseServer = (text: string): Effect.Effect<URL, UsageError> => {
+  const url = URL.parse(text.includes("://") ? text : `https://${text}`)
+  if (url === null || !/^https?:$/.test(url.protocol)) {
+    return Effect.fail(new UsageError({ message: "expected the cluster's URL, such as https://admin.example.com" }))
+  }
+  return Effect.succeed(!text.includes("://") && isLoopback(url.hostname) ? new URL(`http://${text}`) : url)
+}
+
+const readToken = Effect.gen(function*() {
+  const token = (yield* Connection.tokenFromEnv((yield* Session).env)) ??
+    (yield* SecretInput.read("Access token")).trim()
+  return TokenText.isToken(token) ? token : yield* new CommandError({
+    reason: "bad-value",
+    message: `that is not an access token, which starts with ${TokenText.prefix} and is 49 characters long`
+  })
+})
+
+const suggestCreating = (error: CommandError | UsageError): CommandError | UsageError =>
+  error._tag === "CommandError" && (error.reason === "bad-value" || error.answer?.["reason"] === "forbidden")
+    ? new CommandError({
+      message: error.message,
+      answer: error.answer ?? { reason: error.reason },
+      remedy: "Create a token on one of the cluster's machines with `shoal token create NAME --scope admin`."
+    })
+    : error
+
+export const login = Effect.fn("Login.login")(
+  function*(flags: Flags & { readonly url: string; readonly name: string | undefined }) {
+    const server = yield* parseServer(flags.url)
+    const name = flags.name ?? server.host
+    if (name === Contexts.local || !/^[\w[][\w.:[\]-]{0,299}$/.test(name)) {
+      return yield* new UsageError({
+        message: `--name: expected letters, digits, dots and hyphens, and a name other than "${Contexts.local}"`
+      })
+    }
+    // Warn before the prompt, while the user can still cancel.
+    yield* PlainHttp.warn(server, "your token")
+    const token = yield* readToken
+    const identity = yield* Token.send(server, { method: "GET", path: "/system/identity" }, Identity).pipe(
+      Effect.provideService(Credentials, { token, beforeSend: () => Effect.void })
+    )
+    const others = (yield* Contexts.read).contexts.filter((context) => context.name !== name)
+    const file = yield* Contexts.write({ current: name, contexts: [...others, { name, server: server.origin, token }] })
+    const holder = identity.token === null ? "" : ` as ${identity.token.name} (${Token.describe(identity.token)})`
+    yield* report(
+      flags,
+      { context: name, server: server.origin, file, ...identity },
+      `logged in to ${server.origin}${holder}\n` +
+        `Commands now use the context ${name}. Switch back with \`shoal context use ${Contexts.local}\`.`
+    )
+  },
+  Effect.mapError(suggestCreating)
+)
+
+export const logout = Effect.fn("Login.logout")(function*(flags: Flags & { readonly name: string | undefined }) {
+  const saved = yield* Contexts.read
+  const context = yield* Contexts.find(saved, flags.name ?? saved.current)
+  if (context === undefined) {
+    return yield* new CommandError({
+      message: `the context ${Contexts.local} has no saved login`,
+      remedy: "`shoal context` lists the saved logins."
+    })
+  }
+  const { name, server } = context
+  const current = saved.current === name ? Contexts.local : saved.current
+  yield* Contexts.write({ current, contexts: saved.contexts.filter((each) => each !== context) })
+  yield* report(
+    flags,
+    { context: name, server, current },
+    `logged out of ${server}; the token remains valid until it expires or is revoked`
+  )
+})
+
+export const list = Effect.fn("Login.list")(function*(flags: Flags) {
+  const session = yield* Session
+  const saved = yield* Contexts.read
+  const selected = session.env["SHOAL_CONTEXT"] || saved.current
+  const contexts = [{ name: Contexts.local, server: Client.defaultServer }, ...saved.contexts]
+    .map(({ name, server }) => ({ name, server, current: name === selected }))
+  const rows = contexts.map(({ current, name, server }) => [name, server, current ? "yes" : "-"])
+  yield* report(flags, contexts, Table.render(["NAME", "SERVER", "CURRENT"], rows, Inspect.style(session)))
+})
+
+export const use = Effect.fn("Login.use")(function*({ name, ...flags }: Flags & { readonly name: string }) {
+  const saved = yield* Contexts.read
+  const server = (yield* Contexts.find(saved, name))?.server ?? Client.defaultServer
+  if (name !== saved.current) yield* Contexts.write({ ...saved, current: name })
+  yield* report(flags, { context: name, server }, `commands now use the context ${name} (${server})`)
+})

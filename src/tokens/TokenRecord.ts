@@ -1,0 +1,40 @@
+/** The catalog record of an access token, which holds its hash but not the token. PURE.
+ *
+ * A record changes in only two ways, revocation and retirement, and merging keeps both. Invariants: R4. */
+import * as Schema from "effect/Schema"
+import * as Kind from "../catalog/Kind.ts"
+import * as Manifest from "../functions/Manifest.ts"
+import { Grant } from "../functions/protocol/Grant.ts"
+
+export const TokenRecord = Schema.Struct({
+  hash: Manifest.Digest,
+  grant: Grant,
+  createdAt: Schema.Finite,
+  revokedAt: Schema.optionalKey(Schema.Finite),
+  /** Set some time after the token expires. Only then may the catalog evict the record, because a stale copy can no
+   * longer undo a revocation. */
+  retired: Schema.optionalKey(Schema.Literal(true))
+})
+export type TokenRecord = typeof TokenRecord.Type
+
+/** The form in which gateways receive a token. */
+export type Credential = Pick<TokenRecord, "hash" | "grant" | "revokedAt">
+
+export const merge = (a: TokenRecord, b: TokenRecord): TokenRecord => {
+  const revokedAt = Math.min(a.revokedAt ?? Infinity, b.revokedAt ?? Infinity)
+  return {
+    hash: a.hash,
+    grant: a.grant,
+    createdAt: a.createdAt,
+    ...(revokedAt === Infinity ? {} : { revokedAt }),
+    ...(a.retired ?? b.retired ? { retired: true } : {})
+  }
+}
+
+export const kind: Kind.Kind<TokenRecord> = Kind.make({
+  name: "token",
+  schema: TokenRecord,
+  merge,
+  isOver: ({ retired }) => retired === true,
+  toGateway: (record): Credential | undefined => record.retired === true ? undefined : record
+})

@@ -1,0 +1,67 @@
+/** The formats that the admin API uses for access tokens. PURE. */
+import * as Schema from "effect/Schema"
+import * as Manifest from "../functions/Manifest.ts"
+import * as Secrets from "../functions/options/Secrets.ts"
+import { Grant } from "../functions/protocol/Grant.ts"
+import { TokenRecord } from "./TokenRecord.ts"
+import * as TokenText from "./TokenText.ts"
+
+/** Together with the limits on each name, this keeps a record within the size limit of a catalog value. */
+const maxNames = 64
+export const maxLifetimeDays = 3650
+export const maxRestoreBatch = 100
+
+const names = <S extends Schema.Top>(name: S) =>
+  Schema.optionalKey(Schema.Array(name).check(Schema.isMaxLength(maxNames)))
+
+const matching = (isValid: (text: string) => boolean, rule: string) =>
+  Schema.String.check(Schema.makeFilter((text: string) => isValid(text) ? undefined : `expected ${rule}`))
+
+export const Create = Schema.Struct({
+  name: matching(TokenText.isName, TokenText.nameRule),
+  scope: Grant.fields.scope,
+  /** Limits a `deploy` token to these functions. `secrets` and `domains` then default to none. */
+  functions: names(Manifest.FunctionName),
+  secrets: names(matching(Secrets.isName, Secrets.nameRule)),
+  domains: names(Schema.String.check(Schema.isMaxLength(300))),
+  /** The token's lifetime in milliseconds. Without it, the token never expires. */
+  expiresInMs: Schema.optionalKey(
+    Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxLifetimeDays * 86_400_000 }))
+  )
+})
+export type Create = typeof Create.Type
+
+export const Listed = Schema.Struct({
+  ...Grant.fields,
+  status: Schema.Literals(["active", "expired", "revoked"]),
+  createdAt: Schema.Finite
+})
+export type Listed = typeof Listed.Type
+
+/** The nodes that did not confirm a change in time. They apply it once they are reachable. */
+const pending = Schema.Array(Schema.String)
+
+/** The only response that contains the token itself. */
+export const Created = Schema.Struct({ ...Listed.fields, token: Schema.String, pending })
+export type Created = typeof Created.Type
+
+export const Revoked = Schema.Struct({ revoked: Schema.Array(Listed), pending })
+export type Revoked = typeof Revoked.Type
+
+/** `token` is null if the request did not use an access token, in which case it has full access. */
+export const Identity = Schema.Struct({ token: Schema.NullOr(Grant) })
+export type Identity = typeof Identity.Type
+
+export const Restore = Schema.Struct({
+  tokens: Schema.Array(TokenRecord).check(Schema.isMaxLength(maxRestoreBatch)),
+  dryRun: Schema.optionalKey(Schema.Boolean)
+})
+export type Restore = typeof Restore.Type
+
+/** `revoked` means that the token is revoked in the backup or in the cluster, and `kept` that it was already active. */
+export const Restored = Schema.Struct({
+  id: Schema.String,
+  name: Schema.String,
+  outcome: Schema.Literals(["restored", "kept", "revoked", "expired"])
+})
+export type Restored = typeof Restored.Type
