@@ -6,6 +6,7 @@ import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { Keys } from "../cluster/keys/Keys.ts"
 import type { SealedBackup } from "../secrets/SealedBackup.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
+import type { Tokens } from "../tokens/Tokens.ts"
 import type { Upgrades } from "../upgrade/Upgrades.ts"
 import { json } from "./AdminError.ts"
 import { AdminHandler } from "./AdminHandler.ts"
@@ -20,12 +21,14 @@ import * as MemberRoutes from "./MemberRoutes.ts"
 import * as ReignRecorder from "./ReignRecorder.ts"
 import type * as Schemas from "./Schemas.ts"
 import * as SecretRoutes from "./SecretRoutes.ts"
+import * as TokenRoutes from "./TokenRoutes.ts"
 import * as UpgradeRoutes from "./UpgradeRoutes.ts"
 
 /** Omitting a service disables the routes that need it. */
 export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Options, "view"> {
   readonly keys?: Keys["Service"]
   readonly sealed?: SealedBackup
+  readonly tokens?: Tokens["Service"]
   readonly doctor?: Effect.Effect<Schemas.Checkup>
   readonly logs?: Logs["Service"]
   readonly upgrades?: Upgrades["Service"] | undefined
@@ -46,6 +49,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       ...FunctionRoutes.make(options),
       ...(options.gossip && GossipRoutes.make(options.gossip)),
       ...(options.secrets && SecretRoutes.make(options.secrets, options.sealed)),
+      ...(options.tokens && TokenRoutes.make(options.tokens)),
       ...(keys && KeyRoutes.make(keys)),
       "cluster.doctor": doctor && (() => Effect.flatMap(doctor, (checkup) => json(200, checkup))),
       "cluster.logs": logs && (({ query }) => LogRoute.read(logs, query)),

@@ -13,6 +13,7 @@ import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as SecretSchemas from "../secrets/SecretSchemas.ts"
+import * as TokenSchemas from "../tokens/TokenSchemas.ts"
 import * as BackupSchemas from "./backup/BackupSchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
 import * as GossipSchemas from "./GossipSchemas.ts"
@@ -293,6 +294,27 @@ export class SecretsGroup extends HttpApiGroup.make("secrets").add(
   }).annotateMerge(summary("Restore one secret from a backup"))
 ) {}
 
+/** Endpoints for managing access tokens. */
+export class TokensGroup extends HttpApiGroup.make("tokens").add(
+  HttpApiEndpoint.get("identity", "/system/identity", { success: TokenSchemas.Identity, error })
+    .annotateMerge(summary("Describe the access token that made this request")),
+  HttpApiEndpoint.get("list", "/system/tokens", { success: Schema.Array(TokenSchemas.Listed), error })
+    .annotateMerge(summary("List the access tokens")),
+  HttpApiEndpoint.post("create", "/system/tokens", {
+    payload: TokenSchemas.Create,
+    success: TokenSchemas.Created,
+    error
+  })
+    .annotateMerge(summary("Create an access token")),
+  HttpApiEndpoint.delete("revoke", "/system/tokens/:name", { params: name, success: TokenSchemas.Revoked, error })
+    .annotateMerge(summary("Revoke an access token by name or ID")),
+  HttpApiEndpoint.post("restore", "/system/restore/tokens", {
+    payload: TokenSchemas.Restore,
+    success: Schema.Array(TokenSchemas.Restored),
+    error
+  }).annotateMerge(summary("Restore access tokens from a backup"))
+) {}
+
 /** Endpoints that support the dashboard at `/ui`. */
 export class PageGroup extends HttpApiGroup.make("page").add(
   HttpApiEndpoint.post("token", "/system/token", { success: Schemas.PageToken, error })
@@ -309,13 +331,13 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 /** The complete admin API. */
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
-    .add(GossipGroup).add(SecretsGroup).add(DomainsGroup)
+    .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup)
     .annotateMerge(
       annotations({
         title: "Shoal",
         version: "1",
         description:
-          "Manages a cluster through any of its nodes. Requests need a bearer token, which `shoal key token` prints. " +
+          "Manages a cluster through any of its nodes. Requests need a bearer token, which `shoal token create` or `shoal key token` prints. " +
           "Local programs can omit it if the node listens on loopback and runs without `--admin-auth required`.",
         servers: [{ url: "http://127.0.0.1:8080", description: "The default address of a local node" }],
         transform: (spec) => ({
@@ -344,7 +366,7 @@ export const document = (): OpenApi.OpenAPISpec => {
 export interface ClientOptions {
   /** The node's URL. Default: `http://127.0.0.1:8080`. */
   readonly server?: string | undefined
-  /** The bearer token that `shoal key token` prints, if the node needs one. */
+  /** The bearer token that `shoal token create` or `shoal key token` prints, if the node needs one. */
   readonly token?: string | undefined
 }
 

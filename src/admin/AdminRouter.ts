@@ -21,9 +21,10 @@ import * as AdminError from "./AdminError.ts"
 import { badRequest, maxDetail } from "./AdminError.ts"
 import type { AdminHandler, Reply, Request } from "./AdminHandler.ts"
 import * as Pagination from "./Pagination.ts"
+import * as Permissions from "./Permissions.ts"
 
 type Groups = typeof Api.groups
-type Endpoint = { [G in keyof Groups]: `${G}.${keyof Groups[G]["endpoints"] & string}` }[keyof Groups]
+export type Endpoint = { [G in keyof Groups]: `${G}.${keyof Groups[G]["endpoints"] & string}` }[keyof Groups]
 
 type Failure =
   | AdminError.AdminError
@@ -79,7 +80,7 @@ const buildRoutes = <R>(handlers: Readonly<Record<string, Handler<R> | undefined
   })
   return endpoints.flatMap(({ id, method, path }) => {
     const handler = handlers[id] ?? fallback
-    return handler === undefined ? [] : [{ method, pattern: compilePath(path), handler }]
+    return handler === undefined ? [] : [{ id, method, pattern: compilePath(path), handler }]
   })
 }
 
@@ -96,7 +97,7 @@ export const make = Effect.fnUntraced(
         return Effect.fail(AdminError.noMethod(request.path, matches.map(({ method }) => method)))
       }
       const params = { name: "", version: "", digest: "", ...route.pattern.exec(request.path)?.groups }
-      return route.handler({ ...request, params, starter })
+      return Permissions.guard(route.id, { ...request, params, starter }, route.handler)
     }
     const handle = (request: Request, starter?: Starter): Effect.Effect<Reply> =>
       dispatch(request, starter).pipe(

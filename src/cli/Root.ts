@@ -21,6 +21,7 @@ import { init } from "./definitions/Init.ts"
 import { key } from "./definitions/Keys.ts"
 import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
 import { secret } from "./definitions/Secrets.ts"
+import { context, login, logout, token } from "./definitions/Tokens.ts"
 
 const command = Command.make("shoal").pipe(
   Command.withDescription("Run functions on a cluster of your own machines, without a database or containers"),
@@ -55,6 +56,10 @@ const command = Command.make("shoal").pipe(
     forget,
     handover,
     key,
+    token,
+    login,
+    logout,
+    context,
     simulate
   ])
 )

@@ -81,6 +81,7 @@ export class Router {
     this.directory = options.dispatcher.directory
     this.#admin = new AdminRelay({
       ...options,
+      accessTokens: this.values.view("token"),
       server: () => options.dispatcher.local.env["SHOAL_SERVER"] ?? ""
     })
     this.#trust = TrustedProxies.trust(options.trustProxy)

@@ -17,6 +17,7 @@ import * as SealedBackup from "../secrets/SealedBackup.ts"
 import * as Secrets from "../secrets/Secrets.ts"
 import { Logs } from "../telemetry/logs/Logs.ts"
 import { Figures } from "../telemetry/stats/CallStats.ts"
+import * as Tokens from "../tokens/Tokens.ts"
 import * as Machine from "./Machine.ts"
 import * as NodeCipher from "./NodeCipher.ts"
 
@@ -42,15 +43,18 @@ export const make = Effect.fnUntraced(function*(
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
   const [keys, membership] = [yield* Keys, yield* Membership]
   const secrets = Context.get(yield* Layer.build(Layer.fresh(Secrets.layer)), Secrets.Secrets)
+  const tokens = yield* Effect.provide(Tokens.make, NodeCipher.layer)
   const admin = Admin.layer({
     ...options,
     strip: TypeScript.strip,
     keys,
     secrets,
+    tokens,
     sealed: yield* Effect.provide(SealedBackup.make([SealedBackup.secrets]), NodeCipher.layer),
     membership,
     gossip: membership,
-    doctor: (yield* Doctor.make({ secrets, keys, membership, requiresToken, probes: Machine.probes(dataDir) })).checkup,
+    doctor: (yield* Doctor.make({ secrets, tokens, keys, membership, requiresToken, probes: Machine.probes(dataDir) }))
+      .checkup,
     placer: yield* Placer,
     logs: yield* Logs,
     figures: yield* Figures

@@ -42,6 +42,7 @@ import * as Logs from "../telemetry/logs/Logs.ts"
 import * as LogStore from "../telemetry/logs/LogStore.ts"
 import * as CallStats from "../telemetry/stats/CallStats.ts"
 import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
+import * as TokenRecord from "../tokens/TokenRecord.ts"
 import * as UpgradeRecord from "../upgrade/UpgradeRecord.ts"
 import { Upgrades } from "../upgrade/Upgrades.ts"
 import * as DataPlane from "./DataPlane.ts"
@@ -183,6 +184,7 @@ export const catalog = Layer.provideMerge(
       RolloutRecord.kind,
       Sealing.kind,
       SecretRecord.kind,
+      TokenRecord.kind,
       UpgradeRecord.kind
     ]),
     Layer.effect(CatalogNode.Spare, NodeStore.temporary)

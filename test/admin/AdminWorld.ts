@@ -1,4 +1,5 @@
 /** Runs the admin API on a simulated cluster. */
+import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -7,12 +8,17 @@ import * as Admin from "../../src/admin/Admin.ts"
 import { AdminHandler, type Request } from "../../src/admin/AdminHandler.ts"
 import * as Catalog from "../../src/catalog/Catalog.ts"
 import { ClusterManager } from "../../src/cluster/ClusterManager.ts"
+import * as DomainRecord from "../../src/domains/DomainRecord.ts"
+import type { Grant } from "../../src/functions/protocol/Grant.ts"
 import { Membership, NotFailed } from "../../src/membership/Membership.ts"
+import * as NodeCipher from "../../src/node/NodeCipher.ts"
 import * as RolloutController from "../../src/rollout/RolloutController.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
 import { Secrets } from "../../src/secrets/Secrets.ts"
 import type { Logs } from "../../src/telemetry/logs/Logs.ts"
 import { Figures } from "../../src/telemetry/stats/CallStats.ts"
+import * as TokenRecord from "../../src/tokens/TokenRecord.ts"
+import * as Tokens from "../../src/tokens/Tokens.ts"
 import { CatalogCluster } from "../catalog/CatalogCluster.ts"
 import * as MemoryUpgrades from "./MemoryUpgrades.ts"
 
@@ -67,16 +73,16 @@ const whole = (body: Uint8Array | Stream.Stream<Uint8Array>): Effect.Effect<Uint
     : Effect.map(Stream.runCollect(body), (parts) => Buffer.concat(parts))
 
 export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
-  const cluster = new CatalogCluster({ seed: 1, ids, kinds: [RolloutRecord.kind] })
+  const cluster = new CatalogCluster({ seed: 1, ids, kinds: [DomainRecord.kind, RolloutRecord.kind, TokenRecord.kind] })
   const { upgrades } = MemoryUpgrades.make()
   let left = 0
   cluster.world.runFor(100)
   cluster.reign(4, "a", { replicas: ["b"] })
   cluster.world.runFor(100)
-  const ask = (at: string, method: string, url: string, body?: unknown): Asked => {
+  const ask = (at: string, method: string, url: string, body?: unknown, grant?: Grant): Asked => {
     const [path = "", query = ""] = url.split("?")
     const admin = Layer.unwrap(
-      Effect.map(RolloutController.RolloutController, (rollouts) =>
+      Effect.zipWith(RolloutController.RolloutController, Tokens.make, (rollouts, tokens) =>
         Admin.layer({
           doctor: Effect.succeed({ node: at, findings: [] }),
           membership,
@@ -84,6 +90,7 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
           logs,
           rollouts,
           secrets,
+          tokens,
           sealed: {
             save: () => Effect.succeed([]),
             restore: () => Effect.die("the test cluster has no secrets to restore")
@@ -92,7 +99,7 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
           leave: Effect.sync(() => void left++)
         }))
     ).pipe(
-      Layer.provide(RolloutController.layer),
+      Layer.provide([RolloutController.layer, NodeCipher.layer, NodeCrypto.layerDigest]),
       Layer.provide(Layer.succeed(Figures, { of: () => Effect.succeed(new Map()) })),
       Layer.provide(Layer.succeed(Catalog.Catalog, cluster.catalog(at))),
       Layer.provide(Layer.succeed(ClusterManager, cluster.manager(at)))
@@ -103,7 +110,8 @@ export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"]) => {
       path,
       query,
       body: text === undefined ? undefined : new TextEncoder().encode(text),
-      callId: "call-1"
+      callId: "call-1",
+      grant
     }
     const reply = cluster.get(Effect.scoped(
       Effect.gen(function*() {

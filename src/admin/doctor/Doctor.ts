@@ -18,6 +18,7 @@ import { formatAddress } from "../../membership/Transport.ts"
 import * as Peers from "../../peers/Peers.ts"
 import type { Secrets } from "../../secrets/Secrets.ts"
 import { type Address, isActive } from "../../swim/Member.ts"
+import type { Tokens } from "../../tokens/Tokens.ts"
 import type * as Schemas from "../Schemas.ts"
 import { ClockRpc } from "./ClockRpc.ts"
 import * as ConflictCheck from "./ConflictCheck.ts"
@@ -26,6 +27,7 @@ import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
 import * as PeerProbe from "./PeerProbe.ts"
 import * as SecretCheck from "./SecretCheck.ts"
+import * as TokenCheck from "./TokenCheck.ts"
 
 export interface Probes {
   readonly machine: Effect.Effect<Facts.Machine>
@@ -37,6 +39,7 @@ export interface Options {
   readonly membership: Membership["Service"]
   readonly keys: Keys["Service"]
   readonly probes: Probes
+  readonly tokens?: Tokens["Service"]
   readonly secrets?: Secrets["Service"]
   readonly requiresToken?: boolean | undefined
 }
@@ -51,7 +54,7 @@ const probe = Broadcast.define({ name: "shoal/probe", schema: Schema.String })
 /** Bytes reserved in a probe datagram for everything other than the payload. */
 const overheadBytes = 256
 
-export const make = Effect.fnUntraced(function*({ keys, membership, probes, secrets, requiresToken }: Options) {
+export const make = Effect.fnUntraced(function*({ keys, membership, probes, secrets, requiresToken, tokens }: Options) {
   const cluster = yield* ClusterManager
   const conflicts = Effect.flatMap((yield* Catalog).list, ConflictCheck.examine)
   const domains = Effect.provideService(DomainCheck.examine, Catalog, yield* Catalog)
@@ -175,6 +178,7 @@ export const make = Effect.fnUntraced(function*({ keys, membership, probes, secr
         ...findings,
         yield* conflicts,
         ...SecretCheck.examine(secrets ? yield* secrets.list : []),
+        ...TokenCheck.examine(tokens ? yield* tokens.list : [], yield* Clock.currentTimeMillis),
         ...yield* domains
       ]
     }

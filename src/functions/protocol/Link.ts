@@ -7,6 +7,7 @@
 import type * as Manifest from "../Manifest.ts"
 import type { CallHistogram } from "./CallHistogram.ts"
 import type * as Executor from "./Executor.ts"
+import type { Grant } from "./Grant.ts"
 
 export type Version = Manifest.Manifest
 
@@ -159,6 +160,7 @@ export type ToControl =
     readonly body: Uint8Array | undefined
     /** Included in error responses. */
     readonly callId: string
+    readonly grant?: Grant | undefined
   }
   /** Acknowledges bytes of a streaming admin response. */
   | { readonly _tag: "Taken"; readonly question: number; readonly bytes: number }
