@@ -11,6 +11,8 @@ export interface Ready {
   readonly http: string
   readonly rpc: string
   readonly data: string
+  readonly public?: string
+  readonly publicTls?: string
 }
 
 /** The node implementation, which only `shoal up` loads. */

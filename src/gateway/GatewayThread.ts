@@ -73,6 +73,7 @@ export class GatewayThread {
           served = message.served
           return opened.resolve({
             addresses: message.addresses,
+            publicListeners: message.publicListeners,
             served: () => served,
             takeAddress: (descriptor) => {
               const taken = Promise.withResolvers<Listener>()

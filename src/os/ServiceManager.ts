@@ -19,28 +19,48 @@ const take = (env: Env, name: string): string | undefined => {
   return value === "" ? undefined : value
 }
 
+/** The file descriptors of a node's client-facing listening sockets. */
+export interface Sockets {
+  readonly http?: number | undefined
+  readonly public?: number | undefined
+  readonly publicTls?: number | undefined
+}
+
 /** `Foreign` means that the sockets were meant for another process, such as a wrapper shell. `Unclear` means that
  * several sockets were passed and the HTTP socket cannot be identified. */
-export type Sockets =
+export type Activation =
   | { readonly _tag: "None" }
-  | { readonly _tag: "Http"; readonly descriptor: number }
+  | { readonly _tag: "Found"; readonly sockets: Sockets }
   | { readonly _tag: "Foreign"; readonly owner: string }
   | { readonly _tag: "Unclear"; readonly message: string }
 
-/** Finds the HTTP socket passed by socket activation. */
-export const sockets = (env: Env, pid: number): Sockets => {
+/** Finds the sockets passed by socket activation. The names `public` and `public-tls` have a special meaning only if
+ * those listeners are configured. */
+export const sockets = (
+  env: Env,
+  pid: number,
+  configured: { readonly public?: unknown; readonly publicTls?: unknown } = {}
+): Activation => {
   const [count, names = "", owner = ""] = ["LISTEN_FDS", "LISTEN_FDNAMES", "LISTEN_PID"].map((name) => take(env, name))
   if (count === undefined || count === "0") return { _tag: "None" }
   if (Number(owner) !== pid) return { _tag: "Foreign", owner }
   const all = names.split(":")
-  const named = all.indexOf("http")
-  if (count !== "1" && (named === -1 || all.lastIndexOf("http") !== named)) {
-    const remedy = named === -1 && new Set(all).size > 1
-      ? "mark the HTTP socket with FileDescriptorName=http"
-      : "keep a single ListenStream= line in the socket unit (ListenStream=8080 covers both IPv4 and IPv6)"
-    return { _tag: "Unclear", message: `the node inherited ${count} sockets but can use only one; ${remedy}` }
+  const find = (name: string) => all.flatMap((each, at) => each === name ? [firstDescriptor + at] : [])
+  const plain = configured.public === undefined ? [] : find("public")
+  const tls = configured.publicTls === undefined ? [] : find("public-tls")
+  const others = Array.from({ length: Number(count) }, (_, at) => firstDescriptor + at)
+    .filter((descriptor) => !plain.includes(descriptor) && !tls.includes(descriptor))
+  const http = all.includes("http") ? find("http") : others
+  if ([http, plain, tls].every(({ length }) => length <= 1)) {
+    return { _tag: "Found", sockets: { http: http[0], public: plain[0], publicTls: tls[0] } }
   }
-  return { _tag: "Http", descriptor: firstDescriptor + Math.max(0, named) }
+  const remedy = new Set(http.map((descriptor) => all[descriptor - firstDescriptor])).size > 1
+    ? "mark the HTTP socket with FileDescriptorName=http"
+    : "keep a single ListenStream= line in the socket unit (ListenStream=8080 covers both IPv4 and IPv6)"
+  return {
+    _tag: "Unclear",
+    message: `the node inherited ${count} sockets but can use only one per listener; ${remedy}`
+  }
 }
 
 /** Returns the variables to preserve across a re-exec. Call this before `make`, which removes them from the

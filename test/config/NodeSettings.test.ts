@@ -41,6 +41,9 @@ describe("NodeSettings", () => {
       SHOAL_ADVERTISE: "10.0.0.1:2",
       SHOAL_JOIN: "127.0.0.1:3, seed.example:4,",
       SHOAL_HTTP: "localhost:5",
+      SHOAL_PUBLIC: ":80",
+      SHOAL_PUBLIC_TLS: "0.0.0.0:443",
+      SHOAL_ADMIN_DOMAIN: "Admin.Example.com",
       SHOAL_KEEP_ALIVE: "75s",
       SHOAL_FAST_HTTP: "off",
       SHOAL_ADMIN_AUTH: "required",
@@ -73,13 +76,16 @@ describe("NodeSettings", () => {
       Object.values(NodeSettings.settings).map((setting) => setting.env).sort()
     )
     assert.deepStrictEqual(
-      resolve({}, env),
+      NodeSettings.resolve({ flags: {}, env, hostname: "box", home: "/home/ada", version: "1.2.3", keyed: true }),
       Result.succeed({
         name: "a",
         bind: { host: "127.0.0.2", port: 1 },
         advertise: { host: "10.0.0.1", port: 2 },
         join: ["127.0.0.1:3", "seed.example:4"],
         http: { host: "127.0.0.1", port: 5 },
+        public: { host: "", port: 80 },
+        publicTls: { host: "0.0.0.0", port: 443 },
+        adminDomain: "admin.example.com",
         rpc: { host: "::1", port: 6 },
         data: { host: "127.0.0.1", port: 7 },
         dataDir: "/var/lib/shoal",

@@ -67,7 +67,9 @@ export const up = Effect.fn("Up.up")(function*(flags: UpFlags) {
 export const configuration = (path: string | undefined) => Effect.mapError(ConfigurationFile.read(path), fromSettings)
 
 const describe = (ready: Ready): string =>
-  `${ready.name} is ready: gossip ${ready.gossip}, http ${withScheme(ready.http)}`
+  `${ready.name} is ready: gossip ${ready.gossip}, http ${withScheme(ready.http)}` +
+  (ready.public === undefined ? "" : `, public http://${ready.public}`) +
+  (ready.publicTls === undefined ? "" : `, public https://${ready.publicTls}`)
 
 const withScheme = (address: string): string => address.startsWith("http") ? address : `http://${address}`
 

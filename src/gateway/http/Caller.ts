@@ -22,6 +22,8 @@ export interface Request {
   readonly host: string
   /** The socket's remote address. */
   readonly peer: string
+  /** The scheme of the connection itself. Defaults to `http`. */
+  readonly scheme?: "http" | "https"
 }
 
 /** Caches origins by host, since nearly all calls use the same few hosts. */
@@ -93,7 +95,7 @@ export const parseForwarded = (text: string): Readonly<Record<Field, ReadonlyArr
 export const of = (request: Request, trust: Trust): Caller | undefined => {
   const chain = readForwarding(request)
   if (chain === undefined || !trust.proxy(request.peer)) {
-    const origin = originOf("http", request.host)
+    const origin = originOf(request.scheme ?? "http", request.host)
     return origin === undefined ? undefined : { origin, client: request.peer }
   }
   let client = request.peer
@@ -107,7 +109,7 @@ export const of = (request: Request, trust: Trust): Caller | undefined => {
   }
   /** Picks the outermost trusted proxy's value. The list is shorter if a proxy overwrote the header. */
   const first = (values: ReadonlyArray<string>) => values[Math.max(0, values.length - Math.max(1, proxies))]
-  const scheme = first(chain.proto)?.toLowerCase() === "https" ? "https" : "http"
+  const scheme = (first(chain.proto)?.toLowerCase() ?? request.scheme) === "https" ? "https" : "http"
   const named = trust.host ? first(chain.host) : undefined
   const origin = (named === undefined ? undefined : originOf(scheme, named)) ?? originOf(scheme, request.host)
   return origin === undefined ? undefined : { origin, client }

@@ -8,7 +8,7 @@ import type * as Net from "node:net"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import * as Caller from "./Caller.ts"
-import type { ClientConnection, Exchange, ResponseSink } from "./Exchange.ts"
+import type { ClientConnection, Exchange, Ingress, ResponseSink } from "./Exchange.ts"
 
 /** Size and time limits for discarding an unread request body so that the connection can be reused. */
 export const restBytes = 1024 * 1024
@@ -66,6 +66,7 @@ interface TaggedSocket extends Net.Socket {
 export class Connection implements ClientConnection {
   /** The remote IP address. */
   readonly peer: string
+  ingress: Ingress | undefined
   /** The most recent response, which may still be in progress. */
   last: ResponseSink | undefined
   /** The exchange being handed from the fast path to `node:http`. */

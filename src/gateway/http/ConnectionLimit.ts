@@ -46,13 +46,22 @@ export interface Options {
   readonly openFiles?: Pick<typeof OpenFiles, "limit" | "count">
 }
 
+/** A connection, a TLS handshake in progress, or an HTTP/2 session. */
+export interface Client {
+  /** Set if the client was accepted beyond the limit, and its requests must be rejected. */
+  surplus: boolean
+  /** Returns when the client was first seen idle, or Infinity while it is busy. */
+  idleSince(now: number): number
+  close(): void
+}
+
 type State = "free" | "crowded" | "full"
 
 export class ConnectionLimit {
   readonly #options: Options
   readonly #files: Pick<typeof OpenFiles, "limit" | "count">
   readonly #limit: number
-  readonly #clients = new Set<Connection>()
+  readonly #clients = new Set<Client>()
   readonly #servers: Array<Net.Server>
   #softLimit: number
   /** The hard limit, which includes the few extra connections that receive a 503. */
@@ -131,8 +140,17 @@ export class ConnectionLimit {
   #accept(socket: Net.Socket): void {
     const client = Connection.of(socket)
     if (client === undefined) return
+    socket.once("close", () => this.remove(client))
+    this.add(client)
+  }
+
+  remove(client: Client): void {
+    this.#clients.delete(client)
+  }
+
+  /** Counts a client until it is removed. At the limit, this may close it or another client. */
+  add(client: Client): void {
     this.#clients.add(client)
-    socket.once("close", () => this.#clients.delete(client))
     if (this.clients > this.#softLimit) this.#evictIdle()
     if (this.clients <= this.#softLimit) return
     this.#refused()
@@ -146,7 +164,7 @@ export class ConnectionLimit {
   #evictIdle(): void {
     const now = this.#options.now()
     if (now < this.#nextScanAt) return
-    const idle: Array<readonly [since: number, client: Connection]> = []
+    const idle: Array<readonly [since: number, client: Client]> = []
     for (const client of this.#clients) {
       const since = client.idleSince(now)
       if (now - since >= idleMs) idle.push([since, client])

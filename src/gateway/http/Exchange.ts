@@ -1,9 +1,12 @@
 /** Pairs an HTTP request with its response, and writes the responses that the platform generates itself. */
 import type * as Http from "node:http"
 import type * as Net from "node:net"
+import type { Writable } from "node:stream"
 import { NodeHttp } from "../../os/NodeHttp.ts"
 import type { Call } from "../dispatch/Call.ts"
 import * as CallError from "../dispatch/CallError.ts"
+import type { Caller } from "./Caller.ts"
+import type { Pair } from "./Headers.ts"
 
 /** A response that references its call, so that event handlers need no per-request closure. */
 export class Response extends NodeHttp.ServerResponse {
@@ -57,8 +60,8 @@ export interface ResponseSink {
   writeHead(status: number, fields: Array<string>): unknown
   /** Not available on the fast path. */
   writeContinue?(): void
-  /** Returns a response that supports streaming, or undefined if the connection has closed. */
-  parts(): Response | undefined
+  /** Returns the stream to write the body to, or undefined if the connection has closed. Call it before `writeHead`. */
+  parts(): Writable | undefined
   end(chunk?: Uint8Array): unknown
   end(text: string, encoding: "latin1"): unknown
   destroy(): unknown
@@ -75,9 +78,18 @@ export interface State {
   readonly draining: boolean
 }
 
+/** Routes the requests of a public listener and identifies their callers. */
+export interface Ingress {
+  accept(exchange: Exchange<ResponseSink>): void
+  /** Builds the headers passed to the function. The caller is undefined if the host is invalid. */
+  identify(exchange: Exchange<ResponseSink>): { readonly headers: Array<Pair>; readonly caller: Caller | undefined }
+}
+
 /** The members of `Connection` that an exchange uses. */
 export interface ClientConnection {
   readonly peer: string
+  /** Set if the connection arrived on a public listener. */
+  readonly ingress?: Ingress | undefined
   readonly last: ResponseSink | undefined
   readonly broken: boolean
   readonly surplus: boolean
@@ -100,6 +112,15 @@ export interface Options<A extends ResponseSink> {
 const absolute = /^https?:\/\/([^/?#]*)([^#]*)/i
 
 const none: ReadonlyArray<string> = []
+
+/** Throws if a header name or value is invalid. */
+export const validateFields = (fields: ReadonlyArray<string>): void => {
+  for (let at = 0; at < fields.length; at += 2) {
+    const name = fields[at] ?? ""
+    NodeHttp.validateHeaderName(name)
+    NodeHttp.validateHeaderValue(name, fields[at + 1] ?? "")
+  }
+}
 
 /** The `close` handler shared by all responses. */
 export function closed(this: ResponseSink): void {

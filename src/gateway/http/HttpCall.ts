@@ -1,6 +1,7 @@
 /** A call from an HTTP client. Short responses are sent in one write, and longer ones are streamed.
  *
  * Invariants: F1 (the client gets a complete response, a JSON error, or an aborted response). */
+import type { Writable } from "node:stream"
 import { Body } from "../dispatch/Body.ts"
 import * as Call from "../dispatch/Call.ts"
 import type * as CallError from "../dispatch/CallError.ts"
@@ -43,11 +44,6 @@ const formatMs = (milliseconds: number): string => {
   return rest % 10 === 0 ? `${whole}.${rest / 10}` : `${whole}.${rest < 10 ? "0" : ""}${rest}`
 }
 
-/** The `drain` handler shared by all responses. */
-function drained(this: Exchange.ResponseSink): void {
-  this.call?.drained()
-}
-
 export class HttpCall extends Call.Call {
   readonly #exchange: Exchange.Exchange<Exchange.ResponseSink>
   readonly #driver: Driver
@@ -58,7 +54,7 @@ export class HttpCall extends Call.Call {
   #held: Array<Uint8Array> = []
   #sent = false
   /** Set once the response is streaming. */
-  #parts: Exchange.Response | undefined
+  #parts: Writable | undefined
   /** Bytes remaining of the declared `Content-Length`, if there is one. */
   #left: number | undefined
 
@@ -149,11 +145,11 @@ export class HttpCall extends Call.Call {
     if (!this.#sendHead(undefined, undefined)) return
     if (this.#isBodiless(this.#head.status)) {
       // This response cannot have a body, so discard any further output.
-      response.end()
+      this.#exchange.response.end()
       this.upstream?.cancel()
       return this.#driver.settle(this, "ok")
     }
-    response.on("drain", drained)
+    response.on("drain", () => this.drained())
     // Ignore backpressure here. These chunks have already been acknowledged, and they total at most one flow control
     // window.
     for (const chunk of held) this.#write(chunk)
@@ -173,7 +169,7 @@ export class HttpCall extends Call.Call {
     // The client would read bytes beyond `Content-Length` as the next response.
     if (fitting.length < chunk.length) {
       this.#driver.abandon(this)
-      response.destroy()
+      this.#exchange.response.destroy()
       return true
     }
     this.#left -= fitting.length

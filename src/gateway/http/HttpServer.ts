@@ -39,11 +39,11 @@ export interface Options {
 
 export type Server = Http.Server<typeof Http.IncomingMessage, typeof Exchange.Response>
 
-const connections = { keepAlive: true, keepAliveInitialDelay: probeMs, noDelay: true }
+export const socketOptions = { keepAlive: true, keepAliveInitialDelay: probeMs, noDelay: true }
 
 /** Creates an additional listener that passes its connections to `server`. */
 export const createListener = (server: Server): Net.Server =>
-  Net.createServer({ ...connections, allowHalfOpen: true }, (socket) => server.emit("connection", socket))
+  Net.createServer({ ...socketOptions, allowHalfOpen: true }, (socket) => server.emit("connection", socket))
 
 /** Rejects a parsed request if it is invalid or over the connection limit, and returns whether it did. */
 const refuse = (exchange: Exchange.Exchange, request: Http.IncomingMessage): boolean => {
@@ -64,11 +64,25 @@ const refuse = (exchange: Exchange.Exchange, request: Http.IncomingMessage): boo
   return false
 }
 
+/** Returns a generator of call IDs. */
+export const callIds = (prefix: string): () => string => {
+  let count = 0
+  return () => prefix + (++count).toString(36)
+}
+
+/** Passes a request to `accept`, unless it arrived on a public listener. */
+const route = <A extends Exchange.ResponseSink>(
+  exchange: Exchange.Exchange<A>,
+  accept: (exchange: Exchange.Exchange<A>) => void
+): void => {
+  const ingress = exchange.connection?.ingress
+  if (ingress === undefined) accept(exchange)
+  else ingress.accept(exchange)
+}
+
 export const createServer = ({ accept, acceptCall, bootId, metrics, read, state, ...options }: Options): Server => {
-  const prefix = `${bootId.toString(36)}-`
-  let callIds = 0
   const keepAlive = `timeout=${Math.floor(Math.min(options.keepAliveMs ?? keepAliveMs, advertisedKeepAliveMs) / 1000)}`
-  const newCallId = () => prefix + (++callIds).toString(36)
+  const newCallId = callIds(`${bootId.toString(36)}-`)
   const exchangeOf = <A extends Exchange.ResponseSink>(
     request: Exchange.Request,
     response: A
@@ -86,12 +100,12 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
       return moving.move(request, response)
     }
     const exchange = exchangeOf(request, response)
-    if (!refuse(exchange, request)) accept(exchange)
+    if (!refuse(exchange, request)) route(exchange, accept)
   }
   const server: Server = NodeHttp.createServer<typeof Http.IncomingMessage, typeof Exchange.Response>({
     IncomingMessage: WebSocketUpgrade.Request,
     ServerResponse: Exchange.Response,
-    ...connections,
+    ...socketOptions,
     // Node's keep-alive timeout would create two timers per request, so `ConnectionLimit` closes idle connections
     // instead.
     keepAliveTimeout: 0,
@@ -108,7 +122,7 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
       headMs,
       read,
       isCall: options.isCall,
-      accept: (request, answer) => acceptCall(exchangeOf(request, answer))
+      accept: (request, answer) => route(exchangeOf(request, answer), acceptCall)
     })
   }
   server.on("connection", (socket: Net.Socket) => {

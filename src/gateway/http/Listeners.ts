@@ -9,7 +9,7 @@ import * as HttpServer from "./HttpServer.ts"
  * cause and retry. */
 export class ListenError extends Error {
   readonly reason: "port-in-use" | "not-permitted" | "no-such-address" | "failed"
-  readonly listener: "http" | "data"
+  readonly listener: "http" | "data" | "public" | "public-tls"
   readonly port: number
 
   constructor(failure: Pick<ListenError, "reason" | "listener" | "port" | "message">) {
@@ -31,6 +31,19 @@ export interface Listener extends Address {
   readonly descriptor?: number | undefined
 }
 
+/** The internet-facing listeners. */
+export interface Public {
+  readonly public?: Listener | undefined
+  readonly publicTls?: Listener | undefined
+}
+
+/** Listeners that are handed over and stopped together with the HTTP listener. */
+export interface Group {
+  take(): Promise<void>
+  stop(): void
+  close(): void
+}
+
 const reasons: Readonly<Record<string, ListenError["reason"]>> = {
   EADDRINUSE: "port-in-use",
   EACCES: "not-permitted",
@@ -38,6 +51,17 @@ const reasons: Readonly<Record<string, ListenError["reason"]>> = {
 }
 
 const backlog = 1024
+
+/** Visitors expect ports 80 and 443, so the usual advice to choose another port does not apply to them. */
+const explainWebPort = (code: string | undefined, port: number): string | undefined => {
+  if (port !== 80 && port !== 443) return undefined
+  if (code === "EADDRINUSE") {
+    return `port ${port} is in use, probably by another web server; find it with \`sudo ss -ltnp sport = :${port}\` ` +
+      "and stop it, or keep it as a reverse proxy in front of --public 127.0.0.1:8000"
+  }
+  return code !== "EACCES" ? undefined : `no permission to listen on port ${port}; run the node under systemd with ` +
+    "`sudo shoal service install`, or allow the port with `sudo sysctl net.ipv4.ip_unprivileged_port_start=80`"
+}
 
 /** Returns the socket's file descriptor for passing to a child process. Undefined on Windows. */
 const descriptorOf = (server: Net.Server): number | undefined => {
@@ -49,7 +73,7 @@ const descriptorOf = (server: Net.Server): number | undefined => {
 /** Rejects with `ListenError`. */
 export const listen = (
   server: Net.Server,
-  listener: "http" | "data",
+  listener: ListenError["listener"],
   { descriptor: fd, host, port }: Listener
 ): Promise<Listener> =>
   new Promise((done, failed) => {
@@ -57,7 +81,8 @@ export const listen = (
       const reason = reasons[error.code ?? ""] ?? "failed"
       const what = fd !== undefined
         ? `the inherited socket is not a TCP socket (descriptor ${fd}, ${error.code})`
-        : SystemError.explainListen(error.code, { host, port }) ??
+        : (listener.startsWith("public") ? explainWebPort(error.code, port) : undefined) ??
+          SystemError.explainListen(error.code, { host: host || "all interfaces", port }) ??
           `${error.message} (${host})`
       failed(new ListenError({ reason, listener, port, message: `the ${listener} listener: ${what}` }))
     }
@@ -92,6 +117,7 @@ export class Listeners {
   isShared = false
   /** True once another process has taken over the socket. */
   isYielded = false
+  public: Group | undefined
   readonly #options: Options
   /** The listener on the address that clients use. */
   #serving: Net.Server
@@ -122,6 +148,7 @@ export class Listeners {
       const address = await listen(listener, "http", { host: "", port: 0, descriptor })
       this.#serving = listener
       this.isShared = true
+      await this.public?.take()
       return address
     } catch (error) {
       this.#taken = undefined
@@ -140,9 +167,11 @@ export class Listeners {
    * functions. */
   stop(): void {
     if (this.#serving.listening) Net.Server.prototype.close.call(this.#serving)
+    this.public?.stop()
   }
 
   close(): void {
+    this.public?.close()
     this.stop()
     this.#options.server.close()
   }

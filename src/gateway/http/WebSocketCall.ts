@@ -6,6 +6,7 @@ import type * as Net from "node:net"
 import { Body } from "../dispatch/Body.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type * as Hop from "../forward/Hop.ts"
+import { Response } from "./Exchange.ts"
 import { HttpCall, type Options } from "./HttpCall.ts"
 import type * as ResponseHeadCache from "./ResponseHeadCache.ts"
 
@@ -30,7 +31,7 @@ export class WebSocketCall extends HttpCall {
   protected override take(head: ResponseHeadCache.Head | undefined, execution: Hop.ExecutionInfo | undefined): boolean {
     if (head?.status !== 101 || execution === undefined) return super.take(head, execution)
     const response = this.#exchange.response.parts()
-    if (response === undefined || this.upstream === undefined) return false
+    if (!(response instanceof Response) || this.upstream === undefined) return false
     const fields = [...head.fields, "Connection", "Upgrade", "Upgrade", "websocket", "X-Call-Id", this.info.callId]
     fields.push("X-Shoal-Node", execution.node, "X-Shoal-Version", this.pool.manifest.version)
     try {

@@ -18,7 +18,7 @@ export type Resolution = Match | "not-found"
 type Prefixes = Map<string, string>
 
 /** Normalizes a `Host` header by removing the port and any trailing dot. */
-const hostName = (header: string): string => {
+export const hostName = (header: string): string => {
   const colon = header.indexOf(":")
   const name = (colon === -1 ? header : header.slice(0, colon)).toLowerCase()
   return name.endsWith(".") ? name.slice(0, -1) : name

@@ -18,6 +18,8 @@ export interface Gauges {
   readonly pools?: ReadonlyArray<PoolLoad>
 }
 
+export type PublicProtocol = "http" | "https" | "h2"
+
 export class GatewayMetrics {
   /** Keyed by outcome and then by start type, which avoids building a composite key per call. */
   readonly #calls = new Map<string, Map<string, number>>()
@@ -40,6 +42,11 @@ export class GatewayMetrics {
   clientsRefused = 0
   lookups = 0
   lookupsTimedOut = 0
+  readonly publicRequests: Record<PublicProtocol, number> = { http: 0, https: 0, h2: 0 }
+  publicRedirects = 0
+  publicCompressed = 0
+  tlsHandshakes = 0
+  tlsHandshakesFailed = 0
 
   /** Records a finished call. `outcome` is `ok`, `aborted` or an error reason. */
   call(outcome: string, start: string, seconds: number): void {
@@ -120,7 +127,21 @@ export class GatewayMetrics {
       gauge("shoal_gateway_spares", "Pre-warmed workers available for new instances", gauges.spares),
       gauge("shoal_gateway_routes", "Function versions in the route cache", gauges.routes),
       gauge("shoal_gateway_peers", "Data connections to other nodes", gauges.peers),
-      ...poolGauges(gauges.pools ?? [])
+      ...poolGauges(gauges.pools ?? []),
+      ...this.#publicFamilies()
+    ]
+  }
+
+  #publicFamilies(): ReadonlyArray<Family> {
+    const requests = Object.entries(this.publicRequests).map(([protocol, value]) => ({ labels: { protocol }, value }))
+    return [
+      counter("shoal_public_requests_total", "Requests on the public listeners, by protocol", requests),
+      counter("shoal_public_redirects_total", "Requests redirected to HTTPS", this.publicRedirects),
+      counter("shoal_public_compressed_total", "Responses compressed by the public listeners", this.publicCompressed),
+      counter("shoal_public_handshakes_total", "TLS handshakes, by outcome", [
+        { labels: { outcome: "ok" }, value: this.tlsHandshakes },
+        { labels: { outcome: "failed" }, value: this.tlsHandshakesFailed }
+      ])
     ]
   }
 

@@ -54,7 +54,7 @@ export interface RunningNode {
   readonly gossip: Address
   /** The node's advertised host. */
   readonly reachable: string
-  readonly gateway: Pick<Gateway.Gateway, "served" | "takeAddress" | "yieldAddress">
+  readonly gateway: Pick<Gateway.Gateway, "served" | "publicListeners" | "takeAddress" | "yieldAddress">
   readonly member: Membership["Service"]
   readonly security: Pick<Security, "keyring">
   readonly logStore: Pick<LogStore["Service"], "since">
@@ -166,7 +166,12 @@ const infrastructure = (
   { gateway, gossip }: RunningNode
 ): Layer.Layer<Infrastructure> => {
   const { infrastructure: kind = isWatched ? "in-place" : "processes" } = config.releases
-  const own = { config, home, gossip, http: () => gateway.served().descriptor }
+  const sockets = () => ({
+    http: gateway.served().descriptor,
+    public: gateway.publicListeners.public?.descriptor,
+    publicTls: gateway.publicListeners.publicTls?.descriptor
+  })
+  const own = { config, home, gossip, sockets }
   return kind === "in-place"
     ? InPlace.layer({ ...own, launch: launched?.id, manager, successor })
     : Processes.layer({ ...own, patienceMs: stopTimeoutMs(config) })

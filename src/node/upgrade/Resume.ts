@@ -12,6 +12,7 @@ import type process from "node:process"
 import type { NodeConfig } from "../../config/NodeConfig.ts"
 import * as DashboardAccess from "../../gateway/admin/DashboardAccess.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
+import type { Sockets } from "../../os/ServiceManager.ts"
 import * as ActiveRelease from "../../upgrade/drivers/ActiveRelease.ts"
 import * as Arguments from "../../upgrade/drivers/Arguments.ts"
 import * as LaunchInfo from "../../upgrade/drivers/LaunchInfo.ts"
@@ -34,8 +35,7 @@ export interface Invocation {
   readonly program: LaunchInfo.Home["installed"]
   readonly args: ReadonlyArray<string>
   readonly env: typeof process.env
-  /** The file descriptor of an inherited HTTP listener. */
-  readonly socket: number | undefined
+  readonly sockets: Sockets
 }
 
 const homeOf = (
@@ -53,12 +53,12 @@ const homeOf = (
 /** Replaces this process with `entry`. Returns only on failure, with the reason. */
 const execRelease = async (
   config: NodeConfig,
-  { args, env, program, socket }: Invocation,
+  { args, env, program, sockets }: Invocation,
   entry: string
 ): Promise<string> => {
   if (!Fs.existsSync(entry)) return `${entry} does not exist`
   const key = config.keys?.[0]
-  const isKept = socket !== undefined && await Reexec.hold(socket)()
+  const socketEnv = await Reexec.hold(sockets)()
   try {
     return Reexec.exec({
       entry,
@@ -66,7 +66,7 @@ const execRelease = async (
       env: {
         ...env,
         [variable]: JSON.stringify({ ...program, counted: true }),
-        ...(isKept ? Reexec.socketEnv : {}),
+        ...socketEnv,
         ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) })
       }
     })

@@ -1,4 +1,4 @@
-/** An upgrade driver that restarts the node in the same process, keeping its listening socket open.
+/** An upgrade driver that restarts the node in the same process, keeping its listening sockets open.
  *
  * This driver is used when a child process could not keep running after the node exits. That is the case when the
  * node runs under a service manager, as a container's main process, or in a terminal. */
@@ -11,6 +11,7 @@ import type { NodeConfig } from "../../config/NodeConfig.ts"
 import * as ClusterKey from "../../membership/ClusterKey.ts"
 import { formatAddress } from "../../membership/Transport.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
+import type { Sockets } from "../../os/ServiceManager.ts"
 import type { Address } from "../../swim/Member.ts"
 import { Infrastructure, type LaunchStatus as Found } from "../Infrastructure.ts"
 import * as Arguments from "./Arguments.ts"
@@ -33,8 +34,7 @@ export interface Options {
   readonly gossip: Address
   /** The ID of the launch that started the running release. */
   readonly launch: string | undefined
-  /** Returns the file descriptor of the HTTP listening socket. */
-  readonly http: () => number | undefined
+  readonly sockets: () => Sockets
   /** The service manager's environment variables, captured at startup. */
   readonly manager: typeof process.env
   readonly successor: Successor
@@ -43,7 +43,7 @@ export interface Options {
 /** Number of past launches to keep. */
 const maxHistory = 16
 
-const begin = async (own: Options, entry: string, file: string, give: (() => Promise<boolean>) | undefined) => {
+const begin = async (own: Options, entry: string, file: string, give: () => Promise<typeof process.env>) => {
   const { config, home, manager } = own
   const key = config.keys?.[0]
   const settings = {
@@ -51,7 +51,7 @@ const begin = async (own: Options, entry: string, file: string, give: (() => Pro
     "data-dir": Path.resolve(config.dataDir),
     bind: formatAddress(config.bind.port === 0 ? { ...config.bind, port: own.gossip.port } : config.bind)
   }
-  const isKept = give !== undefined && await give()
+  const socketEnv = await give()
   return Reexec.exec({
     entry,
     args: Arguments.replace(home.args, settings),
@@ -59,7 +59,7 @@ const begin = async (own: Options, entry: string, file: string, give: (() => Pro
       ...process.env,
       ...manager,
       [LaunchInfo.variable]: file,
-      ...isKept ? Reexec.socketEnv : {},
+      ...socketEnv,
       ...key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) }
     }
   })
@@ -78,7 +78,7 @@ const listIn = (root: string, { launch, successor }: Options): ReadonlyArray<Fou
 
 export const layer = (own: Options): Layer.Layer<Infrastructure> =>
   Layer.sync(Infrastructure, () => {
-    const { home, http, successor } = own
+    const { home, sockets, successor } = own
     const root = Path.resolve(own.config.dataDir, ".launches")
     return Infrastructure.of({
       name: "in-place",
@@ -95,8 +95,7 @@ export const layer = (own: Options): Layer.Layer<Infrastructure> =>
           const file = Path.join(folder, "launch")
           const info: LaunchInfo.LaunchInfo = { id, replaces, home, isInPlace: true }
           await DataDirectory.put(file, JSON.stringify(info))
-          const socket = http()
-          const give = socket === undefined ? undefined : Reexec.hold(socket)
+          const give = Reexec.hold(sockets())
           successor.next = { id, begin: () => begin(own, entry, file, give) }
         }),
       list: attempt(async () => listIn(root, own)),

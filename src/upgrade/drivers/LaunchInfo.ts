@@ -35,6 +35,10 @@ export const LaunchInfo = Schema.Struct({
   installed: Schema.optionalKey(Installed),
   /** The file descriptor of the inherited HTTP listening socket. */
   socket: Schema.optionalKey(Schema.Finite),
+  /** The file descriptors of the inherited public listening sockets. */
+  publicSockets: Schema.optionalKey(
+    Schema.Struct({ public: Schema.optionalKey(Schema.Finite), publicTls: Schema.optionalKey(Schema.Finite) })
+  ),
   /** Whether the new node runs in the same process as the old one. */
   isInPlace: Schema.optionalKey(Schema.Boolean)
 })

@@ -1,6 +1,6 @@
 /** An upgrade driver in which each node spawns its replacement as a local process.
  *
- * The replacement inherits the node's arguments, HTTP socket and stdio, but gets its own name, data directory and
+ * The replacement inherits the node's arguments, listening sockets and stdio, but gets its own name, data directory and
  * ports. It stays in the same process group, so nodes under a service manager use `InPlace` instead. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -14,6 +14,7 @@ import * as ClusterKey from "../../membership/ClusterKey.ts"
 import { formatAddress } from "../../membership/Transport.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as ProcessIdentity from "../../os/ProcessIdentity.ts"
+import type { Sockets } from "../../os/ServiceManager.ts"
 import type { Address } from "../../swim/Member.ts"
 import { Infrastructure, type Launch, type LaunchStatus as Found } from "../Infrastructure.ts"
 import * as Arguments from "./Arguments.ts"
@@ -22,14 +23,14 @@ import { attempt, refuse } from "./DriverError.ts"
 import * as LaunchInfo from "./LaunchInfo.ts"
 import * as Ports from "./Ports.ts"
 import * as Preflight from "./Preflight.ts"
+import * as Reexec from "./Reexec.ts"
 
 /** The node that performs the launch. */
 export interface Options {
   readonly config: NodeConfig
   readonly home: LaunchInfo.Home
   readonly gossip: Address
-  /** Returns the file descriptor of the HTTP listening socket. */
-  readonly http: () => number | undefined
+  readonly sockets: () => Sockets
   /** How long a replacement node may take to shut down before it is killed. */
   readonly patienceMs: number
 }
@@ -100,12 +101,17 @@ const start = async (
   const settings = await settingsOf(own, launch.name)
   await DataDirectory.make(folder)
   const file = Path.join(folder, "launch")
-  const http = own.http()
-  const socket = http === undefined ? {} : { socket: 3 }
-  const info: LaunchInfo.LaunchInfo = { id: launch.id, replaces: launch.replaces, home: own.home, ...socket }
+  const { descriptors, inherited: { http: socket, ...publicSockets } } = Reexec.renumber(own.sockets(), 3)
+  const info: LaunchInfo.LaunchInfo = {
+    id: launch.id,
+    replaces: launch.replaces,
+    home: own.home,
+    ...(socket === undefined ? {} : { socket }),
+    ...(Object.keys(publicSockets).length === 0 ? {} : { publicSockets })
+  }
   await DataDirectory.put(file, JSON.stringify(info))
   const args = [...Arguments.replace(own.home.args, settings), `--join=${formatAddress(own.gossip)}`]
-  const ended = spawnNode(own, { folder, entry, args, file, http })
+  const ended = spawnNode(own, { folder, entry, args, file, descriptors })
   onStarted(ended)
   while (await readPidFile(folder) === undefined) if (await Promise.race([ended, sleep(pollMs, false)])) return
 }
@@ -142,18 +148,18 @@ const environment = ({ config }: Options, file: string) => {
 /** Spawns the replacement. Resolves once its exit has been recorded. */
 const spawnNode = (
   own: Options,
-  { args, entry, file, folder, http }: {
+  { args, descriptors, entry, file, folder }: {
     readonly folder: string
     readonly entry: string
     readonly args: ReadonlyArray<string>
     readonly file: string
-    readonly http: number | undefined
+    readonly descriptors: ReadonlyArray<number>
   }
 ): Promise<true> => {
   const command = [process.execPath, ...process.execArgv, entry, ...args]
   const child = spawn("/bin/sh", ["-c", script, Path.join(folder, "process"), ...command], {
     env: environment(own, file),
-    stdio: ["inherit", "inherit", "inherit", ...(http === undefined ? [] : [http])]
+    stdio: ["inherit", "inherit", "inherit", ...descriptors]
   })
   child.unref()
   return new Promise<true>((resolve) => {

@@ -1,52 +1,99 @@
-/** Replaces this process with another release through `execve`, keeping the PID and the listening socket. Not
+/** Replaces this process with another release through `execve`, keeping the PID and the listening sockets. Not
  * available on Windows.
  *
- * Node closes every descriptor except stdio on exec and has no `dup2`, so the socket must replace stdin. A helper
- * process holds the socket and sends it back after stdin is closed. The kernel then gives the socket the lowest
- * free descriptor, which is 0. */
-import { spawn } from "node:child_process"
+ * Node closes every descriptor except stdio on exec and has no `dup2`, so only one socket can survive, by replacing
+ * stdin. A helper process holds the socket and sends it back after stdin is closed. The kernel then gives the socket
+ * the lowest free descriptor, which is 0.
+ *
+ * A node without public listeners keeps its HTTP socket that way, which every release understands. Otherwise, the
+ * surviving socket is the IPC channel to a helper, and the new release asks that helper for all the listeners. */
+import { type ChildProcess, spawn } from "node:child_process"
 import * as Fs from "node:fs"
-import * as Net from "node:net"
 import process from "node:process"
+import type { Sockets } from "../../os/ServiceManager.ts"
+
+type Env = typeof process.env
+type Name = keyof Sockets
 
 export interface Next {
   /** The path to the new release's `shoal.js`. */
   readonly entry: string
   readonly args: ReadonlyArray<string>
-  readonly env: typeof process.env
+  readonly env: Env
 }
 
-/** The socket's file descriptor after the exec. */
+/** The surviving socket's file descriptor after the exec. */
 const kept = 0
-const variable = "SHOAL_SOCKET"
+const socketVariable = "SHOAL_SOCKET"
+/** Lists the sockets that the helper will send, in order. */
+const namesVariable = "SHOAL_SOCKETS"
+const names: ReadonlyArray<Name> = ["http", "public", "publicTls"]
 
-/** The environment that tells the new release where to find the socket. */
-export const socketEnv = { [variable]: String(kept) }
-
-/** Returns the descriptor of the socket inherited across the exec, and unsets its variable. */
-export const take = (env: typeof process.env): number | undefined => {
-  const value = env[variable]
-  Reflect.deleteProperty(env, variable)
-  return value === undefined ? undefined : Number(value)
+/** Lists the descriptors to pass to a child process, and the numbers they will have there, starting at `first`. */
+export const renumber = (sockets: Sockets, first: number): {
+  readonly descriptors: ReadonlyArray<number>
+  readonly inherited: { readonly [N in Name]?: number }
+} => {
+  const present = names.filter((name) => sockets[name] !== undefined)
+  return {
+    descriptors: present.flatMap((name) => sockets[name] ?? []),
+    inherited: Object.fromEntries(present.map((name, at) => [name, first + at]))
+  }
 }
 
-/** The helper opens, sends and closes the socket in one tick, so that it never accepts a connection. */
+/** The helper sends bare handles, so that neither process accepts connections or reads from them. It exits when it is
+ * told to, or when its parent does. */
 const helper = `process.on("disconnect", () => process.exit())
-process.on("message", () => {
-  const server = require("node:net").createServer()
-  server.listen({ fd: 4 }, () => {
-    process.send("", server)
-    server.close()
-  })
+process.on("message", (message) => {
+  if (message === "exit") process.exit()
+  for (let at = 0; at < Number(process.argv[1]); at++) {
+    process.send(at, new (require("node:net").Socket)({ fd: 4 + at, readable: false, writable: false })._handle)
+  }
 })`
 
-const tries = 5
+const startHelper = (descriptors: ReadonlyArray<number>): ChildProcess => {
+  const child = spawn(process.execPath, ["-e", helper, String(descriptors.length)], {
+    stdio: ["ignore", "ignore", "ignore", "ipc", ...descriptors],
+    detached: true
+  })
+  child.on("error", () => {}).unref()
+  child.channel?.unref()
+  return child
+}
 
-const descriptorOf = (server: unknown): number | undefined => {
-  const handle: unknown = server instanceof Net.Server ? Reflect.get(server, "_handle") : undefined
+const descriptorOf = (handle: unknown): number | undefined => {
   const fd: unknown = typeof handle === "object" && handle !== null ? Reflect.get(handle, "fd") : undefined
   return typeof fd === "number" && fd >= 0 ? fd : undefined
 }
+
+/** Asks a helper for its sockets. The result is shorter than `count` if the helper has died. */
+const receive = (peer: NodeJS.EventEmitter & Pick<typeof process, "connected" | "send">, count: number) =>
+  new Promise<ReadonlyArray<number | undefined>>((resolve) => {
+    const received: Array<number | undefined> = []
+    const finish = () => {
+      peer.off("message", onMessage).off("disconnect", finish)
+      resolve(received)
+    }
+    const onMessage = (_: unknown, handle: unknown) => {
+      if (received.push(descriptorOf(handle)) < count) return
+      peer.send?.("exit", () => finish())
+    }
+    if (!peer.connected) return finish()
+    peer.on("message", onMessage).on("disconnect", finish)
+    peer.send?.("send", (error: Error | null) => error === null || finish())
+  })
+
+/** Returns the sockets inherited across the exec, and unsets their variables. */
+export const take = async (env: Env): Promise<Sockets | undefined> => {
+  const [socket, sent] = [env[socketVariable], env[namesVariable]?.split(",")]
+  Reflect.deleteProperty(env, socketVariable)
+  Reflect.deleteProperty(env, namesVariable)
+  if (sent === undefined) return socket === undefined ? undefined : { http: Number(socket) }
+  const descriptors = await receive(process, sent.length)
+  return Object.fromEntries(sent.map((name, at) => [name, descriptors[at]]))
+}
+
+const tries = 5
 
 const release = (descriptor: number): void => {
   try {
@@ -56,29 +103,32 @@ const release = (descriptor: number): void => {
   }
 }
 
-/** Keeps a listening socket open in a helper process. The returned function moves the socket to descriptor 0, and
- * resolves to false if that fails. */
-export const hold = (descriptor: number, tried = 0): () => Promise<boolean> => {
-  const child = spawn(process.execPath, ["-e", helper], {
-    stdio: ["ignore", "ignore", "ignore", "ipc", descriptor],
-    detached: true
-  })
-  child.unref()
-  child.channel?.unref()
-  const received = new Promise<number | undefined>((resolve) => {
-    child.once("message", (_, server) => resolve(descriptorOf(server)))
-    child.once("exit", () => resolve(undefined))
-    child.once("error", () => resolve(undefined))
-  })
+/** Keeps a socket open in a helper process. The returned function moves the socket to descriptor 0, and resolves to
+ * false if that fails. */
+const holdOne = (descriptor: number, tried = 0): () => Promise<boolean> => {
+  const child = startHelper([descriptor])
   return async () => {
     child.channel?.ref()
     release(kept)
-    if (child.connected) child.send("")
-    const found = await received
+    const [found] = await receive(child, 1)
     if (found === undefined || found === kept) return found === kept
     // Something else in this process took descriptor 0 first.
-    return tried < tries && hold(found, tried + 1)()
+    return tried < tries && holdOne(found, tried + 1)()
   }
+}
+
+/** Keeps listening sockets open while the node shuts down. Call the returned function just before `exec`. It resolves
+ * to the variables that tell the new release where to find the sockets, or to none if they were lost. */
+export const hold = (sockets: Sockets): () => Promise<Env> => {
+  const { descriptors, inherited } = renumber(sockets, 0)
+  const isHttpOnly = sockets.public === undefined && sockets.publicTls === undefined
+  const survivor = isHttpOnly ? sockets.http : descriptorOf(startHelper(descriptors).channel)
+  if (survivor === undefined) return () => Promise.resolve({})
+  const env = isHttpOnly
+    ? { [socketVariable]: String(kept) }
+    : { [namesVariable]: Object.keys(inherited).join(","), NODE_CHANNEL_FD: String(kept) }
+  const move = holdOne(survivor)
+  return async () => await move() ? env : {}
 }
 
 /** Executes the new release. Throws if `execve` is unavailable or fails. */

@@ -98,7 +98,7 @@ const layer = Processes.layer({
   config,
   home,
   gossip: { host: "127.0.0.1", port: 2 },
-  http: () => undefined,
+  sockets: () => ({ http: undefined }),
   patienceMs: 60_000
 })
 

@@ -1,0 +1,115 @@
+/** Routes requests from the internet. They can reach only domains, ACME challenges and, on the admin domain, the admin
+ * API and the dashboard. */
+import type { CertificateStore } from "../certificates/CertificateStore.ts"
+import * as Caller from "../http/Caller.ts"
+import { type Exchange, type Ingress, Response, type ResponseSink } from "../http/Exchange.ts"
+import * as Headers from "../http/Headers.ts"
+import * as TrustedProxies from "../http/TrustedProxies.ts"
+import { hostName } from "../ingress/RouteTable.ts"
+import type { GatewayMetrics, PublicProtocol } from "../metrics/GatewayMetrics.ts"
+import type { Router } from "../Router.ts"
+import * as CompressedResponse from "./CompressedResponse.ts"
+
+export interface Options {
+  readonly router: Router
+  readonly certificates: Pick<CertificateStore, "has" | "challenge">
+  readonly metrics: GatewayMetrics
+  readonly adminDomain?: string | undefined
+  readonly trustProxy: TrustedProxies.Trusted | undefined
+  /** The port of the TLS listener, if there is one. */
+  readonly tlsPort: () => number | undefined
+}
+
+const challengePrefix = "/.well-known/acme-challenge/"
+
+/** Excludes `/metrics`, which requires no token. */
+const adminPath = /^\/(?:system\/|(?:ui\/?|healthz|readyz)(?:\?|$))/
+
+/** Headers from which frameworks read the client's address or origin. Some read underscores as dashes. */
+const forwardingHeader = /^(?:forwarded$|x[-_]forwarded|(?:x[-_]real|(?:x|true)[-_]client)[-_]ip$)/
+
+const hostOf = ({ authority, request }: Exchange<ResponseSink>): string => authority ?? request.headers.host ?? ""
+
+const isNodeHttp = (exchange: Exchange<ResponseSink>): exchange is Exchange => exchange.response instanceof Response
+
+export class PublicRouter implements Ingress {
+  readonly #options: Options
+  readonly #protocol: PublicProtocol
+  readonly #scheme: "http" | "https"
+  readonly #trust: Caller.Trust
+
+  constructor(protocol: PublicProtocol, options: Options) {
+    this.#options = options
+    this.#protocol = protocol
+    this.#scheme = protocol === "http" ? "http" : "https"
+    // Loopback is not trusted by default here, because TCP proxies and tunnels relay headers unchecked.
+    this.#trust = TrustedProxies.trust(options.trustProxy ?? [])
+  }
+
+  accept(exchange: Exchange<ResponseSink>): void {
+    const { adminDomain, certificates, metrics, router } = this.#options
+    const { url } = exchange
+    metrics.publicRequests[this.#protocol]++
+    const proof = url.startsWith(challengePrefix)
+      ? certificates.challenge(url.slice(challengePrefix.length))
+      : undefined
+    if (proof !== undefined) return exchange.answer(200, "text/plain", proof, ["Cache-Control", "no-store"])
+    const isSecure = this.#scheme === "https" || this.#isForwardedHttps(exchange)
+    if (!isSecure && this.#redirect(exchange)) return
+    if (adminDomain !== undefined && hostName(hostOf(exchange)) === adminDomain) return this.#admin(exchange, isSecure)
+    router.acceptCall(CompressedResponse.wrap(exchange, metrics))
+  }
+
+  identify(exchange: Exchange<ResponseSink>): ReturnType<Ingress["identify"]> {
+    const peer = exchange.connection?.peer ?? ""
+    const host = hostOf(exchange)
+    const received = exchange.request.headers
+    const trusted = this.#trust.proxy(peer)
+    const headers = Headers.request(received, { address: peer, trusted })
+    for (const pair of headers) if (pair[0] === "host") pair[1] = host
+    const caller = Caller.of({ headers: received, host, peer, scheme: this.#scheme }, this.#trust)
+    if (trusted) return { headers, caller }
+    return { caller, headers: [...headers.filter(([name]) => !forwardingHeader.test(name)), ["x-forwarded-for", peer]] }
+  }
+
+  /** Whether a trusted proxy has terminated TLS for this request. */
+  #isForwardedHttps(exchange: Exchange<ResponseSink>): boolean {
+    return this.#trust.proxy(exchange.connection?.peer ?? "") &&
+      this.identify(exchange).caller?.origin.startsWith("https:") === true
+  }
+
+  /** Redirects to HTTPS if the host has a certificate, and returns whether it did. */
+  #redirect(exchange: Exchange<ResponseSink>): boolean {
+    const { adminDomain, certificates, metrics, router, tlsPort } = this.#options
+    const [port, host, { url }] = [tlsPort(), hostOf(exchange), exchange]
+    if (port === undefined || !url.startsWith("/")) return false
+    const name = hostName(host)
+    // A wildcard matches any first label, so make sure that the name cannot change the meaning of the URL.
+    if (!/^[\w.-]+$/.test(name) || !certificates.has(name)) return false
+    if (name !== adminDomain && !router.routes.hasHost(name)) return false
+    // A client that used port 80 expects port 443, even if a firewall or container maps both to other ports.
+    const suffix = port === 443 || !/:(?!80$)\d+$/.test(host) ? "" : `:${port}`
+    const { method } = exchange.request
+    metrics.publicRedirects++
+    exchange.answer(method === "GET" || method === "HEAD" ? 301 : 308, "text/plain", "", [
+      "Location",
+      `https://${name}${suffix}${url}`
+    ])
+    return true
+  }
+
+  /** Functions are never served on the admin domain, where their pages would share an origin with the dashboard. */
+  #admin(exchange: Exchange<ResponseSink>, isSecure: boolean): void {
+    if (!isSecure) {
+      return exchange.error("forbidden", { message: "the admin domain requires HTTPS, but has no certificate yet" })
+    }
+    if (exchange.url === "/") return exchange.answer(302, "text/plain", "", ["Location", "/ui"])
+    if (!adminPath.test(exchange.url)) {
+      return exchange.error("not-found", { message: "the admin domain serves only the admin API and the dashboard" })
+    }
+    // A browser may reuse a site's HTTP/2 connection. This status makes it open a new one, which will be HTTP/1.1.
+    if (this.#protocol === "h2") return exchange.answer(421, "text/plain", "Misdirected Request")
+    exchange.response.parts() // leaves the fast path
+    if (isNodeHttp(exchange)) this.#options.router.acceptOperator(exchange)
+  }
+}

@@ -1,0 +1,78 @@
+/** Performs TLS handshakes, choosing the certificate by SNI and the protocol by ALPN. There is no default certificate,
+ * so a handshake for an unknown name fails before any signature is computed.
+ *
+ * Invariants: M5 (a handshake has a deadline and counts toward the connection limit). */
+import type * as Net from "node:net"
+import * as Tls from "node:tls"
+import type { CertificateStore } from "../certificates/CertificateStore.ts"
+import type { Client, ConnectionLimit } from "../http/ConnectionLimit.ts"
+import { hostName } from "../ingress/RouteTable.ts"
+import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
+
+export interface Options {
+  readonly certificates: Pick<CertificateStore, "contextFor">
+  readonly connectionLimit: ConnectionLimit
+  readonly metrics: GatewayMetrics
+  /** The time limit for the whole handshake. Unlike an idle timeout, sending a byte at a time does not extend it. */
+  readonly handshakeMs: number
+  readonly allowsHttp2: (host: string) => boolean
+  readonly onHttp1: (socket: Tls.TLSSocket) => void
+  readonly onHttp2: (socket: Tls.TLSSocket) => void
+}
+
+/** TLS 1.2 is limited to AEAD ciphers with forward secrecy, as HTTP/2 requires. */
+const ciphers = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256:ECDHE+AESGCM:ECDHE+CHACHA20"
+
+/** Identifies a connection both before and after it is wrapped in a `TLSSocket`. */
+const keyOf = ({ localAddress, remoteAddress, remotePort }: Net.Socket): string =>
+  `${remoteAddress} ${remotePort} ${localAddress}`
+
+/** Returns a function that accepts TCP connections. */
+export const make = (options: Options): (socket: Net.Socket) => void => {
+  const { allowsHttp2, certificates, connectionLimit, handshakeMs, metrics } = options
+  /** The function that ends the tracking of each handshake in progress. */
+  const handshakes = new Map<string, () => void>()
+  const server = Tls.createServer({
+    minVersion: "TLSv1.2",
+    ciphers,
+    SNICallback: (name, done) =>
+      void certificates.contextFor(name).then((context) => {
+        if (context === undefined) metrics.reject("tls-unknown-name")
+        done(null, context)
+      }),
+    ALPNCallback: ({ protocols, servername }) =>
+      protocols.includes("h2") && allowsHttp2(hostName(servername || ""))
+        ? "h2"
+        : ["http/1.1", "http/1.0"].find((protocol) => protocols.includes(protocol))
+  }, (socket) => {
+    handshakes.get(keyOf(socket))?.()
+    metrics.tlsHandshakes++
+    socket.disableRenegotiation()
+    if (socket.alpnProtocol === "h2") return options.onHttp2(socket)
+    socket.allowHalfOpen = true
+    options.onHttp1(socket)
+  })
+  server.on("tlsClientError", (error: NodeJS.ErrnoException, socket) => {
+    if (error.code?.startsWith("ERR_SSL_") === true) metrics.tlsHandshakesFailed++
+    socket.destroy()
+  })
+  return (socket) => {
+    const key = keyOf(socket)
+    let since: number | undefined
+    const client: Client = { surplus: false, idleSince: (now) => since ??= now, close: () => socket.destroy() }
+    const timer = setTimeout(() => {
+      metrics.reject("tls-timeout")
+      socket.destroy()
+    }, handshakeMs)
+    const finish = () => {
+      clearTimeout(timer)
+      socket.off("close", finish)
+      handshakes.delete(key)
+      connectionLimit.remove(client)
+    }
+    handshakes.set(key, finish)
+    socket.once("close", finish)
+    connectionLimit.add(client)
+    if (!socket.destroyed) server.emit("connection", socket)
+  }
+}
