@@ -22,6 +22,13 @@ export interface NodeConfig {
   readonly join: ReadonlyArray<string>
   /** The listen address for function calls and the admin API. Port 0 picks a free port. */
   readonly http: Address
+  /** The listen address that serves domains to the internet over HTTP. An empty host means all interfaces. Setting it
+   * or `publicTls` makes `adminAuth` required. Default: none. */
+  readonly public?: Address | undefined
+  /** Like `public`, but for HTTPS. It needs a cluster key. Default: none. */
+  readonly publicTls?: Address | undefined
+  /** The lowercase host name at which the public listeners serve the admin API and the dashboard. Default: none. */
+  readonly adminDomain?: string | undefined
   /** The listen address for control connections from other nodes. Port 0 picks a free port. */
   readonly rpc: Address
   /** The listen address for calls forwarded by other nodes. Port 0 picks a free port. */
@@ -141,4 +148,6 @@ export interface Addresses {
   readonly http: Address
   readonly rpc: Address
   readonly data: Address
+  readonly public?: Address
+  readonly publicTls?: Address
 }

@@ -10,6 +10,7 @@ import * as JsonText from "../os/JsonText.ts"
 import * as Endpoint from "./Endpoint.ts"
 import * as HandlerSettings from "./HandlerSettings.ts"
 import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
+import * as PublicSettings from "./PublicSettings.ts"
 import * as UpgradeSettings from "./UpgradeSettings.ts"
 
 export interface UpConfig extends NodeConfig {
@@ -82,6 +83,7 @@ export const settings = {
     description: "HTTP address for function calls and the admin API",
     default: "127.0.0.1:8080"
   },
+  ...PublicSettings.settings,
   adminAuth: {
     flag: "admin-auth",
     env: "SHOAL_ADMIN_AUTH",
@@ -238,6 +240,11 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
     const keepAliveMs = yield* keepAlive(input)
     const fastHttp = yield* choice(input, "fastHttp", ["on", "off"], "on")
     const adminAuth = yield* choice(input, "adminAuth", ["optional", "required"], "optional")
+    const publicSettings = yield* PublicSettings.resolve({
+      get: (key) => getLast(input, key),
+      parseAddress: (given) => parseLocalAddress(input, given),
+      keyed: input.keyed === true
+    })
     const trustProxy = yield* proxies(input)
     const lingerMs = yield* linger(input)
     const datagramBytes = yield* datagramSize(input)
@@ -260,6 +267,7 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
       ...(keepAliveMs === undefined ? {} : { keepAliveMs }),
       ...(fastHttp === "on" ? {} : { fastHttp: false }),
       ...(adminAuth === "optional" ? {} : { adminAuth }),
+      ...publicSettings,
       ...(trustProxy === undefined ? {} : { trustProxy }),
       ...(lingerMs === undefined ? {} : { lingerMs }),
       ...(datagramBytes === undefined ? {} : { datagramBytes }),

@@ -21,10 +21,11 @@ import * as Drain from "./Drain.ts"
 import { PeerListener } from "./forward/PeerListener.ts"
 import { PeerPool } from "./forward/PeerPool.ts"
 import { ConnectionLimit } from "./http/ConnectionLimit.ts"
-import { type Address, listen, type Listener, Listeners } from "./http/Listeners.ts"
+import { type Address, listen, type Listener, Listeners, type Public } from "./http/Listeners.ts"
 import type { Log } from "./Log.ts"
 import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
+import type * as PublicListeners from "./public/PublicListeners.ts"
 import * as Router from "./Router.ts"
 import type { LogMasks } from "./secrets/LogMasks.ts"
 import { SecretInjector } from "./secrets/SecretInjector.ts"
@@ -59,6 +60,8 @@ export interface Tuning {
   readonly routes: number
   /** Maximum number of calls in flight. */
   readonly calls: number
+  /** Time limit for a TLS handshake on the public listener. */
+  readonly handshakeMs: number
 }
 
 /** How long calls on an inherited socket wait for the node to become ready. This allows enough time to join the
@@ -80,11 +83,13 @@ export const tuning: Tuning = {
   freshMs: 2000,
   sweepMs: 20,
   routes: 10_000,
-  calls: 20_000
+  calls: 20_000,
+  handshakeMs: 10_000
 }
 
 export interface Options {
   readonly http: Listener
+  readonly public?: PublicListeners.Settings | undefined
   readonly data: Address
   readonly self: { readonly id: string; readonly bootId: number; readonly label: string }
   readonly executor: Executor.Executor
@@ -105,6 +110,7 @@ export interface Options {
 export interface Gateway {
   /** The bound addresses, including any ports that the OS assigned. */
   readonly addresses: { readonly http: Address; readonly data: Address }
+  readonly publicListeners: Public
   /** Returns the listener that clients connect to, which changes after `takeAddress`. Except on Windows, its file
    * descriptor can be passed to a child process. */
   readonly served: () => Listener
@@ -131,13 +137,28 @@ export const makeGateway = async (options: Options): Promise<Gateway> => {
   const http = await listeners.open(options.http)
   bound.add(http.host)
   try {
+    const publicListeners = options.public === undefined ? {} : await openPublic(options, parts)
     const data = await listen(listener.server, "data", options.data)
-    return startServing(parts, { http, data, bound })
+    return startServing(parts, { http, data, bound, publicListeners })
   } catch (error) {
-    router.server.close()
+    listeners.close()
     parts.link.close()
     throw error
   }
+}
+
+const openPublic = async (options: Options, parts: Parts): Promise<Public> => {
+  const { PublicListeners } = await import("./public/PublicListeners.ts")
+  const listeners = parts.listeners.public = new PublicListeners({
+    ...parts,
+    ...options.public,
+    bootId: options.self.bootId,
+    trustProxy: options.clients?.trustProxy,
+    isReady: () => parts.known.catalog,
+    handshakeMs: options.tuning?.handshakeMs ?? tuning.handshakeMs,
+    holdMs
+  })
+  return listeners.open()
 }
 
 interface Parts extends Drain.Parts {
@@ -371,9 +392,10 @@ interface Opened {
   readonly http: Listener
   readonly data: Address
   readonly bound: Set<string>
+  readonly publicListeners: Public
 }
 
-const startServing = (parts: Parts, { bound, data, http }: Opened): Gateway => {
+const startServing = (parts: Parts, { bound, data, http, publicListeners }: Opened): Gateway => {
   const { connectionLimit, link, listener, listeners, peers, dispatcher, sweeper } = parts
   let served = http
   const serve = (address: Listener): Listener => {
@@ -387,6 +409,7 @@ const startServing = (parts: Parts, { bound, data, http }: Opened): Gateway => {
   let closed: Promise<void> | undefined
   return {
     addresses: { http: { host: http.host, port: http.port }, data: { host: data.host, port: data.port } },
+    publicListeners,
     served: () => served,
     takeAddress: async (descriptor) => serve(await listeners.take(descriptor)),
     yieldAddress: () => listeners.yield(),

@@ -62,6 +62,7 @@ interface Routed extends FunctionIndex.Chosen {
 
 const readyPollMs = 20
 const adminPrefix = "/system/"
+const unknownSite = { message: "no domain matches this host" }
 
 export class Router {
   readonly server: HttpServer.Server
@@ -88,7 +89,7 @@ export class Router {
     this.values.subscribe<Route>("domain", (record, route) => this.routes.update(record, route))
     const { bootId, fastHttp = true, keepAliveMs, metrics, dispatcher, read } = options
     const accept = (exchange: Exchange.Exchange) => this.#accept(exchange)
-    const acceptCall = (exchange: Exchange.Exchange<Exchange.ResponseSink>) => this.#acceptCall(exchange)
+    const acceptCall = (exchange: Exchange.Exchange<Exchange.ResponseSink>) => this.acceptCall(exchange)
     this.server = HttpServer.createServer({
       bootId,
       metrics,
@@ -116,7 +117,7 @@ export class Router {
     this.server.once("close", () => clearInterval(timer))
   }
 
-  #acceptCall(exchange: Exchange.Exchange<Exchange.ResponseSink>): void {
+  acceptCall(exchange: Exchange.Exchange<Exchange.ResponseSink>): void {
     if (this.#held === undefined) this.#invoke(exchange, exchange.url)
     else this.#held.push(exchange)
   }
@@ -126,7 +127,13 @@ export class Router {
     const host = hostOf(exchange)
     // A domain that covers this node's own name must neither lock operators out nor receive their tokens.
     const isOperator = url.startsWith(adminPrefix) && this.#admin.hasValidToken(exchange)
-    if (!isOperator && this.routes.resolve(host, url) !== undefined) return this.#acceptCall(exchange)
+    if (!isOperator && this.routes.resolve(host, url) !== undefined) return this.acceptCall(exchange)
+    this.acceptOperator(exchange)
+  }
+
+  /** Serves the node's own routes. */
+  acceptOperator(exchange: Exchange.Exchange): void {
+    const { url } = exchange
     const query = url.indexOf("?")
     const path = query === -1 ? url : url.slice(0, query)
     if (path.startsWith(adminPrefix)) {
@@ -146,7 +153,7 @@ export class Router {
       case "*":
         return exchange.answer(200, "text/plain", "", ["Allow", HttpServer.methods])
       default:
-        if (mayBeDomain(host)) return this.#acceptCall(exchange)
+        if (mayBeDomain(hostOf(exchange))) return this.acceptCall(exchange)
         return exchange.error("not-found", {
           message: "no such route; functions are at /function/NAME and the dashboard is at /ui"
         })
@@ -164,7 +171,9 @@ export class Router {
   #invoke(exchange: Exchange.Exchange<Exchange.ResponseSink>, url: string): void {
     const arrivedAt = this.#options.dispatcher.now()
     const { headers, method } = exchange.request
-    const resolution = this.routes.resolve(hostOf(exchange), url)
+    const isPublic = exchange.connection?.ingress !== undefined
+    const host = hostOf(exchange)
+    const resolution = isPublic ? this.routes.resolveDomain(host, url) : this.routes.resolve(host, url)
     const target = resolution === "not-found" ? undefined : resolution
     if (headers.origin !== undefined) {
       exchange.readable = Cors.headers(this.#grants, { name: target?.name ?? "", origin: headers.origin })
@@ -175,6 +184,7 @@ export class Router {
     if (resolution === undefined) {
       // A node that is still starting may not have received the domain yet.
       const delay = this.#options.explainNotReady()
+      if (isPublic) return this.#reject(exchange, arrivedAt, delay ? "unavailable" : "not-found", unknownSite)
       return this.#reject(exchange, arrivedAt, delay === undefined ? "not-found" : "unavailable", {
         message: delay ?? "no domain matches this host; functions are at /function/NAME and the dashboard is at /ui"
       })
@@ -319,7 +329,9 @@ export class Router {
   }
 
   /** Builds the headers passed to the function and identifies the caller. */
-  #identifyCaller({ authority, connection, request }: Exchange.Exchange<Exchange.ResponseSink>) {
+  #identifyCaller(exchange: Exchange.Exchange<Exchange.ResponseSink>) {
+    const { authority, connection, request } = exchange
+    if (connection?.ingress !== undefined) return connection.ingress.identify(exchange)
     const { headers, socket } = request
     const peer = connection?.peer ?? ""
     const trusted = headers["x-forwarded-for"] !== undefined && this.#trust.proxy(peer)

@@ -21,7 +21,7 @@ import type { Log } from "./Log.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
 import { LogMasks } from "./secrets/LogMasks.ts"
 
-export interface Settings extends Pick<Gateway.Options, "http" | "data" | "self" | "clients"> {
+export interface Settings extends Pick<Gateway.Options, "http" | "public" | "data" | "self" | "clients"> {
   /** Number of pre-warmed workers. `ExecutorPool` supplies the default. */
   readonly spares: number | undefined
   /** Secret cluster keys, primary first. Undefined in an unencrypted cluster. */
@@ -46,7 +46,7 @@ export type ToGatewayThread =
   | { readonly _tag: "Close" }
 
 export type FromGatewayThread =
-  | { readonly _tag: "Opened"; readonly addresses: Gateway.Gateway["addresses"]; readonly served: Listener }
+  | { readonly _tag: "Opened"; readonly served: Listener } & Pick<Gateway.Gateway, "addresses" | "publicListeners">
   /** Responses to `TakeAddress` are sent in request order. `failed` holds the error message, if any. */
   | { readonly _tag: "Served"; readonly served: Listener; readonly failed: string | undefined }
   | { readonly _tag: "Failed"; readonly message: string }
@@ -118,7 +118,9 @@ class ThreadServer {
     }
   }
 
-  async #open({ clients, data, developmentKeys, http, keys, self, spares, telemetry }: Settings): Promise<void> {
+  async #open(
+    { clients, data, developmentKeys, http, keys, self, spares, telemetry, ...rest }: Settings
+  ): Promise<void> {
     const ring = keys === undefined ? undefined : new KeyringMirror(keys)
     this.#keys = ring
     try {
@@ -126,6 +128,7 @@ class ThreadServer {
       if (telemetry !== undefined) this.#telemetry = await this.#export(telemetry)
       this.#gateway = await Gateway.makeGateway({
         http,
+        public: rest.public,
         data,
         self,
         clients,
@@ -143,7 +146,8 @@ class ThreadServer {
           ? Tcp.plain
           : Tcp.secured({ ring, onRefused: (refused) => this.#post({ _tag: "Refused", refused }) })
       })
-      this.#post({ _tag: "Opened", addresses: this.#gateway.addresses, served: this.#gateway.served() })
+      const { addresses, publicListeners } = this.#gateway
+      this.#post({ _tag: "Opened", addresses, publicListeners, served: this.#gateway.served() })
     } catch (error) {
       // Unexpected errors crash the thread, and the main thread reports them.
       if (!(error instanceof ListenError || error instanceof SocketDirectoryError)) throw error

@@ -8,6 +8,7 @@ import type * as Link from "../functions/protocol/Link.ts"
 import type * as Gateway from "../gateway/Gateway.ts"
 import { GatewayThread } from "../gateway/GatewayThread.ts"
 import * as KeyringMirror from "../gateway/KeyringMirror.ts"
+import type { Sockets } from "../os/ServiceManager.ts"
 import type { LogStore } from "../telemetry/logs/LogStore.ts"
 import * as NodeLogger from "../telemetry/logs/NodeLogger.ts"
 import * as NodeSecurity from "./NodeSecurity.ts"
@@ -44,8 +45,9 @@ export const make = Effect.fnUntraced(function*(options: {
   readonly security: Pick<NodeSecurity.Security, "keyring" | "developmentKeyring" | "onRefused">
   readonly thread: GatewayThread
   readonly logStore: LogStore["Service"]
-  /** The file descriptor of an inherited HTTP listener. */
-  readonly socket?: number | undefined
+  readonly sockets?: Sockets | undefined
+  /** Whether the node being replaced still serves the inherited public sockets. */
+  readonly isStandby?: boolean | undefined
   readonly pageToken?: string | undefined
   /** The directory that stores the admin token. Default: the data directory. */
   readonly homeDir?: string | undefined
@@ -62,7 +64,8 @@ export const make = Effect.fnUntraced(function*(options: {
     Effect.tryPromise({
       try: () =>
         thread.open({
-          http: { ...config.http, descriptor: options.socket },
+          http: { ...config.http, descriptor: options.sockets?.http },
+          public: publicSettings(config, options),
           data: config.data,
           self: { id: config.name, bootId, label: config.label },
           spares: config.spares,
@@ -93,6 +96,17 @@ export const make = Effect.fnUntraced(function*(options: {
   )
   return { ...gateway, failed, link: thread.link }
 })
+
+const publicSettings = (
+  { adminDomain, public: plain, publicTls }: NodeConfig,
+  { isStandby, sockets }: { readonly sockets?: Sockets | undefined; readonly isStandby?: boolean | undefined }
+): Gateway.Options["public"] =>
+  (plain ?? publicTls) && {
+    public: plain && { ...plain, descriptor: sockets?.public },
+    publicTls: publicTls && { ...publicTls, descriptor: sockets?.publicTls },
+    adminDomain,
+    isStandby
+  }
 
 const levels = {
   debug: Effect.logDebug,

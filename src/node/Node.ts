@@ -19,6 +19,7 @@ import { Store } from "../cluster/Store.ts"
 import * as Environment from "../config/Environment.ts"
 import { type Addresses, defaultLingerMs, maxLingerMs, type NodeConfig, type Settings } from "../config/NodeConfig.ts"
 import * as ProgramSettings from "../config/ProgramSettings.ts"
+import * as PublicSettings from "../config/PublicSettings.ts"
 import * as Membership from "../membership/Membership.ts"
 import { formatAddress, Transport } from "../membership/Transport.ts"
 import * as PeerNetwork from "../peers/PeerNetwork.ts"
@@ -126,9 +127,16 @@ const makeService = Effect.fnUntraced(function*({ config, leaveRequested, onLeav
   }))
   yield* Effect.addFinalizer(() => leave)
   const { address: rpc } = yield* PeerServer.PeerServer
+  const { public: plain, publicTls: tls } = gateway.publicListeners
   return Node.of({
     name: config.name,
-    addresses: { ...gateway.addresses, rpc, gossip: (yield* member.self).address },
+    addresses: {
+      ...gateway.addresses,
+      ...(plain && { public: { host: plain.host, port: plain.port } }),
+      ...(tls && { publicTls: { host: tls.host, port: tls.port } }),
+      rpc,
+      gossip: (yield* member.self).address
+    },
     ended: Effect.raceAllFirst([leaveRequested.await, member.conflict, gateway.failed, background.failed]).pipe(
       Effect.mapError(toNodeError)
     ),
@@ -146,7 +154,7 @@ const make = Effect.fnUntraced(function*(
   const logStore = LogStore.make({ node: config.name, run: bootId })
   const boot = {
     ...process,
-    config,
+    config: PublicSettings.secure(config),
     bootId,
     thread,
     logStore,
@@ -187,6 +195,10 @@ export interface Ready {
   readonly rpc: string
   /** The address for calls that other nodes forward to this node. */
   readonly data: string
+  /** The internet-facing HTTP address, if there is one. */
+  readonly public?: string
+  /** The internet-facing HTTPS address, if there is one. */
+  readonly publicTls?: string
 }
 
 /** Runs a node until it is interrupted or asked to leave, then leaves gracefully. Calls `onReady` once the node is
@@ -206,7 +218,9 @@ export const run = (
         gossip: formatAddress(addresses.gossip),
         http: formatAddress(addresses.http),
         rpc: formatAddress(addresses.rpc),
-        data: formatAddress(addresses.data)
+        data: formatAddress(addresses.data),
+        ...(addresses.public && { public: formatAddress(addresses.public) }),
+        ...(addresses.publicTls && { publicTls: formatAddress(addresses.publicTls) })
       })
     )
     yield* ended

@@ -30,6 +30,7 @@ import { Keyring } from "../membership/Keyring.ts"
 import * as Membership from "../membership/Membership.ts"
 import { formatAddress, Transport } from "../membership/Transport.ts"
 import * as DirectoryLock from "../os/DirectoryLock.ts"
+import type { Sockets } from "../os/ServiceManager.ts"
 import * as Peers from "../peers/Peers.ts"
 import * as PeerServer from "../peers/PeerServer.ts"
 import * as RolloutController from "../rollout/RolloutController.ts"
@@ -62,8 +63,9 @@ export interface ProcessOptions {
   /** A gateway thread that is already loading. The node closes it. */
   readonly thread?: GatewayThread
   readonly handlers?: Handler.Settings | undefined
-  /** The file descriptor of an inherited HTTP listener. */
-  readonly socket?: number | undefined
+  readonly sockets?: Sockets | undefined
+  /** Whether the node being replaced still serves the inherited public sockets. */
+  readonly isStandby?: boolean | undefined
   /** The dashboard token. Default: a random token. */
   readonly pageToken?: string | undefined
   /** The configured data directory. The admin token stays here even if an upgrade moves the node to another

@@ -35,12 +35,12 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
   const successor: InPlace.Successor = {}
   const running = Effect.gen(function*() {
     const [manages, isSeen] = [ServiceManager.variables(process.env), isWatched()]
-    const socket = yield* inheritedSocket
+    const sockets = yield* inheritedSockets(config)
     const { program } = config
     if (config.releases !== undefined && config.release !== program.version) return yield* releaseFlagConflict(config)
     const launchInfo = isLaunched() ? yield* readLaunchInfo(config.dataDir) : undefined
     const resumed: Resume.Resumed<typeof config> = launchInfo?.home === undefined
-      ? yield* Resume.resume(config, { program, args: process.argv.slice(2), env: process.env, socket })
+      ? yield* Resume.resume(config, { program, args: process.argv.slice(2), env: process.env, sockets })
       : { config, home: launchInfo.home }
     const launched = launchInfo?.id === resumed.launch ? undefined : launchInfo
     const home = {
@@ -85,7 +85,8 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
     yield* Node.run(own, begin, {
       thread,
       handlers: config.handlers,
-      socket,
+      sockets: { ...sockets, ...launched?.publicSockets },
+      isStandby: launched?.publicSockets !== undefined,
       pageToken: home.pageToken,
       homeDir: home.dataDir,
       onLeaving,
@@ -150,15 +151,15 @@ const reportWhenReady = (
   return isReady.pipe(Effect.andThen(notify), Effect.andThen(report))
 }
 
-const inheritedSocket = Effect.gen(function*() {
-  const kept = Reexec.take(process.env)
+const inheritedSockets = Effect.fnUntraced(function*(config: NodeConfig) {
+  const kept = yield* Effect.promise(() => Reexec.take(process.env))
   if (kept !== undefined) return kept
-  const sockets = ServiceManager.sockets(process.env, process.pid)
+  const sockets = ServiceManager.sockets(process.env, process.pid, config)
   switch (sockets._tag) {
     case "None":
-      return undefined
-    case "Http":
-      return sockets.descriptor
+      return {}
+    case "Found":
+      return sockets.sockets
     case "Foreign":
       yield* Effect.annotateLogs(
         Effect.logWarning(
@@ -166,7 +167,7 @@ const inheritedSocket = Effect.gen(function*() {
         ),
         { process: sockets.owner }
       )
-      return undefined
+      return {}
     case "Unclear":
       return yield* new Node.NodeError({ reason: "configuration", message: sockets.message })
   }
