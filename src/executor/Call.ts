@@ -2,6 +2,7 @@
  * is called first). */
 import type * as Executor from "../functions/protocol/Executor.ts"
 import type * as Mux from "../functions/protocol/Mux.ts"
+import { type Enqueue, enqueue } from "./Enqueue.ts"
 import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
 import * as StackTraces from "./StackTraces.ts"
@@ -19,6 +20,7 @@ export interface Context {
   readonly client: string | undefined
   /** Keeps the instance alive for background work, for up to one call timeout. A rejection is logged. */
   waitUntil(work: Promise<unknown>): void
+  readonly enqueue: Enqueue
 }
 
 /** An abort this close to the deadline counts as a timeout, because the gateway's timer starts slightly earlier. */
@@ -141,6 +143,7 @@ class CallContext implements Context {
   readonly base: string
   readonly client: string | undefined
   readonly depth: number
+  readonly enqueue = enqueue
   readonly #call: Call
 
   constructor(call: Call) {

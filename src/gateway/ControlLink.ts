@@ -31,6 +31,7 @@ export interface Receiver {
   readonly reserve: (reserved: Link.NodeLoad["reserved"]) => void
   readonly draining: () => void
   readonly trial: (message: Link.ToGateway & { readonly _tag: "Try" | "TryEnd" }) => void
+  readonly jobs?: (batch: Link.ToGateway & { readonly _tag: "Jobs" }) => void
 }
 
 export class ControlLink {
@@ -60,6 +61,8 @@ export class ControlLink {
         case "Try":
         case "TryEnd":
           return receiver.trial(message)
+        case "Jobs":
+          return receiver.jobs?.(message)
         case "AdminPart":
           return this.#readers.get(message.id)?.part(message.body)
         case "AdminEnd":

@@ -4,6 +4,8 @@ import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import type { IncomingMessage } from "node:http"
+import * as Target from "../../functions/protocol/Target.ts"
+import * as DurationText from "../../os/DurationText.ts"
 import * as CallBody from "../CallBody.ts"
 import * as Client from "../Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
@@ -16,6 +18,9 @@ export interface InvokeFlags extends Flags {
   readonly path: string | undefined
   readonly method: string | undefined
   readonly header: ReadonlyArray<string>
+  readonly async?: boolean
+  readonly delay?: string | undefined
+  readonly idempotencyKey?: string | undefined
 }
 
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]*(?:[:@][A-Za-z0-9._-]+)?$/
@@ -32,6 +37,10 @@ export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
     yield* session.print(`${Formatter.formatJson(summary(reply, body), { space: 2 })}\n`)
     if (status >= 400) return yield* failWithStatus(flags.name, { status, body, printed: true })
     return
+  }
+  if (flags.async === true && status === 202) {
+    yield* Client.read(reply)
+    return yield* session.print(`${String(reply.headers["x-call-id"])}\n`)
   }
   // Shoal's own errors go to stderr, whereas a function's error response goes to stdout.
   if (status >= 400 && isJson(reply)) {
@@ -54,15 +63,35 @@ const buildRequest = Effect.fnUntraced(function*(flags: InvokeFlags) {
   if (!namePattern.test(flags.name)) {
     return yield* new UsageError({ message: `"${flags.name}" is not NAME, NAME:ALIAS or NAME@VERSION` })
   }
-  const wanted = flags.method?.toUpperCase() ?? (flags.data === undefined ? "GET" : "POST")
+  const wanted = flags.method?.toUpperCase() ?? (flags.data === undefined && flags.async !== true ? "GET" : "POST")
   const method = methods.find((name) => name === wanted)
   if (method === undefined) {
     return yield* new UsageError({ message: `--method: "${flags.method}" is not one of ${methods.join(", ")}` })
   }
   const path = flags.path === undefined || flags.path === "" ? "" : flags.path.replace(/^(?=[^/?])/, "/")
-  const headers = yield* parseHeaders(flags.header)
-  const request: Client.Request = { method, path: `/function/${flags.name}${path}`, headers }
+  const headers = yield* parseHeaders([...flags.header, ...yield* jobHeaders(flags, method)])
+  const prefix = flags.async === true ? Target.asyncPrefix : Target.prefix
+  const request: Client.Request = { method, path: `${prefix}${flags.name}${path}`, headers }
   return flags.data === undefined ? request : { ...request, ...(yield* CallBody.read(flags.data)) }
+})
+
+/** Converts the flags of an async call to header lines. */
+const jobHeaders = Effect.fnUntraced(function*({ async, delay, idempotencyKey: key }: InvokeFlags, method: string) {
+  const fail = (message: string) => new UsageError({ message })
+  if (async !== true && (delay ?? key) !== undefined) {
+    return yield* fail("--delay and --idempotency-key require --async")
+  }
+  if (async === true && method !== "POST") return yield* fail("--method: async calls must use POST")
+  if (delay !== undefined && Option.isNone(DurationText.parse(delay, { allowZero: true }))) {
+    return yield* fail(`--delay: "${delay}" is not a duration; use a value such as 30s or 5m`)
+  }
+  if (key !== undefined && !/^[ -~]{1,255}$/.test(key)) {
+    return yield* fail("--idempotency-key: expected 1 to 255 printable ASCII characters")
+  }
+  return [
+    ...delay === undefined ? [] : [`X-Shoal-Delay: ${delay}`],
+    ...key === undefined ? [] : [`Idempotency-Key: ${key}`]
+  ]
 })
 
 /** Headers that the HTTP client sets itself. */

@@ -1,7 +1,10 @@
 /** Defines how a feature derives function options from flags and `function.json`. */
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import type { Options } from "../../functions/options/Options.ts"
+import * as DurationText from "../../os/DurationText.ts"
 import { type CommandError, UsageError } from "../Failure.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 
@@ -29,3 +32,11 @@ export const decodeFlag = <A, I>(
     Schema.decodeUnknownEffect(schema)(value),
     ({ message }) => new UsageError({ message: `--${flag}: ${message.split("\n", 1)[0]}` })
   )
+
+/** Parses a duration flag into milliseconds. */
+export const decodeMs = (flag: string, text: string, schema: Schema.Codec<number>): Effect.Effect<number, UsageError> =>
+  Option.match(DurationText.parse(text, { allowZero: true }), {
+    onNone: () =>
+      Effect.fail(new UsageError({ message: `--${flag}: "${text}" is not a duration; use a value such as 30s or 5m` })),
+    onSome: (duration) => decodeFlag(flag, schema, Duration.toMillis(duration))
+  })

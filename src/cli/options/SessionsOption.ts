@@ -1,19 +1,8 @@
 /** Reads the connection, affinity and single-instance settings of a deploy. */
-import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Sessions from "../../functions/options/Sessions.ts"
-import * as DurationText from "../../os/DurationText.ts"
-import { UsageError } from "../Failure.ts"
 import * as DeployOption from "./DeployOption.ts"
-
-const parseMs = (flag: string, text: string, schema: Schema.Codec<number>): Effect.Effect<number, UsageError> =>
-  Option.match(DurationText.parse(text, { allowZero: true }), {
-    onNone: () =>
-      Effect.fail(new UsageError({ message: `--${flag}: "${text}" is not a duration; use a value such as 30s or 5m` })),
-    onSome: (duration) => DeployOption.decodeFlag(flag, schema, Duration.toMillis(duration))
-  })
 
 export const option = DeployOption.make({
   fields: {
@@ -28,8 +17,10 @@ export const option = DeployOption.make({
       if (max !== undefined) {
         limits.max = yield* DeployOption.decodeFlag("max-connections", Sessions.MaxConnections, Number(max))
       }
-      if (idle !== undefined) limits.idleMs = yield* parseMs("connection-idle", idle, Sessions.IdleMs)
-      if (drain !== undefined) limits.drainMs = yield* parseMs("connection-drain", drain, Sessions.DrainMs)
+      if (idle !== undefined) limits.idleMs = yield* DeployOption.decodeMs("connection-idle", idle, Sessions.IdleMs)
+      if (drain !== undefined) {
+        limits.drainMs = yield* DeployOption.decodeMs("connection-drain", drain, Sessions.DrainMs)
+      }
       if (affinity !== undefined) yield* DeployOption.decodeFlag("affinity", Sessions.Affinity, affinity)
       const connections = streams || flags.longStreams === true ? { ...limits, streams: true as const } : limits
       return {

@@ -12,6 +12,11 @@ export interface Target {
 }
 
 export const prefix = "/function/"
+export const asyncPrefix = "/async-function/"
+
+/** Formats a name and reference as they appear in a URL. */
+export const format = (name: string, ref: string | undefined): string =>
+  ref === undefined ? name : ref.startsWith("@") ? name + ref : `${name}:${ref}`
 
 /** Maximum length of a name, alias or version. */
 const maxLength = 128

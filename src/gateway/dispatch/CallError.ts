@@ -107,6 +107,8 @@ const isRetryable = (reason: Reason, { begun = false, idempotent = false }: Deta
   return retryable ? !begun || idempotent : idempotent && (status === 502 || status === 504)
 }
 
+export const describe = (reason: Reason, { message }: Detail): string | undefined => message ?? defaultMessages[reason]
+
 /** Builds the JSON body of an error response. */
 export const body = (reason: Reason, callId: string, detail: Detail = {}): string =>
   JSON.stringify({
@@ -114,7 +116,7 @@ export const body = (reason: Reason, callId: string, detail: Detail = {}): strin
     reason,
     callId,
     retryable: isRetryable(reason, detail),
-    message: detail.message ?? defaultMessages[reason],
+    message: describe(reason, detail),
     path: detail.path
   })
 

@@ -35,9 +35,11 @@ const toControl: { readonly [Tag in Link.ToControl["_tag"]]: Link.ToControl & { 
     outcome: { _tag: "NotStarted", reason: "crashed", message: "m", lines: ["l"], tookMs: 1 }
   },
   Counted: { _tag: "Counted", tallies: [{ name: "hello", errors: 1, first: 3, counts: [2] }] },
+  Jobs: { _tag: "Jobs", items: [{ _tag: "Delivered", ticket: 1, outcome: { _tag: "Dead", message: "m" } }] },
   Drained: { _tag: "Drained" }
 }
 const toGateway: { readonly [Tag in Link.ToGateway["_tag"]]: Link.ToGateway & { readonly _tag: Tag } } = {
+  Jobs: { _tag: "Jobs", items: [{ _tag: "Offered", ticket: 1, refusal: undefined }] },
   Measure: { _tag: "Measure" },
   Reserve: { _tag: "Reserve", reserved: [["hello", 1]] },
   View: {

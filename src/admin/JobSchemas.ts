@@ -1,0 +1,59 @@
+/** Request and response bodies of the job routes. Times are in ISO 8601 format. PURE. */
+import * as Schema from "effect/Schema"
+import { State } from "../jobs/store/Job.ts"
+
+export const Job = Schema.Struct({
+  /** The call ID. */
+  id: Schema.String,
+  function: Schema.String,
+  state: State,
+  /** The number of attempts started. */
+  attempts: Schema.Finite,
+  createdAt: Schema.String,
+  updatedAt: Schema.String,
+  /** When the next attempt is due. Null unless the job is waiting. */
+  runAt: Schema.NullOr(Schema.String),
+  /** Why the last failed attempt failed. */
+  error: Schema.NullOr(Schema.String),
+  /** The node that owns the job. Null for jobs in PostgreSQL. */
+  node: Schema.NullOr(Schema.String)
+})
+export type Job = typeof Job.Type
+
+/** A job's stored request, without the header and query values that may be credentials. */
+export const Request = Schema.Struct({
+  /** The alias or `@version` that the caller asked for. */
+  ref: Schema.NullOr(Schema.String),
+  path: Schema.String,
+  headers: Schema.Record(Schema.String, Schema.String),
+  /** Base64 if the body is not valid UTF-8. */
+  body: Schema.String,
+  bodyEncoding: Schema.Literals(["utf8", "base64"]),
+  /** The origin of the callback URL. */
+  callback: Schema.NullOr(Schema.String)
+})
+export type Request = typeof Request.Type
+
+/** `request` is null once the job has succeeded. */
+export const Detail = Schema.Struct({ ...Job.fields, request: Schema.NullOr(Request) })
+export type Detail = typeof Detail.Type
+
+/** The number of a function's jobs in each state. Finished jobs are counted until they expire. */
+export const Queue = Schema.Struct({
+  function: Schema.String,
+  waiting: Schema.Finite,
+  running: Schema.Finite,
+  succeeded: Schema.Finite,
+  dead: Schema.Finite,
+  cancelled: Schema.Finite,
+  /** How long the oldest waiting job has been due. */
+  lagMs: Schema.Finite
+})
+export type Queue = typeof Queue.Type
+
+export const defaultLimit = 50
+
+export const filter = {
+  function: Schema.optionalKey(Schema.String),
+  state: Schema.optionalKey(Schema.Array(State))
+}

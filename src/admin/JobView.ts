@@ -1,0 +1,73 @@
+/** Converts stored jobs to admin API responses, and hides the values that may be credentials. */
+import * as Base64 from "effect/encoding/Base64"
+import * as Result from "effect/Result"
+import * as JobLink from "../functions/protocol/JobLink.ts"
+import type * as Job from "../jobs/store/Job.ts"
+import type { StoredJob } from "../jobs/store/JobStore.ts"
+import type * as JobSchemas from "./JobSchemas.ts"
+import { iso } from "./RolloutView.ts"
+
+const hidden = "[hidden]"
+
+/** Any header can carry a credential, so only the values of these are shown. */
+const harmless = new Set([
+  "accept",
+  "accept-encoding",
+  "accept-language",
+  "content-encoding",
+  "content-length",
+  "content-type",
+  "host",
+  "idempotency-key",
+  "traceparent",
+  "user-agent",
+  "x-forwarded-for",
+  "x-forwarded-host",
+  "x-forwarded-proto",
+  "x-request-id"
+])
+
+const isShown = (name: string): boolean => harmless.has(name) || name.startsWith("x-shoal-")
+
+export const summarize = (job: Job.Job): JobSchemas.Job => ({
+  id: job.id,
+  function: job.queue,
+  state: job.state,
+  attempts: job.attempts,
+  createdAt: iso(job.createdAt),
+  updatedAt: iso(job.updatedAt),
+  runAt: job.state === "waiting" ? iso(job.runAt) : null,
+  error: job.error ?? null,
+  node: job.node ?? null
+})
+
+const showBody = (base64: string): Pick<JobSchemas.Request, "body" | "bodyEncoding"> =>
+  Base64.decode(base64).pipe(
+    Result.flatMap((bytes) =>
+      Result.try(() => new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes))
+    ),
+    Result.match({
+      onSuccess: (body) => ({ body, bodyEncoding: "utf8" }),
+      onFailure: () => ({ body: base64, bodyEncoding: "base64" })
+    })
+  )
+
+const showRequest = ({ body, callback, headers, ref, url }: JobLink.Request): JobSchemas.Request => ({
+  ref: ref ?? null,
+  path: url.replace(/\?.*/s, (query) => query.replace(/=[^&]+/g, `=${hidden}`)),
+  headers: Object.fromEntries(headers.map(([name, value]) => [name, isShown(name) ? value : hidden])),
+  ...showBody(body),
+  callback: URL.parse(callback ?? "")?.origin ?? null
+})
+
+export const detail = (job: StoredJob): JobSchemas.Detail => {
+  const request = typeof job.element === "string" ? JobLink.decodeRequest(job.element) : undefined
+  return { ...summarize(job), request: request === undefined ? null : showRequest(request) }
+}
+
+export const queues = (counts: ReadonlyArray<Job.Counts>, now: number): ReadonlyArray<JobSchemas.Queue> =>
+  counts.map(({ nextRunAt = now, queue, ...states }) => ({
+    function: queue,
+    ...states,
+    lagMs: Math.max(0, now - nextRunAt)
+  })).sort((a, b) => a.function < b.function ? -1 : 1)

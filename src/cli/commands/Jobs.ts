@@ -1,0 +1,177 @@
+/** `shoal jobs`: counts, lists, shows, retries and cancels background jobs. */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import * as JobSchemas from "../../admin/JobSchemas.ts"
+import { FunctionName } from "../../functions/Manifest.ts"
+import * as Target from "../../functions/protocol/Target.ts"
+import { maxListed, State } from "../../jobs/store/Job.ts"
+import * as Client from "../Client.ts"
+import { UsageError } from "../Failure.ts"
+import * as Report from "../Report.ts"
+import { Session } from "../Session.ts"
+import * as Table from "../Table.ts"
+import * as Inspect from "./Inspect.ts"
+
+const path = "/system/jobs"
+const Listing = Schema.Array(JobSchemas.Job)
+const maxShownBody = 2000
+
+const colors: Readonly<Record<State, Table.Color>> = {
+  waiting: "yellow",
+  running: "cyan",
+  succeeded: "green",
+  dead: "red",
+  cancelled: "dim"
+}
+
+const formatLag = (ms: number): string => ms < 1000 ? "-" : Duration.format(Duration.seconds(Math.floor(ms / 1000)))
+
+export const queues = Inspect.makeCommand(
+  "/system/queues",
+  Schema.Array(JobSchemas.Queue),
+  (all, style) =>
+    all.length === 0 ? "no jobs; enqueue one with `shoal invoke NAME --async`" : Table.render(
+      ["FUNCTION", ...State.literals.map((state) => state.toUpperCase()), "LAG"],
+      all.map((queue) => [
+        queue.function,
+        ...State.literals.map((state) => ({
+          text: String(queue[state]),
+          color: queue[state] > 0 ? colors[state] : undefined
+        })),
+        formatLag(queue.lagMs)
+      ]),
+      style
+    )
+)
+
+interface ListFlags extends Inspect.Flags {
+  readonly name: string | undefined
+  readonly state: ReadonlyArray<string>
+  readonly limit: string | undefined
+}
+
+const toRow = (job: JobSchemas.Job): ReadonlyArray<Table.Cell> => [
+  job.id,
+  job.function,
+  { text: job.state, color: colors[job.state] },
+  String(job.attempts),
+  Report.time(job.createdAt),
+  job.state === "succeeded" ? "" : job.error ?? ""
+]
+
+export const list = Effect.fn("Jobs.list")(function*(flags: ListFlags) {
+  const unknown = flags.state.find((state) => !Schema.is(State)(state))
+  if (unknown !== undefined) {
+    return yield* new UsageError({ message: `--state: "${unknown}" is not one of ${State.literals.join(", ")}` })
+  }
+  const limit = Number(flags.limit ?? JobSchemas.defaultLimit)
+  if (!Number.isInteger(limit) || limit < 1 || limit > maxListed) {
+    return yield* new UsageError({ message: `--limit: expected an integer from 1 to ${maxListed}` })
+  }
+  const query = new URLSearchParams([["limit", String(limit)], ...flags.state.map((state) => ["state", state])])
+  if (flags.name !== undefined) query.set("function", flags.name)
+  yield* Inspect.makeCommand(`${path}?${query.toString()}`, Listing, (jobs, style) => {
+    if (jobs.length === 0) return "no matching jobs"
+    const head = ["ID", "FUNCTION", "STATE", "ATTEMPTS", "CREATED", "ERROR"]
+    const table = Table.render(head, jobs.map(toRow), style, ["CREATED", "ATTEMPTS"])
+    return jobs.length < limit ? table : `${table}\nshowing the newest ${limit}; use --limit or --state to see others`
+  })(flags)
+})
+
+type Line = readonly [label: string, text: string | null]
+
+const describeRequest = (name: string, request: JobSchemas.Request): ReadonlyArray<Line> => {
+  const { body, bodyEncoding, callback, headers, ref } = request
+  const text = body.length > maxShownBody ? `${body.slice(0, maxShownBody)}... (use --json to see all of it)` : body
+  return [
+    ["request", `POST ${Target.prefix}${Target.format(name, ref ?? undefined)}${request.path}`],
+    ...Object.entries(headers).map(([header, value]): Line => ["", `${header}: ${value}`]),
+    ...(bodyEncoding === "base64" ? ["binary; use --json to get it in Base64"] : text.trimEnd().split(/\r?\n/))
+      .map((line, at): Line => [at === 0 ? "body" : "", body === "" ? null : line]),
+    ["callback", callback]
+  ]
+}
+
+const describe = (job: JobSchemas.Detail, style: Table.Style): string => {
+  const lines: ReadonlyArray<Line> = [
+    ["id", job.id],
+    ["function", job.function],
+    ["state", job.state],
+    ["attempts", String(job.attempts)],
+    ["created", Report.time(job.createdAt)],
+    ["updated", Report.time(job.updatedAt)],
+    ["due", job.runAt && Report.time(job.runAt)],
+    ["node", job.node],
+    ["last error", job.error],
+    ...job.request === null ? [] : describeRequest(job.function, job.request),
+    ["logs", `shoal logs --call ${job.id}`]
+  ]
+  return lines.flatMap(([label, text]) =>
+    text === null ? [] : Table.paint(label.padEnd(12), "dim", style) + Table.clean(text)
+  )
+    .join("\n")
+}
+
+interface Flags extends Inspect.Flags {
+  readonly id: string
+}
+
+const pathOf = (id: string): Effect.Effect<string, UsageError> =>
+  /^\w[\w.:-]{0,127}$/.test(id)
+    ? Effect.succeed(`${path}/${id}`)
+    : Effect.fail(new UsageError({ message: `"${id}" is not a job ID; run \`shoal jobs list\` to see the IDs` }))
+
+export const show = (flags: Flags) =>
+  Effect.flatMap(pathOf(flags.id), (url) => Inspect.makeCommand(url, JobSchemas.Detail, describe)(flags))
+
+const actions = {
+  retry: { done: "requeued", selects: "dead" },
+  cancel: { done: "cancelled", selects: "waiting" }
+} as const
+
+type Action = keyof typeof actions
+
+/** Changes every job of a function that the action applies to, and returns how many changed. Pages run from newest to
+ * oldest, so a job that fails again is not visited twice. */
+const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name: string) {
+  if (!Schema.is(FunctionName)(name)) {
+    return yield* new UsageError({ message: `--all: "${name}" is not a function name` })
+  }
+  const session = yield* Session
+  const first = `${path}?function=${name}&state=${actions[action].selects}&limit=${maxListed}`
+  const changeOne = Effect.fnUntraced(function*({ id }: JobSchemas.Job) {
+    const request = { method: "POST", path: `${path}/${id}/${action}` } as const
+    const reply = yield* Client.call(server, request)
+    if (reply.status === 409) return 0 // The job's state changed after it was listed.
+    return yield* Effect.as(Client.ensureSuccess(server, request, reply), 1)
+  })
+  let count = 0
+  for (let after = "";;) {
+    const request = { method: "GET", path: first + after } as const
+    const reply = yield* Client.call(server, request)
+    yield* Client.ensureSuccess(server, request, reply)
+    const jobs = yield* Inspect.decode(Listing, Option.getOrUndefined(Client.parseJson(reply.body)), path)
+    for (const changed of yield* Effect.forEach(jobs, changeOne, { concurrency: 8 })) count += changed
+    const next = reply.headers["x-shoal-next"]
+    if (next === undefined) return count
+    after = `&after=${String(next)}`
+    yield* session.printError(`${actions[action].done} ${count} jobs so far\n`)
+  }
+})
+
+export const change = Effect.fn("Jobs.change")(function*(action: Action, flags: Flags & { readonly all: boolean }) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const { done, selects } = actions[action]
+  const print = (value: unknown, text: string) =>
+    session.print(`${flags.json ? Formatter.formatJson(value, { space: 2 }) : text}\n`)
+  if (flags.all) {
+    const count = yield* changeAll(server, action, flags.id)
+    return yield* print({ function: flags.id, count }, `${done} ${count} ${selects} ${count === 1 ? "job" : "jobs"}`)
+  }
+  const job = yield* Client.json(server, { method: "POST", path: `${yield* pathOf(flags.id)}/${action}` })
+  yield* print(job, `${done} ${flags.id}`)
+})

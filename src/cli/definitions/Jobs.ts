@@ -1,0 +1,51 @@
+/** Flags and help for `shoal jobs` and its subcommands. */
+import { Argument, Command, optionalArgument, text, texts, toggle } from "../Cli.ts"
+import { client, runClient } from "./Shared.ts"
+
+const load = () => import("../commands/Jobs.ts")
+
+const id = Argument.String("id").pipe(Argument.withDescription("The job's call ID"))
+
+const list = Command.make("list", {
+  name: optionalArgument("name", "Function name; omit it to list the jobs of all functions"),
+  state: texts({
+    flag: "state",
+    metavar: "STATE",
+    description: "Show only waiting, running, succeeded, dead or cancelled jobs; repeatable"
+  }),
+  limit: text({ flag: "limit", metavar: "N", description: "Maximum number of jobs to show", default: "50" }),
+  ...client
+}, (flags) => runClient(flags, load, (_) => _.list(flags))).pipe(
+  Command.withDescription("List jobs, newest first"),
+  Command.withExamples([{ command: "shoal jobs list mailer --state dead" }])
+)
+
+const show = Command.make("show", { id, ...client }, (flags) => runClient(flags, load, (_) => _.show(flags))).pipe(
+  Command.withDescription("Show a job's state, last error and request")
+)
+
+const selection = (all: string) => ({
+  id: Argument.String("id").pipe(Argument.withDescription("The job's call ID, or a function name with --all")),
+  all: toggle("all", all),
+  ...client
+})
+
+const retry = Command.make(
+  "retry",
+  selection("Retry all of a function's dead jobs"),
+  (flags) => runClient(flags, load, (_) => _.change("retry", flags))
+).pipe(
+  Command.withDescription("Requeue a dead or cancelled job, or run a waiting job now"),
+  Command.withExamples([{ command: "shoal jobs retry mailer --all" }])
+)
+
+const cancel = Command.make(
+  "cancel",
+  selection("Cancel all of a function's waiting jobs"),
+  (flags) => runClient(flags, load, (_) => _.change("cancel", flags))
+).pipe(Command.withDescription("Cancel a job, so that it is not attempted again"))
+
+export const jobs = Command.make("jobs", client, (flags) => runClient(flags, load, (_) => _.queues(flags))).pipe(
+  Command.withDescription("Count, list, retry and cancel background jobs"),
+  Command.withSubcommands([list, show, retry, cancel])
+)

@@ -1,0 +1,28 @@
+/** The deploy flags for background jobs. */
+import { text, texts } from "../Cli.ts"
+
+export const flags = {
+  jobAttempts: text({
+    flag: "job-attempts",
+    metavar: "N",
+    description: "How many times a job is tried before it becomes a dead letter",
+    default: "10"
+  }),
+  jobBackoff: text({
+    flag: "job-backoff",
+    metavar: "DURATION",
+    description: "Delay before a job's first retry; it doubles after each failure",
+    default: "1s"
+  }),
+  jobConcurrency: text({
+    flag: "job-concurrency",
+    metavar: "N",
+    description: "Maximum jobs running at once in the whole cluster",
+    default: "up to 64 per node"
+  }),
+  callbackHost: texts({
+    flag: "callback-host",
+    metavar: "HOST",
+    description: "Allow X-Callback-Url to name HOST, HOST:PORT or *.HOST; repeatable"
+  })
+}

@@ -1,0 +1,34 @@
+/** The options for a function's background jobs. `JobPolicy` has the defaults. PURE. */
+import * as Schema from "effect/Schema"
+
+export const Attempts = Schema.Int.check(
+  Schema.isBetween({ minimum: 1, maximum: 100 }, { message: "expected 1 to 100 attempts" })
+)
+export const BackoffMs = Schema.Int.check(
+  Schema.isBetween({ minimum: 10, maximum: 3_600_000 }, { message: "expected 10 milliseconds to 1 hour" })
+)
+export const Concurrency = Schema.Int.check(
+  Schema.isBetween({ minimum: 1, maximum: 1000 }, { message: "expected 1 to 1000 jobs" })
+)
+
+const host = /^(?:(?:\*\.)?[a-z\d_-]{1,63}(?:\.[a-z\d_-]{1,63}){0,9}|\[[\da-f:]{2,39}\])(?::[1-9]\d{0,4})?$/
+
+export const CallbackHosts = Schema.Array(
+  Schema.String.check(
+    Schema.isPattern(host, {
+      message: "expected HOST, HOST:PORT or *.HOST in lowercase, such as hooks.example.com, with no scheme or path"
+    })
+  )
+).check(Schema.isMaxLength(32))
+
+export const Jobs = Schema.Struct({
+  /** How many times a job is tried before it becomes a dead letter. */
+  attempts: Schema.optionalKey(Attempts),
+  /** The delay before the first retry. It doubles after each failure. */
+  backoffMs: Schema.optionalKey(BackoffMs),
+  /** How many of the function's jobs may run at once. */
+  concurrency: Schema.optionalKey(Concurrency),
+  /** The hosts that `X-Callback-Url` may name. */
+  callbackHosts: Schema.optionalKey(CallbackHosts)
+})
+export type Jobs = typeof Jobs.Type

@@ -1,0 +1,105 @@
+/** The messages that carry jobs between the gateway, which accepts and runs them, and the control plane, which stores
+ * them. PURE.
+ *
+ * Messages travel in batches, because a hop between threads costs more than a small job does. A `ticket` pairs a
+ * request with its response. */
+import * as Predicate from "effect/Predicate"
+
+/** The stored HTTP request of a job. The method is always POST. */
+export interface Request {
+  /** An alias, or `@` plus a version prefix. It is resolved for each attempt, and defaults to the live version. */
+  readonly ref?: string | undefined
+  /** The path and query, relative to the function. */
+  readonly url: string
+  /** Passed to the function unchanged, so headers from clients must be filtered before they are stored. */
+  readonly headers: ReadonlyArray<readonly [name: string, value: string]>
+  /** The body, in Base64. */
+  readonly body: string
+  readonly origin?: string | undefined
+  readonly client?: string | undefined
+  /** The caller's `X-Shoal-Version-Key`. */
+  readonly versionKey?: string | undefined
+  /** The URL that receives the job's result. */
+  readonly callback?: string | undefined
+}
+
+export const encodeRequest = (request: Request): string => JSON.stringify(request)
+
+const isPair = (value: unknown): boolean =>
+  Array.isArray(value) && value.length === 2 && value.every(Predicate.isString)
+
+const isRequest = (value: unknown): value is Request =>
+  Predicate.isObject(value) && Predicate.isString(value["url"]) && Predicate.isString(value["body"]) &&
+  Array.isArray(value["headers"]) && value["headers"].every(isPair) &&
+  ["ref", "origin", "client", "versionKey", "callback"].every((key) => Predicate.isString(value[key] ?? ""))
+
+/** Returns undefined if the stored text is corrupt. Unknown fields are ignored, so later releases can add some. */
+export const decodeRequest = (text: string): Request | undefined => {
+  try {
+    const value: unknown = JSON.parse(text)
+    return isRequest(value) ? value : undefined
+  } catch {
+    return undefined
+  }
+}
+
+export interface Job {
+  /** Unique across functions. It is also the call ID of every attempt. */
+  readonly id: string
+  readonly function: string
+  /** The encoded `Request`. The control plane passes it on without parsing it. */
+  readonly request: string
+}
+
+export interface Offer extends Job {
+  readonly delayMs?: number | undefined
+  /** True if the same ID may be offered again, in which case the job must run only once. */
+  readonly isCustomId: boolean
+}
+
+export interface Refusal {
+  readonly reason: "no-capacity" | "body-too-large" | "unavailable"
+  readonly message: string
+  /** True if the job may run despite the error. */
+  readonly mayBeStored: boolean
+}
+
+/** The result of one delivery. */
+export type Outcome =
+  | { readonly _tag: "Done" }
+  /** The function had no capacity and did not run, so the attempt does not count. */
+  | { readonly _tag: "Shed" }
+  | { readonly _tag: "Retry"; readonly message: string; readonly delayMs: number }
+  | { readonly _tag: "Dead"; readonly message: string }
+
+export const shed: Outcome = { _tag: "Shed" }
+
+export type ToControl =
+  | { readonly _tag: "Offer"; readonly ticket: number; readonly offer: Offer }
+  | { readonly _tag: "Delivered"; readonly ticket: number; readonly outcome: Outcome }
+
+export type ToGateway =
+  | { readonly _tag: "Offered"; readonly ticket: number; readonly refusal: Refusal | undefined }
+  /** `attempt` starts at 1. */
+  | { readonly _tag: "Deliver"; readonly ticket: number; readonly job: Job; readonly attempt: number }
+
+export interface Batch<Item> {
+  readonly _tag: "Jobs"
+  readonly items: ReadonlyArray<Item>
+}
+
+/** Returns a function that collects items, and posts them as one batch when `defer` runs its callback. */
+export const makeBatcher = <Item>(
+  post: (batch: Batch<Item>) => void,
+  defer: (flush: () => void) => unknown
+): (item: Item) => void => {
+  let items: Array<Item> = []
+  const flush = (): void => {
+    const batch = items
+    items = []
+    post({ _tag: "Jobs", items: batch })
+  }
+  return (item) => {
+    if (items.push(item) === 1) defer(flush)
+  }
+}

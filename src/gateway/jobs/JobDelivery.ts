@@ -1,0 +1,204 @@
+/** Runs the jobs that the control plane has claimed, through the same dispatcher as synchronous calls.
+ *
+ * Jobs yield to live traffic: a job starts only while no call is queued for its function, so a synchronous call
+ * never waits behind a backlog of jobs. A job that cannot start soon goes back to the store without using an attempt.
+ *
+ * Invariants: F1 (every delivery gets one outcome), M5 (the job runner's concurrency bounds the waiting jobs). */
+import * as JobLink from "../../functions/protocol/JobLink.ts"
+import * as Target from "../../functions/protocol/Target.ts"
+import * as JobPolicy from "../../jobs/JobPolicy.ts"
+import type { ControlLink } from "../ControlLink.ts"
+import type { Pool } from "../dispatch/Call.ts"
+import * as CallError from "../dispatch/CallError.ts"
+import * as Canaries from "../dispatch/Canaries.ts"
+import type { Dispatcher } from "../dispatch/Dispatcher.ts"
+import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
+import type * as Headers from "../http/Headers.ts"
+import * as Mount from "../ingress/Mount.ts"
+import * as Callback from "./Callback.ts"
+import { headerOf, JobCall, type Result } from "./JobCall.ts"
+
+export interface Options {
+  readonly dispatcher: Dispatcher
+  readonly link: ControlLink
+  readonly resolveMs: number
+  /** Explains why the node is not ready, or returns undefined if it is. */
+  readonly explainNotReady: () => string | undefined
+}
+
+type Delivery = JobLink.ToGateway & { readonly _tag: "Deliver" }
+
+interface Resolved extends FunctionIndex.Chosen {
+  readonly delivery: Delivery
+  readonly request: JobLink.Request
+  readonly since: number
+}
+
+/** How long a job may wait for its function to have capacity. */
+const maxWaitMs = 10_000
+/** How often waiting jobs check for capacity that synchronous calls have freed. */
+const recheckMs = 5
+
+const { shed } = JobLink
+const none: ReadonlyArray<string> = []
+
+const hasCapacity = (pool: Pool): boolean =>
+  pool.queue.size === 0 && pool.waiting.length === 0 && !pool.policy.isOverloaded &&
+  (pool.locating === undefined || pool.slots.length > 0)
+
+const toOutcome = ({ delivery: { attempt }, manifest }: Resolved, result: Result): JobLink.Outcome => {
+  const current = { attempt, jitter: Math.random() }
+  if (result._tag === "Responded") {
+    const { status } = result.head
+    const retryAfter = status < 400 ? undefined : headerOf(result.head, "retry-after")
+    return JobPolicy.onResponse(manifest, current, { status, retryAfter })
+  }
+  const { detail, reason } = result
+  if (CallError.kinds[reason].retryable && detail.begun !== true) return shed
+  return JobPolicy.onFailure(manifest, current, CallError.describe(reason, detail) ?? reason)
+}
+
+export class JobDelivery {
+  readonly #options: Options
+  readonly #send: (item: JobLink.ToControl) => void
+  /** Jobs that are waiting for capacity, by version, oldest first. */
+  readonly #waiting = new Map<string, Set<Resolved>>()
+  #timer: NodeJS.Timeout | undefined
+  #isResuming = false
+
+  constructor(options: Options, send: (item: JobLink.ToControl) => void) {
+    this.#options = options
+    this.#send = send
+  }
+
+  deliver(delivery: Delivery): void {
+    const { dispatcher: { directory }, explainNotReady, link, resolveMs } = this.#options
+    const request = JobLink.decodeRequest(delivery.job.request)
+    if (request === undefined) return this.#report(delivery, { _tag: "Dead", message: "the stored request is corrupt" })
+    const name = delivery.job.function
+    const { ref, versionKey } = request
+    const since = this.#options.dispatcher.now()
+    if (explainNotReady() !== undefined) return this.#report(delivery, shed)
+    const chosen = ref === undefined ? FunctionIndex.choose(directory, name, versionKey) : undefined
+    const manifest = chosen?.manifest ?? FunctionIndex.resolve(directory, name, ref)
+    if (manifest !== undefined) return this.#admit({ delivery, request, manifest, counted: chosen?.counted, since })
+    link.request({ _tag: "Resolve", name, ref }, resolveMs, (answer) => {
+      if (answer?._tag !== "Resolved" || answer.unavailable) return this.#report(delivery, shed)
+      if (answer.manifest !== undefined) {
+        return this.#admit({ delivery, request, manifest: answer.manifest, counted: undefined, since })
+      }
+      const message = `the function ${Target.format(name, ref)} no longer exists; deploy it again, then retry the job`
+      this.#report(delivery, { _tag: "Dead", message })
+    })
+  }
+
+  #report({ ticket }: Delivery, outcome: JobLink.Outcome): void {
+    this.#send({ _tag: "Delivered", ticket, outcome })
+  }
+
+  #admit(resolved: Resolved): void {
+    const { delivery, manifest } = resolved
+    if (manifest.options?.static !== undefined) {
+      return this.#report(delivery, { _tag: "Dead", message: `${manifest.name} is now a static site` })
+    }
+    const waiting = this.#waiting.get(manifest.version)
+    if (waiting !== undefined) return void waiting.add(resolved)
+    if (this.#tryStart(resolved)) return
+    this.#waiting.set(manifest.version, new Set([resolved]))
+    this.#timer ??= setInterval(this.#resume, recheckMs).unref()
+  }
+
+  readonly #resume = (): void => {
+    this.#isResuming = false
+    for (const [version, waiting] of this.#waiting) {
+      for (const resolved of waiting) {
+        if (!this.#tryStart(resolved)) break
+        waiting.delete(resolved)
+      }
+      if (waiting.size === 0) this.#waiting.delete(version)
+    }
+    if (this.#waiting.size > 0) return
+    clearInterval(this.#timer)
+    this.#timer = undefined
+  }
+
+  /** Starts or sheds a job. Returns false if the job has to keep waiting. */
+  #tryStart(resolved: Resolved): boolean {
+    const { dispatcher } = this.#options
+    const pool = dispatcher.pool(resolved.manifest)
+    if (!dispatcher.draining && !dispatcher.isFull && hasCapacity(pool)) this.#start(resolved, pool)
+    else if (dispatcher.draining || dispatcher.now() - resolved.since > maxWaitMs) this.#report(resolved.delivery, shed)
+    else return false
+    return true
+  }
+
+  #start(resolved: Resolved, pool: Pool): void {
+    const { dispatcher } = this.#options
+    const { counted, delivery: { attempt, job }, manifest, request } = resolved
+    const { callback, client, origin, ref, url, versionKey } = request
+    const headers = request.headers.map(([name, value]): Headers.Pair => [name, value])
+    headers.push(["x-shoal-attempt", String(attempt)])
+    const base = Target.prefix + Target.format(job.function, ref)
+    const mounted = Mount.apply({
+      match: { name: job.function, ref, url, base },
+      url: base + url,
+      origin: origin ?? "",
+      keepPrefix: manifest.options?.keepPrefix === true,
+      proxyPrefix: undefined
+    }, headers)
+    const { canaries } = dispatcher.forwarder
+    const arrivedAt = dispatcher.now()
+    dispatcher.begin(
+      new JobCall({
+        info: {
+          callId: job.id,
+          method: "POST",
+          url: mounted.url,
+          headers,
+          depth: 0,
+          hops: 0,
+          path: none,
+          entry: true,
+          ref,
+          requestUrl: base + url,
+          origin,
+          base: mounted.base,
+          client,
+          counted,
+          canaries,
+          wantsCanary: canaries !== undefined && Canaries.takes(canaries, versionKey, pool.routing.local)
+        },
+        pool,
+        arrivedAt,
+        body: Buffer.from(request.body, "base64"),
+        keepsResponse: callback !== undefined,
+        onResult: (result) => this.#finish(resolved, result, arrivedAt)
+      })
+    )
+  }
+
+  #finish(resolved: Resolved, result: Result, startedAt: number): void {
+    const { dispatcher } = this.#options
+    const { delivery, manifest } = resolved
+    if (this.#waiting.size > 0 && !this.#isResuming) {
+      // The dispatcher frees the call's capacity after this method returns.
+      this.#isResuming = true
+      queueMicrotask(this.#resume)
+    }
+    const outcome = toOutcome(resolved, result)
+    const { job } = delivery
+    const url = resolved.request.callback
+    if (url === undefined || outcome._tag === "Shed" || outcome._tag === "Retry") return this.#report(delivery, outcome)
+    // The job stays claimed until its callback is sent, so that a crash cannot lose the callback.
+    void Callback.send({ url, job, manifest, result, durationMs: dispatcher.now() - startedAt }).then((cause) => {
+      if (cause !== undefined) {
+        dispatcher.local.log("warn", "could not send a job's callback", {
+          function: job.function,
+          callId: job.id,
+          cause
+        })
+      }
+      this.#report(delivery, outcome)
+    })
+  }
+}

@@ -1,0 +1,183 @@
+/** Serves `POST /async-function/NAME`: hands the request to the job store, and responds with 202 once it is durable.
+ *
+ * Invariants: F1, M5 (the number, total size and age of unanswered requests are bounded). */
+import * as Duration from "effect/Duration"
+import * as Option from "effect/Option"
+import * as Crypto from "node:crypto"
+import * as JobLink from "../../functions/protocol/JobLink.ts"
+import type * as Link from "../../functions/protocol/Link.ts"
+import type * as Target from "../../functions/protocol/Target.ts"
+import * as JobPolicy from "../../jobs/JobPolicy.ts"
+import * as DurationText from "../../os/DurationText.ts"
+import type { Caller } from "../http/Caller.ts"
+import type * as Exchange from "../http/Exchange.ts"
+import type * as Headers from "../http/Headers.ts"
+
+const maxPending = 4096
+const maxPendingBytes = 64 * 1024 * 1024
+/** The time allowed for receiving a request body and storing the job. */
+const timeoutMs = 60_000
+const sweepMs = 1000
+const maxKeyLength = 255
+
+const timedOut: JobLink.Refusal = {
+  reason: "unavailable",
+  message: "timed out while storing the job",
+  mayBeStored: true
+}
+
+type Client = Exchange.Exchange<Exchange.ResponseSink>
+
+/** A request that the router has resolved and validated. */
+export interface Submission {
+  readonly exchange: Client
+  readonly target: Target.Target
+  readonly manifest: Link.Version
+  /** Already filtered by `Headers.request`. */
+  readonly headers: ReadonlyArray<Headers.Pair>
+  readonly caller: Caller
+}
+
+interface Pending {
+  readonly exchange: Client
+  readonly id: string
+  readonly deadline: number
+  /** The size of the body or, until it has arrived, the most that it can be. */
+  readonly bytes: number
+  isOffered: boolean
+}
+
+const headerOf = ({ request }: Client, name: string): string | undefined => request.headers[name]?.toString()
+
+/** Parses a number of seconds or a duration with a unit. Returns undefined if the delay is invalid. */
+const parseDelay = (text: string): number | undefined => {
+  const parsed = DurationText.parse(/^\d+$/.test(text) ? `${text}s` : text, { allowZero: true })
+  return Option.getOrUndefined(Option.filter(Option.map(parsed, Duration.toMillis), (ms) => ms <= JobPolicy.maxDelayMs))
+}
+
+/** Explains why a request cannot become a job, or returns undefined if it can. */
+const findProblem = ({ exchange, manifest }: Submission): string | undefined => {
+  if (manifest.options?.static !== undefined) return `${manifest.name} is a static site, so it cannot run jobs`
+  const delay = headerOf(exchange, "x-shoal-delay")
+  if (delay !== undefined && parseDelay(delay) === undefined) {
+    return "X-Shoal-Delay must be a duration of up to 30 days, such as 500ms, 30s, 5m, 2h or 1d"
+  }
+  const key = headerOf(exchange, "idempotency-key")
+  if (key === "" || (key?.length ?? 0) > maxKeyLength) {
+    return `Idempotency-Key must have 1 to ${maxKeyLength} characters`
+  }
+  const callback = headerOf(exchange, "x-callback-url")
+  return callback === undefined ? undefined : JobPolicy.refuseCallback(manifest, callback)
+}
+
+export class JobIntake {
+  readonly #send: (item: JobLink.ToControl) => void
+  /** Ordered by deadline. */
+  readonly #pending = new Map<number, Pending>()
+  readonly #idPrefix = Crypto.randomBytes(6).toString("hex")
+  #pendingBytes = 0
+  #lastTicket = 0
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(send: (item: JobLink.ToControl) => void) {
+    this.#send = send
+  }
+
+  accept(submission: Submission): void {
+    const { exchange, manifest } = submission
+    const { request, response } = exchange
+    if (response.destroyed) return
+    if (request.method !== "POST") {
+      return exchange.error("method-not-allowed", { message: "async calls must use POST" }, ["Allow", "POST"])
+    }
+    const problem = findProblem(submission)
+    if (problem !== undefined) return exchange.error("bad-request", { message: problem })
+    const limit = Math.min(manifest.limits.bodyBytes, JobPolicy.maxBodyBytes)
+    const bytes = exchange.bodyLength ?? (exchange.hasBody ? limit : 0)
+    if (bytes > limit) {
+      return exchange.error("body-too-large", {
+        message: `the body of an async call is limited to ${limit} bytes; store the data elsewhere and send a reference`
+      })
+    }
+    if (this.#pending.size >= maxPending || this.#pendingBytes + bytes > maxPendingBytes) {
+      return exchange.error("no-capacity", { message: "jobs are arriving faster than the node can store them" })
+    }
+    const ticket = ++this.#lastTicket
+    const id = this.#makeId(submission, ticket)
+    this.#pending.set(ticket, { exchange, id, bytes, deadline: performance.now() + timeoutMs, isOffered: false })
+    this.#pendingBytes += bytes
+    this.#timer ??= setTimeout(() => this.#sweep(), sweepMs).unref()
+    if (request.body !== undefined) return this.#offer(ticket, submission, request.body)
+    response.once("close", () => this.#remove(ticket))
+    exchange.readBody(limit, (body) => this.#offer(ticket, submission, body ?? new Uint8Array()))
+  }
+
+  /** Responds to the client once the store has accepted or refused its job. */
+  answer(ticket: number, refusal: JobLink.Refusal | undefined): void {
+    const pending = this.#remove(ticket)
+    if (pending === undefined) return
+    const { exchange, id } = pending
+    if (refusal !== undefined) {
+      const idempotent = headerOf(exchange, "idempotency-key") !== undefined
+      return exchange.error(refusal.reason, { message: refusal.message, begun: refusal.mayBeStored, idempotent })
+    }
+    const { response } = exchange
+    if (response.headersSent || response.destroyed) return
+    const body = `{"callId":"${id}"}`
+    const headers = ["Content-Type", "application/json", "Content-Length", String(body.length), "X-Call-Id", id]
+    exchange.finishHead(headers)
+    response.writeHead(202, headers)
+    response.end(body, "latin1")
+  }
+
+  /** The client's `X-Call-Id` is not used, because reusing one would drop a job as a duplicate. Generated IDs start
+   * with the time, so that the store appends them to its index. */
+  #makeId({ exchange, manifest }: Submission, ticket: number): string {
+    const key = headerOf(exchange, "idempotency-key")
+    return key === undefined
+      ? `${Date.now().toString(36)}-${this.#idPrefix}${ticket.toString(36)}`
+      : `key-${Crypto.hash("sha256", `${manifest.name}\n${key}`).slice(0, 32)}`
+  }
+
+  #offer(ticket: number, { caller, exchange, headers, manifest, target }: Submission, body: Uint8Array): void {
+    const pending = this.#pending.get(ticket)
+    if (pending === undefined) return
+    pending.isOffered = true
+    const delay = headerOf(exchange, "x-shoal-delay")
+    const offer: JobLink.Offer = {
+      id: pending.id,
+      function: manifest.name,
+      isCustomId: headerOf(exchange, "idempotency-key") !== undefined,
+      delayMs: delay === undefined ? undefined : parseDelay(delay),
+      request: JobLink.encodeRequest({
+        ref: target.ref,
+        url: target.url,
+        headers,
+        body: Buffer.from(body.buffer, body.byteOffset, body.length).toString("base64"),
+        origin: caller.origin,
+        client: caller.client,
+        versionKey: headerOf(exchange, "x-shoal-version-key"),
+        callback: headerOf(exchange, "x-callback-url")
+      })
+    }
+    this.#send({ _tag: "Offer", ticket, offer })
+  }
+
+  #remove(ticket: number): Pending | undefined {
+    const pending = this.#pending.get(ticket)
+    this.#pending.delete(ticket)
+    this.#pendingBytes -= pending?.bytes ?? 0
+    return pending
+  }
+
+  #sweep(): void {
+    const now = performance.now()
+    for (const [ticket, { deadline, isOffered }] of this.#pending) {
+      if (deadline > now) break
+      if (isOffered) this.answer(ticket, timedOut)
+      else this.#remove(ticket)?.exchange.error("request-timeout")
+    }
+    if (this.#pending.size === 0) this.#timer = undefined
+    else this.#timer?.refresh()
+  }
+}

@@ -1,0 +1,18 @@
+/** Loads `JobGateway` on first use, so that a node without jobs does not pay for it. */
+import type { JobGateway, Options } from "./JobGateway.ts"
+
+/** Runs a callback with the gateway. Callbacks run in order, and synchronously once the gateway has loaded. */
+export type LazyJobs = (use: (jobs: JobGateway) => void) => void
+
+export const make = (options: Options): LazyJobs => {
+  let jobs: JobGateway | undefined
+  const waiting: Array<(jobs: JobGateway) => void> = []
+  return (use) => {
+    if (jobs !== undefined) return use(jobs)
+    if (waiting.push(use) > 1) return
+    void import("./JobGateway.ts").then(({ JobGateway }) => {
+      jobs = new JobGateway(options)
+      for (const each of waiting.splice(0)) each(jobs)
+    })
+  }
+}

@@ -1,0 +1,57 @@
+/** Job metrics. Each node reports its own jobs, so sum a metric over the nodes to get the cluster's figure. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as Job from "./store/Job.ts"
+import type { JobStore, JobStoreError } from "./store/JobStore.ts"
+
+export const accepted = Metric.counter("shoal_jobs_accepted_total", {
+  description: "Jobs accepted by this node, excluding duplicates",
+  incremental: true
+})
+
+export const rejected = Metric.counter("shoal_jobs_rejected_total", {
+  description: "Jobs that the store refused, by reason",
+  incremental: true
+})
+
+export const attempts = Metric.counter("shoal_job_attempts_total", {
+  description: "Job deliveries by function and outcome: succeeded, retried, dead or shed",
+  incremental: true
+})
+
+export const stored = Metric.gauge("shoal_jobs", { description: "Jobs in this node's queues, by function and state" })
+
+export const lag = Metric.gauge("shoal_jobs_lag_seconds", {
+  description: "How long each function's oldest waiting job has been due"
+})
+
+const reasons = {
+  QueueFull: "queue-full",
+  DiskFull: "disk-full",
+  TooLarge: "too-large",
+  FeatureUnavailable: "not-ready",
+  Unavailable: "unavailable"
+}
+
+export const countRejection = (reason: JobStoreError["reason"]): Effect.Effect<void> =>
+  Metric.update(Metric.withAttributes(rejected, { reason: reasons[reason] }), 1)
+
+/** Creates an effect that updates the gauges from the store. If the store is slow or down, they keep their values. */
+export const makeRefresh = (store: JobStore["Service"]): Effect.Effect<void> => {
+  let previous: ReadonlyArray<string> = []
+  return Effect.gen(function*() {
+    const counts = new Map((yield* store.counts("node")).map((each) => [each.queue, each]))
+    const now = yield* Clock.currentTimeMillis
+    // A gauge cannot be removed, so the queues that have disappeared are set to zero.
+    for (const name of new Set([...previous, ...counts.keys()])) {
+      const queue = counts.get(name)
+      for (const state of Job.State.literals) {
+        yield* Metric.update(Metric.withAttributes(stored, { function: name, state }), queue?.[state] ?? 0)
+      }
+      const lagMs = Math.max(0, now - (queue?.nextRunAt ?? now))
+      yield* Metric.update(Metric.withAttributes(lag, { function: name }), lagMs / 1000)
+    }
+    previous = [...counts.keys()]
+  }).pipe(Effect.timeoutOption("500 millis"), Effect.ignore)
+}

@@ -1,0 +1,78 @@
+/** Decides how many jobs run at once, when a job is retried, and where its result may be sent. PURE. */
+import type { Manifest } from "../functions/Manifest.ts"
+import type { Outcome } from "../functions/protocol/JobLink.ts"
+
+export const defaults = { attempts: 10, backoffMs: 1000, concurrency: 64 }
+
+/** The maximum size of a job's request body, and of the response body that a callback receives. */
+export const maxBodyBytes = 1024 * 1024
+export const maxDelayMs = 30 * 86_400_000
+export const maxBackoffMs = 3_600_000
+
+/** The share of a function's capacity that jobs may use by default. The rest is left for synchronous calls. */
+const jobShare = 0.75
+
+type Settings = Pick<Manifest, "limits" | "options">
+
+export const concurrency = ({ limits, options }: Settings): number => {
+  const instances = options?.singleInstance === true ? 1 : limits.instances
+  const share = Math.max(1, Math.floor(limits.concurrency * instances * jobShare))
+  return options?.jobs?.concurrency ?? Math.min(defaults.concurrency, share)
+}
+
+export const attempts = ({ options }: Settings): number => options?.jobs?.attempts ?? defaults.attempts
+
+export interface Attempt {
+  /** Starts at 1. */
+  readonly attempt: number
+  /** A random number from 0 to 1. Jitter separates jobs that failed together, such as those on a crashed instance. */
+  readonly jitter: number
+}
+
+/** Returns the outcome of a failure that another attempt may fix. */
+export const onFailure = (
+  settings: Settings,
+  { attempt, jitter }: Attempt,
+  message: string,
+  minDelayMs = 0
+): Outcome => {
+  if (attempt >= attempts(settings)) return { _tag: "Dead", message }
+  const backoffMs = (settings.options?.jobs?.backoffMs ?? defaults.backoffMs) * 2 ** (attempt - 1)
+  const delayMs = Math.max(minDelayMs, Math.min(maxBackoffMs, backoffMs) * (1 + jitter / 2))
+  return { _tag: "Retry", message, delayMs: Math.round(Math.min(delayMs, 1.5 * maxBackoffMs)) }
+}
+
+/** Whether a response status calls for a retry. */
+export const isTemporary = (status: number): boolean => status >= 500 || status === 408 || status === 429
+
+const done: Outcome = { _tag: "Done" }
+
+/** Returns the outcome of a response. A redirect is a failure, because it usually means that the work was not done. */
+export const onResponse = (
+  settings: Settings,
+  attempt: Attempt,
+  { retryAfter, status }: { readonly status: number; readonly retryAfter: string | undefined }
+): Outcome => {
+  if (status < 300) return done
+  const message = `the function responded with status ${status}`
+  if (!isTemporary(status)) return { _tag: "Dead", message: `${message}, which is not retried` }
+  return onFailure(settings, attempt, message, /^\d{1,9}$/.test(retryAfter ?? "") ? Number(retryAfter) * 1000 : 0)
+}
+
+/** Explains why a function may not send results to a URL, or returns undefined if it may. A host that is listed
+ * without a port allows only the scheme's default port. */
+export const refuseCallback = ({ options }: Settings, text: string): string | undefined => {
+  const url = text.length <= 2048 ? URL.parse(text) : null
+  if (url === null || !/^https?:$/.test(url.protocol) || url.username !== "" || url.password !== "") {
+    return "X-Callback-Url must be an http or https URL without a user name or password"
+  }
+  const hosts = [url.host, `${url.hostname}:${url.port || (url.protocol === "https:" ? 443 : 80)}`]
+  const isAllowed = options?.jobs?.callbackHosts?.some((allowed) =>
+    hosts.some((host) =>
+      host === allowed || allowed === `*.${host.slice(host.indexOf(".") + 1)}` && host.indexOf(".") > 0
+    )
+  )
+  return isAllowed === true
+    ? undefined
+    : `the function does not allow callbacks to ${url.host}; deploy it with --callback-host ${url.host}`
+}

@@ -1,0 +1,172 @@
+/** Takes jobs from each function's `PersistedQueue`, has the gateway run them, and records the outcomes.
+ *
+ * Each function has a pool of workers that grows with demand, up to its concurrency limit. An idle worker waits in
+ * `take`, so nothing polls. */
+import type * as Cause from "effect/Cause"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as PersistedQueue from "effect/persistence/PersistedQueue"
+import * as Queue from "effect/Queue"
+import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import { Catalog } from "../catalog/Catalog.ts"
+import { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as PeerAddress from "../cluster/PeerAddress.ts"
+import * as ClusterView from "../cluster/state/ClusterView.ts"
+import * as JobLink from "../functions/protocol/JobLink.ts"
+import * as Peers from "../peers/Peers.ts"
+import * as JobMetrics from "./JobMetrics.ts"
+import { JobPermitRpc, JobPermits, type Limit } from "./JobPermits.ts"
+import * as JobPolicy from "./JobPolicy.ts"
+import { AttemptFailed, JobStore, Postponed } from "./store/JobStore.ts"
+
+export type Services = Catalog | ClusterManager | JobPermits | JobStore | Peers.Peers
+
+export type Deliver = (job: JobLink.Job, attempt: number) => Effect.Effect<JobLink.Outcome>
+
+export interface JobRunner {
+  /** Starts running a function's jobs, unless they are already being run. */
+  readonly watch: (name: string) => Effect.Effect<void>
+}
+
+/** The gateway enforces each function's own limit. This one is far higher, so that attempts cut short by a node
+ * failure do not turn a job into a dead letter. */
+const maxAttempts = 1000
+/** How long a claimed job waits for a permit. This also bounds how long it can delay a node that is leaving. */
+const permitTimeout = "10 seconds"
+/** How long a worker pauses after a job was shed or the store failed. */
+const pause = Effect.sleep("250 millis")
+
+interface Pool {
+  readonly name: string
+  readonly counters: Readonly<Record<JobLink.Outcome["_tag"], typeof JobMetrics.attempts>>
+  limit: number
+  workers: number
+  running: number
+  isStoreDown: boolean
+}
+
+const makePool = (name: string): Pool => {
+  const counter = (outcome: string) => Metric.withAttributes(JobMetrics.attempts, { function: name, outcome })
+  return {
+    name,
+    counters: { Done: counter("succeeded"), Retry: counter("retried"), Dead: counter("dead"), Shed: counter("shed") },
+    limit: 1,
+    workers: 0,
+    running: 0,
+    isStoreDown: false
+  }
+}
+
+/** Creates a function that runs a delivery while holding a permit from the master, or sheds the job without one. */
+const makeWithPermit = Effect.gen(function*() {
+  const cluster = yield* ClusterManager
+  const permits = yield* JobPermits
+  const clients = yield* Peers.clientsOf(JobPermitRpc)
+  const acquire = Effect.fnUntraced(function*(limit: Limit) {
+    const view = yield* cluster.view
+    const master = ClusterView.master(view)
+    if (master?.id === view.self) return yield* Effect.as(permits.acquire(limit), true)
+    const peer = master && PeerAddress.peerOf(master)
+    if (peer === undefined) return false
+    const client = yield* clients({ ...peer, lane: "permits" })
+    return yield* Queue.take(yield* client.JobPermit(limit, { asQueue: true }))
+  })
+  return (limit: Limit, delivery: Effect.Effect<JobLink.Outcome>): Effect.Effect<JobLink.Outcome> =>
+    acquire(limit).pipe(
+      Effect.timeout(permitTimeout),
+      Effect.catchCause(() => Effect.succeed(false)),
+      Effect.flatMap((isGranted) => isGranted ? delivery : Effect.succeed(JobLink.shed)),
+      Effect.scoped
+    )
+})
+
+/** Ends a `take` handler in the way that tells the store about the outcome. */
+const settle = (
+  job: JobLink.Job,
+  attempt: number,
+  outcome: JobLink.Outcome
+): Effect.Effect<void, AttemptFailed | Postponed> => {
+  if (outcome._tag === "Done") return Effect.void
+  // Pause while holding the job, because the next job would be shed too.
+  if (outcome._tag === "Shed") return Effect.andThen(pause, Effect.fail(new Postponed({ delayMs: 0 })))
+  const { message } = outcome
+  const log = outcome._tag === "Dead"
+    ? Effect.logError("job failed and will not be retried")
+    : Effect.annotateLogs(Effect.logWarning("job failed and will be retried"), { retryInMs: outcome.delayMs })
+  return Effect.andThen(
+    Effect.annotateLogs(log, { function: job.function, callId: job.id, attempt, cause: message }),
+    Effect.fail(new AttemptFailed({ message, final: outcome._tag === "Dead" }))
+  )
+}
+
+export const make = Effect.fnUntraced(function*(
+  deliver: Deliver
+): Effect.fn.Return<JobRunner, never, Services | Scope.Scope> {
+  const scope = yield* Effect.scope
+  const catalog = yield* Catalog
+  const withPermit = yield* makeWithPermit
+  const store = yield* JobStore
+  const factory = yield* Effect.provideService(PersistedQueue.makeFactory, PersistedQueue.PersistedQueueStore, store)
+  const pools = new Map<string, Pool>()
+
+  const run = Effect.fnUntraced(function*(pool: Pool, job: JobLink.Job, attempt: number) {
+    // If the function is gone, the gateway confirms that and fails the job.
+    const live = yield* Effect.orElseSucceed(catalog.resolve(pool.name, undefined), () => undefined)
+    const limit = pool.limit = live === undefined ? JobPolicy.defaults.concurrency : JobPolicy.concurrency(live)
+    if (pool.running >= limit) return JobLink.shed
+    pool.running++
+    for (let added = 0; added < 2 && pool.workers < Math.min(limit, 2 * pool.running); added++) yield* addWorker(pool)
+    const delivery = deliver(job, attempt)
+    const isClusterWide = live?.options?.jobs?.concurrency !== undefined
+    const outcome = yield* isClusterWide ? withPermit({ name: pool.name, limit }, delivery) : delivery
+    pool.running--
+    return outcome
+  })
+
+  const work = Effect.fnUntraced(function*(pool: Pool) {
+    // The gateway chooses each delay, because it depends on the version that ran and on its `Retry-After` header.
+    let retryDelay = Duration.zero
+    const retrySchedule = Schedule.modifyDelay(Schedule.forever, () => Effect.sync(() => retryDelay))
+    const queue = yield* factory.make({ name: pool.name, schema: Schema.String, maxAttempts, retrySchedule })
+    const runNext = queue.take(Effect.fnUntraced(function*(request, { attempts, id }) {
+      pool.isStoreDown = false
+      const job = { id, function: pool.name, request }
+      const outcome = yield* run(pool, job, attempts)
+      if (outcome._tag === "Retry") retryDelay = Duration.millis(outcome.delayMs)
+      yield* Metric.update(pool.counters[outcome._tag], 1)
+      yield* settle(job, attempts, outcome)
+    })).pipe(
+      Effect.catchTag(["AttemptFailed", "Postponed"], () => Effect.void),
+      Effect.catchCause((cause) => onStoreFailure(pool, cause))
+    )
+    while (pool.workers <= pool.limit) yield* runNext
+    pool.workers--
+  })
+
+  const addWorker = (pool: Pool): Effect.Effect<void> => {
+    pool.workers++
+    return Effect.asVoid(Effect.forkIn(work(pool), scope))
+  }
+
+  return {
+    watch: (name) =>
+      Effect.suspend(() => {
+        if (pools.has(name)) return Effect.void
+        const pool = makePool(name)
+        pools.set(name, pool)
+        return addWorker(pool)
+      })
+  }
+})
+
+const onStoreFailure = Effect.fnUntraced(function*(pool: Pool, cause: Cause.Cause<unknown>) {
+  const isFirst = !pool.isStoreDown
+  pool.isStoreDown = true
+  if (isFirst) {
+    yield* Effect.annotateLogs(Effect.logWarning("cannot take jobs; retrying", cause), { function: pool.name })
+  }
+  yield* pause
+})
