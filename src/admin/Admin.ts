@@ -4,6 +4,7 @@ import * as Layer from "effect/Layer"
 import type { Catalog } from "../catalog/Catalog.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { Keys } from "../cluster/keys/Keys.ts"
+import type { JobStore } from "../jobs/store/JobStore.ts"
 import type { SealedBackup } from "../secrets/SealedBackup.ts"
 import type { Logs } from "../telemetry/logs/Logs.ts"
 import type { Tokens } from "../tokens/Tokens.ts"
@@ -15,6 +16,7 @@ import * as ClusterRoutes from "./ClusterRoutes.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
 import * as FunctionRoutes from "./FunctionRoutes.ts"
 import * as GossipRoutes from "./GossipRoutes.ts"
+import * as JobRoutes from "./JobRoutes.ts"
 import * as KeyRoutes from "./KeyRoutes.ts"
 import * as LogRoute from "./LogRoute.ts"
 import * as MemberRoutes from "./MemberRoutes.ts"
@@ -27,6 +29,7 @@ import * as UpgradeRoutes from "./UpgradeRoutes.ts"
 /** Omitting a service disables the routes that need it. */
 export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Options, "view"> {
   readonly keys?: Keys["Service"]
+  readonly jobs?: JobStore["Service"]
   readonly sealed?: SealedBackup
   readonly tokens?: Tokens["Service"]
   readonly doctor?: Effect.Effect<Schemas.Checkup>
@@ -61,6 +64,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
         Effect.flatMap(loadBackup, (_) => _.receiveBundle(params.digest, body)),
       "release.status": () => UpgradeRoutes.read(upgrades),
       "release.change": ({ body }) => UpgradeRoutes.runCommand(upgrades, body),
-      ...AdminRouter.common
+      ...AdminRouter.common,
+      ...(options.jobs && JobRoutes.make(options.jobs))
     })
   }))

@@ -17,6 +17,7 @@ import * as TokenSchemas from "../tokens/TokenSchemas.ts"
 import * as BackupSchemas from "./backup/BackupSchemas.ts"
 import * as DomainSchemas from "./DomainSchemas.ts"
 import * as GossipSchemas from "./GossipSchemas.ts"
+import * as JobSchemas from "./JobSchemas.ts"
 import * as Schemas from "./Schemas.ts"
 
 export * from "./Schemas.ts"
@@ -271,6 +272,25 @@ export class DomainsGroup extends HttpApiGroup.make("domains").add(
   }).annotateMerge(summary("Remove a domain"))
 ) {}
 
+const job = { id: Schema.String }
+
+/** Endpoints for background jobs. Jobs are created with `POST /async-function/NAME`. */
+export class JobsGroup extends HttpApiGroup.make("jobs").add(
+  HttpApiEndpoint.get("queues", "/system/queues", { success: Schema.Array(JobSchemas.Queue), error })
+    .annotateMerge(summary("Count each function's jobs by state")),
+  HttpApiEndpoint.get("list", "/system/jobs", {
+    query: { ...query, ...JobSchemas.filter },
+    success: paged(JobSchemas.Job),
+    error
+  }).annotateMerge(summary("List jobs, newest first")),
+  HttpApiEndpoint.get("get", "/system/jobs/:id", { params: job, success: JobSchemas.Detail, error })
+    .annotateMerge(summary("Get a job and its request")),
+  HttpApiEndpoint.post("retry", "/system/jobs/:id/retry", { params: job, success: JobSchemas.Job, error })
+    .annotateMerge(summary("Requeue a dead or cancelled job, or run a waiting job now")),
+  HttpApiEndpoint.post("cancel", "/system/jobs/:id/cancel", { params: job, success: JobSchemas.Job, error })
+    .annotateMerge(summary("Cancel a job"))
+) {}
+
 /** Endpoints for managing secrets. They never return a secret's value. */
 export class SecretsGroup extends HttpApiGroup.make("secrets").add(
   HttpApiEndpoint.get("list", "/system/secrets", { success: Schema.Array(SecretSchemas.Listed), error })
@@ -331,7 +351,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 /** The complete admin API. */
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
-    .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup)
+    .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup)
     .annotateMerge(
       annotations({
         title: "Shoal",

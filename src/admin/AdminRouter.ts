@@ -42,7 +42,7 @@ type Failure =
 
 export interface RouteRequest extends Request {
   /** Path parameters. A parameter that the route does not declare is an empty string. */
-  readonly params: Readonly<Record<"name" | "version" | "digest", string>>
+  readonly params: Readonly<Record<"name" | "version" | "digest" | "id", string>>
   readonly starter: Starter | undefined
 }
 
@@ -51,19 +51,20 @@ type Handler<R> = (request: RouteRequest) => Effect.Effect<Reply, Failure, R>
 /** Handlers keyed by `group.endpoint`. An endpoint without a handler is not served. */
 export type Handlers<R = never> = Partial<Record<Endpoint | "openApi" | "metrics", Handler<R> | undefined>>
 
+export const metrics: Effect.Effect<Reply> = Effect.map(PrometheusMetrics.format(), (text) => ({
+  status: 200,
+  contentType: "text/plain; version=0.0.4; charset=utf-8",
+  body: new TextEncoder().encode(text)
+}))
+
 /** The routes that both nodes and agents serve. */
 export const common: Handlers = {
   openApi: () => AdminError.json(200, document()),
-  metrics: () =>
-    Effect.map(PrometheusMetrics.format(), (text) => ({
-      status: 200,
-      contentType: "text/plain; version=0.0.4; charset=utf-8",
-      body: new TextEncoder().encode(text)
-    }))
+  metrics: () => metrics
 }
 
 const compilePath = (path: string): RegExp => {
-  const capture = (_: string, name: string) => `(?<${name}>${name === "digest" ? "[0-9a-f]{64}" : "[^/]{1,100}"})`
+  const capture = (_: string, name: string) => `(?<${name}>${name === "digest" ? "[0-9a-f]{64}" : "[^/]{1,200}"})`
   return new RegExp(`^${path.replaceAll(".", "\\.").replace(/:(\w+)/g, capture)}$`)
 }
 
@@ -96,7 +97,7 @@ export const make = Effect.fnUntraced(
       if (route === undefined) {
         return Effect.fail(AdminError.noMethod(request.path, matches.map(({ method }) => method)))
       }
-      const params = { name: "", version: "", digest: "", ...route.pattern.exec(request.path)?.groups }
+      const params = { name: "", version: "", digest: "", id: "", ...route.pattern.exec(request.path)?.groups }
       return Permissions.guard(route.id, { ...request, params, starter }, route.handler)
     }
     const handle = (request: Request, starter?: Starter): Effect.Effect<Reply> =>

@@ -76,6 +76,11 @@ const rules: { readonly [Id in Endpoint | "openApi"]?: readonly [Grant.Scope, Ch
   "domains.list": ["read", inHandler],
   "domains.add": ["deploy", inHandler],
   "domains.remove": ["deploy", inHandler],
+  "jobs.queues": ["read", inHandler],
+  "jobs.list": ["read", functionInQuery],
+  "jobs.get": ["deploy", inHandler],
+  "jobs.retry": ["deploy", inHandler],
+  "jobs.cancel": ["deploy", inHandler],
   "secrets.list": ["read", inHandler],
   "secrets.set": ["deploy", secretInPath],
   "secrets.remove": ["deploy", secretInPath]

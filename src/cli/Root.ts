@@ -18,6 +18,7 @@ import { domains } from "./definitions/Domains.ts"
 import { deploy, functions, invoke, logs, remove, rollback, rollout, versions } from "./definitions/Functions.ts"
 import { event, join, query, tags } from "./definitions/Gossip.ts"
 import { init } from "./definitions/Init.ts"
+import { jobs } from "./definitions/Jobs.ts"
 import { key } from "./definitions/Keys.ts"
 import { agent, dev, simulate, up } from "./definitions/Nodes.ts"
 import { secret } from "./definitions/Secrets.ts"
@@ -47,6 +48,7 @@ const command = Command.make("shoal").pipe(
     backup,
     restore,
     invoke,
+    jobs,
     logs,
     event,
     query,

@@ -300,6 +300,7 @@ const makeReceiver = ({ dispatcher, known, link, peers, prewarm, router }: Parts
     measure: () => capacity.measure(),
     reserve: (reserved) => capacity.reserve(reserved),
     trial: (message) => message._tag === "Try" ? void startupProbe.begin(message) : startupProbe.end(message),
+    jobs: (batch) => router.withJobs((jobs) => jobs.receive(batch)),
     view: (view) => {
       known.view = true
       known.epoch = view.epoch

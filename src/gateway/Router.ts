@@ -3,7 +3,6 @@
  *
  * Invariants: F1. */
 import type { Route } from "../domains/DomainRecord.ts"
-import type * as Target from "../functions/protocol/Target.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
 import { AdminRelay, type Options as AdminOptions } from "./admin/AdminRelay.ts"
 import * as Dashboard from "./admin/Dashboard.ts"
@@ -23,6 +22,7 @@ import { WebSocketCall } from "./http/WebSocketCall.ts"
 import * as Mount from "./ingress/Mount.ts"
 import { type Match, mayBeDomain, RouteTable } from "./ingress/RouteTable.ts"
 import type { StaticSites } from "./ingress/StaticSites.ts"
+import * as LazyJobs from "./jobs/LazyJobs.ts"
 import type { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Tracing } from "./metrics/Telemetry.ts"
 import { ValueFeed } from "./ValueFeed.ts"
@@ -69,6 +69,7 @@ export class Router {
   readonly directory: FunctionIndex.FunctionIndex
   readonly values = new ValueFeed()
   readonly routes = new RouteTable()
+  readonly withJobs: LazyJobs.LazyJobs
   readonly #options: Options
   readonly #trust: Caller.Trust
   readonly #grants = Cors.make()
@@ -80,6 +81,7 @@ export class Router {
   constructor(options: Options) {
     this.#options = options
     this.directory = options.dispatcher.directory
+    this.withJobs = LazyJobs.make(options)
     this.#admin = new AdminRelay({
       ...options,
       accessTokens: this.values.view("token"),
@@ -209,9 +211,10 @@ export class Router {
 
   #choose(
     { request: { headers } }: Exchange.Exchange<Exchange.ResponseSink>,
-    { name, ref }: Target.Target
+    { isAsync, name, ref }: Match
   ): FunctionIndex.Chosen | undefined {
-    if (ref === undefined) {
+    // A job gets its version when it runs, so enqueueing must not advance a rollout's split.
+    if (ref === undefined && !isAsync) {
       return FunctionIndex.choose(this.directory, name, keyOf(headers))
     }
     const manifest = FunctionIndex.resolve(this.directory, name, ref)
@@ -220,7 +223,7 @@ export class Router {
 
   #serve(exchange: Exchange.Exchange<Exchange.ResponseSink>, routed: Routed): void {
     const { arrivedAt, counted, manifest, target } = routed
-    if (manifest.options?.static === undefined) return this.#call(exchange, routed)
+    if (manifest.options?.static === undefined || target.isAsync) return this.#call(exchange, routed)
     const rollout = counted === undefined ? undefined : this.directory.entries.get(target.name)
     const peer = manifest === rollout?.live ? rollout.next : rollout?.live
     this.#sites ??= import("./ingress/StaticSites.ts").then(({ StaticSites }) => new StaticSites(this.#options))
@@ -233,10 +236,7 @@ export class Router {
     )
   }
 
-  #call(
-    exchange: Exchange.Exchange<Exchange.ResponseSink>,
-    wanted: Routed
-  ): void {
+  #call(exchange: Exchange.Exchange<Exchange.ResponseSink>, wanted: Routed): void {
     const { dispatcher, self } = this.#options
     const { arrivedAt, counted, manifest, target } = wanted
     const { request, response } = exchange
@@ -260,6 +260,9 @@ export class Router {
     if (headers.length + (request.upgrade === true ? 2 : 0) > Hop.maxHeaders) {
       const message = `the request has more than ${Hop.maxHeaders - 1} headers`
       return this.#reject(exchange, arrivedAt, "headers-too-large", { message })
+    }
+    if (target.isAsync) {
+      return this.withJobs(({ intake }) => intake.accept({ exchange, target, manifest, headers, caller }))
     }
     if (dispatcher.isFull) return this.#reject(exchange, arrivedAt, "no-capacity")
     const { base, url } = Mount.apply({

@@ -11,6 +11,7 @@ import * as Exit from "effect/Exit"
 import * as FiberSet from "effect/FiberSet"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
+import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import { AdminHandler } from "../admin/AdminHandler.ts"
@@ -19,6 +20,7 @@ import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { ClusterView } from "../cluster/state/ClusterView.ts"
 import type * as Link from "../functions/protocol/Link.ts"
 import { StartupChecks } from "../functions/StartupCheck.ts"
+import { Jobs } from "../jobs/Jobs.ts"
 import * as LocalGateway from "../placement/LocalGateway.ts"
 import { FigureBook } from "../telemetry/stats/StatsRpc.ts"
 import { ResponseStreams } from "./ResponseStreams.ts"
@@ -39,7 +41,7 @@ export class LinkServer extends Context.Service<LinkServer, {
 }>()("shoal/node/LinkServer") {}
 
 type Request = Extract<Link.ToControl, { readonly id: number }>
-type Notification = Exclude<Link.ToControl, Request>
+type Notification = Exclude<Link.ToControl, Request | { readonly _tag: "Jobs" }>
 
 const isRequest = (message: Link.ToControl): message is Request => "id" in message
 
@@ -66,6 +68,7 @@ interface Services {
   readonly administration: AdminHandler["Service"]
   readonly figures: FigureBook["Service"]
   readonly gateway: LocalGateway.Connection
+  readonly jobs: Jobs["Service"] | undefined
   readonly trials: StartupChecks
   readonly bodies: ResponseStreams
 }
@@ -175,7 +178,8 @@ const serve = Effect.fnUntraced(function*(shared: Shared, port: Link.ControlPort
     open--
   })
   port.onMessage((message) => {
-    if (!isRequest(message)) {
+    if (message._tag === "Jobs") shared.jobs?.receive(message)
+    else if (!isRequest(message)) {
       if (!Queue.offerUnsafe(notifications, message)) fork(drop(message))
     } else if (open < maxRequests) {
       open++
@@ -207,6 +211,7 @@ const make = Effect.gen(function*() {
     administration: yield* AdminHandler,
     figures: yield* FigureBook,
     gateway: yield* LocalGateway.current,
+    jobs: Option.getOrUndefined(yield* Effect.serviceOption(Jobs)),
     leaving: Deferred.await(leaving)
   }
   const ports = new Set<Link.ControlPort>()

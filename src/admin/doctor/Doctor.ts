@@ -11,6 +11,7 @@ import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import type { Keys } from "../../cluster/keys/Keys.ts"
 import * as PeerAddress from "../../cluster/PeerAddress.ts"
 import * as ClusterView from "../../cluster/state/ClusterView.ts"
+import type { JobStore } from "../../jobs/store/JobStore.ts"
 import * as Broadcast from "../../membership/Broadcast.ts"
 import * as Discovery from "../../membership/Discovery.ts"
 import type { Membership } from "../../membership/Membership.ts"
@@ -25,6 +26,7 @@ import * as ConflictCheck from "./ConflictCheck.ts"
 import * as DomainCheck from "./DomainCheck.ts"
 import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
+import * as JobCheck from "./JobCheck.ts"
 import * as PeerProbe from "./PeerProbe.ts"
 import * as SecretCheck from "./SecretCheck.ts"
 import * as TokenCheck from "./TokenCheck.ts"
@@ -41,6 +43,7 @@ export interface Options {
   readonly probes: Probes
   readonly tokens?: Tokens["Service"]
   readonly secrets?: Secrets["Service"]
+  readonly jobs?: JobStore["Service"]
   readonly requiresToken?: boolean | undefined
 }
 
@@ -54,137 +57,140 @@ const probe = Broadcast.define({ name: "shoal/probe", schema: Schema.String })
 /** Bytes reserved in a probe datagram for everything other than the payload. */
 const overheadBytes = 256
 
-export const make = Effect.fnUntraced(function*({ keys, membership, probes, secrets, requiresToken, tokens }: Options) {
-  const cluster = yield* ClusterManager
-  const conflicts = Effect.flatMap((yield* Catalog).list, ConflictCheck.examine)
-  const domains = Effect.provideService(DomainCheck.examine, Catalog, yield* Catalog)
-  const clients = yield* Peers.clientsOf(ClockRpc)
-  const measure = yield* PeerProbe.make
-  const { inspect } = yield* Catalog
+export const make = Effect.fnUntraced(
+  function*({ jobs, keys, membership, probes, secrets, requiresToken, tokens }: Options) {
+    const cluster = yield* ClusterManager
+    const conflicts = Effect.flatMap((yield* Catalog).list, ConflictCheck.examine)
+    const domains = Effect.provideService(DomainCheck.examine, Catalog, yield* Catalog)
+    const clients = yield* Peers.clientsOf(ClockRpc)
+    const measure = yield* PeerProbe.make
+    const { inspect } = yield* Catalog
 
-  const maxProbeBytes = Effect.gen(function*() {
-    const { datagramBudget } = yield* membership.params
-    return datagramBudget - overheadBytes
-  })
+    const maxProbeBytes = Effect.gen(function*() {
+      const { datagramBudget } = yield* membership.params
+      return datagramBudget - overheadBytes
+    })
 
-  const sendProbe = (member: ClusterView.MemberView, size: number): Effect.Effect<boolean> =>
-    membership.send(member.id, probe, "x".repeat(size)).pipe(
-      Effect.as(true),
-      Effect.catchTag("MessageTooLarge", () => size > 64 ? sendProbe(member, size - 16) : Effect.succeed(false)),
-      Effect.orElseSucceed(() => false)
-    )
+    const sendProbe = (member: ClusterView.MemberView, size: number): Effect.Effect<boolean> =>
+      membership.send(member.id, probe, "x".repeat(size)).pipe(
+        Effect.as(true),
+        Effect.catchTag("MessageTooLarge", () => size > 64 ? sendProbe(member, size - 16) : Effect.succeed(false)),
+        Effect.orElseSucceed(() => false)
+      )
 
-  const probeDatagram = (member: ClusterView.MemberView, size: number): Effect.Effect<boolean> =>
-    Effect.map(Effect.timeoutOption(sendProbe(member, size), probeTimeout), Option.getOrElse(() => false))
+    const probeDatagram = (member: ClusterView.MemberView, size: number): Effect.Effect<boolean> =>
+      Effect.map(Effect.timeoutOption(sendProbe(member, size), probeTimeout), Option.getOrElse(() => false))
 
-  const readClock = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
-    const peer = PeerAddress.peerOf(member)
-    if (peer === undefined) return yield* Effect.fail("no known address")
-    const client = yield* clients(peer)
-    yield* client.ClockRead() // Connect first, so that connection setup is not measured.
-    const before = yield* Clock.currentTimeMillis
-    const theirs = yield* client.ClockRead()
-    const after = yield* Clock.currentTimeMillis
-    return { ahead: theirs - (before + after) / 2, within: (after - before) / 2 }
-  }, Effect.scoped)
+    const readClock = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
+      const peer = PeerAddress.peerOf(member)
+      if (peer === undefined) return yield* Effect.fail("no known address")
+      const client = yield* clients(peer)
+      yield* client.ClockRead() // Connect first, so that connection setup is not measured.
+      const before = yield* Clock.currentTimeMillis
+      const theirs = yield* client.ClockRead()
+      const after = yield* Clock.currentTimeMillis
+      return { ahead: theirs - (before + after) / 2, within: (after - before) / 2 }
+    }, Effect.scoped)
 
-  const probeControl = (member: ClusterView.MemberView): Effect.Effect<Pick<Facts.Peer, "silent" | "clock">> =>
-    readClock(member).pipe(
-      Effect.timeoutOrElse({ duration: probeTimeout, orElse: () => Effect.fail("timed out") }),
-      Effect.match({
-        onSuccess: (clock) => ({ clock, silent: undefined }),
-        onFailure: (error) => toUnreachable(error)
-      }),
-      // An older node rejects this RPC as unknown, which still shows that the node is reachable.
-      Effect.catchCause((cause) =>
-        Effect.succeed(
-          Cause.pretty(cause).includes("Unknown request tag")
-            ? { clock: undefined, silent: undefined }
-            : toUnreachable("")
+    const probeControl = (member: ClusterView.MemberView): Effect.Effect<Pick<Facts.Peer, "silent" | "clock">> =>
+      readClock(member).pipe(
+        Effect.timeoutOrElse({ duration: probeTimeout, orElse: () => Effect.fail("timed out") }),
+        Effect.match({
+          onSuccess: (clock) => ({ clock, silent: undefined }),
+          onFailure: (error) => toUnreachable(error)
+        }),
+        // An older node rejects this RPC as unknown, which still shows that the node is reachable.
+        Effect.catchCause((cause) =>
+          Effect.succeed(
+            Cause.pretty(cause).includes("Unknown request tag")
+              ? { clock: undefined, silent: undefined }
+              : toUnreachable("")
+          )
         )
       )
-    )
 
-  const findClosedPorts = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
-    const data = Discovery.parseAddress(member.meta?.data ?? "")
-    const listeners = [
-      ["gossip", member.address] as const,
-      ...Result.isSuccess(data) ? [["data", data.success] as const] : []
-    ]
-    const tried = yield* Effect.forEach(
-      listeners,
-      ([name, address]) =>
-        Effect.map(probes.accepts(address), (isOpen) => isOpen ? [] : [`${name} ${formatAddress(address)}`]),
-      {
-        concurrency: 2
-      }
-    )
-    return tried.flat()
-  })
-
-  const examine = Effect.fnUntraced(function*(member: ClusterView.MemberView, long: number) {
-    const [answer, isShort, isLong, closed, measured] = yield* Effect.all(
-      [
-        probeControl(member),
-        probeDatagram(member, 1),
-        probeDatagram(member, long),
-        findClosedPorts(member),
-        measure(member)
-      ],
-      { concurrency: "unbounded" }
-    )
-    const peer: Facts.Peer = {
-      id: member.id,
-      ...answer,
-      ...measured,
-      datagrams: { short: isShort, long: isLong },
-      closed
-    }
-    return peer
-  })
-
-  const checkup = Effect.gen(function*(): Effect.fn.Return<Schemas.Checkup> {
-    const view = yield* cluster.view
-    const long = yield* maxProbeBytes
-    const others = view.members.filter(({ id, meta, status }) =>
-      id !== view.self && meta !== undefined && isActive(status)
-    )
-    const [peers, replication, machine, held, joined] = yield* Effect.all([
-      Effect.forEach(others, (member) => examine(member, long), { concurrency: concurrency }),
-      inspect,
-      probes.machine,
-      Effect.option(keys.list),
-      Effect.timeoutOption(membership.ready, probeTimeout)
-    ], { concurrency: "unbounded" })
-    const findings = Findings.of({
-      self: view.self,
-      master: ClusterView.master(view)?.id,
-      hasJoined: Option.isSome(joined),
-      members: view.members.filter(({ meta }) => meta !== undefined).map(({ id, meta, status }) => ({
-        id,
-        status,
-        release: meta?.release
-      })),
-      peers,
-      long,
-      machine,
-      requiresToken,
-      replication,
-      keys: Option.getOrUndefined(held)
-    })
-    return {
-      node: view.self,
-      findings: [
-        ...findings,
-        yield* conflicts,
-        ...SecretCheck.examine(secrets ? yield* secrets.list : []),
-        ...TokenCheck.examine(tokens ? yield* tokens.list : [], yield* Clock.currentTimeMillis),
-        ...yield* domains
+    const findClosedPorts = Effect.fnUntraced(function*(member: ClusterView.MemberView) {
+      const data = Discovery.parseAddress(member.meta?.data ?? "")
+      const listeners = [
+        ["gossip", member.address] as const,
+        ...Result.isSuccess(data) ? [["data", data.success] as const] : []
       ]
-    }
-  })
-  return { checkup }
-})
+      const tried = yield* Effect.forEach(
+        listeners,
+        ([name, address]) =>
+          Effect.map(probes.accepts(address), (isOpen) => isOpen ? [] : [`${name} ${formatAddress(address)}`]),
+        {
+          concurrency: 2
+        }
+      )
+      return tried.flat()
+    })
+
+    const examine = Effect.fnUntraced(function*(member: ClusterView.MemberView, long: number) {
+      const [answer, isShort, isLong, closed, measured] = yield* Effect.all(
+        [
+          probeControl(member),
+          probeDatagram(member, 1),
+          probeDatagram(member, long),
+          findClosedPorts(member),
+          measure(member)
+        ],
+        { concurrency: "unbounded" }
+      )
+      const peer: Facts.Peer = {
+        id: member.id,
+        ...answer,
+        ...measured,
+        datagrams: { short: isShort, long: isLong },
+        closed
+      }
+      return peer
+    })
+
+    const checkup = Effect.gen(function*(): Effect.fn.Return<Schemas.Checkup> {
+      const view = yield* cluster.view
+      const long = yield* maxProbeBytes
+      const others = view.members.filter(({ id, meta, status }) =>
+        id !== view.self && meta !== undefined && isActive(status)
+      )
+      const [peers, replication, machine, held, joined] = yield* Effect.all([
+        Effect.forEach(others, (member) => examine(member, long), { concurrency: concurrency }),
+        inspect,
+        probes.machine,
+        Effect.option(keys.list),
+        Effect.timeoutOption(membership.ready, probeTimeout)
+      ], { concurrency: "unbounded" })
+      const findings = Findings.of({
+        self: view.self,
+        master: ClusterView.master(view)?.id,
+        hasJoined: Option.isSome(joined),
+        members: view.members.filter(({ meta }) => meta !== undefined).map(({ id, meta, status }) => ({
+          id,
+          status,
+          release: meta?.release
+        })),
+        peers,
+        long,
+        machine,
+        requiresToken,
+        replication,
+        keys: Option.getOrUndefined(held)
+      })
+      return {
+        node: view.self,
+        findings: [
+          ...findings,
+          yield* conflicts,
+          ...SecretCheck.examine(secrets ? yield* secrets.list : []),
+          ...TokenCheck.examine(tokens ? yield* tokens.list : [], yield* Clock.currentTimeMillis),
+          ...jobs ? yield* JobCheck.examine(jobs) : [],
+          ...yield* domains
+        ]
+      }
+    })
+    return { checkup }
+  }
+)
 
 const toUnreachable = (error: unknown): Pick<Facts.Peer, "silent" | "clock"> => ({
   clock: undefined,

@@ -164,6 +164,17 @@ export const invoke = Command.make("invoke", {
     texts({ flag: "header", metavar: "HEADER", description: "Request header, 'NAME: VALUE'; repeatable" }),
     "H"
   ),
+  async: toggle("async", "Enqueue the call as a background job and print its call ID"),
+  delay: text({
+    flag: "delay",
+    metavar: "DURATION",
+    description: "With --async, wait this long before running the job"
+  }),
+  idempotencyKey: text({
+    flag: "idempotency-key",
+    metavar: "KEY",
+    description: "With --async, do not enqueue a second job with this key"
+  }),
   ...client
 }, (flags) => runAnonymous(flags, () => import("../commands/Invoke.ts"), (_) => _.invoke(flags))).pipe(
   Command.withDescription("Call a function and print its response"),

@@ -3,12 +3,19 @@ import * as Effect from "effect/Effect"
 import type { Options } from "../../functions/options/Options.ts"
 import type { DeployOption } from "./DeployOption.ts"
 import * as Domains from "./Domains.ts"
+import * as JobsOption from "./JobsOption.ts"
 import * as KeepPrefix from "./KeepPrefix.ts"
 import type * as OptionFlags from "./OptionFlags.ts"
 import * as Secrets from "./Secrets.ts"
 import * as SessionsOption from "./SessionsOption.ts"
 
-const all: ReadonlyArray<DeployOption> = [Secrets.option, SessionsOption.option, Domains.option, KeepPrefix.option]
+const all: ReadonlyArray<DeployOption> = [
+  Secrets.option,
+  SessionsOption.option,
+  JobsOption.option,
+  Domains.option,
+  KeepPrefix.option
+]
 
 /** The fields that options add to `function.json`. */
 export const fields: DeployOption["fields"] = Object.assign({}, ...all.map((option) => option.fields))

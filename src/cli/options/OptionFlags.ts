@@ -1,5 +1,6 @@
 /** The flags of `shoal deploy` that set function options. Every command loads this file, so it only declares them. */
 import { type Flag, texts, toggle } from "../Cli.ts"
+import * as JobFlags from "./JobFlags.ts"
 import * as SessionsFlags from "./SessionsFlags.ts"
 
 export const flags = {
@@ -9,6 +10,7 @@ export const flags = {
     description: "Expose a secret as an environment variable; VARIABLE=@NAME renames it"
   }),
   ...SessionsFlags.flags,
+  ...JobFlags.flags,
   domain: texts({
     flag: "domain",
     metavar: "HOST",

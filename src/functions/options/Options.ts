@@ -4,6 +4,7 @@
  * must be omitted. The admin API returns them to clients, so they never contain secrets. */
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
+import { Jobs } from "./Jobs.ts"
 import * as RuntimeOptions from "./RuntimeOptions.ts"
 import { Secrets } from "./Secrets.ts"
 import * as Sessions from "./Sessions.ts"
@@ -12,6 +13,7 @@ import * as Sessions from "./Sessions.ts"
 export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
   ...Sessions.fields,
+  jobs: Schema.optionalKey(Jobs),
   /** Whether the function receives the full request path, including the prefix that it is served under. */
   keepPrefix: Schema.optionalKey(Schema.Boolean),
   runtime: Schema.optionalKey(RuntimeOptions.Runtime),

@@ -8,6 +8,7 @@ import type * as Manifest from "../Manifest.ts"
 import type { CallHistogram } from "./CallHistogram.ts"
 import type * as Executor from "./Executor.ts"
 import type { Grant } from "./Grant.ts"
+import type * as JobLink from "./JobLink.ts"
 
 export type Version = Manifest.Manifest
 
@@ -177,6 +178,7 @@ export type ToControl =
   | { readonly _tag: "Counted"; readonly tallies: ReadonlyArray<CallHistogram> }
   /** The gateway has stopped accepting calls and finished those in flight. */
   | { readonly _tag: "Drained" }
+  | JobLink.Batch<JobLink.ToControl>
 
 export type ToGateway =
   /** The full member list, sent at startup and after every change. `epoch` is the current master's epoch, or 0 if
@@ -229,6 +231,7 @@ export type ToGateway =
   | { readonly _tag: "Reserve"; readonly reserved: NodeLoad["reserved"] }
   /** The node is leaving: fail `/readyz`, close connections after their responses, and finish in-flight calls. */
   | { readonly _tag: "Draining" }
+  | JobLink.Batch<JobLink.ToGateway>
 
 /** One end of a link. `post` never blocks or throws, and messages arrive in order. */
 export interface Port<Out, In> {

@@ -9,6 +9,8 @@ import * as Target from "../../functions/protocol/Target.ts"
 export interface Match extends Target.Target {
   /** True if a domain matched, rather than `/function/NAME`. */
   readonly isDomain?: true
+  /** True for `/async-function/NAME`, which enqueues a job. Domains never match this way. */
+  readonly isAsync?: true
 }
 
 /** `not-found` means that the URL is reserved for functions, but none serves it. */
@@ -40,6 +42,12 @@ const matchPath = (prefixes: Prefixes, url: string): Match | undefined => {
   if (name === undefined) return undefined
   const rest = url.slice(base.length)
   return { name, ref: undefined, url: rest.startsWith("/") ? rest : `/${rest}`, base, isDomain: true }
+}
+
+const matchAsync = (url: string): Resolution | undefined => {
+  if (!url.startsWith(Target.asyncPrefix)) return undefined
+  const target = Target.parse(Target.prefix + url.slice(Target.asyncPrefix.length))
+  return target === undefined ? "not-found" : { ...target, isAsync: true }
 }
 
 export class RouteTable {
@@ -84,6 +92,6 @@ export class RouteTable {
   /** Matches domains, then `/function/NAME`. Returns undefined if the request is for the node itself. */
   resolve(host: string, url: string): Resolution | undefined {
     return this.resolveDomain(host, url) ??
-      (url.startsWith(Target.prefix) ? Target.parse(url) ?? "not-found" : undefined)
+      (url.startsWith(Target.prefix) ? Target.parse(url) ?? "not-found" : matchAsync(url))
   }
 }
