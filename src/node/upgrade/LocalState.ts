@@ -25,10 +25,16 @@ export const takeOver = Effect.fnUntraced(function*(home: Home, node: ActiveRele
 export const settle = (
   { dataDir: root }: Home,
   node: ActiveRelease.ActiveRelease,
-  { final, slotRoot = root }: { readonly final: boolean; readonly slotRoot?: string }
+  { adopt = () => Effect.void, final, slotRoot = root }: {
+    readonly final: boolean
+    readonly slotRoot?: string
+    /** Takes over the jobs that the other node did not hand over, as when it was killed. */
+    readonly adopt?: (slot: string) => Effect.Effect<void>
+  }
 ): Effect.Effect<boolean> =>
   Effect.scoped(Effect.gen(function*() {
     const idle = yield* DataSlots.lockIdle(slotRoot, node.dataDir)
+    yield* Effect.forEach(idle, adopt)
     const before = yield* Effect.promise(() => ActiveRelease.read(root))
     if (before !== undefined) {
       const { crashed: _, fallback, ...rest } = before

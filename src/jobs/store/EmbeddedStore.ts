@@ -1,0 +1,166 @@
+/** The default job store, which replicates jobs across the nodes' own disks.
+ *
+ * The node that accepts a job owns it, and copies it to `min(N, 3)` disks before acknowledging it. If the owner fails,
+ * the next holder takes over. There is no consensus: both sides of a partition may run a job, but neither loses it. */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import type { ClusterManager } from "../../cluster/ClusterManager.ts"
+import type { Peers } from "../../peers/Peers.ts"
+import * as Claims from "./Claims.ts"
+import * as Intake from "./Intake.ts"
+import * as JobDisk from "./JobDisk.ts"
+import * as JobPeers from "./JobPeers.ts"
+import * as JobRecord from "./JobRecord.ts"
+import { JobServer } from "./JobServer.ts"
+import { JobStore, type JobStoreError, type Service } from "./JobStore.ts"
+import type { JobTable } from "./JobTable.ts"
+import * as Repair from "./Repair.ts"
+import * as Replicator from "./Replicator.ts"
+import { Roster } from "./Roster.ts"
+import * as StoreRules from "./StoreRules.ts"
+
+export interface EmbeddedStore {
+  readonly store: Service
+  /** Serves the requests of other nodes. */
+  readonly handlers: JobPeers.Handlers
+  /** Merges the records of another data directory. Returns whether all of them are now stored. */
+  readonly adopt: (records: ReadonlyArray<JobRecord.JobRecord>) => Effect.Effect<boolean, JobStoreError>
+}
+
+export interface Options {
+  readonly disk: JobDisk.JobDisk
+  readonly peers: JobPeers.JobPeers
+}
+
+type Intake = Effect.Success<ReturnType<typeof Intake.make>>
+
+/** Builds the operations that inspect and change jobs anywhere in the cluster. */
+const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repair, intake: Intake) => {
+  /** Each job is reported by its steward only. */
+  const stewarded = Effect.map(
+    repair.groups,
+    (groups) => [...groups].filter((group) => roster.stewardOf(JobRecord.holdersOf(group)) === roster.self)
+  )
+  const JobCounts = () => Effect.map(Effect.flatMap(stewarded, (groups) => disk.run("counts", groups)), StoreRules.sum)
+  const JobList: JobPeers.Handlers["JobList"] = Effect.fnUntraced(function*({ filter }) {
+    const limited = { ...filter, limit: StoreRules.limitOf(filter) }
+    return (yield* disk.run("list", { filter: limited, groups: yield* stewarded })).map(JobRecord.toJob)
+  })
+  const change = (action: "retry" | "cancel") =>
+    Effect.fnUntraced(function*(id: string) {
+      const record = yield* intake.find(id, false)
+      return record === undefined ? Option.none() : Option.fromNullOr(yield* intake.change(record, action))
+    })
+  const queries: Pick<Service, "cancel" | "counts" | "get" | "list" | "retry"> = {
+    retry: change("retry"),
+    cancel: change("cancel"),
+    get: (id) =>
+      Effect.map(intake.find(id, true), (found) =>
+        Option.map(Option.fromUndefinedOr(found), (record) => ({
+          ...JobRecord.toJob(record),
+          element: record.element === undefined ? undefined : StoreRules.decode(record.element)
+        }))),
+    list: Effect.fnUntraced(function*(filter) {
+      const jobs = [...(yield* intake.askAll((_) => _.JobList({ filter }))).flat(), ...yield* JobList({ filter })]
+      const unique = new Map(jobs.map((job) => [job.id, job]))
+      return [...unique.values()].sort(JobRecord.newestFirst).slice(0, StoreRules.limitOf(filter))
+    }),
+    counts: Effect.fnUntraced(function*(scope) {
+      const others = scope === "node" ? [] : yield* intake.askAll((_) => _.JobCounts({}))
+      return StoreRules.sum([...others.flat(), ...yield* JobCounts()])
+    })
+  }
+  return { JobCounts, JobList, queries }
+}
+
+/** Keeps trying, because the node cannot run its jobs until the disk works. */
+const recover = (disk: JobDisk.JobDisk): Effect.Effect<void> =>
+  Effect.flatMap(Clock.currentTimeMillis, (now) => disk.run("recover", { now })).pipe(
+    Effect.tapError(({ message }) => Effect.annotateLogs(Effect.logError("cannot open the job store"), { message })),
+    Effect.retry(Schedule.spaced("30 seconds")),
+    Effect.ignore
+  )
+
+const expire = (disk: JobDisk.JobDisk): Service["cleanup"] =>
+  Effect.fnUntraced(function*({ failedTimeToLive, timeToLive }) {
+    const now = yield* Clock.currentTimeMillis
+    const dead = failedTimeToLive === undefined ? -1 : now - Duration.toMillis(failedTimeToLive)
+    yield* Effect.repeat(disk.run("expire", { finished: now - Duration.toMillis(timeToLive), dead }), {
+      while: Boolean
+    })
+  }, Effect.mapError(StoreRules.toQueueError))
+
+export const make = Effect.fnUntraced(function*(
+  { disk, peers }: Options
+): Effect.fn.Return<EmbeddedStore, never, Scope.Scope> {
+  const roster = new Roster(peers.self)
+  const damaged = Latch.makeUnsafe()
+  const ready = Latch.makeUnsafe()
+  const totals = Effect.andThen(ready.await, Effect.orElseSucceed(disk.run("totals", undefined), () => []))
+  const { announce, queues } = StoreRules.makeAnnouncer(
+    Effect.map(totals, (all) =>
+      all.filter((total) =>
+        JobRecord.isPending(total) && JobRecord.holdersOf(total.group)[0] === peers.self
+      )
+        .map(({ queue }) => queue))
+  )
+  const onWaiting = (queue: string): void => {
+    claims.wake(queue)
+    announce(queue)
+  }
+  const parts = { disk, peers, roster, onWaiting }
+  const replicator = yield* Replicator.make({ ...parts, onDamage: () => damaged.openUnsafe() })
+  const repair = Repair.make({ ...parts, replicator, damaged })
+  const claims = yield* Claims.make({ ...parts, replicator, ready: ready.await })
+  const intake = yield* Intake.make({ ...parts, replicator, repair })
+  const { JobCounts, JobList, queries } = makeQueries(disk, roster, repair, intake)
+  const cleanup = expire(disk)
+
+  const refresh = Effect.map(peers.nodes, (nodes) => roster.update(nodes) && damaged.openUnsafe())
+  yield* refresh
+  yield* Effect.forkScoped(Stream.runForEach(peers.changes, () => refresh))
+  yield* Effect.forkScoped(Effect.all([recover(disk), repair.rejoin, ready.open, repair.run]))
+  yield* Effect.forkScoped(
+    Effect.forever(Effect.delay(Effect.ignore(cleanup(StoreRules.retention)), StoreRules.expiryInterval))
+  )
+
+  const handOver = Effect.gen(function*() {
+    roster.leaving = true
+    damaged.openUnsafe()
+    yield* claims.settled
+    if (roster.others().length === 0) return
+    const jobs = yield* repair.evacuate
+    if (jobs > 0) yield* Effect.annotateLogs(Effect.logInfo("keeping jobs that no other node could take"), { jobs })
+  }).pipe(Effect.catch(({ message }) => Effect.annotateLogs(Effect.logWarning("cannot hand jobs over"), { message })))
+
+  const { enqueue, serveChange: JobChange, serveFind: JobFind } = intake
+  const offer = StoreRules.toOffer(enqueue)
+  return {
+    store: { kind: "embedded", ...queries, enqueue, offer, take: claims.take, cleanup, queues, handOver },
+    handlers: { JobMerge: replicator.serve, JobFind, JobChange, JobList, JobCounts },
+    adopt: (records) => Effect.map(replicator.merge(records), (results) => !results.includes("full"))
+  }
+})
+
+/** A store for a simulated cluster node. `table` stands in for the node's disk, and may outlive the layer. */
+export const layerSimulated = (table: JobTable): Layer.Layer<JobStore | JobServer, never, ClusterManager | Peers> =>
+  Layer.effectContext(Effect.gen(function*() {
+    const peers = yield* JobPeers.make
+    const { handlers, store } = yield* make({ disk: JobDisk.makeMemory({ self: peers.self }, table), peers })
+    return Context.add(Context.make(JobStore, store), JobServer, { handlers: Effect.succeed(handlers) })
+  }))
+
+/** A single-node store that keeps its jobs in memory, for tests. */
+export const layerMemory: Layer.Layer<JobStore> = Layer.effect(JobStore)(
+  Effect.suspend(() => make({ disk: JobDisk.makeMemory({ self: "local" }), peers: JobPeers.none("local") })).pipe(
+    Effect.map(({ store }) => store)
+  )
+)

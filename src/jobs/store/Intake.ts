@@ -1,0 +1,172 @@
+/** Accepts jobs for the embedded store, and looks up job IDs across the cluster.
+ *
+ * To deduplicate without a coordinator, a node marks an ID as being accepted before it asks the other nodes about it.
+ * Of two nodes that race for the same ID, at least one sees the other's mark and backs off. */
+import * as Clock from "effect/Clock"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as FiberSet from "effect/FiberSet"
+import * as Random from "effect/Random"
+import * as Batcher from "./Batcher.ts"
+import type { JobDisk } from "./JobDisk.ts"
+import type { Handlers } from "./JobPeers.ts"
+import * as JobRecord from "./JobRecord.ts"
+import { JobStoreError, type NewJob, type Service } from "./JobStore.ts"
+import type { Repair } from "./Repair.ts"
+import type { Replicator } from "./Replicator.ts"
+import { copies, type Roster } from "./Roster.ts"
+import * as StoreRules from "./StoreRules.ts"
+
+type Record = JobRecord.JobRecord
+type Found = Effect.Success<ReturnType<Handlers["JobFind"]>>[number]
+
+export interface Options {
+  readonly disk: JobDisk
+  readonly roster: Roster
+  readonly replicator: Replicator
+  readonly repair: Repair
+  readonly onWaiting: (queue: string) => void
+}
+
+const maxInFlight = 10_000
+const raceTimeout = "20 seconds"
+
+const unavailable = (message: string) => new JobStoreError({ reason: "Unavailable", message })
+
+export const make = Effect.fnUntraced(function*({ disk, onWaiting, repair, replicator, roster }: Options) {
+  const clock = yield* Clock.Clock
+  const fork = yield* FiberSet.makeRuntime()
+  const { self } = roster
+  const accepting = new Set<string>()
+  let inFlight = 0
+
+  const serveFind: Handlers["JobFind"] = ({ ids, withElement }) =>
+    Effect.forEach(ids, (id) => {
+      const isAccepting = accepting.has(id) // read first, because the mark is removed after the job is stored
+      return Effect.map(disk.run("find", { id, withElement }), (record) => ({ accepting: isAccepting, record }))
+    }, { concurrency: "unbounded" })
+
+  /** Asks the other nodes, and fails if those that do not respond could hold every copy of a job. */
+  const askAll = Effect.fnUntraced(function*<A>(use: <E>(handlers: Handlers<E>) => Effect.Effect<A, E>) {
+    const others = roster.others()
+    const silent = others.filter((id) => roster.troubleOf(id) === "silent")
+    const asked = silent.length < copies ? others.filter((id) => !silent.includes(id)) : others
+    const answers: Array<A> = []
+    const ask = (id: string) => Effect.ignore(Effect.map(replicator.call(id, use), (answer) => answers.push(answer)))
+    yield* Effect.forEach(asked, ask, { concurrency: 64, discard: true })
+    if (roster.others().length - answers.length < copies) return answers
+    return yield* unavailable("too many nodes are not responding; check `shoal doctor` and try again")
+  })
+
+  const lookups = Batcher.make({
+    run: (ids: ReadonlyArray<string>) =>
+      Effect.map(
+        askAll((_) => _.JobFind({ ids, withElement: false })),
+        (answers) => ids.map((_, i) => answers.flatMap((answer): Array<Found> => answer.slice(i, i + 1)))
+      ),
+    sizeOf: () => 4096,
+    overflow: StoreRules.queueFull,
+    fork
+  })
+
+  const newest = (records: ReadonlyArray<Record | undefined>): Record | undefined =>
+    records.filter((record) => record !== undefined).sort(JobRecord.compare).at(-1)
+
+  /** Returns the newest version of a job on any node. */
+  const find = Effect.fnUntraced(function*(id: string, withElement: boolean) {
+    const answers = yield* askAll((_) => _.JobFind({ ids: [id], withElement }))
+    return newest([yield* disk.run("find", { id, withElement }), ...answers.map(([found]) => found?.record)])
+  })
+
+  const serveChange: Handlers["JobChange"] = Effect.fnUntraced(function*({ action, id }) {
+    const result = yield* disk.run("change", { id, action, now: clock.currentTimeMillisUnsafe() })
+    if (result === undefined) return null
+    if (result.record.state === "waiting") onWaiting(result.record.queue)
+    yield* repair.secure(id)
+    return { job: JobRecord.toJob(result.record), changed: result.changed }
+  })
+
+  /** Has a job's steward change it. */
+  const change = ({ holders, id }: Record, action: "retry" | "cancel" | "none") => {
+    const steward = roster.stewardOf(holders) ?? self
+    return steward === self ? serveChange({ id, action }) : Effect.mapError(
+      replicator.call(steward, (_) => _.JobChange({ id, action })),
+      () => unavailable(`node ${steward}, which has the job, is not responding; try again`)
+    )
+  }
+
+  /** The first request may have failed before the job had enough copies. */
+  const acknowledge = (record: Record | undefined) =>
+    record !== undefined && JobRecord.isPending(record)
+      ? Effect.as(change(record, "none"), { duplicate: true })
+      : Effect.succeed({ duplicate: true })
+
+  const store = Effect.fnUntraced(function*({ delay, id, name }: NewJob, element: string) {
+    const now = clock.currentTimeMillisUnsafe()
+    const chosen = roster.choose([], true)
+    const holders = chosen.length === 0 ? [self] : chosen
+    const full = holders.find((node) => roster.troubleOf(node) === "full")
+    if (full !== undefined) return yield* StoreRules.diskFull(full)
+    const runAt = now + (delay === undefined ? 0 : Duration.toMillis(delay))
+    const times = { createdAt: now, updatedAt: now, runAt, generation: now }
+    const record: Record = {
+      id,
+      queue: name,
+      state: "waiting",
+      attempts: 0,
+      ...times,
+      holders,
+      term: 0,
+      revision: 0,
+      element
+    }
+    const result = yield* disk.run("add", record)
+    if (result === "duplicate") return yield* acknowledge(yield* disk.run("find", { id, withElement: false }))
+    if (result !== "added") return yield* result === "DiskFull" ? StoreRules.diskFull(self) : StoreRules.queueFull()
+    if (holders[0] === self) onWaiting(name)
+    const deliveries = yield* replicator.send(record, holders)
+    // The membership may have changed after the last repair looked for jobs.
+    if (deliveries.includes("failed") || roster.plan(holders)._tag !== "Sync") yield* repair.secure(id)
+    return { duplicate: false }
+  })
+
+  /** Returns undefined if another request is accepting the same ID. */
+  const storeOnce = (job: NewJob, element: string) =>
+    Effect.acquireUseRelease(
+      Effect.sync(() => !accepting.has(job.id) && accepting.add(job.id).size > 0),
+      Effect.fnUntraced(function*(isMarked) {
+        if (!isMarked) return undefined
+        const answers = roster.others().length === 0 ? [] : yield* lookups.submit(job.id)
+        const record = newest(answers.map((answer) => answer.record))
+        if (record !== undefined) return yield* acknowledge(record)
+        return answers.some((answer) => answer.accepting) ? undefined : yield* store(job, element)
+      }),
+      (isMarked) => Effect.sync(() => isMarked && accepting.delete(job.id))
+    )
+
+  const deduplicate = Effect.fnUntraced(
+    function*(job: NewJob, element: string) {
+      for (let round = 1;; round++) {
+        const result = yield* storeOnce(job, element)
+        if (result !== undefined) return result
+        yield* Effect.sleep(yield* Random.nextIntBetween(1, Math.min(10 * 2 ** round, 500)))
+      }
+    },
+    Effect.timeoutOrElse({
+      duration: raceTimeout,
+      orElse: () => unavailable("another request with the same job ID is still in progress; try again")
+    })
+  )
+
+  const enqueue: Service["enqueue"] = (job) =>
+    Effect.acquireUseRelease(
+      Effect.sync(() => ++inFlight),
+      (count) =>
+        count > maxInFlight
+          ? Effect.fail(StoreRules.queueFull())
+          : Effect.flatMap(StoreRules.encode(job.element), (json) => (job.isCustomId ? deduplicate : store)(job, json)),
+      () => Effect.sync(() => inFlight--)
+    )
+
+  return { askAll, change, enqueue, find, serveChange, serveFind }
+})

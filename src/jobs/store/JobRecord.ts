@@ -1,0 +1,105 @@
+/** A job as the embedded store keeps and replicates it, with its state transitions and merge order. PURE.
+ *
+ * The database thread loads this module, so it imports only types. */
+import type * as Job from "./Job.ts"
+
+export interface JobRecord extends Omit<Job.Job, "node"> {
+  /** The nodes that store the job. The first is the owner, which runs it. */
+  readonly holders: ReadonlyArray<string>
+  /** When the job was accepted or last requeued by hand. */
+  readonly generation: number
+  /** Increases whenever the holders change. */
+  readonly term: number
+  /** Increases with every change. */
+  readonly revision: number
+  /** The element's JSON. It is left out where the receiver should already have it. */
+  readonly element?: string | undefined
+}
+
+/** How an attempt ended. A released attempt does not count. */
+export type Outcome =
+  | { readonly _tag: "Succeeded" }
+  | { readonly _tag: "Dead"; readonly error: string }
+  | { readonly _tag: "Failed"; readonly error: string; readonly delayMs: number }
+  | { readonly _tag: "Released"; readonly delayMs: number }
+
+const progress = { waiting: 0, running: 0, dead: 1, cancelled: 1, succeeded: 2 } as const
+
+export const isPending = ({ state }: Pick<JobRecord, "state">): boolean => progress[state] === 0
+
+/** Identifies a list of holders. Jobs with the same holders form a group, and are repaired together. */
+export const groupOf = ({ holders }: Pick<JobRecord, "holders">): string => JSON.stringify(holders)
+
+export const holdersOf = (group: string): ReadonlyArray<string> => JSON.parse(group) as ReadonlyArray<string>
+
+/** Orders two versions of a job; the greater one wins a merge. A finished version beats an unfinished one from any
+ * term, so a takeover never revives a job that its old owner completed. */
+export const compare = (a: JobRecord, b: JobRecord): number =>
+  a.generation - b.generation || progress[a.state] - progress[b.state] || a.term - b.term ||
+  a.revision - b.revision || compareText(groupOf(a), groupOf(b))
+
+const compareText = (a: string, b: string): number => a === b ? 0 : a < b ? -1 : 1
+
+type Position = Pick<JobRecord, "createdAt" | "id">
+
+export const newestFirst = (a: Position, b: Position): number => b.createdAt - a.createdAt || compareText(b.id, a.id)
+
+/** Whether `stored` lacks the element that `next` needs. An ID can be reused once its job has expired. */
+export const needsElement = (stored: JobRecord | undefined, next: JobRecord): boolean =>
+  next.state !== "succeeded" &&
+  (stored === undefined || stored.state === "succeeded" || stored.createdAt !== next.createdAt)
+
+export const withoutElement = (self: JobRecord): JobRecord =>
+  self.element === undefined ? self : { ...self, element: undefined }
+
+export const toJob = (
+  { attempts, createdAt, error, holders, id, queue, runAt, state, updatedAt }: JobRecord
+): Job.Job => ({ id, queue, state, attempts, createdAt, updatedAt, runAt, error, node: holders[0] })
+
+const revise = (self: JobRecord, now: number, change: Partial<JobRecord>): JobRecord => ({
+  ...self,
+  ...change,
+  updatedAt: now,
+  revision: self.revision + 1
+})
+
+/** Starts the next attempt, or gives up on a job that has none left. */
+export const claim = (self: JobRecord, now: number, maxAttempts: number): JobRecord =>
+  revise(self, now, self.attempts < maxAttempts ? { state: "running", attempts: self.attempts + 1 } : { state: "dead" })
+
+/** Requeues a job whose attempt was lost with its node. The attempt still counts. */
+export const recover = (self: JobRecord, now: number): JobRecord =>
+  revise(self, now, { state: "waiting", error: "the node stopped during the attempt" })
+
+export const settle = (self: JobRecord, now: number, outcome: Outcome): JobRecord => {
+  switch (outcome._tag) {
+    case "Succeeded":
+      return revise(self, now, { state: "succeeded" })
+    case "Dead":
+      return revise(self, now, { state: "dead", error: outcome.error })
+    case "Failed":
+      return revise(self, now, { state: "waiting", error: outcome.error, runAt: now + outcome.delayMs })
+    case "Released": {
+      const runAt = outcome.delayMs > 0 ? now + outcome.delayMs : self.runAt
+      return revise(self, now, { state: "waiting", attempts: self.attempts - 1, runAt })
+    }
+  }
+}
+
+/** Changes the holders. `updatedAt` stays the same, because a finished job's expiry depends on it. */
+export const move = (self: JobRecord, now: number, holders: ReadonlyArray<string>): JobRecord => {
+  const next = self.state === "running" && holders[0] !== self.holders[0] ? recover(self, now) : self
+  return { ...next, holders, term: self.term + 1, revision: self.revision + 1 }
+}
+
+/** Returns undefined if the job is running or has succeeded. */
+export const retry = (self: JobRecord, now: number): JobRecord | undefined => {
+  if (self.state === "running" || self.state === "succeeded") return undefined
+  if (self.state === "waiting") return revise(self, now, { runAt: Math.min(now, self.runAt) })
+  const generation = Math.max(now, self.generation + 1)
+  return revise(self, now, { state: "waiting", attempts: 0, runAt: now, generation })
+}
+
+/** Returns undefined if the job has finished. */
+export const cancel = (self: JobRecord, now: number): JobRecord | undefined =>
+  isPending(self) ? revise(self, now, { state: "cancelled" }) : undefined

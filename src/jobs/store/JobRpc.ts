@@ -1,0 +1,52 @@
+/** The RPCs between the nodes of the embedded job store. New fields must be optional. Releases before 0.3.0 do not
+ * support these calls. */
+import * as Rpc from "effect/rpc/Rpc"
+import * as RpcGroup from "effect/rpc/RpcGroup"
+import * as Schema from "effect/Schema"
+import * as Job from "./Job.ts"
+import { JobStoreError } from "./JobStore.ts"
+
+const { node: _, ...fields } = Job.Job.fields
+
+const JobRecord = Schema.Struct({
+  ...fields,
+  holders: Schema.Array(Schema.String),
+  generation: Schema.Finite,
+  term: Schema.Finite,
+  revision: Schema.Finite,
+  element: Schema.optional(Schema.String)
+})
+
+const error = JobStoreError
+
+export class JobRpc extends RpcGroup.make(
+  /** Merges records, and responds once they are durable. Each side says whether it is leaving the cluster. */
+  Rpc.make("JobMerge", {
+    payload: {
+      from: Schema.Struct({ id: Schema.String, bootId: Schema.Finite }),
+      leaving: Schema.Boolean,
+      records: Schema.Array(JobRecord)
+    },
+    success: Schema.Struct({
+      leaving: Schema.Boolean,
+      results: Schema.Array(Schema.Union([Schema.Literals(["stored", "missing", "full"]), JobRecord]))
+    }),
+    error
+  }),
+  /** Looks up jobs by ID. `accepting` means that the node is in the middle of accepting a job with that ID. */
+  Rpc.make("JobFind", {
+    payload: { ids: Schema.Array(Schema.String), withElement: Schema.Boolean },
+    success: Schema.Array(Schema.Struct({ accepting: Schema.Boolean, record: Schema.optional(JobRecord) })),
+    error
+  }),
+  /** Changes a job, and responds once all its holders have the result. */
+  Rpc.make("JobChange", {
+    payload: { id: Schema.String, action: Schema.Literals(["retry", "cancel", "none"]) },
+    success: Schema.NullOr(Schema.Struct({ job: Job.Job, changed: Schema.Boolean })),
+    error
+  }),
+  /** Lists the jobs for which the node is the first live holder. */
+  Rpc.make("JobList", { payload: { filter: Job.Filter }, success: Schema.Array(Job.Job), error }),
+  /** Counts the jobs for which the node is the first live holder. */
+  Rpc.make("JobCounts", { payload: {}, success: Schema.Array(Job.Counts), error })
+) {}

@@ -1,0 +1,30 @@
+/** Serves `JobRpc` from the node's embedded store, which the first request may have to load. */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import type * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import type * as Rpc from "effect/rpc/Rpc"
+import type * as RpcGroup from "effect/rpc/RpcGroup"
+import type { Handlers } from "./JobPeers.ts"
+import { JobRpc } from "./JobRpc.ts"
+import { JobStoreError } from "./JobStore.ts"
+
+export class JobServer extends Context.Service<JobServer, {
+  readonly handlers: Effect.Effect<Handlers>
+}>()("shoal/jobs/store/JobServer") {}
+
+/** Rejects every request if no `JobServer` is provided. */
+export const layerRpc: Layer.Layer<Rpc.ToHandler<RpcGroup.Rpcs<typeof JobRpc>>> = JobRpc.toLayer(
+  Effect.map(Effect.serviceOption(JobServer), (server) => {
+    const handlers: Effect.Effect<Handlers, JobStoreError> = Option.isSome(server)
+      ? server.value.handlers
+      : Effect.fail(new JobStoreError({ reason: "Unavailable", message: "this node has no job store" }))
+    return JobRpc.of({
+      JobMerge: (payload) => Effect.flatMap(handlers, (_) => _.JobMerge(payload)),
+      JobFind: (payload) => Effect.flatMap(handlers, (_) => _.JobFind(payload)),
+      JobChange: (payload) => Effect.flatMap(handlers, (_) => _.JobChange(payload)),
+      JobList: (payload) => Effect.flatMap(handlers, (_) => _.JobList(payload)),
+      JobCounts: (payload) => Effect.flatMap(handlers, (_) => _.JobCounts(payload))
+    })
+  })
+)

@@ -1,0 +1,82 @@
+/** The storage interface beneath `Ledger`, and an in-memory implementation for the simulator. PURE. */
+import type * as Job from "./Job.ts"
+import * as JobRecord from "./JobRecord.ts"
+
+type Record = JobRecord.JobRecord
+
+/** The number of jobs with the same holders, queue and state. */
+export interface Total {
+  readonly group: string
+  readonly queue: string
+  readonly state: Job.State
+  readonly count: number
+}
+
+export interface Selection extends Pick<Job.Filter, "after" | "idPrefix" | "limit"> {
+  readonly queue: string
+  readonly state: Job.State
+  readonly groups: ReadonlyArray<string>
+}
+
+/** Synchronous storage for one node's jobs. Records are returned without their elements. */
+export interface JobTable {
+  readonly get: (id: string) => Record | undefined
+  readonly element: (id: string) => string | undefined
+  /** Inserts or replaces a record. The stored element is kept unless the record has its own or has succeeded. */
+  readonly put: (record: Record) => void
+  readonly remove: (id: string) => void
+  /** An owner's waiting jobs, by `runAt` and then in the order of arrival. */
+  readonly waiting: (query: { readonly owner: string; readonly queue: string; readonly limit: number }) => Array<Record>
+  /** A group's jobs with IDs greater than `after`, by ID. */
+  readonly page: (query: { readonly group: string; readonly after: string; readonly limit: number }) => Array<Record>
+  /** Matching jobs, newest first. */
+  readonly select: (query: Selection) => Array<Record>
+  /** Jobs last updated at or before `time`, oldest first. */
+  readonly olderThan: (
+    query: { readonly queue: string; readonly state: Job.State; readonly time: number; readonly limit: number }
+  ) => Array<Record>
+  readonly totals: () => Iterable<Total>
+  /** Whether the disk has room for new jobs, beyond a reserve for finishing the existing ones. */
+  readonly hasRoom: () => boolean
+}
+
+export const makeMemory = (): JobTable => {
+  const records = new Map<string, Record>()
+  const elements = new Map<string, string>()
+  const where = (matches: (record: Record) => boolean) => [...records.values()].filter(matches)
+  return {
+    get: (id) => records.get(id),
+    element: (id) => elements.get(id),
+    put: (record) => {
+      records.set(record.id, JobRecord.withoutElement(record))
+      if (record.state === "succeeded") elements.delete(record.id)
+      else if (record.element !== undefined) elements.set(record.id, record.element)
+    },
+    remove: (id) => {
+      records.delete(id)
+      elements.delete(id)
+    },
+    waiting: ({ limit, owner, queue }) =>
+      where((one) => one.state === "waiting" && one.queue === queue && one.holders[0] === owner)
+        .sort((a, b) => a.runAt - b.runAt).slice(0, limit),
+    page: ({ after, group, limit }) =>
+      where((one) => one.id > after && JobRecord.groupOf(one) === group)
+        .sort((a, b) => a.id < b.id ? -1 : 1).slice(0, limit),
+    select: ({ after, groups, idPrefix = "", limit, queue, state }) =>
+      where((one) =>
+        one.state === state && one.queue === queue && one.id.startsWith(idPrefix) &&
+        groups.includes(JobRecord.groupOf(one)) && (after === undefined || JobRecord.newestFirst(after, one) < 0)
+      ).sort(JobRecord.newestFirst).slice(0, limit),
+    olderThan: ({ limit, queue, state, time }) =>
+      where((one) => one.state === state && one.queue === queue && one.updatedAt <= time)
+        .sort((a, b) => a.createdAt - b.createdAt).slice(0, limit),
+    totals: () =>
+      [...records.values()].map((one) => ({
+        group: JobRecord.groupOf(one),
+        queue: one.queue,
+        state: one.state,
+        count: 1
+      })),
+    hasRoom: () => true
+  }
+}

@@ -1,0 +1,246 @@
+/** Applies the embedded store's operations to one node's `JobTable`. Each operation reads and writes in one step, so
+ * concurrent claims, merges and repairs cannot overwrite each other. PURE.
+ *
+ * The database thread loads this module, so it must not import Effect. */
+import type * as Job from "./Job.ts"
+import * as JobRecord from "./JobRecord.ts"
+import type { JobTable, Total } from "./JobTable.ts"
+
+type Record = JobRecord.JobRecord
+
+/** The result of merging a record. `stored`: this node now has that version. `missing`: it needs the element first.
+ * `full`: its disk has no room. A record is this node's newer version. */
+export type Merged = "stored" | "missing" | "full" | Record
+
+export interface Claimed {
+  /** Running jobs with their elements, and jobs that turned out to have no attempts left. */
+  readonly records: ReadonlyArray<Record>
+  /** When to claim again, unless the queue is now empty. */
+  readonly nextRunAt: number | undefined
+}
+
+export interface Options {
+  readonly self: string
+  /** The maximum number of unfinished jobs on this node, including copies. */
+  readonly maxPending: number
+  /** The number of succeeded jobs above which they expire early. */
+  readonly maxSucceeded: number
+}
+
+export const defaultLimits = { maxPending: 1_000_000, maxSucceeded: 1_000_000 }
+
+/** Limits the elements that one claim returns. */
+const maxClaimedLength = 4 * 1024 * 1024
+const expiryBatch = 1000
+const actions = { retry: JobRecord.retry, cancel: JobRecord.cancel, none: undefined }
+
+export type Operation = keyof Ledger
+export type Input<K extends Operation> = Parameters<Ledger[K]>[0]
+export type Output<K extends Operation> = ReturnType<Ledger[K]>
+export type Command = readonly [operation: Operation, input: unknown]
+
+export const execute = (ledger: Ledger, [operation, input]: Command): unknown => ledger[operation](input as never)
+
+export class Ledger {
+  readonly #table: JobTable
+  readonly #options: Options
+  readonly #totals = new Map<string, Total>()
+  #pending = 0
+
+  constructor(table: JobTable, options: Options) {
+    this.#table = table
+    this.#options = options
+    for (const total of table.totals()) this.#count(total)
+  }
+
+  #count(change: Total): void {
+    const key = `${change.state} ${change.group} ${change.queue}`
+    const count = (this.#totals.get(key)?.count ?? 0) + change.count
+    if (count === 0) this.#totals.delete(key)
+    else this.#totals.set(key, { ...change, count })
+    if (JobRecord.isPending(change)) this.#pending += change.count
+  }
+
+  #tally(record: Record, count: number): void {
+    this.#count({ group: JobRecord.groupOf(record), queue: record.queue, state: record.state, count })
+  }
+
+  #put(before: Record | undefined, after: Record): Record {
+    this.#table.put(after)
+    if (before !== undefined) this.#tally(before, -1)
+    this.#tally(after, 1)
+    return after
+  }
+
+  #remove(record: Record): void {
+    this.#table.remove(record.id)
+    this.#tally(record, -1)
+  }
+
+  #withElement(record: Record): Record {
+    return { ...record, element: this.#table.element(record.id) }
+  }
+
+  #isRunningHere({ holders, state }: Record): boolean {
+    return state === "running" && holders[0] === this.#options.self
+  }
+
+  /** Requeues the jobs that were running when this node's last process stopped. */
+  recover({ now }: { readonly now: number }): void {
+    for (const { count, group, queue, state } of this.totals()) {
+      if (state !== "running" || JobRecord.holdersOf(group)[0] !== this.#options.self) continue
+      for (const record of this.#table.select({ groups: [group], queue, state, limit: count })) {
+        this.#put(record, JobRecord.recover(record, now))
+      }
+    }
+  }
+
+  add(record: Record): "added" | "duplicate" | "QueueFull" | "DiskFull" {
+    if (this.#table.get(record.id) !== undefined) return "duplicate"
+    if (this.#pending >= this.#options.maxPending) return "QueueFull"
+    if (!this.#table.hasRoom()) return "DiskFull"
+    this.#put(undefined, record)
+    return "added"
+  }
+
+  /** Stores each record that is newer than this node's version. */
+  merge({ now, records }: { readonly now: number; readonly records: ReadonlyArray<Record> }): Array<Merged> {
+    return records.map((record) => {
+      const stored = this.#table.get(record.id)
+      if (stored !== undefined) {
+        const order = JobRecord.compare(record, stored)
+        if (order === 0) return "stored"
+        if (order < 0) return JobRecord.needsElement(record, stored) ? this.#withElement(stored) : stored
+      }
+      if (JobRecord.needsElement(stored, record)) {
+        if (record.element === undefined) return "missing"
+        if (!this.#table.hasRoom()) return "full"
+      }
+      // A node records its own claims first, so this one belongs to an earlier process with the same name.
+      this.#put(stored, this.#isRunningHere(record) ? JobRecord.recover(record, now) : record)
+      return "stored"
+    })
+  }
+
+  claim(
+    { limit, maxAttempts, now, queue }: {
+      readonly now: number
+      readonly queue: string
+      readonly limit: number
+      readonly maxAttempts: number
+    }
+  ): Claimed {
+    const records: Array<Record> = []
+    let length = 0
+    for (const record of this.#table.waiting({ owner: this.#options.self, queue, limit: limit + 1 })) {
+      if (record.runAt > now || records.length === limit || length > maxClaimedLength) {
+        return { records, nextRunAt: record.runAt }
+      }
+      const claimed = this.#withElement(this.#put(record, JobRecord.claim(record, now, maxAttempts)))
+      length += claimed.element?.length ?? 0
+      records.push(claimed)
+    }
+    return { records, nextRunAt: undefined }
+  }
+
+  /** Records how an attempt ended. A success counts even if another node has taken the job over since. */
+  settle(
+    { attempts, generation, id, now, outcome }: Pick<Record, "attempts" | "generation" | "id"> & {
+      readonly now: number
+      readonly outcome: JobRecord.Outcome
+    }
+  ): Record | undefined {
+    const record = this.#table.get(id)
+    if (record?.generation !== generation) return undefined
+    const applies = outcome._tag === "Succeeded"
+      ? JobRecord.isPending(record)
+      : this.#isRunningHere(record) && record.attempts === attempts
+    return applies ? this.#put(record, JobRecord.settle(record, now, outcome)) : undefined
+  }
+
+  change(
+    { action, id, now }: { readonly now: number; readonly id: string; readonly action: "retry" | "cancel" | "none" }
+  ): { readonly record: Record; readonly changed: boolean } | undefined {
+    const record = this.#table.get(id)
+    if (record === undefined) return undefined
+    const next = actions[action]?.(record, now)
+    return next === undefined ? { record, changed: false } : { record: this.#put(record, next), changed: true }
+  }
+
+  /** Gives new holders to those jobs that are still in `group`. A job that is running here keeps its owner. */
+  move(
+    { group, holders, ids, now }: {
+      readonly now: number
+      readonly ids: ReadonlyArray<string>
+      readonly group: string
+      readonly holders: ReadonlyArray<string>
+    }
+  ): Array<Record> {
+    return ids.flatMap((id) => {
+      const record = this.#table.get(id)
+      if (record === undefined || JobRecord.groupOf(record) !== group) return []
+      if (this.#isRunningHere(record) && holders[0] !== this.#options.self) return []
+      return [this.#put(record, JobRecord.move(record, now, holders))]
+    })
+  }
+
+  /** Deletes the records that have not changed since they were read. */
+  drop(records: ReadonlyArray<Record>): void {
+    for (const record of records) {
+      const stored = this.#table.get(record.id)
+      if (stored !== undefined && JobRecord.compare(stored, record) === 0) this.#remove(stored)
+    }
+  }
+
+  find({ id, withElement }: { readonly id: string; readonly withElement: boolean }): Record | undefined {
+    const record = this.#table.get(id)
+    return record !== undefined && withElement ? this.#withElement(record) : record
+  }
+
+  page(query: Parameters<JobTable["page"]>[0]): Array<Record> {
+    return this.#table.page(query)
+  }
+
+  totals(_?: undefined): Array<Total> {
+    return [...this.#totals.values()]
+  }
+
+  list({ filter, groups }: { readonly filter: Job.Filter; readonly groups: ReadonlyArray<string> }): Array<Record> {
+    const { after, idPrefix, limit } = filter
+    let newest: Array<Record> = []
+    const seen = new Set<string>()
+    for (const { queue, state } of this.#totals.values()) {
+      if ((filter.queue ?? queue) !== queue || filter.states?.includes(state) === false) continue
+      if (seen.has(`${state} ${queue}`)) continue
+      seen.add(`${state} ${queue}`)
+      const found = this.#table.select({ queue, state, groups, after, idPrefix, limit })
+      newest = newest.concat(found).sort(JobRecord.newestFirst).slice(0, limit)
+    }
+    return newest
+  }
+
+  /** Returns one entry for each queue and state in each group. */
+  counts(groups: ReadonlyArray<string>): Array<Job.Counts> {
+    return this.totals().filter(({ group }) => groups.includes(group)).map(({ count, queue, state }) => {
+      const [next] = state === "waiting" ? this.#table.waiting({ owner: this.#options.self, queue, limit: 1 }) : []
+      const none = { waiting: 0, running: 0, succeeded: 0, dead: 0, cancelled: 0 }
+      return { queue, ...none, [state]: count, nextRunAt: next?.runAt }
+    })
+  }
+
+  /** Deletes a batch of the jobs that finished at or before the given times. Returns whether it deleted any. */
+  expire(times: { readonly finished: number; readonly dead: number }): boolean {
+    const totals = this.totals().filter((total) => !JobRecord.isPending(total)).sort((a, b) => b.count - a.count)
+    const succeeded = totals.reduce((sum, { count, state }) => state === "succeeded" ? sum + count : sum, 0)
+    const excess = Math.min(succeeded - this.#options.maxSucceeded, expiryBatch)
+    for (const { queue, state } of totals) {
+      const time = state === "dead" ? times.dead : times.finished
+      const expired = state === "succeeded" && excess > 0
+        ? this.#table.olderThan({ queue, state, time: Number.MAX_SAFE_INTEGER, limit: excess })
+        : this.#table.olderThan({ queue, state, time, limit: expiryBatch })
+      for (const record of expired) this.#remove(record)
+      if (expired.length > 0) return true
+    }
+    return false
+  }
+}

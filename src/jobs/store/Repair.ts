@@ -1,0 +1,162 @@
+/** Keeps `min(N, 3)` copies of every job as nodes fail, join and leave, by carrying out the `Roster`'s plans.
+ *
+ * A node deletes its copy of an unexpired job only after all the job's holders have confirmed the same version. Repair
+ * runs when something changes, and sets no timers once it has succeeded. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import type * as Latch from "effect/Latch"
+import * as Semaphore from "effect/Semaphore"
+import type { JobDisk } from "./JobDisk.ts"
+import * as JobRecord from "./JobRecord.ts"
+import { JobStoreError } from "./JobStore.ts"
+import type { Delivery, Replicator } from "./Replicator.ts"
+import type { Plan, Roster } from "./Roster.ts"
+
+type Record = JobRecord.JobRecord
+
+export interface Options {
+  readonly disk: JobDisk
+  readonly roster: Roster
+  readonly replicator: Replicator
+  /** Opened to request a repair. */
+  readonly damaged: Latch.Latch
+  readonly onWaiting: (queue: string) => void
+}
+
+const pageSize = 500
+const rejoinTimeout = "5 seconds"
+/** Long enough for the cluster to declare an unresponsive holder dead. */
+const secureTimeout = "15 seconds"
+/** A leaving node keeps its remaining jobs on disk if it has been unable to hand any over for this long. */
+const maxStallMs = 10_000
+
+const isStored = (delivery: Delivery): boolean => delivery === "stored"
+
+export const make = ({ damaged, disk, onWaiting, replicator, roster }: Options) => {
+  const { self } = roster
+  /** The sessions under which each group was last synced. */
+  const synced = new Map<string, string>()
+  const lock = Semaphore.makeUnsafe(1)
+  const groups = Effect.map(disk.run("totals", undefined), (totals) => new Set(totals.map(({ group }) => group)))
+
+  /** Returns the records that all the nodes have confirmed. */
+  const confirm = (records: ReadonlyArray<Record>, nodes: ReadonlyArray<string>) =>
+    Effect.filter(records, (record) => Effect.map(replicator.send(record, nodes), (all) => all.every(isStored)), {
+      concurrency: pageSize
+    })
+
+  /** Carries out a plan for some records of a group. Returns whether it succeeded for all of them. */
+  const apply = Effect.fnUntraced(function*(plan: Plan, group: string, records: ReadonlyArray<Record>) {
+    const former = JobRecord.holdersOf(group)
+    if (plan._tag === "Sync") return (yield* confirm(records, plan.nodes)).length === records.length
+    const holders = plan._tag === "Move" ? plan.holders : former
+    const current = plan._tag === "Move"
+      ? yield* disk.run("move", {
+        now: yield* Clock.currentTimeMillis,
+        group,
+        holders,
+        ids: records.map(({ id }) => id)
+      })
+      : records
+    if (holders[0] === self) { for (const record of current) if (record.state === "waiting") onWaiting(record.queue) }
+    const confirmed = yield* confirm(current, holders)
+    for (const record of current) replicator.post(record, former.filter((id) => !holders.includes(id)))
+    if (!holders.includes(self)) yield* disk.run("drop", confirmed)
+    return confirmed.length === records.length
+  })
+
+  const repairGroup = Effect.fnUntraced(function*(group: string) {
+    const holders = JobRecord.holdersOf(group)
+    const first = roster.plan(holders)
+    const sessions = first._tag === "Sync" ? roster.sessionsOf(first.nodes) : undefined
+    if (sessions === "" || (sessions !== undefined && synced.get(group) === sessions)) return true
+    let isComplete = true
+    for (let after: string | undefined = ""; after !== undefined;) {
+      const records: ReadonlyArray<Record> = yield* disk.run("page", { group, after, limit: pageSize })
+      const plan = roster.plan(holders)
+      if (!(yield* apply(plan, group, records))) isComplete = false
+      const targets = plan._tag === "Sync" ? plan.nodes : plan._tag === "Move" ? plan.holders : holders
+      // Waiting for a silent node on every page would hold up the other groups.
+      if (!isComplete && targets.some((id) => roster.troubleOf(id) !== undefined)) return false
+      after = records.length < pageSize ? undefined : records.at(-1)?.id
+    }
+    if (isComplete && sessions !== undefined) synced.set(group, sessions)
+    return isComplete
+  })
+
+  /** Repairs every group once. Returns whether nothing is left to do. */
+  const sweep = Effect.gen(function*() {
+    let isComplete = !roster.expire(yield* Clock.currentTimeMillis)
+    const all = yield* groups
+    for (const group of synced.keys()) if (!all.has(group)) synced.delete(group)
+    for (const group of all) if (!(yield* repairGroup(group))) isComplete = false
+    return isComplete
+  }).pipe(lock.withPermits(1), Effect.orElseSucceed(() => false))
+
+  /** Gives the other holders time to appear after a restart. Until then, this node cannot tell whether they have
+   * failed, or have already run its jobs. */
+  const rejoin = Effect.gen(function*() {
+    const absent = new Set([...yield* groups].flatMap(JobRecord.holdersOf).filter((id) => id !== self))
+    while (absent.size > 0) {
+      yield* Effect.forEach([...absent], (id) => Effect.map(replicator.greet(id), (ok) => ok && absent.delete(id)), {
+        concurrency: 16
+      })
+      if (absent.size > 0) yield* Effect.sleep("100 millis")
+    }
+  }).pipe(Effect.timeoutOption(rejoinTimeout), Effect.ignore)
+
+  const run = Effect.gen(function*() {
+    for (let failures = 0;;) {
+      damaged.closeUnsafe()
+      failures = (yield* sweep) ? 0 : failures + 1
+      yield* failures === 0 ? damaged.await : Effect.timeoutOption(damaged.await, Math.min(250 * 2 ** failures, 10_000))
+      yield* Effect.sleep(Math.min(20 * 2 ** failures, 1000))
+    }
+  })
+
+  /** Waits until all the holders of a job have it, replacing those that do not respond. */
+  const secure = Effect.fnUntraced(
+    function*(id: string) {
+      while (true) {
+        const record = yield* disk.run("find", { id, withElement: false })
+        if (record === undefined || record.state === "succeeded") return
+        const plan = roster.plan(record.holders, true)
+        const isStranded = roster.choose(record.holders, true).length === 0
+        const nodes = record.holders
+        if (
+          isStranded ||
+          (yield* apply(plan._tag === "Sync" ? { ...plan, nodes } : plan, JobRecord.groupOf(record), [record]))
+        ) return
+        yield* Effect.sleep("100 millis")
+      }
+    },
+    Effect.timeoutOrElse({
+      duration: secureTimeout,
+      orElse: () => {
+        const nodes = roster.others().filter((id) => roster.troubleOf(id) !== undefined).join(", ") || "other nodes"
+        const message = `the job could not be copied to ${nodes}, but may still run; check \`shoal doctor\``
+        return new JobStoreError({ reason: "Unavailable", message })
+      }
+    })
+  )
+
+  /** Moves all jobs and copies to the nodes that are staying. Returns the number of jobs left on this node's disk. */
+  const evacuate = Effect.gen(function*() {
+    const count = Effect.map(disk.run("totals", undefined), (all) => all.reduce((sum, { count }) => sum + count, 0))
+    let least = yield* count
+    let progressAt = yield* Clock.currentTimeMillis
+    while (least > 0) {
+      yield* Effect.forEach(roster.others(), replicator.greet, { concurrency: 16, discard: true })
+      yield* sweep
+      const [left, now] = [yield* count, yield* Clock.currentTimeMillis]
+      if (left < least) [least, progressAt] = [left, now]
+      if (roster.choose([], false).length === 0 || now - progressAt > maxStallMs) return left
+      if (left > 0) yield* Effect.sleep("50 millis")
+    }
+    return 0
+  })
+
+  return { evacuate, groups, rejoin, run, secure }
+}
+
+export type Repair = ReturnType<typeof make>

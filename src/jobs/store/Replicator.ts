@@ -1,0 +1,164 @@
+/** Sends job records to their holders in batches, and merges the records that other nodes send.
+ *
+ * A failed request starts a new session with that peer in the `Roster`, so that `Repair` later sends it whatever it
+ * missed. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as FiberSet from "effect/FiberSet"
+import * as Semaphore from "effect/Semaphore"
+import * as Batcher from "./Batcher.ts"
+import type { JobDisk } from "./JobDisk.ts"
+import { type Handlers, type JobPeers, Unreachable } from "./JobPeers.ts"
+import * as JobRecord from "./JobRecord.ts"
+import type { JobStoreError } from "./JobStore.ts"
+import type { Merged } from "./Ledger.ts"
+import type { Roster } from "./Roster.ts"
+
+type Record = JobRecord.JobRecord
+
+export interface Options {
+  readonly disk: JobDisk
+  readonly peers: JobPeers
+  readonly roster: Roster
+  /** Called when this node may have a new job to run in a queue. */
+  readonly onWaiting: (queue: string) => void
+  /** Called when some jobs may need new holders or copies. */
+  readonly onDamage: () => void
+}
+
+/** `stored`: the node has this version and is staying. `superseded`: it has a newer version, which this node has now
+ * merged. */
+export type Delivery = "stored" | "superseded" | "failed"
+
+export interface Replicator {
+  /** Calls a peer with a timeout, and records a failure in the roster. */
+  readonly call: JobPeers["call"]
+  /** Delivers a record to each of these nodes other than this one, adding the element if a holder lacks it. */
+  readonly send: (record: Record, nodes: ReadonlyArray<string>) => Effect.Effect<Array<Delivery>>
+  /** Like `send`, but does not wait. */
+  readonly post: (record: Record, nodes: ReadonlyArray<string>) => void
+  /** Exchanges the leaving flags with a peer. Returns whether it responded. */
+  readonly greet: (id: string) => Effect.Effect<boolean>
+  /** Merges records into the local disk. */
+  readonly merge: (records: ReadonlyArray<Record>) => Effect.Effect<Array<Merged>, JobStoreError>
+  readonly serve: Handlers["JobMerge"]
+}
+
+const requestTimeout = "5 seconds"
+
+/** Overstates the size of the other fields, which limits a batch to about 500 records. */
+export const sizeOf = ({ element }: Record): number => 4096 + (element?.length ?? 0)
+
+export const make = Effect.fnUntraced(function*({ disk, onDamage, onWaiting, peers, roster }: Options) {
+  const clock = yield* Clock.Clock
+  const fork = yield* FiberSet.makeRuntime()
+  const { self } = roster
+  const outboxes = new Map<string, Batcher.Batcher<Record, Merged | "leaving", Unreachable>>()
+  /** Bounds the memory used for the elements that peers lack. */
+  const elementReads = Semaphore.makeUnsafe(64)
+  const nodeOf = (id: string) => ({ id, bootId: roster.bootOf(id) ?? 0 })
+
+  const call: JobPeers["call"] = (id, use) =>
+    Effect.suspend(() => {
+      const node = nodeOf(id)
+      return peers.call(id, use).pipe(
+        Effect.timeoutOrElse({ duration: requestTimeout, orElse: () => new Unreachable({ isGone: false }) }),
+        Effect.tapError(({ isGone }) =>
+          Effect.sync(() => {
+            roster.failed(node, isGone ? "gone" : "silent", clock.currentTimeMillisUnsafe())
+            onDamage()
+          })
+        )
+      )
+    })
+
+  const exchange = Effect.fnUntraced(function*(id: string, records: ReadonlyArray<Record>) {
+    const node = nodeOf(id)
+    const { leaving, results } = yield* call(
+      id,
+      (_) => _.JobMerge({ from: { id: self, bootId: peers.bootId }, leaving: roster.leaving, records })
+    )
+    const isFull = results.includes("full")
+    if (isFull) roster.failed(node, "full", clock.currentTimeMillisUnsafe())
+    if (roster.heard(node, leaving) || isFull) onDamage()
+    return results.map((result) => leaving && typeof result === "string" ? "leaving" as const : result)
+  })
+
+  const outboxOf = (id: string) => {
+    for (const other of outboxes.has(id) ? [] : outboxes.keys()) if (!roster.isLive(other)) outboxes.delete(other)
+    const outbox = outboxes.get(id) ?? Batcher.make({
+      run: (records: ReadonlyArray<Record>) => exchange(id, records),
+      sizeOf,
+      overflow: () => {
+        roster.failed(nodeOf(id), "silent", clock.currentTimeMillisUnsafe())
+        onDamage()
+        return new Unreachable({ isGone: false })
+      },
+      fork
+    })
+    outboxes.set(id, outbox)
+    return outbox
+  }
+
+  const merge = Effect.fnUntraced(function*(records: ReadonlyArray<Record>) {
+    const results = yield* disk.run("merge", { now: clock.currentTimeMillisUnsafe(), records })
+    const stored = records.filter((_, i) => results[i] === "stored")
+    for (const record of stored) if (record.holders[0] === self && JobRecord.isPending(record)) onWaiting(record.queue)
+    const groups = new Map(stored.map((record) => [JobRecord.groupOf(record), record.holders]))
+    if ([...groups.values()].some((holders) => roster.plan(holders)._tag !== "Sync")) onDamage()
+    return results
+  })
+
+  /** Handles the responses that need another step. */
+  const follow = Effect.fnUntraced(function*(id: string, record: Record, result: Merged | "leaving") {
+    if (typeof result !== "string") {
+      yield* merge([result])
+      // The losing version's other holders would otherwise keep their copies.
+      post(JobRecord.withoutElement(result), record.holders.filter((one) => !result.holders.includes(one)))
+      return "superseded"
+    }
+    if (result !== "missing" || !record.holders.includes(id)) return result === "stored" ? result : "failed"
+    const whole = yield* elementReads.withPermit(
+      Effect.flatMap(
+        disk.run("find", { id: record.id, withElement: true }),
+        (found) => found === undefined ? Effect.succeed("missing" as const) : outboxOf(id).submit(found)
+      )
+    )
+    return whole === "stored" ? whole : "failed"
+  }, Effect.orElseSucceed(() => "failed" as const))
+
+  const deliver = (record: Record, id: string, done: (delivery: Delivery) => void): void => {
+    if (!roster.isLive(id)) return done("failed")
+    outboxOf(id).post(record, (exit) => {
+      if (Exit.isFailure(exit)) done("failed")
+      else if (exit.value === "stored") done("stored")
+      else fork(Effect.map(follow(id, record, exit.value), done))
+    })
+  }
+
+  const post: Replicator["post"] = (record, nodes) => {
+    for (const id of nodes) if (id !== self) deliver(record, id, () => {})
+  }
+
+  const replicator: Replicator = {
+    call,
+    post,
+    merge,
+    send: (record, nodes) =>
+      Effect.callback((resume) => {
+        const others = nodes.filter((id) => id !== self)
+        const deliveries: Array<Delivery> = []
+        if (others.length === 0) resume(Effect.succeed(deliveries))
+        for (const id of others) {
+          deliver(record, id, (one) => deliveries.push(one) === others.length && resume(Effect.succeed(deliveries)))
+        }
+      }),
+    greet: (id) => Effect.isSuccess(exchange(id, [])),
+    serve: Effect.fnUntraced(function*({ from, leaving, records }) {
+      if (roster.heard(from, leaving)) onDamage()
+      return { results: records.length === 0 ? [] : yield* merge(records), leaving: roster.leaving }
+    })
+  }
+  return replicator
+})

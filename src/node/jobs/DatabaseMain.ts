@@ -1,0 +1,78 @@
+/** The job database thread. It runs each batch of `Ledger` operations in one transaction, and so with one fsync. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import process from "node:process"
+import type { DatabaseSync } from "node:sqlite"
+import { parentPort, workerData } from "node:worker_threads"
+import * as Ledger from "../../jobs/store/Ledger.ts"
+import type { Reply, Request, Settings } from "./JobDatabase.ts"
+import * as SqliteTable from "./SqliteTable.ts"
+
+// Node 22 warns that SQLite is experimental.
+process.removeAllListeners("warning")
+const Sqlite = process.getBuiltinModule("node:sqlite")
+
+const { file, self } = workerData as Settings
+const dir = Path.dirname(file)
+const resultCodes = { full: [13], corrupt: [11, 26] }
+
+const hasCode = (cause: unknown, codes: ReadonlyArray<number>): boolean =>
+  cause instanceof Error && codes.includes(Number(Reflect.get(cause, "errcode")) & 0xff)
+
+let database: DatabaseSync | undefined
+let opened: { readonly table: SqliteTable.SqliteTable; readonly ledger: Ledger.Ledger } | undefined
+let quarantined: string | undefined
+
+const open = () => {
+  database = new Sqlite.DatabaseSync(file)
+  const table = SqliteTable.make(database, dir)
+  return { table, ledger: new Ledger.Ledger(table, { ...Ledger.defaultLimits, self }) }
+}
+
+const close = (): void => {
+  database?.close()
+  database = opened = undefined
+}
+
+/** Sets a corrupt database aside, so that the other holders can restore its jobs. */
+const openOrReplace = () => {
+  try {
+    return open()
+  } catch (cause) {
+    if (!hasCode(cause, resultCodes.corrupt)) throw cause
+    close()
+    quarantined = `${file}.corrupt-${Math.round(Fs.statSync(file).mtimeMs)}`
+    for (const suffix of ["-wal", ""]) {
+      if (Fs.existsSync(file + suffix)) Fs.renameSync(file + suffix, quarantined + suffix)
+    }
+    return open()
+  }
+}
+
+const handle = (commands: ReadonlyArray<Ledger.Command>): Reply => {
+  try {
+    const { ledger, table } = opened ??= openOrReplace()
+    const results = table.transact(() => commands.map((command) => Ledger.execute(ledger, command)))
+    if (commands.some(([operation]) => operation === "expire")) shrink(table)
+    return { results, quarantined }
+  } catch (cause) {
+    close() // the ledger's totals may include changes that were rolled back
+    return { error: cause instanceof Error ? cause.message : String(cause), isFull: hasCode(cause, resultCodes.full) }
+  } finally {
+    quarantined = undefined
+  }
+}
+
+const shrink = (table: SqliteTable.SqliteTable): void => {
+  try {
+    table.shrink()
+  } catch {
+    // The batch is already committed, and the next expiry tries again.
+  }
+}
+
+parentPort?.on("message", (request: Request) => {
+  if (request !== "close") return parentPort?.postMessage(handle(request))
+  close()
+  parentPort?.close()
+})

@@ -1,0 +1,65 @@
+/** Opens the job store that a node is configured to use. */
+import * as Effect from "effect/Effect"
+import * as Fs from "node:fs/promises"
+import * as Path from "node:path"
+import type { Catalog } from "../../catalog/Catalog.ts"
+import * as FeatureCheck from "../../catalog/FeatureCheck.ts"
+import type { ClusterManager } from "../../cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
+import * as EmbeddedStore from "../../jobs/store/EmbeddedStore.ts"
+import * as JobPeers from "../../jobs/store/JobPeers.ts"
+import type { JobRecord } from "../../jobs/store/JobRecord.ts"
+import { JobStoreError, type Service } from "../../jobs/store/JobStore.ts"
+import * as StoreRules from "../../jobs/store/StoreRules.ts"
+import * as JobDatabase from "./JobDatabase.ts"
+
+export interface Opened {
+  readonly store: Service
+  readonly handlers: JobPeers.Handlers
+  /** Merges another job database into this node's, then deletes it. */
+  readonly adopt: (file: string) => Effect.Effect<void>
+}
+
+const adoptionBatch = 64
+
+/** Returns whether every job in `file` was merged. */
+const copy = Effect.fnUntraced(function*(file: string, { adopt }: EmbeddedStore.EmbeddedStore) {
+  const disk = yield* JobDatabase.make({ file, self: "" })
+  for (const group of new Set((yield* disk.run("totals", undefined)).map(({ group }) => group))) {
+    for (let after: string | undefined = ""; after !== undefined;) {
+      const page: ReadonlyArray<JobRecord> = yield* disk.run("page", { group, after, limit: adoptionBatch })
+      const records = yield* Effect.forEach(page, ({ id }) => disk.run("find", { id, withElement: true }), {
+        concurrency: adoptionBatch
+      })
+      if (page.length > 0 && !(yield* adopt(records.filter((record) => record !== undefined)))) return false
+      after = page.at(-1)?.id
+    }
+  }
+  return true
+}, Effect.scoped)
+
+const adopt = (embedded: EmbeddedStore.EmbeddedStore) => (file: string): Effect.Effect<void> =>
+  copy(file, embedded).pipe(
+    Effect.filterOrFail(Boolean, () => new Error("the disk is full")),
+    Effect.andThen(Effect.tryPromise(() => Fs.rm(Path.dirname(file), { recursive: true }))),
+    Effect.catch(({ message }) =>
+      Effect.annotateLogs(Effect.logWarning("cannot take over the jobs of a replaced node"), { file, message })
+    )
+  )
+
+export const make = Effect.fnUntraced(function*({ file }: { readonly file: string }) {
+  const peers = yield* JobPeers.make
+  const embedded = yield* EmbeddedStore.make({ disk: yield* JobDatabase.make({ file, self: peers.self }), peers })
+  const { store } = embedded
+  const gate = FeatureCheck.ensure(FeatureLevel.v1, "queuing a job").pipe(
+    Effect.mapError(({ message }) => new JobStoreError({ reason: "FeatureUnavailable", message })),
+    Effect.provideContext(yield* Effect.context<Catalog | ClusterManager>())
+  )
+  const enqueue: Service["enqueue"] = (job) => Effect.andThen(gate, store.enqueue(job))
+  const opened: Opened = {
+    store: { ...store, enqueue, offer: StoreRules.toOffer(enqueue) },
+    handlers: embedded.handlers,
+    adopt: adopt(embedded)
+  }
+  return opened
+})

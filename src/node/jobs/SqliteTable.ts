@@ -1,0 +1,147 @@
+/** Stores a node's jobs in SQLite. All calls block, so only the database thread may use this module.
+ *
+ * Elements have their own table, so that a state change does not rewrite them. */
+import * as Fs from "node:fs"
+import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
+import type * as Job from "../../jobs/store/Job.ts"
+import * as JobRecord from "../../jobs/store/JobRecord.ts"
+import type { JobTable } from "../../jobs/store/JobTable.ts"
+
+const format = 1
+
+/** New jobs are refused below this much free space, so that the existing ones can still finish. */
+const reserveBytes = 64 * 1024 * 1024
+
+const settings = `
+  PRAGMA auto_vacuum = INCREMENTAL;
+  PRAGMA journal_mode = WAL;
+  PRAGMA synchronous = FULL;
+  PRAGMA fullfsync = ON;
+  PRAGMA journal_size_limit = 8388608;
+  PRAGMA temp_store = MEMORY;`
+
+const schema = `
+  BEGIN;
+  CREATE TABLE jobs (
+    seq INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, queue TEXT NOT NULL, state TEXT NOT NULL,
+    attempts INTEGER NOT NULL, created_at INTEGER NOT NULL, updated_at INTEGER NOT NULL, run_at INTEGER NOT NULL,
+    error TEXT, holders TEXT NOT NULL, generation INTEGER NOT NULL, term INTEGER NOT NULL, revision INTEGER NOT NULL,
+    owner TEXT NOT NULL
+  );
+  CREATE TABLE elements (seq INTEGER PRIMARY KEY, element TEXT NOT NULL);
+  CREATE INDEX jobs_waiting ON jobs (owner, queue, run_at) WHERE state = 'waiting';
+  CREATE INDEX jobs_by_state ON jobs (queue, state, created_at);
+  PRAGMA user_version = ${format};
+  COMMIT;`
+
+const columns = "id, queue, state, attempts, created_at, updated_at, run_at, error, holders, generation, term, revision"
+const select = `SELECT ${columns} FROM jobs`
+const written = [...columns.split(", "), "owner"]
+
+const statements = {
+  get: `${select} WHERE id = ?`,
+  element: "SELECT element FROM jobs JOIN elements USING (seq) WHERE id = ?",
+  put: `INSERT INTO jobs (${written.join()}) VALUES (${written.map(() => "?").join()})
+    ON CONFLICT (id) DO UPDATE SET ${written.slice(1).map((name) => `${name} = excluded.${name}`).join()}`,
+  putElement: "REPLACE INTO elements VALUES ((SELECT seq FROM jobs WHERE id = ?), ?)",
+  remove: "DELETE FROM jobs WHERE id = ?",
+  removeElement: "DELETE FROM elements WHERE seq = (SELECT seq FROM jobs WHERE id = ?)",
+  waiting: `${select} INDEXED BY jobs_waiting
+    WHERE state = 'waiting' AND owner = ? AND queue = ? ORDER BY run_at, seq LIMIT ? + 0`,
+  page: `${select} WHERE id > ? AND holders = ? ORDER BY id LIMIT ?`,
+  select: `${select} INDEXED BY jobs_by_state
+    WHERE queue = :queue AND state = :state AND created_at <= :time AND (created_at < :time OR id < :id)
+      AND substr(id, 1, length(:prefix)) = :prefix AND holders IN (SELECT value FROM json_each(:groups))
+    ORDER BY created_at DESC, id DESC LIMIT :limit`,
+  olderThan: `${select} INDEXED BY jobs_by_state
+    WHERE queue = :queue AND state = :state AND created_at <= :time AND updated_at <= :time
+    ORDER BY created_at LIMIT :limit`,
+  totals: "SELECT holders, queue, state, count(*) AS count FROM jobs GROUP BY queue, state, holders"
+}
+
+const toRecord = (row: Record<string, SQLOutputValue>): JobRecord.JobRecord => ({
+  id: row["id"] as string,
+  queue: row["queue"] as string,
+  state: row["state"] as Job.State,
+  attempts: row["attempts"] as number,
+  createdAt: row["created_at"] as number,
+  updatedAt: row["updated_at"] as number,
+  runAt: row["run_at"] as number,
+  error: row["error"] as string | null ?? undefined,
+  holders: JobRecord.holdersOf(row["holders"] as string),
+  generation: row["generation"] as number,
+  term: row["term"] as number,
+  revision: row["revision"] as number
+})
+
+export interface SqliteTable extends JobTable {
+  /** Runs `body` in one transaction, which is durable when this returns. */
+  readonly transact: <A>(body: () => A) => A
+  /** Returns unused pages to the file system. */
+  readonly shrink: () => void
+}
+
+const migrate = (database: DatabaseSync): void => {
+  database.exec("PRAGMA locking_mode = EXCLUSIVE")
+  const found = Number(database.prepare("PRAGMA user_version").get()?.["user_version"])
+  if (found > format) throw new Error("it was written by a newer release of Shoal; run that release")
+  database.exec(found === 0 ? settings + schema : settings)
+}
+
+/** Creates the schema if the database is new. `dir` is the directory that contains it. */
+export const make = (database: DatabaseSync, dir: string): SqliteTable => {
+  migrate(database)
+  const prepared = new Map(Object.entries(statements).map(([name, text]) => [name, database.prepare(text)]))
+  const sql = (name: keyof typeof statements) => prepared.get(name) ?? database.prepare(statements[name])
+  let freeBytes: number | undefined
+  return {
+    get: (id) => {
+      const row = sql("get").get(id)
+      return row && toRecord(row)
+    },
+    element: (id) => sql("element").get(id)?.["element"] as string | undefined,
+    put: (record) => {
+      const { attempts, createdAt, element, error = null, holders: [owner = ""], id, queue, runAt, state } = record
+      const version = [JobRecord.groupOf(record), record.generation, record.term, record.revision]
+      sql("put").run(id, queue, state, attempts, createdAt, record.updatedAt, runAt, error, ...version, owner)
+      if (state === "succeeded") sql("removeElement").run(id)
+      else if (element !== undefined) sql("putElement").run(id, element)
+    },
+    remove: (id) => {
+      sql("removeElement").run(id)
+      sql("remove").run(id)
+    },
+    waiting: ({ limit, owner, queue }) => sql("waiting").all(owner, queue, limit).map(toRecord),
+    page: ({ after, group, limit }) => sql("page").all(after, group, limit).map(toRecord),
+    select: ({ after, groups, idPrefix: prefix = "", limit, queue, state }) => {
+      const { createdAt: time, id } = after ?? { createdAt: Number.MAX_SAFE_INTEGER, id: "" }
+      return sql("select").all({ queue, state, time, id, prefix, groups: JSON.stringify(groups), limit }).map(toRecord)
+    },
+    olderThan: (query) => sql("olderThan").all(query).map(toRecord),
+    totals: () =>
+      sql("totals").all().map((row) => ({
+        group: row["holders"] as string,
+        queue: row["queue"] as string,
+        state: row["state"] as Job.State,
+        count: row["count"] as number
+      })),
+    hasRoom: () => (freeBytes ??= measure(dir)) > reserveBytes,
+    transact: (body) => {
+      freeBytes = undefined
+      database.exec("BEGIN")
+      try {
+        const result = body()
+        database.exec("COMMIT")
+        return result
+      } finally {
+        if (database.isTransaction) database.exec("ROLLBACK")
+      }
+    },
+    shrink: () => database.exec("PRAGMA incremental_vacuum(8192); PRAGMA wal_checkpoint(TRUNCATE)")
+  }
+}
+
+const measure = (dir: string): number => {
+  const { bavail, bsize } = Fs.statfsSync(dir)
+  return bavail * bsize
+}
