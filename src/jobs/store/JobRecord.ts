@@ -100,6 +100,6 @@ export const retry = (self: JobRecord, now: number): JobRecord | undefined => {
   return revise(self, now, { state: "waiting", attempts: 0, runAt: now, generation })
 }
 
-/** Returns undefined if the job has finished. */
+/** Returns undefined if the job has succeeded or is already cancelled. */
 export const cancel = (self: JobRecord, now: number): JobRecord | undefined =>
-  isPending(self) ? revise(self, now, { state: "cancelled" }) : undefined
+  isPending(self) || self.state === "dead" ? revise(self, now, { state: "cancelled" }) : undefined

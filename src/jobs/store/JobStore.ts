@@ -69,7 +69,7 @@ export interface Service extends Base {
   readonly counts: (scope: "node" | "cluster") => Effect.Effect<ReadonlyArray<Job.Counts>, JobStoreError>
   /** Requeues a dead or cancelled job with its attempts reset, or makes a waiting job due now. */
   readonly retry: (id: string) => Effect.Effect<Option.Option<Change>, JobStoreError>
-  /** Cancels an unfinished job. A running attempt is not interrupted, but its result is ignored. */
+  /** Cancels an unfinished job or discards a dead letter. A running attempt is not interrupted, but its result is ignored. */
   readonly cancel: (id: string) => Effect.Effect<Option.Option<Change>, JobStoreError>
   /** Prepares the node to leave: `take` stops returning jobs, and the node's jobs move to other nodes. Waits for the
    * jobs already taken to be settled. `enqueue` keeps working. */

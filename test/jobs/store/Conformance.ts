@@ -117,6 +117,7 @@ export const suite = <E>(open: Effect.Effect<Service, E, Scope.Scope>): void => 
     assert.closeTo(runAt - updatedAt, Duration.toMillis(hour), 60_000)
     assert.include(yield* reach(store, "final", "dead"), { attempts: 1, error: "400" })
     assert.include((yield* reach(store, "undecodable", "dead")).error, "cannot be decoded")
+    assert.strictEqual(Option.getOrThrow(yield* store.cancel("final")).job.state, "cancelled")
   })
 
   test("does not count interrupted or postponed attempts", function*(store) {
