@@ -20,6 +20,7 @@ import * as Environment from "../config/Environment.ts"
 import { type Addresses, defaultLingerMs, maxLingerMs, type NodeConfig, type Settings } from "../config/NodeConfig.ts"
 import * as ProgramSettings from "../config/ProgramSettings.ts"
 import * as PublicSettings from "../config/PublicSettings.ts"
+import { JobStore } from "../jobs/store/JobStore.ts"
 import * as Membership from "../membership/Membership.ts"
 import { formatAddress, Transport } from "../membership/Transport.ts"
 import * as PeerNetwork from "../peers/PeerNetwork.ts"
@@ -32,6 +33,7 @@ import * as LogStore from "../telemetry/logs/LogStore.ts"
 import * as NodeLogger from "../telemetry/logs/NodeLogger.ts"
 import * as DataPlane from "./DataPlane.ts"
 import * as Installation from "./Installation.ts"
+import * as NodeJobStore from "./jobs/NodeJobStore.ts"
 import * as LinkServer from "./LinkServer.ts"
 import * as NodeLayers from "./NodeLayers.ts"
 import * as NodeRpc from "./NodeRpc.ts"
@@ -88,6 +90,7 @@ const assemble = (boot: NodeLayers.Boot) => {
     andThen(NodeLayers.sealing),
     andThen(Placer.layer),
     andThen(NodeLayers.telemetry(boot)),
+    andThen(NodeJobStore.layer(boot.config)),
     andThen(Layer.mergeAll(NodeRpc.layer, PeerNetwork.layerNode, Layer.provide(Sealing.layerKeys, Keys.layer)))
   )
   const operations = NodeLayers.upgrades(boot).pipe(
@@ -110,6 +113,7 @@ const makeService = Effect.fnUntraced(function*({ config, leaveRequested, onLeav
   const member = yield* Membership.Membership
   const { retire } = yield* ClusterManager.ClusterManager
   const { handOver } = yield* Catalog.Catalog
+  const jobs = yield* JobStore
   const placer = yield* Placer.Placer
   const link = yield* LinkServer.LinkServer
   const background = yield* NodeLayers.Background
@@ -118,11 +122,12 @@ const makeService = Effect.fnUntraced(function*({ config, leaveRequested, onLeav
     yield* Effect.sync(() => onLeaving?.())
     yield* Effect.annotateLogs(Effect.logInfo("leaving the cluster"), { lingerMs })
     yield* Effect.provideService(SavedMembers.save(member), Store, store)
+    yield* jobs.handOver // first, because the running jobs still need this node's instances
     yield* Effect.all([retire, handOver, placer.handOver], { concurrency: 3 })
     yield* link.drain
     yield* member.leave
     yield* Effect.promise(() => gateway.drain(lingerMs))
-    yield* handOver // again, for versions deployed while the node was leaving
+    yield* Effect.all([handOver, jobs.handOver]) // again, for versions and jobs that arrived while the node was leaving
     yield* background.flushLogs
   }))
   yield* Effect.addFinalizer(() => leave)

@@ -48,6 +48,7 @@ import * as UpgradeRecord from "../upgrade/UpgradeRecord.ts"
 import { Upgrades } from "../upgrade/Upgrades.ts"
 import * as DataPlane from "./DataPlane.ts"
 import * as Installation from "./Installation.ts"
+import { NodeJobStore } from "./jobs/NodeJobStore.ts"
 import * as LinkServer from "./LinkServer.ts"
 import type * as NodeAdmin from "./NodeAdmin.ts"
 import * as NodeAssetCache from "./NodeAssetCache.ts"
@@ -218,6 +219,7 @@ export const upgrades = ({ config, leaveRequested, logStore, releases }: Boot) =
       reachable: advertisedHost(config),
       gateway: yield* Gateway,
       security: yield* Security,
+      adoptJobs: (yield* NodeJobStore).adopt,
       askToLeave: Effect.asVoid(leaveRequested.open),
       saveMembers: Effect.provideContext(SavedMembers.save(member), yield* Effect.context<Store>())
     })

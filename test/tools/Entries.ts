@@ -18,9 +18,10 @@ export const executor = [
 ]
 export const gateway = ["src/gateway/GatewayMain.ts"]
 export const handlers = ["src/hooks/StarterMain.ts"]
+export const jobs = ["src/node/jobs/DatabaseMain.ts"]
 
 /** The dashboard, built into a single file. */
 export const page = "src/dashboard/DashboardMain.ts"
 
 export const isEntry = (file: string): boolean =>
-  [...library, command, ...executor, ...gateway, ...handlers, page].includes(file)
+  [...library, command, ...executor, ...gateway, ...handlers, ...jobs, page].includes(file)

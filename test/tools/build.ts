@@ -201,7 +201,8 @@ indexes()
 for (
   const [folder, entries] of [
     ["executor", Entries.executor],
-    ["hooks", Entries.handlers]
+    ["hooks", Entries.handlers],
+    ["node/jobs", Entries.jobs]
   ] as const
 ) {
   await bundle(entries, carried(folder), { chunkFileNames: `${folder}/[name]-[hash].js`, minify: true })

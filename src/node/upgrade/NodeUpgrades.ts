@@ -61,6 +61,7 @@ export interface RunningNode {
   /** Saves the member list immediately. An upgrade changes members' addresses, so after a reboot the seeds and any
    * older list may be out of date. */
   readonly saveMembers: Effect.Effect<void>
+  readonly adoptJobs: (dataDir: string) => Effect.Effect<void>
   readonly askToLeave: Effect.Effect<void>
 }
 
@@ -124,7 +125,8 @@ const makeLocalNode = (
     installed: { program: Release.installed(home.installed.version), entry: home.installed.entry },
     launch: launched?.id,
     crashed: process.crashed,
-    settle: ({ final }) => Effect.andThen(node.saveMembers, LocalState.settle(home, served, { final, slotRoot })),
+    settle: ({ final }) =>
+      Effect.andThen(node.saveMembers, LocalState.settle(home, served, { final, slotRoot, adopt: node.adoptJobs })),
     isReady: Effect.suspend(() => isReady(node.gateway.served())),
     setEligible: (eligible) =>
       Effect.orDie(
