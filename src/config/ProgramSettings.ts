@@ -8,6 +8,7 @@ import * as TagOptions from "../peers/TagOptions.ts"
 import type { Address } from "../swim/Member.ts"
 import * as Endpoint from "./Endpoint.ts"
 import type { Key, NodeConfig, Settings } from "./NodeConfig.ts"
+import * as QueueSetting from "./QueueSetting.ts"
 import { SettingsError } from "./SettingsError.ts"
 
 const loopback = "127.0.0.1"
@@ -17,6 +18,9 @@ export const resolve = (settings: Settings): Result.Result<NodeConfig, SettingsE
   Result.gen(function*() {
     const { advertise, data, keys = [], rpc, tags = {}, ...rest } = settings
     const bind = yield* address("bind", settings.bind ?? { host: loopback, port: 7946 })
+    if (rest.queue !== undefined) {
+      yield* Result.mapError(QueueSetting.parse(Redacted.value(rest.queue)), (why) => toSettingsError("queue", why))
+    }
     const peerDefault = { host: bind.host, port: 0 }
     return {
       ...rest,

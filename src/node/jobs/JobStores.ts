@@ -4,8 +4,9 @@ import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import type { Catalog } from "../../catalog/Catalog.ts"
 import * as FeatureCheck from "../../catalog/FeatureCheck.ts"
-import type { ClusterManager } from "../../cluster/ClusterManager.ts"
+import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import * as FeatureLevel from "../../cluster/state/FeatureLevel.ts"
+import type { NodeConfig } from "../../config/NodeConfig.ts"
 import * as EmbeddedStore from "../../jobs/store/EmbeddedStore.ts"
 import * as JobPeers from "../../jobs/store/JobPeers.ts"
 import type { JobRecord } from "../../jobs/store/JobRecord.ts"
@@ -47,10 +48,16 @@ const adopt = (embedded: EmbeddedStore.EmbeddedStore) => (file: string): Effect.
     )
   )
 
-export const make = Effect.fnUntraced(function*({ file }: { readonly file: string }) {
+export const make = Effect.fnUntraced(function*(
+  { file, queue }: { readonly file: string; readonly queue: NodeConfig["queue"] }
+) {
   const peers = yield* JobPeers.make
   const embedded = yield* EmbeddedStore.make({ disk: yield* JobDatabase.make({ file, self: peers.self }), peers })
-  const { store } = embedded
+  const isReporter = Effect.map((yield* ClusterManager).view, ({ role }) => role === "master")
+  const store = queue === undefined ? embedded.store : yield* Effect.flatMap(
+    Effect.promise(() => import("./PostgresJobs.ts")),
+    ({ make }) => make({ url: queue, embedded: embedded.store, isReporter })
+  )
   const gate = FeatureCheck.ensure(FeatureLevel.v1, "queuing a job").pipe(
     Effect.mapError(({ message }) => new JobStoreError({ reason: "FeatureUnavailable", message })),
     Effect.provideContext(yield* Effect.context<Catalog | ClusterManager>())

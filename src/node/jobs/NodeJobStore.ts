@@ -1,5 +1,5 @@
 /** Provides a node's `JobStore` and its RPC handlers. The store's code is loaded on first use, or at startup if the
- * node has jobs on disk. */
+ * node has jobs on disk or uses PostgreSQL. */
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -25,7 +25,9 @@ const fileIn = (dataDir: string): string => Path.resolve(dataDir, "jobs", "jobs.
 
 type Requirements = Catalog | ClusterManager | Peers
 
-export const layer = ({ dataDir }: NodeConfig): Layer.Layer<JobStore | JobServer | NodeJobStore, never, Requirements> =>
+export const layer = (
+  { dataDir, queue }: NodeConfig
+): Layer.Layer<JobStore | JobServer | NodeJobStore, never, Requirements> =>
   Layer.effectContext(Effect.gen(function*() {
     const scope = yield* Scope.fork(yield* Effect.scope)
     const context = Context.add(yield* Effect.context<Requirements>(), Scope.Scope, scope)
@@ -34,7 +36,7 @@ export const layer = ({ dataDir }: NodeConfig): Layer.Layer<JobStore | JobServer
     let isRequested = false
     let isLeaving = false
     const load = Effect.promise(() => import("./JobStores.ts")).pipe(
-      Effect.flatMap(({ make }) => make({ file })),
+      Effect.flatMap(({ make }) => make({ file, queue })),
       Effect.tap(({ store }) => isLeaving ? store.handOver : Effect.void),
       Effect.provideContext(context)
     )
@@ -48,9 +50,9 @@ export const layer = ({ dataDir }: NodeConfig): Layer.Layer<JobStore | JobServer
     })
     const use = <A, E, R>(f: (store: JobStore["Service"]) => Effect.Effect<A, E, R>) =>
       Effect.flatMap(open, ({ store }) => f(store))
-    if (Fs.existsSync(file)) yield* Effect.forkScoped(open)
+    if (queue !== undefined || Fs.existsSync(file)) yield* Effect.forkScoped(open)
     return Context.make(JobStore, {
-      kind: "embedded",
+      kind: queue === undefined ? "embedded" : "postgres",
       enqueue: (job) => use((_) => _.enqueue(job)),
       offer: (job) => use((_) => _.offer(job)),
       take: (options) => use((_) => _.take(options)),

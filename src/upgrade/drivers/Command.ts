@@ -3,6 +3,7 @@
  * Launches are serialized and deduplicated here so that the script can stay simple. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Redacted from "effect/Redacted"
 import { spawn } from "node:child_process"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
@@ -115,6 +116,7 @@ const make = (own: Options): Infrastructure["Service"] => {
       yield* invoke("launch", {
         ...LaunchEnv.variables(own, launch),
         ...(own.ring === undefined ? {} : { SHOAL_KEY: ClusterKey.format(own.ring.primary().secret) }),
+        ...(config.queue === undefined ? {} : { SHOAL_QUEUE: Redacted.value(config.queue) }),
         SHOAL_LAUNCH_ID: launch.id,
         SHOAL_REPLACES: launch.replaces,
         SHOAL_PROGRAM: entry,

@@ -16,6 +16,9 @@ const hour = Duration.hours(1)
 
 export const job = (id: string, name = "mail") => ({ name, id, element: { id }, isCustomId: true })
 
+export const take = (store: Service) =>
+  store.take({ name: "mail", maxAttempts: 2, retryDelay: () => Effect.succeed(Duration.zero) })
+
 const queueOf = (store: Service, backoff: Duration.Input = 0) =>
   PersistedQueue.makeFactory.pipe(
     Effect.flatMap(({ make }) =>

@@ -9,7 +9,7 @@ import * as EmbeddedStore from "../../../src/jobs/store/EmbeddedStore.ts"
 import * as JobPeers from "../../../src/jobs/store/JobPeers.ts"
 import type { Service } from "../../../src/jobs/store/JobStore.ts"
 import * as JobDatabase from "../../../src/node/jobs/JobDatabase.ts"
-import { job, reach, suite } from "../../jobs/store/Conformance.ts"
+import { job, reach, suite, take } from "../../jobs/store/Conformance.ts"
 
 const temporaryFile = Effect.acquireRelease(
   Effect.sync(() => Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-jobs-"))),
@@ -23,9 +23,6 @@ const open = Effect.fnUntraced(function*(file: string) {
 
 const withStore = <A, E>(file: string, use: (store: Service) => Effect.Effect<A, E>) =>
   Effect.scoped(Effect.flatMap(open(file), use))
-
-const take = (store: Service) =>
-  store.take({ name: "mail", maxAttempts: 2, retryDelay: () => Effect.succeed(Duration.zero) })
 
 describe("the embedded store on SQLite", () => {
   suite(Effect.flatMap(temporaryFile, open))

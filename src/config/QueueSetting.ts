@@ -1,0 +1,33 @@
+/** The `--queue` setting, which selects the job store. PURE. */
+import * as Redacted from "effect/Redacted"
+import * as Result from "effect/Result"
+
+export const settings = {
+  queue: {
+    flag: "queue",
+    env: "SHOAL_QUEUE",
+    metavar: "embedded|URL",
+    description: "Where to store jobs: on the nodes' own disks, or in the database at a postgres:// URL",
+    default: "embedded"
+  }
+} as const
+
+/** Validates a database URL. The error never quotes the value, which may contain a password. */
+export const parse = (text: string): Result.Result<Redacted.Redacted, string> => {
+  const url = URL.parse(text)
+  // An unencoded `/`, `?` or `#` in a password would turn its first part into the port.
+  const isMisparsed = url !== null && url.username === "" && text.includes("@") && url.port !== ""
+  return url !== null && /^postgres(ql)?:\/\//.test(text) && !isMisparsed && !url.pathname.includes("@")
+    ? Result.succeed(Redacted.make(text))
+    : Result.fail(
+      "expected a URL such as postgres://USER:PASSWORD@HOST:PORT/DATABASE, with special characters percent-encoded"
+    )
+}
+
+export const resolve = (
+  given: { readonly text: string; readonly from: string } | undefined
+): Result.Result<{ readonly queue?: Redacted.Redacted }, string> =>
+  given === undefined || given.text === "embedded" ? Result.succeed({}) : Result.mapBoth(parse(given.text), {
+    onFailure: (problem) => `${given.from}: ${problem}`,
+    onSuccess: (queue) => ({ queue })
+  })

@@ -1,0 +1,158 @@
+/** The SQL that `PostgresStore` runs against the table of Effect's SQL store.
+ *
+ * That table stores the states `pending`, `completed` and `failed`, to which this module adds `cancelled`. A pending
+ * job is running while it has an unexpired lock. Timestamps are in UTC. */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Predicate from "effect/Predicate"
+import type { SqlClient } from "effect/sql/SqlClient"
+import type * as Job from "./Job.ts"
+import type { Outcome } from "./JobRecord.ts"
+import type { StoredJob } from "./JobStore.ts"
+import * as StoreRules from "./StoreRules.ts"
+
+export const table = "shoal_jobs"
+
+type Row = Omit<Job.Job, "error"> & { readonly error: string | null }
+
+const toJob = ({ error, ...job }: Row): Job.Job => ({ ...job, error: error ?? undefined })
+
+const none = { waiting: 0, running: 0, succeeded: 0, dead: 0, cancelled: 0 }
+
+const millis = (column: string): string => `floor(extract(epoch FROM ${column}) * 1000)::float8`
+
+/** Extracts the SQLSTATE or system code and a message from a driver error. */
+export const explain = (error: unknown): { readonly code: unknown; readonly message: string } => {
+  const code = Predicate.hasProperty(error, "code") ? error.code : undefined
+  return { code, message: error instanceof Error && error.message !== "" ? error.message : String(code ?? error) }
+}
+
+/** Adds the indexes for listing and expiring jobs. The lock keeps nodes that start together from colliding. */
+export const createIndexes = (sql: SqlClient) =>
+  sql.withTransaction(Effect.all([
+    sql`SELECT pg_advisory_xact_lock(hashtext(${table}))`,
+    sql.unsafe(`CREATE INDEX IF NOT EXISTS idx_${table}_created ON ${table} (created_at)`),
+    sql.unsafe(
+      `CREATE INDEX IF NOT EXISTS idx_${table}_expiry ON ${table} (state, updated_at) WHERE state <> 'pending'`
+    )
+  ]))
+
+const makeChanges = (sql: SqlClient, columns: string, state: string) => {
+  const jobs = sql(table)
+  const unlock = sql.literal("acquired_at = NULL, acquired_by = NULL, updated_at = NOW()")
+  const later = (ms: number) => sql`visible_at = NOW() + ${ms}::float8 * INTERVAL '1 millisecond'`
+  const assignments = (outcome: Outcome) => {
+    switch (outcome._tag) {
+      case "Succeeded":
+        return sql`state = 'completed', element = 'null'`
+      case "Dead":
+        return sql`state = 'failed', last_failure = ${outcome.error}`
+      case "Failed":
+        return sql`last_failure = ${outcome.error}, ${later(outcome.delayMs)}`
+      case "Released":
+        return outcome.delayMs > 0
+          ? sql`attempts = attempts - 1, ${later(outcome.delayMs)}`
+          : sql`attempts = attempts - 1`
+    }
+  }
+  return {
+    /** Does nothing if the job has been cancelled or claimed again. */
+    settle: ({ attempts, id }: { readonly id: string; readonly attempts: number }, outcome: Outcome) =>
+      sql`UPDATE ${jobs} SET ${assignments(outcome)}, ${unlock}
+        WHERE id = ${id} AND attempts = ${attempts} AND acquired_by IS NOT NULL`,
+    retry: (id: string) =>
+      Effect.map(
+        sql<Row>`UPDATE ${jobs} SET state = 'pending', visible_at = NOW(), ${unlock},
+            attempts = CASE state WHEN 'pending' THEN attempts ELSE 0 END
+          WHERE id = ${id} AND ${sql.literal(state)} IN ('waiting', 'dead', 'cancelled') RETURNING ${
+          sql.literal(columns)
+        }`,
+        (rows) => rows.map(toJob)
+      ),
+    cancel: (id: string) =>
+      Effect.map(
+        sql<Row>`UPDATE ${jobs} SET state = 'cancelled', ${unlock}
+          WHERE id = ${id} AND state IN ('pending', 'failed') RETURNING ${sql.literal(columns)}`,
+        (rows) => rows.map(toJob)
+      ),
+    expireCancelled: (age: Duration.Duration) =>
+      sql`DELETE FROM ${jobs}
+        WHERE state = 'cancelled' AND updated_at <= NOW() - ${Duration.toSeconds(age)}::float8 * INTERVAL '1 second'`
+  }
+}
+
+export const make = (sql: SqlClient, lockSeconds: number) => {
+  const jobs = sql(table)
+  const state = `CASE WHEN state = 'completed' THEN 'succeeded' WHEN state = 'failed' THEN 'dead'
+    WHEN state = 'cancelled' THEN 'cancelled'
+    WHEN acquired_at >= NOW() - INTERVAL '${lockSeconds} seconds' THEN 'running' ELSE 'waiting' END`
+  const columns = `id, queue_name AS queue, ${state} AS state, attempts, last_failure AS error,
+    ${millis("created_at")} AS "createdAt", ${millis("updated_at")} AS "updatedAt", ${millis("visible_at")} AS "runAt"`
+  const created = sql.literal(millis("created_at"))
+  return {
+    ...makeChanges(sql, columns, state),
+    get: (id: string) =>
+      Effect.map(
+        sql<Row & { element: string }>`SELECT ${sql.literal(columns)}, element FROM ${jobs} WHERE id = ${id}`,
+        ([found]) =>
+          Option.map(Option.fromUndefinedOr(found), (row): StoredJob => ({
+            ...toJob(row),
+            element: row.state === "succeeded" ? undefined : StoreRules.decode(row.element)
+          }))
+      ),
+    /** The exact time of the job named by `after` is used if it still exists, since `createdAt` is rounded. */
+    list: (filter: Job.Filter, id?: string) => {
+      const { after, idPrefix, queue, states } = filter
+      const conditions = [
+        id !== undefined && sql`id = ${id}`,
+        queue !== undefined && sql`queue_name = ${queue}`,
+        states !== undefined && sql`${sql.literal(state)} = ANY(string_to_array(${states.join()}, ','))`,
+        idPrefix !== undefined && sql`starts_with(id, ${idPrefix})`,
+        after !== undefined && sql`COALESCE(
+          (created_at, id) < ((SELECT min(created_at) FROM ${jobs} WHERE id = ${after.id}), ${after.id}),
+          ${created} < ${after.createdAt})`
+      ].filter((condition) => condition !== false)
+      return Effect.map(
+        sql<Row>`SELECT ${sql.literal(columns)} FROM ${jobs} WHERE ${sql.and(conditions)}
+          ORDER BY created_at DESC, id DESC LIMIT ${StoreRules.limitOf(filter)}`,
+        (rows) => rows.map(toJob)
+      )
+    },
+    counts: Effect.map(
+      sql<{ queue: string; state: Job.State; count: number; runAt: number }>`
+        SELECT queue_name AS queue, ${sql.literal(state)} AS state, count(*)::float8 AS count,
+          ${sql.literal(millis("min(visible_at)"))} AS "runAt"
+        FROM ${jobs} GROUP BY 1, 2`,
+      (rows) =>
+        StoreRules.sum(rows.map(({ count, queue, runAt, state }) => ({
+          queue,
+          ...none,
+          [state]: count,
+          nextRunAt: state === "waiting" ? runAt : undefined
+        })))
+    ),
+    /** The queues with unfinished jobs, found with one index lookup each. */
+    queues: Effect.map(
+      sql<{ name: string }>`WITH RECURSIVE names (name) AS (
+          SELECT min(queue_name) FROM ${jobs} WHERE state = 'pending'
+          UNION ALL SELECT (SELECT min(queue_name) FROM ${jobs} WHERE state = 'pending' AND queue_name > name)
+          FROM names WHERE name IS NOT NULL
+        ) SELECT name FROM names WHERE name IS NOT NULL`,
+      (rows) => rows.map(({ name }) => name)
+    ),
+    hasPending: (count: number) =>
+      Effect.map(
+        sql`SELECT 1 FROM ${jobs} WHERE state = 'pending' OFFSET ${count - 1} LIMIT 1`,
+        ({ length }) => length > 0
+      ),
+    /** Locks an ID until the transaction ends, and returns whether a job has it. */
+    lockId: (id: string) =>
+      Effect.andThen(
+        sql`SELECT pg_advisory_xact_lock(hashtextextended(${id}, 0))`,
+        Effect.map(sql`SELECT 1 FROM ${jobs} WHERE id = ${id}`, ({ length }) => length > 0)
+      )
+  }
+}
+
+export type PostgresQueries = ReturnType<typeof make>

@@ -1,0 +1,36 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Redacted from "effect/Redacted"
+import * as Result from "effect/Result"
+import * as QueueSetting from "../../src/config/QueueSetting.ts"
+
+const resolve = (text: string) => QueueSetting.resolve({ text, from: "--queue" })
+
+describe("QueueSetting", () => {
+  it("selects the embedded store by default", () => {
+    for (const result of [QueueSetting.resolve(undefined), resolve("embedded")]) {
+      assert.deepStrictEqual(result, Result.succeed({}))
+    }
+  })
+
+  it.each([
+    "postgres://app:hunter2@db:5432/jobs?sslmode=verify-full",
+    "postgresql://app:hunter2%2F%40@[::1]/jobs",
+    "postgres:///jobs?host=/run/postgresql&password=hunter2"
+  ])("accepts %s and hides it", (url) => {
+    const resolved = Result.getOrThrow(resolve(url))
+    assert.strictEqual(resolved.queue && Redacted.value(resolved.queue), url)
+    assert.notInclude(JSON.stringify(resolved), "hunter2")
+  })
+
+  it.each([
+    "redis://app:hunter2@db",
+    "app:hunter2@db/jobs",
+    "postgres://app:hunter2#1@db/jobs",
+    "postgres://app:12/hunter2@db/jobs",
+    "postgres://app:12?hunter2@db/jobs"
+  ])("rejects %s without quoting it", (url) => {
+    const problem = Result.getOrThrow(Result.flip(resolve(url)))
+    assert.include(problem, "--queue: expected")
+    assert.notInclude(problem, "hunter2")
+  })
+})
