@@ -70,6 +70,9 @@ export interface NodeConfig {
    * over loopback need no token. With `required`, which is recommended in production, every request needs a token,
    * and the node stores a token in the `admin-token` file in its data directory. */
   readonly adminAuth?: "optional" | "required" | undefined
+  /** The `postgres://` URL of the database that stores jobs, which requires the `pg` package. By default, jobs are
+   * stored on the nodes' own disks. */
+  readonly queue?: Redacted.Redacted | undefined
   /** Enables cluster upgrades. Default: disabled. The node must run in its own process, as it does with `shoal up`. */
   readonly releases?: Releases | undefined
 }

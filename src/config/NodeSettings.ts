@@ -11,6 +11,7 @@ import * as Endpoint from "./Endpoint.ts"
 import * as HandlerSettings from "./HandlerSettings.ts"
 import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
 import * as PublicSettings from "./PublicSettings.ts"
+import * as QueueSetting from "./QueueSetting.ts"
 import * as UpgradeSettings from "./UpgradeSettings.ts"
 
 export interface UpConfig extends NodeConfig {
@@ -183,6 +184,7 @@ export const settings = {
     description: "How long to keep serving during shutdown, so load balancers can redirect traffic",
     default: "5s"
   },
+  ...QueueSetting.settings,
   ...HandlerSettings.settings,
   ...UpgradeSettings.settings,
   logLevel: {
@@ -268,6 +270,7 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
       ...(fastHttp === "on" ? {} : { fastHttp: false }),
       ...(adminAuth === "optional" ? {} : { adminAuth }),
       ...publicSettings,
+      ...yield* QueueSetting.resolve(getLast(input, "queue")),
       ...(trustProxy === undefined ? {} : { trustProxy }),
       ...(lingerMs === undefined ? {} : { lingerMs }),
       ...(datagramBytes === undefined ? {} : { datagramBytes }),

@@ -69,6 +69,7 @@ describe("NodeSettings", () => {
       SHOAL_RELEASE_CALLS: "30",
       SHOAL_RELEASE_DEADLINE: "3h",
       SHOAL_INFRASTRUCTURE: "command: ./launch.sh",
+      SHOAL_QUEUE: "embedded",
       SHOAL_LOG_LEVEL: "debug"
     }
     assert.deepStrictEqual(

@@ -24,6 +24,7 @@ describe("The published manifest", () => {
       "bin",
       "dependencies",
       "peerDependencies",
+      "peerDependenciesMeta",
       "optionalDependencies"
     ]
     for (const field of read) assert.deepStrictEqual(published("dist")[field], clone[field], field)

@@ -22,7 +22,8 @@ const kept = [
   "sideEffects",
   "engines",
   "dependencies",
-  "peerDependencies"
+  "peerDependencies",
+  "peerDependenciesMeta"
 ]
 
 /** `src/cli/main.ts` becomes `cli/main`. */

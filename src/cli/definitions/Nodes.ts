@@ -37,6 +37,7 @@ export const upFlags = {
   keyFile: text(KeyOption.keyFile),
   membersFile: text(settings.membersFile),
   linger: text(settings.linger),
+  queue: text(settings.queue),
   on: texts(settings.on),
   eventHandler: texts(settings.eventHandler),
   handlerTimeout: text(settings.handlerTimeout),
