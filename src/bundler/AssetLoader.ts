@@ -17,10 +17,11 @@ type Kind = "text" | "bytes" | "json" | "wasm"
 const kinds: Readonly<Record<string, Kind>> = { text: "text", bytes: "bytes", json: "json" }
 const texts = new Set([".html", ".htm", ".txt", ".sql", ".md"])
 const code = /\.(?:[mc]?[jt]s|[jt]sx|node)$/i
-const marked = /\?shoal-type=(text|bytes|json)$/
+export const marked = /\?shoal-type=(text|bytes|json)$/
 
 const kindOf = (file: string): Kind => {
   const extension = Path.extname(file).toLowerCase()
+  if (extension === ".json") return "json"
   return extension === ".wasm" ? "wasm" : texts.has(extension) ? "text" : "bytes"
 }
 
@@ -65,9 +66,9 @@ const loadJsonWithBom = async (file: string) => {
 }
 
 /** Copies each import's `type` attribute into its specifier, where the other hooks can see it. */
-const mark = (source: string, id: string): string | undefined => {
+export const mark = (source: string, id: string): string | undefined => {
   const edits: Array<Syntax.Edit> = []
-  for (const { attributes, source: path } of Syntax.imports(source, id)) {
+  for (const { attributes, source: path } of Syntax.imports(Syntax.parse(source, id))) {
     const type = attributes.get("type")
     if (type === undefined || (type === "json" && path.value.endsWith(".json"))) continue
     const kind = Object.hasOwn(kinds, type) ? kinds[type] : undefined
@@ -77,6 +78,15 @@ const mark = (source: string, id: string): string | undefined => {
     edits.push({ start: path.start, end: path.end, text: JSON.stringify(`${path.value}?shoal-type=${kind}`) })
   }
   return edits.length === 0 ? undefined : Syntax.edit(source, edits)
+}
+
+/** Whether importing a file yields its content rather than running it. */
+export const isAsset = (file: string): boolean => Path.extname(file) !== "" && !code.test(file)
+
+/** Generates the module for an asset. `id` is the file's path, followed by its marker if it has one. */
+export const load = (id: string): Promise<string> => {
+  const file = id.replace(marked, "")
+  return moduleOf(file, kinds[marked.exec(id)?.[1] ?? ""] ?? kindOf(file))
 }
 
 export const plugin: Plugin = {
@@ -98,14 +108,8 @@ export const plugin: Plugin = {
   load: {
     filter: { id: { include: /^[^\0]*\.[^./\\]+$/, exclude: code } },
     handler: async (id) => {
-      const kind = marked.exec(id)?.[1]
-      const file = id.replace(marked, "")
-      if (!Path.isAbsolute(file)) return null
-      if (kind === undefined && /\.json$/i.test(file)) return loadJsonWithBom(file)
-      return {
-        code: await moduleOf(file, kind === undefined ? kindOf(file) : kinds[kind] ?? "bytes"),
-        moduleType: "js"
-      }
+      if (!Path.isAbsolute(id)) return null
+      return /\.json$/i.test(id) ? loadJsonWithBom(id) : { code: await load(id), moduleType: "js" }
     }
   }
 }

@@ -1,11 +1,12 @@
-/** Packs a function's assets deterministically into content-addressed parts and an `AssetIndex`.
+/** Packs files deterministically into content-addressed parts and an `AssetIndex`.
  *
- * Packages are stored in separate parts, so they are not uploaded again when only the function's code changes. */
-import { createHash } from "node:crypto"
-import * as Path from "node:path"
+ * A deploy uploads only the parts that the cluster lacks, so an edit should change as few bytes of parts as possible.
+ * Part boundaries therefore depend on nearby content and paths, never on offsets. The user's text files change most
+ * often and get the smallest parts. */
+import { hash } from "node:crypto"
 import * as AssetIndex from "../functions/AssetIndex.ts"
-import type { File } from "./AssetCollector.ts"
 import { fileError } from "./Diagnostic.ts"
+import type { File } from "./FileTree.ts"
 
 export interface AssetPack {
   /** The encoded `AssetIndex`, which is deployed in place of the bundle. */
@@ -15,81 +16,122 @@ export interface AssetPack {
   readonly bytes: number
 }
 
-const digestOf = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex")
-
-class Parts {
-  readonly all = new Map<string, Uint8Array>()
-  readonly list: Array<{ readonly digest: string; readonly size: number }> = []
-  private open: Array<Uint8Array> = []
-  private size = 0
-
-  add(bytes: Uint8Array): ReadonlyArray<readonly [number, number, number]> {
-    const slices: Array<readonly [number, number, number]> = []
-    for (let at = 0; at < bytes.length;) {
-      if (this.size === AssetIndex.maxPartBytes) this.close()
-      const piece = bytes.subarray(at, at + AssetIndex.maxPartBytes - this.size)
-      slices.push([this.list.length, this.size, piece.length])
-      this.open.push(piece)
-      this.size += piece.length
-      at += piece.length
-    }
-    return slices
-  }
-
-  close(): void {
-    if (this.size === 0) return
-    const bytes = Buffer.concat(this.open)
-    const digest = digestOf(bytes)
-    this.all.set(digest, bytes)
-    this.list.push({ digest, size: bytes.length })
-    this.open = []
-    this.size = 0
-  }
+/** A small file, or a section of a large one. */
+interface Chunk {
+  readonly file: File
+  readonly bytes: Uint8Array
+  /** A pseudorandom number. Parts are split before the chunks with the highest ranks. */
+  readonly rank: number
 }
 
-/** Returns the entry's directory within the pack, nested deeply enough that paths such as `../shared/page.html` stay
- * inside the pack. */
-const entryPrefix = (entryFolder: string, files: ReadonlyArray<File>): string => {
-  const depth = Math.max(...files.map(({ path }) => path.split("/").filter((name) => name === "..").length))
-  return depth === 0 ? "" : entryFolder.split(Path.sep).filter((name) => name !== "").slice(-depth).join("/")
+type Part = ReadonlyArray<Chunk>
+
+const KiB = 1024
+const minChunkBytes = 32 * KiB
+const maxChunkBytes = 128 * KiB
+
+const rankOf = (data: string | Uint8Array): number => hash("sha256", data, "buffer").readUInt32BE(0)
+
+const gear = Int32Array.from({ length: 256 }, (_, byte) => rankOf(String(byte)))
+
+/** Finds the end of the chunk at `start` with a rolling hash of the last 32 bytes. */
+const chunkEnd = (bytes: Uint8Array, start: number): number => {
+  const end = Math.min(bytes.length, start + maxChunkBytes)
+  for (let at = start + minChunkBytes, sum = 0; at < end; at++) {
+    sum = (sum << 1) + (gear[bytes[at] ?? 0] ?? 0) | 0
+    if (sum >>> 18 === 0) return at + 1
+  }
+  return end
+}
+
+const chunksOf = (file: File): ReadonlyArray<Chunk> => {
+  const chunks: Array<Chunk> = []
+  for (let start = 0; start < file.bytes.length;) {
+    const bytes = file.bytes.subarray(start, chunkEnd(file.bytes, start))
+    // The offset breaks ties in repetitive content, where all chunks look alike.
+    const isRepeat = start > 0 && Buffer.compare(bytes, chunks.at(-1)?.bytes ?? bytes) === 0
+    chunks.push({ file, bytes, rank: rankOf(start === 0 || isRepeat ? `${file.path}:${start}` : bytes) })
+    start += bytes.length
+  }
+  return chunks
+}
+
+const sizeOf = (items: ReadonlyArray<{ readonly bytes: Uint8Array }>): number =>
+  items.reduce((sum, { bytes }) => sum + bytes.length, 0)
+
+/** Splits at the highest-ranking chunk until every part fits. Chunks near either end are passed over, which keeps
+ * parts from being tiny. */
+const split = (chunks: Part, maxBytes: number): ReadonlyArray<Part> => {
+  const total = sizeOf(chunks)
+  if (total <= maxBytes) return chunks.length === 0 ? [] : [chunks]
+  let [best, bestRank, offset] = [chunks.length >> 1, -1, 0]
+  for (const [at, { bytes, rank }] of chunks.entries()) {
+    if (rank > bestRank && Math.min(offset, total - offset) >= maxBytes / 3) [best, bestRank] = [at, rank]
+    offset += bytes.length
+  }
+  return [...split(chunks.slice(0, best), maxBytes), ...split(chunks.slice(best), maxBytes)]
+}
+
+/** Splits each group into parts, doubling their size from `maxBytes` until there are at most `maxParts`. */
+const splitWithin = (groups: ReadonlyArray<Part>, maxBytes: number, maxParts: number): ReadonlyArray<Part> => {
+  const parts = groups.flatMap((chunks) => split(chunks, maxBytes))
+  return parts.length <= maxParts || maxBytes >= AssetIndex.maxPartBytes
+    ? parts
+    : splitWithin(groups, maxBytes * 2, maxParts)
+}
+
+const groupOf = ({ bytes, path }: File): "package" | "binary" | "text" =>
+  /(?:^|\/)node_modules\//.test(path) ? "package" : bytes.subarray(0, 8 * KiB).includes(0) ? "binary" : "text"
+
+const partition = (files: ReadonlyArray<File>): ReadonlyArray<Part> => {
+  const chunksIn = (group: string): Part => files.filter((file) => groupOf(file) === group).flatMap(chunksOf)
+  const stable = splitWithin([chunksIn("package"), chunksIn("binary")], 1024 * KiB, AssetIndex.maxParts * 0.625)
+  return [...stable, ...splitWithin([chunksIn("text")], 256 * KiB, AssetIndex.maxParts - stable.length)]
 }
 
 export const pack = (options: {
-  readonly entryFolder: string
-  readonly entry: File
+  /** The deployed path, for error messages. */
+  readonly source: string
+  readonly entry: string
   readonly files: ReadonlyArray<File>
-  readonly platforms: ReadonlyArray<string> | undefined
+  readonly platforms?: ReadonlyArray<string> | undefined
 }): AssetPack => {
-  const { entry, entryFolder, platforms } = options
-  const files = [entry, ...options.files]
-  const folder = entryPrefix(entryFolder, files)
-  const place = ({ path }: File): string => Path.posix.join(folder, path)
-  const parts = new Parts()
-  const listed: Array<AssetIndex.File> = []
-  const isPackage = ({ path }: File): boolean => path.startsWith("node_modules/")
-  for (const group of [files.filter((file) => !isPackage(file)), files.filter(isPackage)]) {
-    for (const file of [...group].sort((a, b) => a.path < b.path ? -1 : 1)) {
-      const slices = parts.add(file.bytes)
-      listed.push({ path: place(file), slices, ...(file.executable ? { executable: true } : {}) })
-    }
-    parts.close()
+  const { entry, platforms, source } = options
+  const files = options.files.toSorted((a, b) => a.path < b.path ? -1 : 1)
+  const invalid = files.find(({ path }) => !AssetIndex.isPath(path))
+  if (invalid !== undefined) {
+    throw fileError(source, `contains ${invalid.path}, whose path is too long or has a backslash: rename it`)
   }
+  const slices = new Map(files.map((file): [File, Array<[number, number, number]>] => [file, []]))
+  const parts = new Map<string, Uint8Array>()
+  const listed = partition(files).map((chunks, part) => {
+    let offset = 0
+    for (const { bytes, file } of chunks) {
+      const last = slices.get(file)?.at(-1)
+      if (last?.[0] === part) last[2] += bytes.length
+      else slices.get(file)?.push([part, offset, bytes.length])
+      offset += bytes.length
+    }
+    const bytes = Buffer.concat(chunks.map((chunk) => chunk.bytes))
+    const digest = hash("sha256", bytes)
+    parts.set(digest, bytes)
+    return { digest, size: bytes.length }
+  })
   const index = AssetIndex.encode({
-    entry: place(entry),
-    parts: parts.list,
-    files: listed,
+    entry,
+    parts: listed,
+    files: files.map((file) => ({
+      path: file.path,
+      slices: slices.get(file) ?? [],
+      ...(file.executable ? { executable: true } : {})
+    })),
     ...(platforms === undefined ? {} : { platforms })
   })
   if (index.length > AssetIndex.maxIndexBytes) {
     throw fileError(
-      entryFolder,
+      source,
       `has too many files with long paths: the file index (${index.length} bytes) exceeds the size limit; include fewer files`
     )
   }
-  return {
-    index,
-    parts: parts.all,
-    files: files.length,
-    bytes: files.reduce((sum, { bytes }) => sum + bytes.length, 0)
-  }
+  return { index, parts, files: files.length, bytes: sizeOf(files) }
 }

@@ -1,179 +1,279 @@
-/** Bundles a function and its imports into one ES module with an inline source map.
+/** Chooses the runtime for a file or directory, and prepares the code and files to upload.
  *
- * Nothing is installed and no user code runs. The output does not depend on where the sources are located. */
+ * Nothing is installed and no user code runs. */
 import * as Effect from "effect/Effect"
-import * as Fs from "node:fs/promises"
-import { isBuiltin } from "node:module"
+import * as Fs from "node:fs"
 import * as Path from "node:path"
-import type * as Rolldown from "rolldown"
+import type { Launch } from "../functions/Launch.ts"
 import { maxBundleBytes } from "../functions/Manifest.ts"
-import { AssetCollector } from "./AssetCollector.ts"
-import * as AssetLoader from "./AssetLoader.ts"
 import * as AssetPack from "./AssetPack.ts"
-import {
-  BundleError,
-  type Diagnostic,
-  fileError,
-  fromDiagnostic,
-  maxProblems,
-  type Problem,
-  toBundleError
-} from "./Diagnostic.ts"
+import { type BundleError, displayPath, fileError, type Problem, toBundleError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
-import * as ExternalPackages from "./ExternalPackages.ts"
-import * as ModulePaths from "./ModulePaths.ts"
-import * as RuntimeReferences from "./RuntimeReferences.ts"
-import * as SourceMap from "./SourceMap.ts"
-import * as Syntax from "./Syntax.ts"
+import * as FileTree from "./FileTree.ts"
+import * as Frameworks from "./Frameworks.ts"
+import * as Needs from "./Needs.ts"
+import * as Packages from "./Packages.ts"
+import * as ProcessApp from "./ProcessApp.ts"
+import * as WorkerBundle from "./WorkerBundle.ts"
 
-export { BundleError, Problem } from "./Diagnostic.ts"
 export const nameOf = Entry.nameOf
 
 export interface Options {
-  /** Packages to ship as directories instead of bundling them, such as `pg-native`. */
+  /** Overrides the choice of runtime. */
+  readonly runtime?: "worker" | "process" | "static" | undefined
+  readonly command?: Launch["command"]
+  /** The directory that has the function's `function.json`, if it has one. */
+  readonly directory?: string | undefined
+  /** Packages to ship whole instead of bundling or tracing them. */
   readonly external?: ReadonlyArray<string>
-  /** Extra files, directories and globs to include as assets. */
+  /** Extra files, directories and globs to include. */
   readonly files?: ReadonlyArray<string>
+  /** Files, directories and globs to leave out. */
+  readonly excluded?: ReadonlyArray<string>
 }
 
 export interface Bundled {
+  readonly runtime: NonNullable<Options["runtime"]>
+  /** Why the runtime was chosen, as a clause that can follow "because". */
+  readonly reason: string
+  /** The default name, if the path is a poor source for one. */
+  readonly name?: string
   readonly entry: string
+  /** The worker bundle. Empty for the other runtimes. */
   readonly code: Uint8Array
-  /** Every file that affects the output, including those in packages. */
-  readonly inputs: ReadonlyArray<string>
-  /** Unresolved imports that may be optional. */
-  readonly warnings: ReadonlyArray<Problem>
-  /** The code packed with its assets, if it has any. */
+  /** The code packed with its files, if it has any. */
   readonly parcel?: AssetPack.AssetPack
   /** True if the function requires `parcel`. False if it may work with `code` alone. */
   readonly isNeeded?: boolean
+  /** Whether an app that was assigned to the process runtime would also work in a worker. */
+  readonly worksInWorker?: boolean
+  /** The kind of app, if it affects the defaults or the advice that the user gets. */
+  readonly style?: "framework" | "server" | "lambda" | "spa" | undefined
+  /** Environment variables that the framework needs. */
+  readonly defaultEnv?: Readonly<Record<string, string>> | undefined
+  /** Every file and directory that affects the output, including those in packages. */
+  readonly inputs: ReadonlyArray<string>
+  /** Unresolved imports that may be optional. */
+  readonly warnings: ReadonlyArray<Problem>
+  /** Other warnings, as complete sentences. */
+  readonly notices?: ReadonlyArray<string>
 }
 
 const codeName = "shoal-function.mjs"
+const requested = "that runtime was requested"
 
-const isBare = (specifier: string): boolean => !/^(?:\.{0,2}\/|\.\.?$|[A-Za-z]:)/.test(specifier)
-
-const unresolvedSpecifier = ({ message }: Diagnostic): string => /resolve '([^']+)'/.exec(message)?.[1] ?? ""
-
-/** Checks whether an unresolved import may be optional: it is inside a function or a `try` block, or it is a
- * `require` call in a package. If the function needs the import in order to start, the deploy's startup check
- * fails. */
-const isOptional = async (log: Diagnostic): Promise<boolean> => {
-  const { id, loc } = log
-  const isInPackage = id?.includes("/node_modules/") === true
-  if (loc === undefined || id === undefined || !(isBare(unresolvedSpecifier(log)) || isInPackage)) return false
-  const source = await Fs.readFile(id, "utf8").catch(() => undefined)
-  if (source === undefined) return false
-  const line = source.split("\n")[loc.line - 1] ?? ""
-  return (isInPackage && /\brequire\s*\(\s*$/.test(line.slice(0, loc.column))) || Syntax.isDeferred(source, id, loc)
+/** Creates a tree that starts with the files that the user listed. */
+const makeTree = ({ excluded = [], files = [] }: Options, folder: string, copiesLinks = false): FileTree.FileTree => {
+  const tree = new FileTree.FileTree({ copiesLinks, excluded })
+  const boundary = Packages.projectOf(folder)
+  for (const pattern of files) {
+    const found = Fs.existsSync(pattern) ? [pattern] : Fs.globSync(pattern).map((path) => Path.resolve(path)).sort()
+    if (found.length === 0) throw fileError(pattern, "is listed in the function's files, but there is no such file")
+    const skip = (path: string): boolean => Path.basename(path) === "node_modules"
+    for (const path of found) tree.addAll(path, { boundary, skip, keepsKeys: true })
+  }
+  return tree
 }
 
-interface BuildTarget {
-  readonly entry: string
-  readonly entryFolder: string
-  /** The output path, relative to the main bundle. */
-  readonly place: string
-  readonly assets: AssetCollector
-  readonly inputs: Set<string>
+const listPaths = (paths: ReadonlyArray<string>): string =>
+  paths.slice(0, 5).map(displayPath).join(", ") + (paths.length > 5 ? ` and ${paths.length - 5} more` : "")
+
+/** Describes the result of packing a tree, and reports the credentials that were left out or included. */
+const describeTree = (tree: FileTree.FileTree, parcel: AssetPack.AssetPack) => {
+  const withheld = [...tree.withheld].filter((path) => !tree.has(path)).sort()
+  const included = tree.sources.filter((file) =>
+    !Packages.isInstalled(file) && (FileTree.isCredentials(Path.basename(file)) || FileTree.isPrivateKey(file))
+  ).sort()
+  const notices = [
+    withheld.length > 0 &&
+    `left out files that may hold credentials: ${listPaths(withheld)}. ` +
+      `Pass variables with --env-file or --secret, or list the files under "files" in function.json`,
+    included.length > 0 &&
+    `the deploy includes files that may hold credentials, and nodes store them unencrypted: ${listPaths(included)}`
+  ].filter((notice) => notice !== false)
+  const inputs = [...tree.sources, ...tree.directories]
+  return { code: new Uint8Array(0), parcel, isNeeded: true, inputs, warnings: [], notices }
 }
 
-const generate = async ({ assets, entry, entryFolder, inputs, place }: BuildTarget) => {
-  const { rolldown } = await import("rolldown")
-  const unresolved: Array<Diagnostic> = []
-  const at = place.includes("/") ? Path.posix.dirname(place) : ""
-  const { mayRead, needs, project, reads } = assets
-  const build = await rolldown({
-    input: entry,
-    cwd: Path.dirname(entry),
-    platform: "node",
-    external: isBuiltin,
-    plugins: [
-      assets.plugin(at),
-      AssetLoader.plugin,
-      ...(at === "" ? [RuntimeReferences.plugin({ entryFolder, project, reads: mayRead, needs })] : []),
-      ModulePaths.plugin({ at, entryFolder, reads })
-    ],
-    onLog: (_, log) => {
-      if (log.code === "UNRESOLVED_IMPORT") unresolved.push(log)
-    }
-  })
-  try {
-    const { output } = await build.generate({
-      dir: Path.dirname(entry),
-      format: "esm",
-      codeSplitting: false,
-      sourcemap: "hidden",
-      sourcemapExcludeSources: true
-    })
-    for (const file of await build.watchFiles) if (!file.startsWith("\0")) inputs.add(file.replace(/\?.*$/s, ""))
-    const [chunk, ...others] = output
-    const extraFiles = others.map(({ fileName }) => fileName).filter((name) => name !== chunk.sourcemapFileName)
-    assets.addModules(chunk.moduleIds)
-    if (extraFiles.length > 0) {
-      throw fileError(
-        entry,
-        `cannot be bundled into a single file because it produces extra output files: ${extraFiles.join(", ")}`
-      )
-    }
-    return { chunk, unresolved }
-  } finally {
-    await build.close()
+const packSite = ({ isSpa, output, project }: Frameworks.Site, options: Options): Bundled => {
+  const tree = new FileTree.FileTree({ copiesLinks: true, excluded: options.excluded ?? [] })
+  const skip = (path: string): boolean =>
+    /^(?:\.(?!well-known$)|node_modules$|function\.json$)/.test(Path.basename(path))
+  tree.addAll(output, { boundary: project, skip })
+  const entry = Path.join(output, "index.html")
+  return {
+    ...describeTree(tree, AssetPack.pack({ source: output, entry: "index.html", files: tree.list(output) })),
+    runtime: "static",
+    reason: `${displayPath(output)} has an index.html and no server`,
+    name: Entry.nameOf(project),
+    style: isSpa ? "spa" : undefined,
+    entry
   }
 }
 
-const toBytes = (chunk: Rolldown.OutputChunk): Uint8Array => new TextEncoder().encode(SourceMap.attach(chunk))
-
-/** Bundles the entry module. Throws if a required import or the handler is missing. */
-const bundleEntry = async (target: BuildTarget, warnings: Array<Problem>): Promise<Uint8Array> => {
-  const { chunk, unresolved } = await generate(target)
-  const problems: Array<Problem> = []
-  for (const log of unresolved) {
-    const found = await isOptional(log) ? warnings : problems
-    found.push(fromDiagnostic(target.entry, log))
-  }
-  if (problems.length > 0) throw new BundleError({ problems: problems.slice(0, maxProblems) })
-  // An app may call `listen` and export nothing. The handler is validated later, when the function starts.
-  const mayHaveHandler = chunk.exports.some((name) => name === "default" || name === "handler") ||
-    /\blisten\b/.test(chunk.code)
-  if (!mayHaveHandler) {
-    throw fileError(target.entry, "has no default export: export a function, an app, or an object with a fetch method")
-  }
-  return toBytes(chunk)
+const packCommand = (cwd: string, command: NonNullable<Launch["command"]>, options: Options): Bundled => {
+  const tree = makeTree(options, cwd)
+  // A Python virtual environment links to the local interpreter, so it would not work on a node.
+  const skip = (path: string): boolean =>
+    /^(?:__pycache__|function\.json)$/.test(Path.basename(path)) || FileTree.isFile(Path.join(path, "pyvenv.cfg"))
+  tree.addAll(cwd, { boundary: cwd, skip })
+  const described = describeTree(tree, ProcessApp.pack({ tree, cwd, start: { command } }))
+  return { ...described, runtime: "process", reason: "it has a command", entry: Path.join(cwd, "function.json") }
 }
 
-const make = async (path: string, { external = [], files: named = [] }: Options): Promise<Bundled> => {
-  const entry = await Fs.realpath(await Entry.entryOf(path))
-  const entryFolder = Path.dirname(entry)
-  const assets = new AssetCollector({ entryFolder, external })
-  const warnings: Array<Problem> = []
-  for (const pattern of named) assets.include(pattern)
-  for (const name of external) assets.needs(ExternalPackages.nameOf(name), entry)
-  const inputs = new Set<string>()
-  const target = { entry, entryFolder, assets, inputs, place: codeName }
-  const code = await bundleEntry(target, warnings)
-  const files = await assets.finish(
-    async (file, place) => toBytes((await generate({ ...target, entry: file, place })).chunk),
-    (file) => inputs.add(file)
-  )
-  const made = { entry, code, warnings, inputs: [...inputs] }
-  if (files.length === 0 && code.length <= maxBundleBytes) return made
-  const { isNeeded, platforms } = assets
+const trace = async (tree: FileTree.FileTree, cwd: string, entry: string, modules: ReadonlyArray<string>) => {
+  const tracer = new (await import("./Tracer.ts")).Tracer({ tree, cwd, entry })
+  await tracer.trace(modules)
+  return tracer
+}
+
+/** Generates a main module that runs `entry` with command-line arguments. */
+const addStarter = (tree: FileTree.FileTree, { args = [], cwd, entry }: Frameworks.Server): string => {
+  if (args.length === 0) return entry
+  const path = Path.join(cwd, ".shoal-start.mjs")
+  const specifier = JSON.stringify(`./${encodeURI(FileTree.relativeTo(cwd, entry))}`)
+  tree.add(path, Buffer.from(`process.argv.push(...${JSON.stringify(args)})\nawait import(${specifier})\n`))
+  return path
+}
+
+const packServer = async (server: Frameworks.Server, path: string, options: Options): Promise<Bundled> => {
+  const { cwd, entry, extras = [], framework, output, project, traced = [] } = server
+  const tree = makeTree(options, project)
+  for (const [from, as] of extras) tree.addAll(from, { boundary: project, as })
+  const skip = (one: string): boolean => extras.some(([, as]) => as === one)
+  tree.addAll(output, { boundary: project, skip })
+  for (const name of options.external ?? []) tree.addPackage(Packages.nameOf(name), project)
+  const tracer = traced.length === 0 ? undefined : await trace(tree, cwd, entry, traced)
+  const parcel = ProcessApp.pack({ tree, cwd, compiler: tracer?.compiler, start: { entry: addStarter(tree, server) } })
+  // Earlier releases could deploy these paths, and their functions must keep their names.
+  const keepsName = framework !== "Next.js" && (path === entry || (path === output && framework === "SvelteKit"))
+  return {
+    ...describeTree(tree, parcel),
+    runtime: "process",
+    reason: `${displayPath(output)} is a ${framework} build`,
+    ...(keepsName ? {} : { name: Entry.nameOf(project) }),
+    style: "framework",
+    defaultEnv: server.env,
+    entry
+  }
+}
+
+/** Traces a function's files, and packs them for a process, or else next to its bundle for a worker. */
+const packFiles = async (entry: string, bundle: WorkerBundle.WorkerBundle | undefined, options: Options) => {
+  const folder = Path.dirname(entry)
+  const cwd = options.directory ?? Packages.projectOf(folder)
+  const isWorker = options.runtime === "worker"
+  const platforms = bundle && WorkerBundle.platformsOf(bundle)
   if (platforms?.length === 0) {
     throw fileError(
-      path,
+      entry,
       "uses native packages that have no platform in common: reinstall them for the same OS and CPU"
     )
   }
-  const parcel = AssetPack.pack({
-    entryFolder,
-    entry: { path: codeName, bytes: code, executable: false },
-    files,
-    platforms
-  })
-  return { ...made, parcel, isNeeded: isNeeded || code.length > maxBundleBytes }
+  const tree = makeTree(options, folder, isWorker)
+  for (const name of options.external ?? []) tree.addPackage(Packages.nameOf(name), folder)
+  for (const { from, name } of bundle?.unbundled ?? []) if (!Path.isAbsolute(name)) tree.addPackage(name, from)
+  const listed = tree.sources.filter((file) =>
+    Entry.sources.includes(Path.extname(file)) && !Packages.isInstalled(file)
+  )
+  const { compiler, unshipped } = await trace(tree, cwd, entry, [entry, ...listed])
+  if (isWorker) {
+    tree.add(Path.join(folder, codeName), (await WorkerBundle.make(entry, { ...options, keepsLocations: true })).code)
+  }
+  const root = tree.rootWith(folder)
+  const main = FileTree.relativeTo(root, Path.join(folder, codeName))
+  const parcel = isWorker
+    ? AssetPack.pack({ source: entry, entry: main, files: tree.list(root), platforms })
+    : ProcessApp.pack({ tree, cwd, compiler, platforms, start: { entry } })
+  const { inputs, notices, ...described } = describeTree(tree, parcel)
+  if (unshipped.size > 0) {
+    notices.push(`left out ${listPaths([...unshipped])}: too large, or has a symlink that leads outside the project`)
+  }
+  return { ...described, notices, inputs: [...inputs, ...bundle?.inputs ?? []], warnings: bundle?.warnings ?? [] }
 }
 
-/** Bundles the file or directory at `path`. */
+const styleOf = (entry: string, bundle: WorkerBundle.WorkerBundle): Bundled["style"] => {
+  const code = bundle.modules.get(entry) ?? ""
+  if (/\.listen\(|\bcreateServer\b|express\S*\(/.test(code) || !Needs.exportsHandler(entry, bundle)) return "server"
+  const isNamed = bundle.exports.includes("handler") || /\bexports\.handler\b/.test(code)
+  const isLambda = isNamed
+    ? !bundle.exports.includes("dispose")
+    : /\(\s*_?event\b/.test(code) && /\bstatusCode\b/.test(code)
+  return isLambda && !/\(\s*req\w*,\s*res/.test(code) ? "lambda" : undefined
+}
+
+const packFunction = async (entry: string, options: Options): Promise<Bundled> => {
+  if (options.runtime === "process") {
+    // Node.js can run some code that cannot be bundled.
+    const bundle = await WorkerBundle.make(entry, options).catch(() => undefined)
+    const style = bundle && styleOf(entry, bundle)
+    return { ...await packFiles(entry, bundle, options), runtime: "process", reason: requested, entry, style }
+  }
+  const bundle = await WorkerBundle.make(entry, options)
+  const { code, inputs, warnings } = bundle
+  const needs = Needs.of(entry, bundle, options)
+  const common = { entry, style: styleOf(entry, bundle) }
+  const [first] = needs
+  if (first !== undefined && options.runtime === undefined) {
+    const worksInWorker = needs.every(({ worker }) => worker !== "none")
+    const packed = await packFiles(entry, bundle, options)
+    return { ...packed, ...common, runtime: "process", reason: first.reason, worksInWorker }
+  }
+  const reason = options.runtime === undefined ? "it is a self-contained handler" : requested
+  const worker = { ...common, runtime: "worker", reason, code, inputs, warnings } as const
+  const isLarge = code.length > maxBundleBytes
+  if (needs.every(({ worker }) => worker === "bundle")) {
+    const files = [{ path: codeName, bytes: code, executable: false }]
+    return isLarge
+      ? { ...worker, isNeeded: true, parcel: AssetPack.pack({ source: entry, entry: codeName, files }) }
+      : worker
+  }
+  const packed = await packFiles(entry, bundle, options)
+  const problems = needs.filter(({ worker }) => worker === "none")
+    .map(({ reason }) => `${reason}, which may not work in the worker runtime`)
+  const isNeeded = isLarge || needs.some(({ worker }) => worker === "files" || worker === "none")
+  return {
+    ...worker,
+    parcel: packed.parcel,
+    inputs: packed.inputs,
+    isNeeded,
+    notices: [...packed.notices, ...problems]
+  }
+}
+
+/** Resolves the symlinks in a path or glob, as far as it exists. */
+const realPath = (path: string): string =>
+  Fs.existsSync(path)
+    ? Fs.realpathSync(path)
+    : Path.join(realPath(Path.dirname(Path.resolve(path))), Path.basename(path))
+
+const make = async (given: string, settings: Options): Promise<Bundled> => {
+  const path = realPath(given)
+  const inRealDirectory = (file: string): string => Path.join(realPath(Path.dirname(file)), Path.basename(file))
+  const folder = settings.directory ?? (FileTree.isDirectory(path) ? path : undefined)
+  const options: Options = {
+    ...settings,
+    directory: folder === undefined ? undefined : realPath(folder),
+    files: settings.files?.map(inRealDirectory) ?? [],
+    excluded: settings.excluded?.map(inRealDirectory) ?? []
+  }
+  const { command, runtime } = options
+  if (command !== undefined) {
+    if (runtime === undefined || runtime === "process") return packCommand(options.directory ?? path, command, options)
+    throw fileError(given, `has a command, which cannot run in the ${runtime} runtime`)
+  }
+  if (runtime === "static") {
+    const site = FileTree.isDirectory(path) ? Frameworks.findSite(path) : undefined
+    if (site === undefined) throw fileError(given, "is not a directory with an index.html, so it is not a static site")
+    return { ...packSite(site, options), reason: requested }
+  }
+  const build = runtime === "worker" ? undefined : await Frameworks.detect(path)
+  if (build?.kind === "server") return packServer(build, path, options)
+  if (build !== undefined && runtime === undefined) return packSite(build, options)
+  return packFunction(Fs.realpathSync(await Entry.entryOf(given)), options)
+}
+
+/** Prepares the file or directory at `path` for deployment. */
 export const bundle = Effect.fn("Bundler.bundle")((
   path: string,
   options: Options = {}

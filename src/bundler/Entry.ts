@@ -11,7 +11,8 @@ export const sources = [".ts", ".mts", ".js", ".mjs", ".tsx", ".jsx", ".cts", ".
 const entries = ["index.ts", "index.mts", "index.js", "index.mjs", "handler.ts", "handler.js"].concat(
   ["index", "handler", "main", "server", "app"].flatMap((name) => sources.map((extension) => `${name}${extension}`))
 )
-const listed = "index.ts, index.js, handler.ts, handler.js, main.ts, main.js, server.js, app.js"
+const nestedEntries = entries.map((name) => Path.join("src", name))
+const listed = "index.ts, index.js, handler.ts, handler.js, main.ts, main.js, server.js, app.js, src/index.ts"
 
 /** Export conditions, with `import` preferred to `require`. */
 const conditions = [new Set(["node", "import", "module-sync", "default"]), new Set(["node", "require", "default"])]
@@ -77,6 +78,15 @@ const readEntryHints = async (folder: string): Promise<EntryHints> => {
   }
 }
 
+/** Finds the entry file that a directory's package.json names, or else a conventional one at its top level. */
+export const findIn = async (folder: string): Promise<string | undefined> => {
+  const { main, start } = await readEntryHints(folder)
+  return find([
+    ...[...main, ...start].flatMap((name) => candidatePaths(Path.join(folder, name))),
+    ...entries.map((name) => Path.join(folder, name))
+  ])
+}
+
 export const entryOf = async (path: string): Promise<string> => {
   const stat = await Fs.stat(path).catch(() => undefined)
   if (stat === undefined) {
@@ -90,16 +100,14 @@ export const entryOf = async (path: string): Promise<string> => {
     }
     return path
   }
-  const { main: named, start } = await readEntryHints(path)
-  const found = await find([
-    ...[...named, ...start].flatMap((name) => candidatePaths(Path.join(path, name))),
-    ...entries.map((name) => Path.join(path, name))
-  ])
+  const { main: named } = await readEntryHints(path)
+  const found = await findIn(path) ?? await find(nestedEntries.map((name) => Path.join(path, name)))
   if (found !== undefined) return found
   throw fileError(
     path,
     named.length === 0
-      ? `has no entry file: set "main" in its package.json, or add one of ${listed}`
+      ? `has no entry file: set "main" in its package.json, add one of ${listed}, ` +
+        `or set "command" in function.json`
       : `is missing ${named[0]}, the entry point listed in its package.json: build the project first`
   )
 }

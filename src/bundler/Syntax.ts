@@ -21,6 +21,7 @@ export interface Literal {
 }
 
 export interface Import {
+  readonly node: Node
   readonly source: Literal
   readonly attributes: ReadonlyMap<string, string>
 }
@@ -33,8 +34,11 @@ const childrenOf = (node: Node): ReadonlyArray<Node> =>
 
 /** Parses a module. Returns undefined if there is a syntax error, which rolldown reports later. */
 export const parse = (source: string, file: string): Node | undefined => {
-  const { errors, program } = parseSync(file.replace(/\?.*$/s, ""), source)
-  return errors.length === 0 && isNode(program) ? program : undefined
+  for (const options of [{}, { sourceType: "commonjs" }] as const) {
+    const { errors, program } = parseSync(file.replace(/\?.*$/s, ""), source, options)
+    if (errors.length === 0 && isNode(program)) return program
+  }
+  return undefined
 }
 
 /** Visits each node in preorder, passing its ancestors from the root down. */
@@ -57,7 +61,7 @@ export const text = (node: unknown): string | undefined => {
   return typeof value?.cooked === "string" ? value.cooked : undefined
 }
 
-export const literal = (node: unknown): Literal | undefined => {
+const literal = (node: unknown): Literal | undefined => {
   const value = text(node)
   return value === undefined || !isNode(node) ? undefined : { value, start: node.start, end: node.end }
 }
@@ -65,7 +69,7 @@ export const literal = (node: unknown): Literal | undefined => {
 export const nameOf = (node: unknown): string | undefined =>
   isNode(node) && node.type === "Identifier" && typeof node["name"] === "string" ? node["name"] : undefined
 
-const keyOf = (node: unknown): string | undefined => nameOf(node) ?? text(node)
+export const keyOf = (node: unknown): string | undefined => nameOf(node) ?? text(node)
 
 const pairs = (list: unknown): ReadonlyArray<readonly [string, string]> =>
   (Array.isArray(list) ? list.filter(isNode) : []).flatMap(({ key, value }) => {
@@ -80,30 +84,79 @@ const optionsOf = (node: unknown): ReadonlyArray<readonly [string, string]> => {
   return isNode(found?.["value"]) ? pairs(found["value"]["properties"]) : []
 }
 
-/** Lists the static and dynamic imports that have attributes. */
-export const imports = (source: string, file: string): ReadonlyArray<Import> => {
-  const program = parse(source, file)
+export const nodesOf = (list: unknown): ReadonlyArray<Node> => Array.isArray(list) ? list.filter(isNode) : []
+
+export const argumentsOf = (node: Node | undefined): ReadonlyArray<Node> => nodesOf(node?.["arguments"])
+
+/** Returns `join` for both `path.join(...)` and `join(...)`. */
+export const calledName = (node: Node | undefined): string | undefined => {
+  const callee = node?.["callee"]
+  return isNode(callee) && callee.type === "MemberExpression" ? nameOf(callee["property"]) : nameOf(callee)
+}
+
+/** Returns the source text of a name such as `process.cwd` or `import.meta.url`. */
+export const qualifiedName = (node: unknown): string | undefined => {
+  if (!isNode(node)) return undefined
+  if (node.type === "MetaProperty") return `${nameOf(node["meta"])}.${nameOf(node["property"])}`
+  if (node.type !== "MemberExpression") return nameOf(node)?.replace(/^__require$/, "require")
+  const owner = node["computed"] === true ? undefined : qualifiedName(node["object"])
+  return owner === undefined ? undefined : `${owner}.${nameOf(node["property"])}`
+}
+
+/** Whether an identifier is a property name rather than a variable. */
+export const isKey = (node: Node, parent: Node | undefined): boolean =>
+  parent?.["computed"] === false && (parent["property"] === node || parent["key"] === node)
+
+/** Returns the directory that a template starts with, such as `./pages/` for `./pages/${name}.html`. */
+export const templatePrefix = (node: Node): string | undefined => {
+  const [first] = node.type === "TemplateLiteral" && Array.isArray(node["quasis"]) ? node["quasis"] : []
+  return /^.*\//.exec(first?.value?.cooked ?? "")?.[0]
+}
+
+/** Returns the specifier of an import, a re-export or a `require` call. It is not necessarily a string literal. */
+export const specifierOf = (node: Node): Node | undefined => {
+  if (node.type === "CallExpression") {
+    return qualifiedName(node["callee"]) === "require"
+      ? argumentsOf(node)[0]
+      : undefined
+  }
+  return /^(?:Import|Export)/.test(node.type) && isNode(node["source"]) ? node["source"] : undefined
+}
+
+/** Lists the imports, re-exports and `require` calls whose specifiers are string literals. */
+export const imports = (program: Node | undefined): ReadonlyArray<Import> => {
   const found: Array<Import> = []
   if (program === undefined) return found
   walk(program, (node) => {
-    const path = literal(node["source"])
+    const source = literal(specifierOf(node))
+    if (source === undefined) return
     const attributes = node.type === "ImportExpression" ? optionsOf(node["options"]) : pairs(node["attributes"])
-    if (path !== undefined && attributes.length > 0) found.push({ source: path, attributes: new Map(attributes) })
+    found.push({ node, source, attributes: new Map(attributes) })
   })
   return found
 }
 
-/** Lists the specifiers that a module imports or requires, excluding type imports. */
-export const dependencies = (source: string, file: string): ReadonlyArray<string> => {
-  const program = parse(source, file)
-  const found = new Set<string>()
-  if (program === undefined) return []
-  walk(program, (node) => {
-    const isRequire = node.type === "CallExpression" && nameOf(node["callee"]) === "require"
-    const name = text(isRequire && Array.isArray(node["arguments"]) ? node["arguments"][0] : node["source"])
-    if (name !== undefined && node["importKind"] !== "type" && node["exportKind"] !== "type") found.add(name)
+export const isModule = (program: Node): boolean =>
+  nodesOf(program["body"]).some(({ type }) => /^(?:Import|Export)\w*Declaration$/.test(type))
+
+/** Returns those of `names` that a module uses without declaring them or testing for them with `typeof`. */
+export const freeVariables = (program: Node, names: ReadonlyArray<string>): ReadonlyArray<string> => {
+  const [used, handled] = [new Set<string>(), new Set<string>()]
+  walk(program, (node, around) => {
+    const name = nameOf(node)
+    const parent = around.at(-1)
+    if (name === undefined || !names.includes(name) || parent === undefined) return
+    const isDeclared = around.some((outer, at) => outer["id"] === (around[at + 1] ?? node)) || parent["local"] === node
+    if (isDeclared || parent["operator"] === "typeof") handled.add(name)
+    else if (!isKey(node, parent) || parent["shorthand"] === true) used.add(name)
   })
-  return [...found]
+  return [...used].filter((name) => !handled.has(name))
+}
+
+/** Returns an edit that inserts code at the top of a module without changing its line numbers. */
+export const prepend = (source: string, text: string): Edit => {
+  const start = /^(?:#!.*\r?\n|\ufeff)?/.exec(source)?.[0].length ?? 0
+  return { start, end: start, text }
 }
 
 /** Checks whether `specifier` is only loaded inside `try` blocks. */
@@ -112,10 +165,7 @@ export const isGuarded = (source: string, file: string, specifier: string): bool
   let isOpen = program === undefined
   if (program !== undefined) {
     walk(program, (node, around) => {
-      const argument = node.type === "CallExpression" && Array.isArray(node["arguments"])
-        ? node["arguments"][0]
-        : node["source"]
-      if (text(argument) !== specifier) return
+      if (text(specifierOf(node)) !== specifier) return
       const path = [...around, node]
       if (!path.some((one, i) => one.type === "TryStatement" && one["block"] === path[i + 1])) isOpen = true
     })

@@ -12,6 +12,10 @@ export const requireName = (
     new UsageError({ message: `"${path}" has no letters (a-z) or digits to derive a function name from; ${remedy}` })
   )
 
+export const formatIgnoredSettings = (path: string, file: string): string =>
+  `${file} was not read, because it only applies to its directory and to a file named index, handler or main. ` +
+  `To use it for ${path}, set "main" in it and deploy the directory`
+
 const packageOf = (message: string): string | undefined => /'((?:@[^/']+\/)?[^/']+)/.exec(message)?.[1]
 const ownerOf = (file: string): string | undefined =>
   /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(`/${file.replaceAll("\\", "/")}`)?.[1]

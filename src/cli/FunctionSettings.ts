@@ -5,8 +5,10 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import { existsSync } from "node:fs"
 import { readFile, stat } from "node:fs/promises"
 import { basename, dirname, join, resolve } from "node:path"
+import type * as Bundler from "../bundler/Bundler.ts"
 import * as Manifest from "../functions/Manifest.ts"
 import * as JsonText from "../os/JsonText.ts"
 import * as TextFile from "../os/TextFile.ts"
@@ -15,6 +17,8 @@ import { CommandError } from "./Failure.ts"
 import * as DeployOptions from "./options/DeployOptions.ts"
 
 const StringOrList = Schema.Union([Schema.String, Schema.Array(Schema.String)])
+
+export const Runtime = Schema.Literals(["worker", "process", "static"])
 
 const fields = {
   $schema: Schema.String,
@@ -28,7 +32,14 @@ const fields = {
   limits: Manifest.PartialLimits,
   /** Packages to exclude from the bundle. */
   external: StringOrList,
-  /** Paths or globs of assets to deploy in addition to those that the code references. */
+  /** Overrides the runtime that `shoal deploy` would choose. */
+  runtime: Runtime,
+  /** The server to run in the process runtime, instead of an entry file. */
+  command: Schema.Union([Schema.NonEmptyString, Schema.NonEmptyArray(Schema.String)]),
+  /** Whether a static site serves `index.html` for missing pages. */
+  spa: Schema.Boolean,
+  /** Paths or globs of assets to deploy in addition to those that the code references. A leading `!`
+   * leaves files out instead. */
   files: StringOrList
 }
 
@@ -40,6 +51,11 @@ export interface Settings {
   readonly limits: Readonly<Manifest.PartialLimits>
   readonly external: ReadonlyArray<string>
   readonly files: ReadonlyArray<string>
+  /** Further settings for the bundler. */
+  readonly build?: Bundler.Options
+  readonly spa?: boolean | undefined
+  /** A `function.json` next to the deployed file that does not apply to it. */
+  readonly ignored?: string
   /** Every field in the file, decoded. `DeployOptions` derives the function's options from these. */
   readonly fields: Readonly<Record<string, unknown>>
   /** The files that these settings were read from. */
@@ -85,6 +101,13 @@ const schemas: typeof DeployOptions.fields = { ...fields, ...DeployOptions.field
 
 type Fields = { readonly [Name in keyof typeof fields]?: typeof fields[Name]["Type"] }
 
+/** Converts numbers and booleans to strings, as in `"env": { "WORKERS": 4 }`. */
+const toVariables = (values: NonNullable<JsonText.Value["fields"]>): Record<string, unknown> =>
+  Object.fromEntries([...values].map(([name, { value }]) => [
+    name,
+    typeof value === "number" || typeof value === "boolean" ? String(value) : value
+  ]))
+
 const check = (root: JsonText.Value): Fields => {
   if (root.fields === undefined) {
     throw new ValidationError(root.at, "expected an object: { \"name\": ... }")
@@ -94,7 +117,8 @@ const check = (root: JsonText.Value): Fields => {
   if (limits !== undefined) checkNames(limits, Object.keys(Manifest.PartialLimits.fields))
   const decoded: Record<string, unknown> = {}
   for (const [name, { at, fields: inner, value }] of root.fields) {
-    const result = Schema.decodeUnknownResult(schemas[name] ?? Schema.Never)(value, { onExcessProperty: "error" })
+    const input = name === "env" && inner !== undefined ? toVariables(inner) : value
+    const result = Schema.decodeUnknownResult(schemas[name] ?? Schema.Never)(input, { onExcessProperty: "error" })
     if (Result.isSuccess(result)) {
       decoded[name] = result.success
       continue
@@ -122,7 +146,10 @@ const findDirectory = (path: string): Promise<string | undefined> =>
 export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
   const defaults: Settings = { path, env: {}, limits: {}, external: [], files: [], fields: {}, inputs: [] }
   const directory = yield* Effect.promise(() => findDirectory(path))
-  if (directory === undefined) return defaults
+  if (directory === undefined) {
+    const ignored = join(dirname(path), "function.json")
+    return existsSync(ignored) ? { ...defaults, ignored } : defaults
+  }
   const file = join(directory, "function.json")
   const failed = (message: string) => new CommandError({ message, reason: "not-bundled" })
   const bytes = yield* Effect.tryPromise({
@@ -147,13 +174,18 @@ export const read = Effect.fn("FunctionSettings.read")(function*(path: string) {
   })
   const envFiles = list(found.envFile).map((name) => resolve(directory, name))
   const variables = yield* Effect.forEach(envFiles, EnvFile.read)
+  const isExclusion = (pattern: string): boolean => pattern.startsWith("!") && !existsSync(join(directory, pattern))
+  const files = list(found.files).filter((name) => !isExclusion(name)).map((name) => resolve(directory, name))
+  const excluded = list(found.files).filter(isExclusion).map((name) => resolve(directory, name.slice(1)))
   const settings: Settings = {
     ...(found.name === undefined ? {} : { name: found.name }),
     path: found.main === undefined || directory !== path ? path : join(directory, found.main),
     env: Object.assign({}, ...variables, found.env),
     limits: found.limits ?? {},
     external: list(found.external).map((name) => name.trim()),
-    files: list(found.files).map((name) => resolve(directory, name)),
+    files,
+    build: { runtime: found.runtime, command: found.command, directory, excluded },
+    spa: found.spa,
     fields: found,
     inputs: [file, ...envFiles]
   }

@@ -30,38 +30,54 @@ const findRejection = (reply: Client.BufferedResponse): string | undefined => {
   return body._tag === "Some" && Schema.is(ErrorResponse)(body.value) ? body.value.message : unsupportedMessage
 }
 
+/** Uploads a part. This is idempotent, so it is retried if a busy cluster could not replicate the part in time. */
 const send = (server: URL, digest: string, body: Uint8Array) => {
   const request = { method: "PUT", path: `/system/files/${digest}`, body } as const
   return Effect.flatMap(
     Client.call(server, request, requestTimeout),
     (reply) => Client.ensureSuccess(server, request, reply)
-  )
+  ).pipe(Effect.retry({ times: 3, while: ({ answer }) => answer?.["reason"] === "not-durable" }))
 }
 
-/** Uploads any missing parts and returns the bytes to send in the deploy request. */
-export const upload = Effect.fn("Upload.upload")(function*(server: URL, { code, isNeeded, parcel }: Artifact) {
-  if (parcel === undefined) return code
-  const request = {
-    method: "POST",
-    path: "/system/files",
-    contentType: "application/json",
-    body: Formatter.formatJson({ digests: [...parcel.parts.keys()] })
-  } as const
-  const reply = yield* Client.call(server, request, requestTimeout)
-  const refused = findRejection(reply)
-  if (refused !== undefined) {
-    if (isNeeded !== false) return yield* new CommandError({ message: refused, retryable: true })
-    const session = yield* Session
-    yield* session.printError(
-      `shoal: deployed without ${parcel.files - 1} files that the function's dependencies may need: ${refused}\n`
+/** Uploads any missing parts. Returns the code to send in the deploy request, and the number of bytes uploaded. */
+export const upload = Effect.fn("Upload.upload")(
+  function*(
+    server: URL,
+    { code, isNeeded, parcel }: Artifact,
+    onProgress: (sent: number, total: number) => void = () => {}
+  ) {
+    if (parcel === undefined) return { code, uploaded: 0 }
+    const request = {
+      method: "POST",
+      path: "/system/files",
+      contentType: "application/json",
+      body: Formatter.formatJson({ digests: [...parcel.parts.keys()] })
+    } as const
+    const reply = yield* Client.call(server, request, requestTimeout)
+    const refused = findRejection(reply)
+    if (refused !== undefined) {
+      if (isNeeded !== false) return yield* new CommandError({ message: refused, retryable: true })
+      const session = yield* Session
+      yield* session.printError(
+        `shoal: deployed without ${parcel.files - 1} files that the function's dependencies may need: ${refused}\n`
+      )
+      return { code, uploaded: 0 }
+    }
+    yield* Client.ensureSuccess(server, request, reply)
+    const { missing } = yield* Inspect.decode(
+      Missing,
+      Option.getOrUndefined(Client.parseJson(reply.body)),
+      "the upload"
     )
-    return code
+    const wanted = [...parcel.parts].filter(([digest]) => missing.includes(digest))
+    const total = wanted.reduce((sum, [, bytes]) => sum + bytes.length, 0)
+    let uploaded = 0
+    onProgress(uploaded, total)
+    yield* Effect.forEach(
+      wanted,
+      ([digest, bytes]) => Effect.map(send(server, digest, bytes), () => onProgress(uploaded += bytes.length, total)),
+      { concurrency: uploadConcurrency, discard: true }
+    )
+    return { code: parcel.index, uploaded }
   }
-  yield* Client.ensureSuccess(server, request, reply)
-  const { missing } = yield* Inspect.decode(Missing, Option.getOrUndefined(Client.parseJson(reply.body)), "the upload")
-  yield* Effect.forEach(missing, (digest) => send(server, digest, parcel.parts.get(digest) ?? new Uint8Array(0)), {
-    concurrency: uploadConcurrency,
-    discard: true
-  })
-  return parcel.index
-})
+)

@@ -26,7 +26,7 @@ const Bytes = Schema.Finite.check(
 )
 
 /** Accepts only relative, slash-separated paths that stay inside the function's directory. */
-const isPath = (path: string): boolean =>
+export const isPath = (path: string): boolean =>
   path.length > 0 && path.length <= maxPathLength && !/[\0\\]/.test(path) &&
   path.split("/").every((name) => name !== "" && name !== "." && name !== ".." && name.length <= 255)
 

@@ -1,10 +1,11 @@
 /** Helpers that write sources to disk and unpack bundles the way a node does. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
-import { pathToFileURL } from "node:url"
+import { promisify } from "node:util"
 import type * as Bundler from "../../src/bundler/Bundler.ts"
 import * as AssetIndex from "../../src/functions/AssetIndex.ts"
 
@@ -34,25 +35,39 @@ export const indexOf = ({ parcel }: Bundler.Bundled): AssetIndex.Index => {
   return index
 }
 
-/** Unpacks a bundle into a new directory and calls its default export. */
-export const run = (bundled: Bundler.Bundled) =>
-  Effect.acquireUseRelease(
-    Effect.sync(() => make("shoal-laid-out-")),
-    (folder) =>
-      Effect.promise(async () => {
-        const { parts } = bundled.parcel ?? { parts: new Map<string, Uint8Array>() }
-        const index = indexOf(bundled)
-        for (const { path, slices } of index.files) {
-          const pieces = slices.map(([at, start, length]) =>
-            parts.get(index.parts[at]?.digest ?? "")?.subarray(start, start + length) ?? new Uint8Array(0)
-          )
-          const text = Buffer.concat(pieces)
-          // Strip source maps, or the test runner would look for their sources.
-          const end = text.indexOf("\n//# sourceMappingURL=")
-          write(folder, { [path]: end === -1 ? text : text.subarray(0, end) })
-        }
-        const module = await import(pathToFileURL(Path.join(folder, index.entry)).href)
-        return await module.default()
-      }),
-    (folder) => Effect.sync(() => Fs.rmSync(folder, { recursive: true }))
-  )
+export const pathsOf = (bundled: Bundler.Bundled): ReadonlyArray<string> =>
+  indexOf(bundled).files.map(({ path }) => path).filter((path) => !path.startsWith(".shoal-"))
+
+/** Returns the content of each packed file. */
+export const filesOf = (bundled: Bundler.Bundled): Record<string, Buffer> => {
+  const { files, parts } = indexOf(bundled)
+  const partOf = (at: number) => bundled.parcel?.parts.get(parts[at]?.digest ?? "") ?? new Uint8Array(0)
+  return Object.fromEntries(files.map(({ path, slices }) => [
+    path,
+    Buffer.concat(slices.map(([at, start, length]) => partOf(at).subarray(start, start + length)))
+  ]))
+}
+
+const runner = `
+const [root, entry, hooks] = process.argv.slice(1)
+const launch = entry.endsWith(".json") ? JSON.parse(fs.readFileSync(entry, "utf8")) : {}
+for (const [link, target] of Object.entries(launch.links ?? {})) {
+  fs.mkdirSync(path.dirname(link), { recursive: true })
+  fs.symlinkSync(path.join(root, target), link)
+}
+const main = path.join(root, launch.entry ?? entry)
+for (const name of ["__dirname", "__filename", "require", "module", "exports"]) delete globalThis[name]
+if (launch.entry === undefined) globalThis.__dirname = path.dirname(main)
+process.chdir(launch.cwd || ".")
+import(hooks).then(({ install }) => install(root, launch)).then(() => import(main))
+  .then((module) => module.default()).then((result) => console.log(JSON.stringify(result)))`
+
+/** Unpacks a function into a new directory, and calls its default export in a new process. */
+export const run = Effect.fnUntraced(function*(bundled: Bundler.Bundled) {
+  const root = yield* of(filesOf(bundled))
+  const hooks = new URL("../../src/executor/process/ModuleHooks.ts", import.meta.url).href
+  const args = ["-e", runner, root, indexOf(bundled).entry, hooks]
+  const { stdout } = yield* Effect.promise(() => promisify(execFile)(process.execPath, args, { cwd: root }))
+  const result: unknown = JSON.parse(stdout)
+  return result
+})

@@ -66,7 +66,7 @@ describe("FunctionSettings", () => {
     ],
     [`{ "bindings": [] }`, /^function\.json:1:3 unknown field "bindings": expected one of .*, name, main, env/],
     [`{ "name": "A b" }`, /^function\.json:1:3 "name": .*lowercase letters/],
-    [`{ "env": {\n "PORT": 80 } }`, /^function\.json:2:2 "env\.PORT": .*string/i],
+    [`{ "env": {\n "PORT": [80] } }`, /^function\.json:2:2 "env\.PORT": .*string/i],
     [`{ "limits": { "memoryMb": 1 } }`, /^function\.json:1:15 "limits\.memoryMb": .*from 16 to 16384 \(MiB\)/],
     [`{ "name": "a"\n "main": "b" }`, /^function\.json:2:2 \S/],
     [`{ "name": "a", "name": "b" }`, /^function\.json:1:16 duplicate field "name"$/],

@@ -48,7 +48,11 @@ describe("Upload", () => {
   it.live("uploads the missing parts and returns the index", () =>
     withNode([200, { missing: ["bb"] }], (server, asked) =>
       Effect.gen(function*() {
-        assert.strictEqual(yield* Upload.upload(server, { code, parcel, isNeeded: true }), parcel.index)
+        const progress: Array<string> = []
+        const result = yield* Upload.upload(server, { code, parcel, isNeeded: true }, (sent, total) =>
+          progress.push(`${sent}/${total}`))
+        assert.deepStrictEqual(result, { code: parcel.index, uploaded: 6 })
+        assert.deepStrictEqual(progress, ["0/6", "6/6"])
         assert.deepStrictEqual(asked, [
           `POST /system/files {"digests":["aa","bb"]}`,
           "PUT /system/files/bb part b"
@@ -58,7 +62,7 @@ describe("Upload", () => {
   it.live("uploads nothing for a function without assets", () =>
     withNode(old, (server, asked) =>
       Effect.gen(function*() {
-        assert.strictEqual(yield* Upload.upload(server, { code }), code)
+        assert.strictEqual((yield* Upload.upload(server, { code })).code, code)
         assert.deepStrictEqual(asked, [])
       })).pipe(Effect.provideService(Session, Sessions.make().session)))
 
@@ -69,12 +73,12 @@ describe("Upload", () => {
         withNode(answer, (server) => Upload.upload(server, { code, parcel, isNeeded })).pipe(
           Effect.provideService(Session, session)
         )
-      assert.strictEqual(yield* sent(old, false), code)
+      assert.strictEqual((yield* sent(old, false)).code, code)
       assert.match(
         printed.stderr,
         /^shoal: deployed without 2 files that the function's dependencies may need: n2 cannot run functions\n$/
       )
-      assert.strictEqual(yield* sent([404, {}], false), code)
+      assert.strictEqual((yield* sent([404, {}], false)).code, code)
       assert.strictEqual((yield* Effect.flip(sent(old, true))).message, "n2 cannot run functions")
       assert.match((yield* Effect.flip(sent([404, {}], true))).message, /upgrade the node and deploy again/)
       assert.match((yield* Effect.flip(sent([500, {}], false))).message, /POST \/system\/files returned 500/)

@@ -23,7 +23,7 @@ export default (request: Request) => {
       Fs.writeFileSync(Path.join(folder, "pages/large.html"), page)
       const { code, stderr, stdout } = await shoal(["deploy", folder, "--server", cluster.node("n1").http])
       assert.strictEqual(code, 0, stderr)
-      assert.match(stdout, /^deployed site \(.* and 1 file totaling 5000000 bytes\)/)
+      assert.match(stdout, /^deployed site \(.* files totaling 5\.0 MB, .* uploaded\)/)
       cluster.node("n1").kill("SIGKILL")
       const ask = async () => {
         const answer = await cluster.node("n2").call("/function/site/large.html")

@@ -1,7 +1,5 @@
 /** `shoal deploy`: bundles functions and sends them to a node. Bundling happens locally, so code that fails to
  * compile never reaches the cluster. */
-import * as ByteSize from "effect/ByteSize"
-import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
@@ -12,19 +10,22 @@ import { dirname, resolve } from "node:path"
 import * as Schemas from "../../admin/Schemas.ts"
 import * as Manifest from "../../functions/Manifest.ts"
 import * as Options from "../../functions/options/Options.ts"
-import * as DurationText from "../../os/DurationText.ts"
 import * as Client from "../Client.ts"
 import * as DeployPath from "../DeployPath.ts"
+import * as DeployReport from "../DeployReport.ts"
+import * as DeployValues from "../DeployValues.ts"
 import * as EnvFile from "../EnvFile.ts"
 import { CommandError, render, toJson, UsageError } from "../Failure.ts"
 import * as FunctionSettings from "../FunctionSettings.ts"
+import * as OldNodes from "../OldNodes.ts"
+import * as DeployOption from "../options/DeployOption.ts"
 import * as DeployOptions from "../options/DeployOptions.ts"
 import * as Domains from "../options/Domains.ts"
 import type * as OptionFlags from "../options/OptionFlags.ts"
 import * as Progress from "../Progress.ts"
 import * as Report from "../Report.ts"
 import { pick } from "../Responses.ts"
-import { type Artifact, Session } from "../Session.ts"
+import { type Bundled, Session } from "../Session.ts"
 import * as StartupReport from "../StartupReport.ts"
 import type * as Table from "../Table.ts"
 import * as Upload from "../Upload.ts"
@@ -32,23 +33,19 @@ import type { Flags } from "./Inspect.ts"
 import * as Inspect from "./Inspect.ts"
 import * as Rollout from "./Rollout.ts"
 
-export interface DeployFlags extends Flags, Rollout.StepFlags, OptionFlags.Values {
+export interface DeployFlags extends Flags, Rollout.StepFlags, BundleFlags, DeployValues.LimitFlags {
   readonly paths: ReadonlyArray<string>
   readonly name: string | undefined
   readonly env: ReadonlyArray<string>
-  readonly timeout: string | undefined
-  readonly memory: string | undefined
-  readonly concurrency: string | undefined
-  readonly instances: string | undefined
-  readonly external: ReadonlyArray<string>
-  readonly minInstances?: string | undefined
-  readonly body?: string | undefined
-  readonly idle?: string | undefined
+  readonly keepEnv?: boolean
+  readonly dryRun?: boolean
   readonly envFile?: ReadonlyArray<string>
 }
 
-export interface Bundle extends Artifact {
+export interface Bundle extends Bundled {
   readonly name: string
+  /** Whether the name was derived from the path. */
+  readonly hasDefaultName?: boolean
   /** The base directory for source locations. */
   readonly folder: string
   /** Settings from `function.json`. */
@@ -59,6 +56,8 @@ export interface Bundle extends Artifact {
   readonly inputs: ReadonlyArray<string>
   /** A warning to print, or an empty string. */
   readonly warning: string
+  /** Builds the function for the worker runtime, if it would also work there. */
+  readonly fallback?: Effect.Effect<Bundle, CommandError, Session>
 }
 
 /** The response to a deploy request. */
@@ -71,35 +70,65 @@ export type Deployed = typeof Deployed.Type
 
 interface BundleFlags extends OptionFlags.Values {
   readonly external?: ReadonlyArray<string>
+  readonly runtime?: string | undefined
+  readonly spa?: boolean
 }
 
+/** A process's limit also covers native memory and child processes, so it needs a higher default than a worker. */
+const processMemoryMb = 512
+
+/** Returns the options that select a bundle's runtime. */
+const runtimeOptions = ({ runtime, style }: Bundled, spa = style === "spa"): Options.Options =>
+  runtime === "process" ? { runtime } : runtime === "static" ? { static: spa ? { spa } : {} } : {}
+
 /** Bundles a file or directory. Compile errors include `file:line:column`. */
-export const bundle = Effect.fn("Deploy.bundle")(function*(path: string, flags: BundleFlags = {}) {
-  const session = yield* Session
-  const bundler = yield* session.loadBundler
-  const settings = yield* FunctionSettings.read(path)
-  const options = yield* Effect.catchTag(
-    DeployOptions.resolve(flags, settings.fields),
-    "UsageError",
-    ({ message }) => Effect.fail(new CommandError({ message, reason: "usage" }))
-  )
-  const { entry = path, inputs = [entry], warnings = [], ...sent } = yield* Effect.mapError(
-    bundler.bundle(settings.path, { external: [...flags.external ?? [], ...settings.external], files: settings.files }),
-    ({ message }) => new CommandError({ message, reason: "not-bundled" })
-  )
-  const warning = warnings.length === 0 ? "" : DeployPath.formatSkippedPackages(warnings)
-  const bundle: Bundle = {
-    name: settings.name ?? bundler.nameOf(path),
-    ...sent,
-    folder: dirname(entry),
-    settings,
-    options,
-    domains: [...flags.domain ?? [], ...Domains.domainsIn(settings.fields)],
-    inputs: [...inputs, ...settings.inputs],
-    warning
+export const bundle: (
+  path: string,
+  flags?: BundleFlags
+) => Effect.Effect<Bundle, CommandError, Session> = Effect.fn("Deploy.bundle")(
+  function*(path: string, flags: BundleFlags = {}) {
+    const session = yield* Session
+    const bundler = yield* session.loadBundler
+    const settings = yield* FunctionSettings.read(path)
+    const [options, runtime = settings.build?.runtime] = yield* Effect.catchTag(
+      Effect.all([
+        DeployOptions.resolve(flags, settings.fields),
+        DeployOption.decodeFlag("runtime", Schema.UndefinedOr(FunctionSettings.Runtime), flags.runtime)
+      ]),
+      "UsageError",
+      ({ message }) => Effect.fail(new CommandError({ message, reason: "usage" }))
+    )
+    const { entry = path, inputs = [entry], warnings = [], ...sent } = yield* Effect.mapError(
+      bundler.bundle(settings.path, {
+        ...settings.build,
+        runtime,
+        external: [...flags.external ?? [], ...settings.external],
+        files: settings.files
+      }),
+      ({ message }) => new CommandError({ message, reason: "not-bundled" })
+    )
+    const warning = warnings.length === 0 ? "" : DeployPath.formatSkippedPackages(warnings)
+    const spa = flags.spa === true || settings.spa
+    const notices = [
+      ...sent.notices ?? [],
+      ...(settings.ignored === undefined ? [] : [DeployPath.formatIgnoredSettings(path, settings.ignored)]),
+      ...(spa === true && sent.runtime !== "static" ? [`"spa" has no effect because ${path} is not a static site`] : [])
+    ]
+    return {
+      ...sent,
+      name: settings.name ?? sent.name ?? bundler.nameOf(path),
+      hasDefaultName: settings.name === undefined,
+      notices,
+      folder: dirname(entry),
+      settings,
+      options: { ...options, ...runtimeOptions(sent, spa) },
+      domains: [...flags.domain ?? [], ...Domains.domainsIn(settings.fields)],
+      inputs: [...inputs, ...settings.inputs],
+      warning,
+      ...(sent.worksInWorker === true ? { fallback: bundle(path, { ...flags, runtime: "worker" }) } : {})
+    }
   }
-  return bundle
-})
+)
 
 /** Bundles every path up front, so that compile errors and duplicate names are reported before anything is deployed. */
 export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
@@ -107,28 +136,39 @@ export const bundleAll = Effect.fn("Deploy.bundleAll")(function*(
   { name, remedy, ...flags }: BundleFlags & {
     readonly name?: string | undefined
     readonly remedy?: string
+    readonly json?: boolean
   }
 ) {
   if (paths.includes("")) return yield* new UsageError({ message: "the path to deploy must not be empty" })
-  const results = yield* Effect.forEach(paths, (path) => Effect.result(bundle(path, flags)))
+  const results = yield* Effect.forEach(
+    paths,
+    (path) => Effect.result(Progress.unless(flags.json !== false, `preparing ${path}`, bundle(path, flags)))
+  )
   const failures = results.filter(Result.isFailure).map(({ failure }) => failure)
   const misuse = failures.find(({ reason }) => reason === "usage")
   if (misuse !== undefined) return yield* new UsageError({ message: misuse.message })
   if (failures.length > 0) {
     return yield* new CommandError({
       message: failures.map(({ message }) => message).join("\n"),
+      ...(paths.length > 1 ? { remedy: `None of the ${paths.length} functions was deployed.` } : {}),
       reason: "not-bundled"
     })
   }
   const bundles = results.filter(Result.isSuccess).map(({ success }) => success)
   const { printError } = yield* Session
   yield* Effect.forEach(bundles, ({ warning }) => warning === "" ? Effect.void : printError(warning), { discard: true })
+  for (const each of bundles) {
+    if (flags.json !== true) yield* printError(DeployReport.runtime(name ?? each.name, each))
+    for (const notice of each.notices ?? []) yield* DeployReport.warn(notice)
+  }
   const names = yield* Effect.forEach(
     bundles,
     (bundle, at) => DeployPath.requireName(paths[at] ?? "", name ?? bundle.name, remedy)
   )
   const duplicate = names.findIndex((name, index) => names.indexOf(name) < index)
-  if (duplicate === -1) return bundles.map((bundle, at) => ({ ...bundle, name: names[at] ?? bundle.name }))
+  if (duplicate === -1) {
+    return bundles.map((bundle) => name === undefined ? bundle : { ...bundle, name, hasDefaultName: false })
+  }
   const first = paths[names.indexOf(names[duplicate] ?? "")]
   return yield* new UsageError({
     message: `${first} and ${paths[duplicate]} would both be deployed as "${names[duplicate]}"`
@@ -144,16 +184,46 @@ export interface DeployRequest {
   readonly steps?: Readonly<Record<string, unknown>> | undefined
   /** Whether the caller already displays function output, so that errors can omit it. */
   readonly omitOutput?: boolean
+  readonly keepEnv?: boolean | undefined
+  /** Receives a description of each step, for a progress line. */
+  readonly onProgress?: (text: string) => void
 }
 
 /** Must exceed the node's own timeouts for the startup check and replication. */
-const requestTimeout = "40 seconds"
+const requestTimeout = ({ parcel }: Bundle) => parcel === undefined ? "40 seconds" : "3 minutes"
 
-/** Deploys a bundle and waits until the version has started and the cluster has acknowledged it. */
+const resolveSettings = ({ bundle: { defaultEnv, runtime, settings }, env, limits }: DeployRequest) => ({
+  env: { ...defaultEnv, ...settings.env, ...env },
+  limits: { ...(runtime === "process" ? { memoryMb: processMemoryMb } : {}), ...settings.limits, ...limits }
+})
+
+/** Deploys a bundle and waits until the version has started and the cluster has acknowledged it. While the cluster
+ * lacks the process runtime, a function that can run in a worker is deployed as one. */
 export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: DeployRequest) {
-  const code = yield* Upload.upload(server, wanted.bundle)
-  const env = { ...wanted.bundle.settings.env, ...wanted.env }
-  const limits = { ...wanted.bundle.settings.limits, ...wanted.limits }
+  const { fallback, runtime = "worker" } = wanted.bundle
+  if (wanted.keepEnv === true) yield* OldNodes.reject(server, "--keep-env")
+  if (runtime === "worker") return yield* post(server, wanted)
+  const sending = Effect.andThen(OldNodes.reject(server, `the ${runtime} runtime`), post(server, wanted))
+  if (fallback === undefined) return yield* sending
+  return yield* Effect.catchIf(
+    sending,
+    OldNodes.isCause,
+    Effect.fnUntraced(function*({ message }) {
+      yield* DeployReport.warn(`deploying ${wanted.name} as a worker instead, because ${message}`)
+      return yield* post(server, { ...wanted, bundle: yield* fallback })
+    })
+  )
+})
+
+const post = Effect.fnUntraced(function*(server: URL, wanted: DeployRequest) {
+  const { code, uploaded } = yield* Upload.upload(
+    server,
+    wanted.bundle,
+    (sent, total) =>
+      wanted.onProgress?.(`uploading ${wanted.name}: ${DeployReport.size(sent)} of ${DeployReport.size(total)}`)
+  )
+  wanted.onProgress?.(`starting ${wanted.name}`)
+  const { env, limits } = resolveSettings(wanted)
   const body = Formatter.formatJson({
     service: wanted.name,
     bundle: Buffer.from(code).toString("base64"),
@@ -161,16 +231,22 @@ export const send = Effect.fn("Deploy.send")(function*(server: URL, wanted: Depl
     ...(Object.keys(limits).length === 0 ? {} : { limits }),
     ...(wanted.bundle.domains.length === 0 ? {} : { domains: wanted.bundle.domains }),
     ...Options.toField(wanted.bundle.options),
+    ...(wanted.keepEnv === true ? { keepEnv: true } : {}),
     ...(wanted.steps === undefined ? {} : { rollout: wanted.steps })
   })
   const request = { method: "POST", path: "/system/functions", body, contentType: "application/json" } as const
   const value = yield* Effect.catchIf(
-    Client.json(server, request, requestTimeout),
+    Client.json(server, request, requestTimeout(wanted.bundle)),
     ({ answer }) => Option.isSome(StartupReport.decodeFailure(answer)),
     (error) => addSourceExcerpt(error, wanted)
   )
-  const isWhole = code !== wanted.bundle.code
-  return { value, isWhole, deployed: yield* Inspect.decode(Deployed, value, "the deploy") }
+  const sent: Bundle = code === wanted.bundle.code ? { ...wanted.bundle, parcel: undefined } : wanted.bundle
+  return {
+    value,
+    sent,
+    uploaded: uploaded + body.length,
+    deployed: yield* Inspect.decode(Deployed, value, "the deploy")
+  }
 })
 
 /** Columns reserved for indenting a source excerpt. */
@@ -200,8 +276,8 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   const session = yield* Session
   const server = yield* Client.serverUrl(flags.server, session.env)
   const files = yield* Effect.forEach(flags.envFile ?? [], EnvFile.read)
-  const env = Object.assign({}, ...files, yield* parseEnv(flags.env))
-  const limits = yield* parseLimits(flags)
+  const env = Object.assign({}, ...files, yield* DeployValues.parseEnv(flags.env, session.env))
+  const limits = yield* DeployValues.parseLimits(flags)
   const steps = yield* Rollout.parsePlan(flags)
   if (flags.name !== undefined && flags.paths.length > 1) {
     return yield* new UsageError({ message: `--name: cannot use the same name for ${flags.paths.length} functions` })
@@ -218,20 +294,10 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
     })
   }
   const bundles = yield* bundleAll(flags.paths, flags)
-  const deployOne = Effect.fnUntraced(function*(bundle: Bundle) {
-    const deployment = { bundle, name: bundle.name, env, limits, steps }
-    const { deployed, isWhole, value } = yield* Progress.unless(
-      flags.json,
-      `starting ${deployment.name}`,
-      send(server, deployment)
-    )
-    for (const warning of deployed.warnings ?? []) yield* session.printError(`warning: ${warning}\n`)
-    if (!flags.json) {
-      yield* session.print(describe(server, deployed, isWhole ? bundle : { ...bundle, parcel: undefined }))
-      if (steps !== undefined) yield* session.print(`${describeRollout(deployed, Inspect.style(session))}\n`)
-    }
-    return value
-  })
+  const deployOne = (bundle: Bundle): Effect.Effect<unknown, CommandError, Session> => {
+    const request = { bundle, name: bundle.name, env, limits, steps, keepEnv: flags.keepEnv }
+    return flags.dryRun === true ? preview(request, flags.json) : deployAndReport(server, request, flags.json)
+  }
   const [only, ...others] = bundles
   if (only === undefined) return
   if (others.length > 0) {
@@ -239,6 +305,32 @@ export const deploy = Effect.fn("Deploy.deploy")(function*(flags: DeployFlags) {
   }
   const value = yield* deployOne(only)
   if (flags.json) yield* session.print(`${Formatter.formatJson(value, { space: 2 })}\n`)
+})
+
+/** Prints what a deploy would send, without contacting the cluster. Returns the same as a JSON value. */
+const preview = Effect.fnUntraced(function*(request: DeployRequest, json: boolean) {
+  const settings = resolveSettings(request)
+  const plan = DeployReport.plan(request.bundle, settings)
+  yield* DeployReport.advise(request.bundle, settings)
+  if (!json) yield* (yield* Session).print(DeployReport.formatPlan(plan))
+  return plan
+})
+
+const deployAndReport = Effect.fnUntraced(function*(server: URL, request: DeployRequest, json: boolean) {
+  const session = yield* Session
+  let step = `starting ${request.name}`
+  const sending = send(server, { ...request, onProgress: (text) => step = text })
+  const { deployed, sent, uploaded, value } = yield* Progress.unless(json, () => step, sending)
+  if (!json) {
+    yield* session.print(describe(server, deployed, sent, uploaded))
+    if (request.steps !== undefined) yield* session.print(`${describeRollout(deployed, Inspect.style(session))}\n`)
+  }
+  yield* DeployReport.advise({ ...request.bundle, domains: deployed.domains ?? [] }, resolveSettings(request))
+  for (const warning of deployed.warnings ?? []) yield* DeployReport.warn(warning)
+  const { reason, runtime } = sent
+  return runtime === undefined
+    ? value
+    : Object.assign({}, value, { runtime, runtimeReason: reason, uploadedBytes: uploaded })
 })
 
 const isName = Schema.is(Manifest.FunctionName)
@@ -286,74 +378,14 @@ const describeRollout = ({ name, rollout, version }: Deployed, style: Table.Styl
 const describe = (
   server: URL,
   { domains = [], name, started, version }: Deployed,
-  { code, parcel }: Bundle
+  { code, parcel }: Bundle,
+  uploaded: number
 ): string => {
-  const count = (parcel?.files ?? 1) - 1
-  const files = parcel === undefined || count === 0
-    ? ""
-    : ` and ${count} file${count === 1 ? "" : "s"} totaling ${parcel.bytes - code.byteLength} bytes`
+  const content = parcel === undefined
+    ? `${code.byteLength} bytes`
+    : `${DeployReport.countFiles(parcel.files, parcel.bytes)}, ${DeployReport.size(uploaded)} uploaded`
   const where = started === undefined ? "" : `, started on ${started.node} in ${StartupReport.duration(started.tookMs)}`
   const urls = [...domains.map((domain) => Domains.urlOf(server, domain)), new URL(`/function/${name}`, server).href]
     .join("\n")
-  return `deployed ${name} (${Report.shortVersion(version)}, ${code.byteLength} bytes${files})${where}\n${urls}\n`
+  return `deployed ${name} (${Report.shortVersion(version)}, ${content})${where}\n${urls}\n`
 }
-
-const parseEnv = (given: ReadonlyArray<string>): Effect.Effect<Record<string, string>, UsageError> => {
-  const env: Record<string, string> = {}
-  for (const text of given) {
-    const match = /^([A-Za-z_][A-Za-z0-9_]*)=([\s\S]*)$/.exec(text)
-    if (match === null) return Effect.fail(new UsageError({ message: `--env: "${text}" is not NAME=VALUE` }))
-    env[match[1] ?? ""] = match[2] ?? ""
-  }
-  return Effect.succeed(env)
-}
-
-const parseLimits = (flags: DeployFlags): Effect.Effect<Record<string, number>, UsageError> =>
-  Effect.gen(function*() {
-    const limits: Record<string, number> = {}
-    const set = (flag: string, limit: keyof Manifest.Limits, value: number) => {
-      limits[limit] = value
-      return Effect.mapError(
-        Schema.decodeEffect(Manifest.Limits.fields[limit])(value),
-        ({ message }) => new UsageError({ message: `--${flag}: ${message}` })
-      )
-    }
-    const whole = [["memory", "memoryMb"], ["concurrency", "concurrency"], ["instances", "instances"]] as const
-    for (const [flag, limit] of whole) {
-      const text = flags[flag]
-      if (text === undefined) continue
-      if (!/^[1-9]\d{0,8}$/.test(text)) {
-        return yield* new UsageError({ message: `--${flag}: "${text}" is not a positive integer` })
-      }
-      yield* set(flag, limit, Number(text))
-    }
-    for (const [flag, limit] of [["timeout", "timeoutMs"], ["idle", "idleMs"]] as const) {
-      const text = flags[flag]
-      if (text === undefined) continue
-      const duration = DurationText.parse(text)
-      if (Option.isNone(duration)) {
-        return yield* new UsageError({
-          message: `--${flag}: "${text}" is not a duration; use a value such as 500ms, 30s or 5m`
-        })
-      }
-      yield* set(flag, limit, Duration.toMillis(duration.value))
-    }
-    if (flags.minInstances !== undefined) {
-      yield* set(
-        "min-instances",
-        "minInstances",
-        /^\d{1,9}$/.test(flags.minInstances) ? Number(flags.minInstances) : -1
-      )
-    }
-    if (flags.body !== undefined) {
-      const text = /^\d+$/.test(flags.body) ? `${flags.body}B` : flags.body
-      const size = Option.flatMap(ByteSize.fromString(text), ByteSize.toNumber)
-      if (Option.isNone(size)) {
-        return yield* new UsageError({
-          message: `--body: "${flags.body}" is not a valid size; use a value such as 500kB or 10MiB`
-        })
-      }
-      yield* set("body", "bodyBytes", size.value)
-    }
-    return limits
-  })

@@ -92,7 +92,7 @@ const build = (entry: string, dir: string): Effect.Effect<void, NotBundled> =>
       rolldown({
         input: entry,
         platform: "node",
-        external: /^rolldown(\/|$)/,
+        external: /^(?:rolldown|@vercel\/nft)(\/|$)/,
         plugins: [sourceAddresses],
         logLevel: "silent"
       })

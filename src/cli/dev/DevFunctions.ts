@@ -38,7 +38,7 @@ export const deploy = ({ deploy, show }: Dependencies, bundle: Deploy.Bundle): E
           event: "deployed",
           name,
           version: version.slice(0, 12),
-          bytes: bundle.code.byteLength,
+          bytes: bundle.parcel?.bytes ?? bundle.code.byteLength,
           ...(started === undefined ? {} : { node: started.node, tookMs: started.tookMs })
         }),
         true

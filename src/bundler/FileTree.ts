@@ -1,0 +1,235 @@
+/** Collects the files of a deploy under their real local paths, so that the deployed tree has the same layout.
+ *
+ * Adding a directory leaves out credentials, and fails if a symlink leads outside the project. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import * as AssetIndex from "../functions/AssetIndex.ts"
+import * as SystemError from "../os/SystemError.ts"
+import { displayPath, fileError } from "./Diagnostic.ts"
+import * as Packages from "./Packages.ts"
+
+export interface File {
+  /** A slash-separated path relative to the root of the tree. */
+  readonly path: string
+  readonly bytes: Uint8Array
+  readonly executable: boolean
+}
+
+export interface Options {
+  /** Whether to copy the targets of symlinks. Otherwise, the links themselves are recorded. */
+  readonly copiesLinks: boolean
+  /** Globs of files to leave out. */
+  readonly excluded: ReadonlyArray<string>
+}
+
+export interface DirectoryOptions {
+  /** Symlinks must stay inside this directory. */
+  readonly boundary: string
+  /** Where to place the files. Default: their own location. */
+  readonly as?: string
+  readonly skip?: (path: string) => boolean
+  /** Whether to include private keys, because the code refers to this directory. */
+  readonly keepsKeys?: boolean
+}
+
+export const isInside = (folder: string, path: string): boolean =>
+  path === folder || path.startsWith(folder.endsWith(Path.sep) ? folder : folder + Path.sep)
+
+export const isFile = (path: string): boolean => statOf(path)?.isFile() === true
+export const isDirectory = (path: string): boolean => statOf(path)?.isDirectory() === true
+
+const statOf = (path: string): Fs.Stats | undefined => {
+  try {
+    return Fs.statSync(path)
+  } catch {
+    return undefined
+  }
+}
+
+export const read = (file: string): Buffer => {
+  try {
+    return Fs.readFileSync(file)
+  } catch (cause) {
+    throw fileError(file, `cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`)
+  }
+}
+
+const toolDirectory = /^\.(?:git|hg|svn|shoal)$/
+const credentials = /^(?:\.env(?:\..*|rc)?|\.dev\.vars|\.(?:npmrc|netrc|pypirc|git-credentials|ssh|aws|gnupg|kube))$/
+const template = /\.(?:example|sample|template)$/
+
+/** Whether a file or directory name conventionally holds credentials, such as `.env.local` or `.ssh`. */
+export const isCredentials = (name: string): boolean => credentials.test(name) && !template.test(name)
+
+export const isToolDirectory = (name: string): boolean => toolDirectory.test(name)
+
+export const isPrivateKey = (file: string): boolean =>
+  /\.(?:key|p12|pfx)$|[\\/]id_(?:rsa|dsa|ecdsa|ed25519)$/i.test(file) ||
+  (/\.pem$|(?:account|credentials|adminsdk|key)[^\\/]*\.json$/i.test(file) && read(file).includes("PRIVATE KEY-----"))
+
+/** Resolves a symlink, or explains why it cannot be deployed. */
+export const targetOf = (link: string, isAllowed: (target: string) => boolean): string => {
+  let target: string
+  try {
+    target = Fs.realpathSync(link)
+  } catch (cause) {
+    throw fileError(link, `is a ${SystemError.codeOf(cause) === "ELOOP" ? "circular" : "broken"} symlink: remove it`)
+  }
+  if (isAllowed(target)) return target
+  throw fileError(
+    link,
+    `is a symlink that points outside the project, to ${target}: replace the link with a copy of its target`
+  )
+}
+
+export class FileTree {
+  /** Maps each symlink to its target. */
+  readonly links = new Map<string, string>()
+  readonly emptyDirectories = new Set<string>()
+  /** The directories whose contents were listed. */
+  readonly directories = new Set<string>()
+  /** Files that were left out because they appear to hold credentials. */
+  readonly withheld = new Set<string>()
+  /** Maps each path to the file to copy there, or to generated content. */
+  readonly #sources = new Map<string, string | Uint8Array>()
+  readonly #packages = new Set<string>()
+  readonly #options: Options
+  #bytes = 0
+
+  constructor(options: Options) {
+    this.#options = options
+  }
+
+  /** The local files that the tree copies. */
+  get sources(): ReadonlyArray<string> {
+    return [...this.#sources.values()].filter((source) => typeof source === "string")
+  }
+
+  has(path: string): boolean {
+    return this.#sources.has(path)
+  }
+
+  add(path: string, source: string | Uint8Array = path): void {
+    if (this.#sources.has(path) || (typeof source === "string" && this.#isExcluded(source))) return
+    this.#bytes += typeof source === "string" ? Fs.statSync(source).size : source.length
+    if (this.#bytes > AssetIndex.maxBytes || this.#sources.size >= AssetIndex.maxFiles) {
+      throw fileError(
+        path,
+        `cannot be included: a function is limited to ${AssetIndex.maxBytes / 2 ** 20} MiB and ` +
+          `${AssetIndex.maxFiles} files; leave files out with "files": ["!PATTERN"] in function.json`
+      )
+    }
+    this.#sources.set(path, source)
+  }
+
+  /** Adds a file, or a directory with everything in it. */
+  addAll(path: string, options: DirectoryOptions): void {
+    const isMoved = options.as !== undefined || this.#options.copiesLinks
+    if (!isMoved) this.follow(Path.dirname(path))
+    const from = isMoved ? path : Path.join(Fs.realpathSync(Path.dirname(path)), Path.basename(path))
+    this.#visit(from, options.as ?? from, options, [])
+  }
+
+  /** Like `addAll`, but adds nothing if the files cannot be deployed or exceed `limit`. */
+  addIfPossible(
+    path: string,
+    options: DirectoryOptions,
+    limit = { files: AssetIndex.maxFiles, bytes: AssetIndex.maxBytes }
+  ): boolean {
+    const trial = new FileTree(this.#options)
+    try {
+      trial.addAll(path, options)
+    } catch {
+      return false
+    }
+    const fits = trial.#sources.size <= Math.min(limit.files, AssetIndex.maxFiles - this.#sources.size) &&
+      trial.#bytes <= Math.min(limit.bytes, AssetIndex.maxBytes - this.#bytes)
+    if (fits) this.addAll(path, options)
+    return fits
+  }
+
+  /** Adds a whole package and its dependencies, if it is installed. */
+  addPackage(name: string, from: string): void {
+    const found = Packages.locate(name, from)
+    if (found === undefined) return
+    const folder = this.follow(found)
+    if (this.#packages.has(folder)) return
+    this.#packages.add(folder)
+    this.addAll(folder, packageOptions(folder))
+    for (const dependency of Packages.dependenciesOf(folder)) this.addPackage(dependency, folder)
+  }
+
+  /** Records every symlink along a path, and returns the real path. */
+  follow(path: string): string {
+    const real = Fs.realpathSync(path)
+    if (real === path) return path
+    const link = Path.join(this.follow(Path.dirname(path)), Path.basename(path))
+    if (link !== real) this.links.set(link, real)
+    return real
+  }
+
+  /** Returns the innermost directory that contains `folder` and everything in the tree. */
+  rootWith(folder: string): string {
+    const paths = [...this.#sources.keys(), ...[...this.links].flat(), ...this.emptyDirectories]
+    return Packages.ancestors(folder).find((root) => paths.every((path) => isInside(root, path))) ?? folder
+  }
+
+  /** Reads all files. */
+  list(root: string): ReadonlyArray<File> {
+    return [...this.#sources].map(([path, source]) => ({
+      path: relativeTo(root, path),
+      bytes: typeof source === "string" ? read(source) : source,
+      executable: typeof source === "string" && (Fs.statSync(source).mode & 0o111) !== 0
+    }))
+  }
+
+  #isExcluded(path: string): boolean {
+    return this.#options.excluded.some((glob) => isInside(glob, path) || Path.matchesGlob(path, glob))
+  }
+
+  #visit(from: string, to: string, options: DirectoryOptions, parents: ReadonlyArray<string>): void {
+    if (this.#isExcluded(from)) return
+    const stats = Fs.lstatSync(from)
+    if (stats.isFile()) return this.add(to, from)
+    if (stats.isSymbolicLink()) return this.#visitLink(from, to, options, parents)
+    if (!stats.isDirectory()) return // a socket, pipe or device
+    this.directories.add(from)
+    const names = Fs.readdirSync(from).sort()
+    if (names.length === 0) this.emptyDirectories.add(to)
+    for (const name of names) {
+      const path = Path.join(from, name)
+      if (isToolDirectory(name) || options.skip?.(path) === true) continue
+      const isSecret = !Packages.isInstalled(path) &&
+        (isCredentials(name) || (options.keepsKeys !== true && isFile(path) && isPrivateKey(path)))
+      if (!isSecret) this.#visit(path, Path.join(to, name), options, [...parents, from])
+      else if (!this.#isExcluded(path)) this.withheld.add(path)
+    }
+  }
+
+  #visitLink(from: string, to: string, options: DirectoryOptions, parents: ReadonlyArray<string>): void {
+    // Package managers and build tools leave dangling links, and link packages from a shared store.
+    const isPackage = Packages.isInstalled(from)
+    if (this.links.has(to) || (isPackage && !Fs.existsSync(from))) return
+    const target = targetOf(from, (real) => isInside(options.boundary, real) || (isPackage && isInPackage(real)))
+    const isParent = parents.includes(target)
+    if (this.#options.copiesLinks || from !== to) {
+      if (isParent) throw fileError(from, `is a symlink to a parent directory, ${displayPath(target)}: remove the link`)
+      return this.#visit(target, to, options, parents)
+    }
+    this.links.set(to, target)
+    if (!this.directories.has(target)) this.#visit(target, target, options, parents)
+  }
+}
+
+const isInPackage = (path: string): boolean =>
+  Packages.isInstalled(path) || Fs.existsSync(Path.join(path, "package.json"))
+
+/** The options for adding a package's own files, without its nested packages. */
+export const packageOptions = (folder: string): DirectoryOptions => ({
+  boundary: folder,
+  keepsKeys: true,
+  skip: (path) => Path.basename(path) === "node_modules"
+})
+
+/** Returns a slash-separated relative path. */
+export const relativeTo = (root: string, path: string): string => Path.relative(root, path).replaceAll(Path.sep, "/")

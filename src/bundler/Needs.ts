@@ -1,0 +1,101 @@
+/** Determines what a bundled function needs besides its bundle. A function that needs nothing is self-contained. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import { displayPath, fileError } from "./Diagnostic.ts"
+import * as Entry from "./Entry.ts"
+import * as FileTree from "./FileTree.ts"
+import * as Packages from "./Packages.ts"
+import * as Syntax from "./Syntax.ts"
+import * as Usage from "./Usage.ts"
+import type { WorkerBundle } from "./WorkerBundle.ts"
+
+export interface Need {
+  /** Completes the sentence "It runs as a process because ...". */
+  readonly reason: string
+  /** What a worker would need instead: only the bundle, files that may go unused, or files that are required. `none`
+   * means that the code would not work in a worker. */
+  readonly worker: "bundle" | "optional-files" | "files" | "none"
+}
+
+const ownNeeds = (module: string, entry: string, bundle: WorkerBundle): ReadonlyArray<Need> => {
+  const program = Entry.sources.includes(Path.extname(module))
+    ? Syntax.parse(Fs.readFileSync(module, "utf8"), module)
+    : undefined
+  if (program === undefined) return []
+  const usage = Usage.of(program)
+  const [name, folder] = [displayPath(module), Path.dirname(module)]
+  const project = Packages.projectOf(Path.dirname(entry))
+  const needs: Array<Need> = []
+  const file = Usage.referencedPaths(usage, { module, project, bases: [project, Path.dirname(entry), folder] })
+    .find(({ path }) => !bundle.modules.has(path))
+  if (file !== undefined) {
+    // Without a reference to the module's location, the path is relative to the working directory.
+    const worker = usage.location === undefined ? "none" : "files"
+    needs.push({ reason: `${name} refers to ${displayPath(file.path)}`, worker })
+  }
+  if (usage.hasComputedImport === true) needs.push({ reason: `${name} loads modules at runtime`, worker: "none" })
+  const loaded = [...usage.packages].find((one) => !one.startsWith(".") && Packages.locate(one, folder) !== undefined)
+  if (loaded !== undefined) needs.push({ reason: `${name} loads ${loaded} at runtime`, worker: "files" })
+  if (usage.location !== undefined) needs.push({ reason: `${name} uses ${usage.location}`, worker: "files" })
+  if (usage.processApi !== undefined) needs.push({ reason: `${name} uses ${usage.processApi}`, worker: "bundle" })
+  return needs
+}
+
+/** Returns the installed optional peers of a module's package, such as database drivers, if the module may load them
+ * by a computed name. */
+export const runtimePeers = (module: string, code: string): ReadonlyArray<string> => {
+  const root = Packages.rootOf(module)
+  if (root === undefined || !/require\(\s*[\w$.]+\s*\)/.test(code)) return []
+  return Packages.optionalPeers(root).filter((name) => Packages.locate(name, root) !== undefined)
+}
+
+const packageNeeds = (module: string, code: string, root: string): ReadonlyArray<Need> => {
+  const name = Packages.nameOf(FileTree.relativeTo(root.slice(0, root.lastIndexOf("node_modules") + 13), root))
+  const [peer] = runtimePeers(module, code)
+  if (peer !== undefined) return [{ reason: `${name} may load ${peer} at runtime`, worker: "optional-files" }]
+  const program = Usage.mayUseLocation.test(code) ? Syntax.parse(code, "module.js") : undefined
+  const location = program === undefined ? undefined : Usage.of(program).location
+  return location === undefined ? [] : [{ reason: `the package ${name} uses ${location}`, worker: "optional-files" }]
+}
+
+const handlerNames = /^(?:default|handler|GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS)$/
+
+/** Whether the entry module appears to export a handler. The startup check has the final say. */
+export const exportsHandler = (entry: string, { exports, modules }: WorkerBundle): boolean => {
+  const code = modules.get(entry) ?? ""
+  // A CommonJS module always has a default export, even if it assigns nothing.
+  if (code.includes("__commonJS")) return /\bmodule\.exports\b|\bexports(?:\.|\[|, ")/.test(code)
+  return exports.some((name) => handlerNames.test(name)) || (exports.length > 0 && /\(\s*_?event\b/.test(code))
+}
+
+/** Lists the function's needs, most informative first. Throws if it has neither a handler nor a server. */
+export const of = (
+  entry: string,
+  bundle: WorkerBundle,
+  { external = [], files = [] }: { readonly external?: ReadonlyArray<string>; readonly files?: ReadonlyArray<string> }
+): ReadonlyArray<Need> => {
+  const modules = [...bundle.modules].reverse()
+  const needs: Array<Need> = [
+    ...modules.flatMap(([module]) => Packages.isInstalled(module) ? [] : ownNeeds(module, entry, bundle)),
+    ...bundle.unbundled.map(({ isOptional, name, platforms }): Need => ({
+      reason: `${Path.isAbsolute(name) ? displayPath(name) : name} is ${
+        platforms.length > 0 ? "native code" : "external"
+      }`,
+      worker: isOptional ? "optional-files" : "files"
+    })),
+    ...modules.flatMap(([module, code]) => {
+      const root = Packages.rootOf(module)
+      return root === undefined ? [] : packageNeeds(module, code, root)
+    }),
+    ...external.filter((name) => Packages.locate(Packages.nameOf(name), Path.dirname(entry)) !== undefined)
+      .map((name): Need => ({ reason: `${name} is external`, worker: "files" })),
+    ...files.slice(0, 1).map((): Need => ({ reason: "function.json lists files", worker: "files" }))
+  ]
+  if (exportsHandler(entry, bundle)) return needs
+  if (modules.some(([, code]) => /\blisten\b/.test(code))) {
+    return [{ reason: `${displayPath(entry)} starts its own server`, worker: "bundle" }, ...needs]
+  }
+  // The server may be in code that is loaded at runtime, and CommonJS can export in ways that are hard to see.
+  if (needs.length > 0 || bundle.exports.includes("default")) return needs
+  throw fileError(entry, "has no default export: export a function, an app, or an object with a fetch method")
+}

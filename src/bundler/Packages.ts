@@ -1,0 +1,91 @@
+/** Locates installed packages and projects, reads their manifests and detects native code. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import * as NativeTarget from "../os/NativeTarget.ts"
+import * as TextFile from "../os/TextFile.ts"
+
+type Versions = Readonly<Record<string, string>>
+
+export interface Manifest {
+  readonly type?: unknown
+  readonly exports?: unknown
+  readonly bin?: string | Versions
+  readonly scripts?: Versions
+  readonly dependencies?: Versions
+  readonly devDependencies?: Versions
+  readonly optionalDependencies?: Versions
+  readonly peerDependencies?: Versions
+  readonly peerDependenciesMeta?: Readonly<Record<string, { readonly optional?: boolean }>>
+  readonly os?: unknown
+  readonly cpu?: unknown
+}
+
+/** Reads a directory's package.json. A missing or invalid file counts as empty. */
+export const manifestOf = (folder: string): Manifest => {
+  try {
+    return JSON.parse(TextFile.readSync(Path.join(folder, "package.json")) ?? "") ?? {}
+  } catch {
+    return {}
+  }
+}
+
+/** Extracts `@scope/name` from `@scope/name/file`. */
+export const nameOf = (specifier: string): string => specifier.split("/", specifier.startsWith("@") ? 2 : 1).join("/")
+
+/** Returns the root directory of the installed package that contains `path`, or undefined for the user's own code. */
+export const rootOf = (path: string): string | undefined =>
+  /^.*[\\/]node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/s.exec(path)?.[0]
+
+export const isInstalled = (path: string): boolean => rootOf(path) !== undefined
+
+/** Lists a directory and its ancestors, innermost first. */
+export const ancestors = (folder: string): ReadonlyArray<string> =>
+  Path.dirname(folder) === folder ? [folder] : [folder, ...ancestors(Path.dirname(folder))]
+
+/** Finds the closest directory, starting at `folder`, that contains one of `names`. */
+export const findUp = (folder: string, ...names: ReadonlyArray<string>): string | undefined =>
+  ancestors(folder).find((at) => names.some((name) => Fs.existsSync(Path.join(at, name))))
+
+/** Finds the enclosing package or repository. */
+export const projectOf = (folder: string): string => findUp(folder, "package.json", ".git") ?? folder
+
+/** Finds a package's directory as Node.js would, searching upward from `from`. The result may be a symlink. */
+export const locate = (name: string, from: string): string | undefined => {
+  const parent = findUp(from, Path.join("node_modules", name, "package.json"))
+  return parent === undefined ? undefined : Path.join(parent, "node_modules", name)
+}
+
+/** Finds platform-specific optional dependencies, which count as part of the package. */
+const platformPackages = (folder: string): ReadonlyArray<string> =>
+  Object.keys(manifestOf(folder).optionalDependencies ?? {}).flatMap((name) => {
+    const part = locate(name, folder)
+    const { cpu, os } = part === undefined ? {} : manifestOf(part)
+    return part === undefined || (cpu === undefined && os === undefined) ? [] : [part]
+  })
+
+const nativeMarkers = ["binding.gyp", "prebuilds", "build/Release", "build/Debug"]
+
+const binariesIn = (folder: string): ReadonlyArray<string> =>
+  Fs.readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
+    const path = Path.join(folder, entry.name)
+    if (entry.isDirectory()) return entry.name === "node_modules" || entry.name === ".git" ? [] : binariesIn(path)
+    return entry.isFile() && /^[^.]+$|\.(?:node|exe)$/.test(entry.name) ? [path] : []
+  })
+
+/** Returns the platforms that a package's native code supports, or none for a pure JavaScript package. */
+export const platformsOf = (folder: string): ReadonlyArray<string> => {
+  const own = nativeMarkers.some((mark) => Fs.existsSync(Path.join(folder, mark))) ? [folder] : []
+  const binaries = [...own, ...platformPackages(folder)].flatMap(binariesIn)
+  return [...new Set(binaries.flatMap((file) => NativeTarget.of(Fs.readFileSync(file))))].sort()
+}
+
+export const optionalPeers = (folder: string): ReadonlyArray<string> => {
+  const peers = manifestOf(folder).peerDependenciesMeta ?? {}
+  return Object.keys(peers).filter((name) => peers[name]?.optional === true).sort()
+}
+
+export const dependenciesOf = (folder: string): ReadonlyArray<string> => {
+  const { dependencies, optionalDependencies, peerDependencies = {}, peerDependenciesMeta = {} } = manifestOf(folder)
+  const peers = Object.keys(peerDependencies).filter((name) => peerDependenciesMeta[name]?.optional !== true)
+  return [...Object.keys({ ...dependencies, ...optionalDependencies }), ...peers]
+}

@@ -1,0 +1,118 @@
+/** Finds the parts of a module that depend on real files or on a real process, and so do not survive bundling. */
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import * as Entry from "./Entry.ts"
+import * as FileTree from "./FileTree.ts"
+import * as Syntax from "./Syntax.ts"
+
+export interface Usage {
+  /** An expression that refers to the module's own location, such as `__dirname`. */
+  location?: string
+  /** Whether the module imports a specifier that is computed at runtime. */
+  hasComputedImport?: boolean
+  /** An API that needs a process or working directory of its own, such as `node:fs`. */
+  processApi?: string
+  /** Strings that may be relative paths. */
+  readonly paths: Set<string>
+  /** Those of `paths` that are resolved against the module's location, and so are certain to be paths. */
+  readonly anchored: Set<string>
+  /** Strings that may name a package that a framework loads, such as a view engine or a log transport. */
+  readonly packages: Set<string>
+  /** Whether the module uses the whole directory that it is in, as in `express.static(__dirname)`. */
+  usesOwnDirectory?: boolean
+}
+
+/** Matches all code that may have a `location`, so that most modules in packages need not be parsed. */
+export const mayUseLocation =
+  /__dirname|\(\s*__filename|import\.meta\.(?:url|dirname|filename|resolve)|require\.resolve\(/
+
+const processModules = /^(?:node:)?(?:fs|fs\/promises|cluster|worker_threads)$|^node:sqlite$/
+const processMembers = /^(?:process\.(?:cwd|chdir|loadEnvFile)|require\.main|module\.parent|import\.meta\.main)$/
+const locationMembers = /^(?:import\.meta\.(?:url|dirname|filename|resolve)|require\.resolve)$/
+
+/** Files that packages read from the working directory without being told to. */
+const implicitPaths = new Map([["dotenv", ".env"], ["dotenv/config", ".env"], ["config", "config"]])
+
+/** Functions and options whose string argument names a directory, even without a slash. */
+const takesDirectory = /^(?:static|serveStatic|join|resolve|configure|(?:read|open)dir(?:Sync)?|root|views|directory)$/
+
+/** Returns the name of the function or option that receives a node, and the call's arguments. */
+const receiverOf = (node: Syntax.Node, parent: Syntax.Node | undefined): readonly [string, ReadonlyArray<unknown>] =>
+  parent?.type === "Property" && parent["value"] === node
+    ? [Syntax.nameOf(parent["key"]) ?? "", [node]]
+    : [Syntax.calledName(parent) ?? "", Syntax.argumentsOf(parent)]
+
+const visitString = (usage: Usage, text: string, [receiver, values]: ReturnType<typeof receiverOf>): void => {
+  if (!/^[^/\\\n\0][^\n\0]{0,200}$/.test(text)) return
+  const isFirst = Syntax.text(values[0]) === text
+  const setting = receiver === "set" && !isFirst ? Syntax.text(values[0]) : undefined
+  if (receiver === "target" || setting === "view engine") usage.packages.add(text)
+  if (receiver === "render" && isFirst && /\.\w+$/.test(text)) usage.packages.add(Path.extname(text).slice(1))
+  if (receiver === "render" || setting === "view engine") usage.paths.add("views")
+  const others = values.map((value) => Syntax.qualifiedName(value) ?? "")
+  if (others.some((name) => /^(?:__dirname|import\.meta\.(?:url|dirname))$/.test(name))) usage.anchored.add(text)
+  // A source file only counts as a function argument, because generated code often lists the names of its sources.
+  if (Entry.sources.includes(Path.extname(text)) && !Syntax.isNode(values[0])) return
+  if (/[\\/]|\.\w+$/.test(text) || setting === "views" || takesDirectory.test(receiver)) usage.paths.add(text)
+}
+
+const visitLocation = (usage: Usage, name: string, [receiver, values]: ReturnType<typeof receiverOf>): void => {
+  // Stack trace filters compare `__filename` with strings, which works in a bundle.
+  if (name === "__filename" && values.length === 0) return
+  usage.location ??= name
+  if (!name.endsWith("dirname")) return
+  if (/^(?:static|serveStatic|root|readdir(?:Sync)?)$/.test(receiver)) usage.usesOwnDirectory = true
+  if (/^(?:join|resolve)$/.test(receiver) && Syntax.text(values[1]) === undefined) usage.usesOwnDirectory = true
+}
+
+export const of = (program: Syntax.Node): Usage => {
+  const usage: Usage = { paths: new Set(), anchored: new Set(), packages: new Set() }
+  const specifiers = new Set<unknown>()
+  Syntax.walk(program, (node, around) => {
+    const source = Syntax.specifierOf(node)
+    if (source !== undefined) {
+      const specifier = Syntax.text(source)
+      const implied = implicitPaths.get(specifier ?? "")
+      specifiers.add(source)
+      if (specifier === undefined) usage.hasComputedImport = true
+      else if (processModules.test(specifier) && node["importKind"] !== "type") usage.processApi ??= specifier
+      if (implied !== undefined) usage.paths.add(implied)
+    }
+    const parent = around.at(-1)
+    const text = Syntax.text(node) ?? Syntax.templatePrefix(node)
+    if (text !== undefined && !specifiers.has(node)) visitString(usage, text, receiverOf(node, parent))
+    const name = Syntax.qualifiedName(node) ?? ""
+    if (name === "process.loadEnvFile") usage.paths.add(".env")
+    if (processMembers.test(name)) usage.processApi ??= name
+    const isLocation = locationMembers.test(name) || (/^__(?:dir|file)name$/.test(name) && !Syntax.isKey(node, parent))
+    if (isLocation) visitLocation(usage, name, receiverOf(node, parent))
+  })
+  return usage
+}
+
+export interface Reference {
+  readonly path: string
+  /** The directory that the string was resolved against. */
+  readonly base: string
+  readonly isCertain: boolean
+}
+
+/** Returns the existing files and directories in the project that a module's strings name, relative to one of
+ * `bases`. The module's own directory and installed packages do not count. */
+export const referencedPaths = (
+  { anchored, paths }: Usage,
+  { bases, module, project }: {
+    readonly module: string
+    readonly bases: ReadonlyArray<string>
+    readonly project: string
+  }
+): ReadonlyArray<Reference> =>
+  [...new Set(bases)]
+    .flatMap((base) =>
+      [...paths].map((text) => ({ base, path: Path.resolve(base, text), isCertain: anchored.has(text) }))
+    )
+    .filter(({ base, isCertain }) => !isCertain || base === Path.dirname(module))
+    .filter(({ path }) =>
+      FileTree.isInside(project, path) && !FileTree.isInside(path, module) && Path.basename(path) !== "node_modules" &&
+      !Path.relative(project, path).split(Path.sep).some(FileTree.isToolDirectory) && Fs.existsSync(path)
+    )

@@ -1,0 +1,106 @@
+/** Tells the user what a deploy does: the chosen runtime, the dry-run plan, and warnings about likely mistakes. */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import * as AssetIndex from "../functions/AssetIndex.ts"
+import type * as Manifest from "../functions/Manifest.ts"
+import type { Bundle } from "./commands/Deploy.ts"
+import { Session } from "./Session.ts"
+import * as Table from "./Table.ts"
+
+interface Settings {
+  readonly env: Readonly<Record<string, string>>
+  readonly limits: Manifest.PartialLimits
+}
+
+export const size = (bytes: number): string =>
+  bytes < 1000 ? `${bytes} B` : bytes < 999_500 ? `${Math.round(bytes / 1000)} kB` : `${(bytes / 1e6).toFixed(1)} MB`
+
+export const countFiles = (files: number, bytes: number): string =>
+  `${files} file${files === 1 ? "" : "s"} totaling ${size(bytes)}`
+
+/** Formats the line that says how a function will run, and why. */
+export const runtime = (name: string, { options, reason, runtime }: Bundle): string => {
+  const kind = runtime !== "static" ? runtime : options.static?.spa === true ? "static single-page app" : "static site"
+  return kind === undefined ? "" : `${Table.clean(`${name} runs as a ${kind} because ${reason}`)}\n`
+}
+
+export const warn = Effect.fnUntraced(function*(text: string) {
+  const { printError, terminal } = yield* Session
+  const line = `warning: ${Table.clean(text)}`
+  yield* printError(`${terminal.color ? `\u001b[1;33m${line}\u001b[0m` : line}\n`)
+})
+
+/** Directory names that many projects have in common. */
+const genericNames = ["src", "dist", "build", "lib"]
+
+/** Warns about settings that often have unintended effects. */
+export const advise = Effect.fnUntraced(function*(bundle: Bundle, { env, limits }: Settings) {
+  const { domains, hasDefaultName, name, style } = bundle
+  if (hasDefaultName === true && genericNames.includes(name)) {
+    yield* warn(
+      `the function is named "${name}" after its directory, so deploying another project the same way will replace it. ` +
+        "Pass --name, or deploy the project's directory"
+    )
+  }
+  if (style === "lambda" && limits.concurrency === undefined) {
+    yield* warn(
+      `${name} is a Lambda handler, and unlike on AWS, its concurrent calls share module-level state. ` +
+        "Pass --concurrency 1 to run one call per instance, or another value to silence this warning"
+    )
+  }
+  if ((style === "framework" || style === "spa") && domains.length === 0) {
+    yield* (yield* Session).printError(
+      `hint: ${name} is only served under /function/${name}/, where its absolute links will break. Pass --domain HOST\n`
+    )
+  }
+  if (style === "server" && domains.length === 0 && env["NODE_ENV"] === undefined) {
+    yield* (yield* Session).printError(
+      `hint: ${name} runs without NODE_ENV, so its framework may send stack traces to clients. ` +
+        "Pass --env NODE_ENV=production, or --domain, which implies it\n"
+    )
+  }
+})
+
+/** Describes what a deploy would send. It lists the names of variables but not their values. */
+export const plan = (
+  { code, domains, name, options, parcel, reason, runtime = "worker" }: Bundle,
+  settings: Settings
+) => {
+  const index = parcel && Result.getOrUndefined(AssetIndex.decode(parcel.index))
+  const files = (index?.files ?? []).map(({ path, slices }) => ({
+    path,
+    bytes: slices.reduce((sum, [, , length]) => sum + length, 0)
+  }))
+  const [bytes, env] = [parcel?.bytes ?? code.length, Object.keys(settings.env).sort()]
+  return {
+    dryRun: true,
+    name,
+    runtime,
+    runtimeReason: reason,
+    bytes,
+    env,
+    limits: settings.limits,
+    options,
+    domains,
+    files
+  }
+}
+
+/** Formats a plan, with one line for each of the user's files and for each package. */
+export const formatPlan = ({ bytes, domains, env, files, name }: ReturnType<typeof plan>): string => {
+  const groups = Map.groupBy(
+    files,
+    ({ path }) => /^(?:.*\/)?node_modules\/(?:@[^/]+\/)?[^/]+\//.exec(path)?.[0] ?? path
+  )
+  const lines = [
+    ...[...groups].map(([path, group]) =>
+      `${size(group.reduce((sum, file) => sum + file.bytes, 0)).padStart(10)}  ${Table.clean(path)}`
+    ),
+    ...(env.length === 0 ? [] : [`variables: ${env.join(", ")}`]),
+    ...(domains.length === 0 ? [] : [`domains: ${domains.join(", ")}`]),
+    `would deploy ${name} (${
+      files.length === 0 ? `${bytes} bytes` : countFiles(files.length, bytes)
+    }); nothing was changed`
+  ]
+  return `${lines.join("\n")}\n`
+}

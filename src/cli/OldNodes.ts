@@ -1,0 +1,25 @@
+/** Keeps the CLI from sending 0.3.0 settings to older nodes, which would ignore them. */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as Client from "./Client.ts"
+import { CommandError } from "./Failure.ts"
+
+/** Nodes running 0.1.0 do not report `release`. */
+const Members = Schema.Array(
+  Schema.Struct({ id: Schema.String, status: Schema.String, release: Schema.optional(Schema.NullOr(Schema.String)) })
+)
+
+const requirement = "requires Shoal 0.3.0 or later on every node"
+
+/** Fails if a live node is too old for `feature`. If the members cannot be listed, the node decides. */
+export const reject = Effect.fnUntraced(function*(server: URL, feature: string) {
+  const members = yield* Effect.orElseSucceed(Client.json(server, { method: "GET", path: "/system/members" }), () => [])
+  const old = (Schema.is(Members)(members) ? members : [])
+    .filter(({ release = "0.1.0", status }) => status === "alive" && /^0\.[12]\./.test(release ?? ""))
+  if (old.length === 0) return
+  const message = `${feature} ${requirement}: upgrade ${old.map(({ id }) => id).join(", ")}`
+  return yield* new CommandError({ message, reason: "not-ready", retryable: true })
+})
+
+/** Whether a deploy failed because of old nodes, or because an upgrade can still be rolled back. */
+export const isCause = ({ message }: CommandError): boolean => message.includes(requirement)

@@ -1,0 +1,72 @@
+/** Tests `shoal deploy` with each runtime on a real node. */
+import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
+import * as Path from "node:path"
+import * as Project from "../bundler/Project.ts"
+import { LocalCluster, shoal } from "./LocalCluster.ts"
+
+describe("shoal deploy", () => {
+  let cluster: LocalCluster
+  beforeAll(async () => void (cluster = await LocalCluster.start(1)))
+  afterAll(() => cluster.stop())
+
+  const deploy = async (name: string, files: Record<string, string>, ...flags: ReadonlyArray<string>) => {
+    const folder = Path.join(cluster.folder, name)
+    Project.write(folder, files)
+    const run = await shoal(["deploy", folder, "--server", cluster.node("n1").http, ...flags])
+    assert.strictEqual(run.code, 0, run.stderr)
+    return run
+  }
+  const get = async (path: string) =>
+    (await cluster.node("n1").call(`/function/${path}`, { headers: { accept: "text/html" } })).body
+
+  it("runs a TypeScript server as the main module, in a writable directory", async () => {
+    const { stderr } = await deploy(
+      "counter",
+      {
+        "package.json": "{}",
+        "count.txt": "40",
+        "src/next.ts": `import fs from "node:fs"
+export const next = (): string => (fs.writeFileSync("count.txt", String(Number(fs.readFileSync("count.txt")) + 1)), fs.readFileSync("count.txt", "utf8"))`,
+        "src/index.ts": `import { createServer } from "node:http"
+import { next } from "./next"
+if (require.main === module) createServer((_, res) => res.end(next())).listen(3000)`
+      },
+      "--instances",
+      "1"
+    )
+    assert.match(stderr, /^counter runs as a process because .*index\.ts starts its own server\nhint: .*NODE_ENV/)
+    assert.deepStrictEqual([await get("counter"), await get("counter")], ["41", "42"])
+  })
+
+  it("runs a command with its directory, minus credentials", async () => {
+    const { stderr } = await deploy("command", {
+      "function.json": JSON.stringify({ command: [process.execPath, "serve.cjs"], files: ["!*.log"] }),
+      "serve.cjs":
+        `require("http").createServer((_, res) => res.end(require("fs").readdirSync(".").join())).listen(process.env.PORT, process.env.HOST)`,
+      ".env": "A=1",
+      "debug.log": ""
+    })
+    assert.match(stderr, /warning: left out files that may hold credentials: \S*\.env\./)
+    assert.strictEqual(await get("command"), ".shoal-launch.json,serve.cjs")
+  })
+
+  it("serves a single-page app, but not after a dry run", async () => {
+    const files = { "index.html": `<script src="main.js"></script>`, "main.js": "alert(1)" }
+    assert.match((await deploy("site", files, "--dry-run")).stdout, /8 B {2}main\.js\nwould deploy site/)
+    assert.strictEqual((await cluster.node("n1").call("/function/site/")).status, 404)
+    await deploy("site", files, "--spa")
+    assert.deepStrictEqual([await get("site/a/b"), await get("site/main.js")], Object.values(files))
+  })
+
+  it("keeps variables on request, and otherwise warns about losing them", async () => {
+    const files = {
+      "index.js": `export const handler = async (event) => ({ statusCode: 200, body: process.env.A + process.env.B })`
+    }
+    const first = await deploy("hook", files, "--env", "A=a", "--env", "B=b")
+    assert.match(first.stderr, /runs as a worker because .*\nwarning: hook is a Lambda handler/)
+    const second = await deploy("hook", files, "--env", "B=c", "--keep-env", "--concurrency", "1")
+    assert.notInclude(second.stderr, "warning")
+    assert.strictEqual(await get("hook"), "ac")
+    assert.match((await deploy("hook", files, "--env", "B=d")).stderr, /warning: this deploy removed A from/)
+  })
+})
