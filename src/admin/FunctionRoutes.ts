@@ -17,6 +17,7 @@ import type { Figures } from "../telemetry/stats/CallStats.ts"
 import * as AdminError from "./AdminError.ts"
 import { badRequest, decodeBody, json, maxDetail } from "./AdminError.ts"
 import type { Handlers, RouteRequest } from "./AdminRouter.ts"
+import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
 import * as Listings from "./Listings.ts"
 import * as Permissions from "./Permissions.ts"
@@ -64,7 +65,7 @@ const prepareRollout = Effect.fnUntraced(function*(
 const deploy = Effect.fnUntraced(function*({ body, grant, starter }: RouteRequest, options: Options) {
   const catalog = yield* Catalog
   const example = `{ "service": "hello", "bundle": "BASE64", "env": {}, "limits": { "timeoutMs": 30000 } }`
-  const payload = yield* decodeBody(DeployBody, body, example)
+  const { lost, payload } = yield* Effect.flatMap(decodeBody(DeployBody, body, example), DeployEnvironment.resolve)
   const { bundle: sent, env, limits, service, typescript = false } = payload
   const { placer } = options
   yield* Permissions.require(grant, "functions", [service])
@@ -90,6 +91,7 @@ const deploy = Effect.fnUntraced(function*({ body, grant, starter }: RouteReques
         ...yield* domains.commit
       }
       const warnings = [...ProcessVariables.warnings(env ?? {}), ...(placer ? yield* placer.warnings(manifest) : [])]
+      warnings.push(...lost(manifest))
       if (payload.node !== undefined && payload.node !== more.started?.node) {
         warnings.push(
           `node ${payload.node.slice(0, 100)} is unknown or unavailable, so the startup check ran on another node`

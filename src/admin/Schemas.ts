@@ -288,6 +288,8 @@ export const Deploy = Struct({
   /** Whether the node should strip TypeScript types from the module. */
   typescript: optionalKey(Boolean),
   env: optionalKey(Manifest.Environment),
+  /** Whether to keep the live version's variables and secret references, except those that this deploy replaces. */
+  keepEnv: optionalKey(Boolean),
   limits: optionalKey(Manifest.PartialLimits),
   options: Manifest.Manifest.fields.options,
   alias: optionalKey(Manifest.Alias),

@@ -2,6 +2,7 @@
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type { Readable } from "node:stream"
+import type * as Bundler from "../bundler/Bundler.ts"
 import type { UpConfig } from "../config/NodeSettings.ts"
 
 /** The name and bound addresses of a running node. */
@@ -44,23 +45,12 @@ export interface AssetPack {
 }
 
 /** The bundler's output for one function. */
-export interface Bundled extends Artifact {
-  /** Warnings about optional packages that are not installed. */
-  readonly warnings?: ReadonlyArray<{ readonly file: string; readonly message: string }>
-  /** The entry point. Source locations are relative to its directory. */
-  readonly entry?: string
-  /** Every file that the bundler read. */
-  readonly inputs?: ReadonlyArray<string>
-}
+export type Bundled = Artifact & Partial<Omit<Bundler.Bundled, keyof Artifact>>
 
 /** The bundler, which is loaded only when deploying. */
 export interface BundlerModule {
-  /** Bundles a function. Packages in `external` are left out of the bundle, and `files` are added as assets. Errors
-   * give the file, line and column. */
-  readonly bundle: (
-    path: string,
-    options?: { readonly external?: ReadonlyArray<string>; readonly files?: ReadonlyArray<string> }
-  ) => Effect.Effect<Bundled, { readonly message: string }>
+  /** Chooses a function's runtime and packs its code. Errors give the file, line and column. */
+  readonly bundle: (path: string, options?: Bundler.Options) => Effect.Effect<Bundled, { readonly message: string }>
   /** Derives the default function name from a path. */
   readonly nameOf: (path: string) => string
 }

@@ -11,18 +11,36 @@ export const functions = Command.make(
 
 export const deploy = Command.make("deploy", {
   paths: Argument.String("path").pipe(
-    Argument.withDescription("A .ts or .js file, or a directory with an entry point; each path becomes a function"),
+    Argument.withDescription("A .ts or .js file, a built project or a static site; each path becomes a function"),
     Argument.atLeast(1)
   ),
   name: text({ flag: "name", metavar: "NAME", description: "Function name", default: "the file name" }),
-  env: texts({ flag: "env", metavar: "NAME=VALUE", description: "Environment variable for the function; repeatable" }),
+  runtime: text({
+    flag: "runtime",
+    metavar: "KIND",
+    description: "How to run the function: worker, process or static",
+    default: "detected"
+  }),
+  spa: toggle("spa", "Serve index.html for the missing pages of a static site"),
+  dryRun: toggle("dry-run", "Show the runtime and the files to upload without deploying"),
+  env: texts({
+    flag: "env",
+    metavar: "NAME=VALUE",
+    description: "Environment variable for the function; NAME alone copies it from this shell; repeatable"
+  }),
+  keepEnv: toggle("keep-env", "Keep the live version's variables and secrets unless this deploy replaces them"),
   timeout: text({
     flag: "timeout",
     metavar: "DURATION",
     description: "Timeout per call, such as 500ms",
     default: "30s"
   }),
-  memory: text({ flag: "memory", metavar: "MIB", description: "Memory limit per instance, in MiB", default: "128" }),
+  memory: text({
+    flag: "memory",
+    metavar: "MIB",
+    description: "Memory limit per instance, in MiB or with a unit such as 1GiB",
+    default: "128, or 512 for a process"
+  }),
   concurrency: text({
     flag: "concurrency",
     metavar: "N",
@@ -89,6 +107,7 @@ export const deploy = Command.make("deploy", {
   Command.withDescription("Deploy functions after checking that they start"),
   Command.withExamples([
     { command: "shoal deploy hello.ts", description: "Serve /function/hello on every node" },
+    { command: "shoal deploy . --domain shop.example.com", description: "Serve a built web app on its own domain" },
     {
       command: "shoal deploy hello.ts --share 10%",
       description: "Start with a canary and promote it if it stays healthy"
