@@ -44,7 +44,7 @@ const none: ReadonlyArray<string> = []
 
 const hasCapacity = (pool: Pool): boolean =>
   pool.queue.size === 0 && pool.waiting.length === 0 && !pool.policy.isOverloaded &&
-  (pool.locating === undefined || pool.slots.length > 0)
+  (pool.locating?.length ?? 0) === 0
 
 const toOutcome = ({ delivery: { attempt }, manifest }: Resolved, result: Result): JobLink.Outcome => {
   const current = { attempt, jitter: Math.random() }
