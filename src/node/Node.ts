@@ -91,6 +91,7 @@ const assemble = (boot: NodeLayers.Boot) => {
     andThen(Placer.layer),
     andThen(NodeLayers.telemetry(boot)),
     andThen(NodeJobStore.layer(boot.config)),
+    andThen(NodeLayers.jobs),
     andThen(Layer.mergeAll(NodeRpc.layer, PeerNetwork.layerNode, Layer.provide(Sealing.layerKeys, Keys.layer)))
   )
   const operations = NodeLayers.upgrades(boot).pipe(

@@ -10,6 +10,7 @@ import * as TypeScript from "../bundler/TypeScript.ts"
 import type { Catalog } from "../catalog/Catalog.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import { Keys } from "../cluster/keys/Keys.ts"
+import { JobStore } from "../jobs/store/JobStore.ts"
 import { Membership } from "../membership/Membership.ts"
 import type { Peers } from "../peers/Peers.ts"
 import { Placer } from "../placement/Placer.ts"
@@ -30,6 +31,7 @@ export type Services =
   | Catalog
   | ClusterManager
   | Figures
+  | JobStore
   | Keys
   | Logs
   | Membership
@@ -41,20 +43,22 @@ export type Services =
 export const make = Effect.fnUntraced(function*(
   { dataDir, requiresToken, ...options }: Options
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
-  const [keys, membership] = [yield* Keys, yield* Membership]
+  const [jobs, keys, membership] = [yield* JobStore, yield* Keys, yield* Membership]
   const secrets = Context.get(yield* Layer.build(Layer.fresh(Secrets.layer)), Secrets.Secrets)
   const tokens = yield* Effect.provide(Tokens.make, NodeCipher.layer)
   const admin = Admin.layer({
     ...options,
     strip: TypeScript.strip,
+    jobs,
     keys,
     secrets,
     tokens,
     sealed: yield* Effect.provide(SealedBackup.make([SealedBackup.secrets]), NodeCipher.layer),
     membership,
     gossip: membership,
-    doctor: (yield* Doctor.make({ secrets, tokens, keys, membership, requiresToken, probes: Machine.probes(dataDir) }))
-      .checkup,
+    doctor:
+      (yield* Doctor.make({ jobs, secrets, tokens, keys, membership, requiresToken, probes: Machine.probes(dataDir) }))
+        .checkup,
     placer: yield* Placer,
     logs: yield* Logs,
     figures: yield* Figures

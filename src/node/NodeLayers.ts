@@ -26,6 +26,8 @@ import type * as Handler from "../hooks/Handler.ts"
 import * as Handlers from "../hooks/Handlers.ts"
 import * as MembersFile from "../hooks/MembersFile.ts"
 import * as Starter from "../hooks/Starter.ts"
+import * as JobPermits from "../jobs/JobPermits.ts"
+import * as Jobs from "../jobs/Jobs.ts"
 import { Keyring } from "../membership/Keyring.ts"
 import * as Membership from "../membership/Membership.ts"
 import { formatAddress, Transport } from "../membership/Transport.ts"
@@ -207,6 +209,13 @@ export const telemetry = ({ logStore }: Boot) =>
     Layer.succeed(LogStore.LogStore, logStore),
     Layer.sync(FigureBook, () => new Histograms())
   ])
+
+export const jobs = Layer.provideMerge(
+  Layer.unwrap(
+    Effect.map(Gateway, ({ failed, link }) => Jobs.layer({ post: link.post, ended: Effect.ignore(failed) }))
+  ),
+  JobPermits.layer
+)
 
 export const upgrades = ({ config, leaveRequested, logStore, releases }: Boot) =>
   Layer.unwrap(Effect.gen(function*() {

@@ -11,6 +11,7 @@ import { ClusterRpc } from "../cluster/ClusterRpc.ts"
 import * as ClusterServer from "../cluster/ClusterServer.ts"
 import * as KeyRpc from "../cluster/keys/KeyRpc.ts"
 import { Store } from "../cluster/Store.ts"
+import * as JobPermits from "../jobs/JobPermits.ts"
 import { JobRpc } from "../jobs/store/JobRpc.ts"
 import * as JobServer from "../jobs/store/JobServer.ts"
 import * as Peers from "../peers/Peers.ts"
@@ -21,7 +22,9 @@ import * as StatsRpc from "../telemetry/stats/StatsRpc.ts"
 import * as Machine from "./Machine.ts"
 
 export const group = ClusterRpc.merge(CatalogRpc).merge(KeyRpc.KeyRpc).merge(LogRpc.LogRpc).merge(StatsRpc.StatsRpc)
-  .merge(ClockRpc.ClockRpc).merge(ProbeRpc.ProbeRpc).merge(PlacementRpc.PlacementRpc).merge(JobRpc)
+  .merge(ClockRpc.ClockRpc).merge(ProbeRpc.ProbeRpc).merge(PlacementRpc.PlacementRpc).merge(JobRpc).merge(
+    JobPermits.JobPermitRpc
+  )
 
 export const layer = Layer.effectDiscard(Effect.gen(function*() {
   const { sockets } = yield* PeerServer.PeerServer
@@ -37,6 +40,7 @@ export const layer = Layer.effectDiscard(Effect.gen(function*() {
           LogRpc.layer,
           StatsRpc.layer,
           PlacementRpc.layer,
+          JobPermits.layerRpc,
           JobServer.layerRpc,
           ProbeRpc.layer(Effect.map(machine, ({ disk }) => disk?.free ?? null)),
           ClockRpc.layer

@@ -18,6 +18,7 @@ import * as NodeMetadata from "../../src/cluster/NodeMetadata.ts"
 import * as NodeMeta from "../../src/cluster/state/NodeMeta.ts"
 import type { Store } from "../../src/cluster/Store.ts"
 import { Histograms } from "../../src/functions/protocol/CallHistogram.ts"
+import * as JobPermits from "../../src/jobs/JobPermits.ts"
 import * as ClusterKey from "../../src/membership/ClusterKey.ts"
 import { Keyring } from "../../src/membership/Keyring.ts"
 import * as Membership from "../../src/membership/Membership.ts"
@@ -89,6 +90,7 @@ const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seed
     Layer.provideMerge(Layer.mergeAll(
       Membership.layer({ name, label, bind: `${ip}:7946`, join, bootId, restore: saved?.bytes, metadata }),
       Peers.layer(self),
+      JobPermits.layer,
       Layer.succeed(FigureBook, new Histograms())
     )),
     Layer.provide([
