@@ -11,3 +11,6 @@ export const lookup = <A>(entries: ReadonlyMap<string, A>, host: string): A | un
 /** Returns the canonical host of a domain, without its path prefix. */
 export const parse = (text: string): Result.Result<string, string> =>
   Result.map(DomainPattern.parse(text), (domain) => DomainPattern.split(domain).host)
+
+/** Whether a name only resolves on the machine that uses it. */
+export const isLocal = (host: string): boolean => host.endsWith(".localhost")

@@ -3,7 +3,9 @@ import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
 import * as DomainSchemas from "../../admin/DomainSchemas.ts"
+import { Listed } from "../../certificates/CertificateSchemas.ts"
 import * as DomainPattern from "../../domains/DomainPattern.ts"
+import * as CertificateReport from "../CertificateReport.ts"
 import * as Client from "../Client.ts"
 import { UsageError } from "../Failure.ts"
 import { Session } from "../Session.ts"
@@ -12,19 +14,44 @@ import * as Inspect from "./Inspect.ts"
 
 const path = "/system/domains"
 
+const Domains = Schema.Array(DomainSchemas.Domain)
+
 const toRow = ({ conflicts, domain, function: name }: DomainSchemas.Domain): ReadonlyArray<Table.Cell> => [
   domain,
   conflicts.length === 0 ? name : { text: `${name} (also claimed by ${conflicts.join(", ")})`, color: "yellow" }
 ]
 
-export const list = Inspect.makeCommand(
-  path,
-  Schema.Array(DomainSchemas.Domain),
-  (domains, style) =>
-    domains.length === 0
-      ? "no domains; add one with `shoal deploy PATH --domain HOST`"
-      : Table.render(["DOMAIN", "FUNCTION"], domains.map(toRow), style)
-)
+const toCells = (certificate: Listed | undefined): ReadonlyArray<Table.Cell> =>
+  certificate === undefined
+    ? ["-", "-"]
+    : [CertificateReport.statusCell(certificate), CertificateReport.timeCell(certificate.expiresAt)]
+
+/** Adds certificate columns if the cluster handles HTTPS. */
+export const list = Effect.fn("Domains.list")(function*(flags: Inspect.Flags) {
+  const session = yield* Session
+  const server = yield* Client.serverUrl(flags.server, session.env)
+  const get = <A, I>(path: string, schema: Schema.Codec<A, I>) =>
+    Effect.flatMap(Client.json(server, { method: "GET", path }), (value) => Inspect.decode(schema, value, path))
+  const domains = yield* get(path, Domains)
+  // A token that is limited to some functions cannot list certificates.
+  const hosts = yield* Effect.catchIf(
+    get("/system/certificates", Schema.Array(Listed)),
+    ({ answer }) => answer?.["reason"] === "out-of-scope",
+    () => Effect.succeed([])
+  )
+  const byHost = new Map(hosts.map((each) => [each.host, each]))
+  const all = domains.map((each) => ({ ...each, certificate: byHost.get(DomainPattern.split(each.domain).host) }))
+  if (flags.json) return yield* session.print(`${Formatter.formatJson(all, { space: 2 })}\n`)
+  if (all.length === 0) return yield* session.print("no domains; add one with `shoal deploy PATH --domain HOST`\n")
+  const certificates = all.flatMap(({ certificate }) => certificate ?? [])
+  const hasHttps = certificates.length > 0
+  const table = Table.render(
+    ["DOMAIN", "FUNCTION", ...hasHttps ? ["CERTIFICATE", "EXPIRES"] : []],
+    all.map((each) => [...toRow(each), ...hasHttps ? toCells(each.certificate) : []]),
+    Inspect.style(session)
+  )
+  yield* session.print(`${table}${CertificateReport.problems(certificates)}\n`)
+})
 
 interface Flags extends Inspect.Flags {
   readonly domain: string

@@ -1,6 +1,7 @@
 /** Builds the environment for a replacement node that runs on its own machine or in its own container. */
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
+import * as AcmeSettings from "../../config/AcmeSettings.ts"
 import type { NodeConfig, Releases } from "../../config/NodeConfig.ts"
 import type { ClusterKey } from "../../membership/ClusterKey.ts"
 import { formatAddress } from "../../membership/Transport.ts"
@@ -31,6 +32,7 @@ export const variables = (
     SHOAL_JOIN: [formatAddress(gossip), ...config.join].slice(0, 16).join(","),
     SHOAL_LABEL: config.label,
     ...(config.adminAuth === "required" ? { SHOAL_ADMIN_AUTH: config.adminAuth } : {}),
+    ...AcmeSettings.toVariables(config.acme),
     ...(config.releases === undefined ? {} : releases(config.releases))
   }
 }

@@ -1,0 +1,26 @@
+/** Reports hosts whose certificate is missing, expiring or failing to renew. */
+import { describeProblem, type Listed } from "../../certificates/CertificateSchemas.ts"
+import type * as Schemas from "../Schemas.ts"
+
+const check = "certificates"
+
+/** Hosts that visitors cannot reach come first. */
+const isServing = ({ status }: Listed): number => Number(status === "valid" || status === "expiring")
+
+/** Returns no finding if the cluster does not handle HTTPS. */
+export const examine = (all: ReadonlyArray<Listed>): ReadonlyArray<Schemas.Finding> => {
+  const used = all.filter(({ inUse }) => inUse)
+  if (used.length === 0) return []
+  const [first, ...others] = used.filter((each) => describeProblem(each) !== undefined)
+    .sort((a, b) => isServing(a) - isServing(b))
+  if (first !== undefined) {
+    const more = others.length === 0 ? "" : ` (and ${others.length} more; see \`shoal cert list\`)`
+    return [{ check, isWell: false, text: `${describeProblem(first)}${more}`, remedy: first.remedy }]
+  }
+  const [expiry] = used.flatMap(({ expiresAt }) => expiresAt ?? []).sort()
+  const pending = used.filter(({ status }) => status === "pending").length
+  const text = pending > 0
+    ? `waiting for the CA to issue ${pending} of ${used.length} certificates`
+    : `all certificates are valid until at least ${expiry?.slice(0, 10)}`
+  return [{ check, isWell: true, text, remedy: null }]
+}

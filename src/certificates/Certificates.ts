@@ -1,0 +1,137 @@
+/** The operator's commands for certificates. No operation returns a private key. */
+import * as Clock from "effect/Clock"
+import type * as Digest from "effect/crypto/Digest"
+import * as Effect from "effect/Effect"
+import * as Redacted from "effect/Redacted"
+import type * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import { Catalog, Invalid, type NotDurable } from "../catalog/Catalog.ts"
+import type { NoMaster } from "../cluster/ClusterError.ts"
+import { type SealError, Sealing } from "../secrets/Sealing.ts"
+import type { Certificate } from "./CertificateRecord.ts"
+import type { Add, Added, Listed } from "./CertificateSchemas.ts"
+import * as CertificateStatus from "./CertificateStatus.ts"
+import * as HostName from "./HostName.ts"
+import * as Inventory from "./Inventory.ts"
+import * as KeyPair from "./KeyPair.ts"
+import * as OrderRecord from "./OrderRecord.ts"
+import * as Renewal from "./Renewal.ts"
+
+const maxManualHosts = 5000
+
+/** The host has no certificate, or its certificate cannot be renewed now. Nothing changed. */
+export class CertificateError extends Schema.TaggedError<CertificateError>()("CertificateError", {
+  reason: Schema.Literals(["no-certificate", "not-renewable"]),
+  message: Schema.String
+}) {}
+
+/** The parts of the node's configuration that show whether it handles HTTPS. */
+export interface Options {
+  readonly acme?: object | undefined
+  readonly publicTls?: object | undefined
+  readonly adminDomain?: string | undefined
+}
+
+type HostError = CertificateError | Invalid | NotDurable | NoMaster
+
+export interface Certificates {
+  /** Empty if the cluster does not handle HTTPS, for example because it runs behind a proxy. */
+  readonly list: Effect.Effect<ReadonlyArray<Listed>>
+  /** Installs a certificate for each of its names, replacing their current certificates. Retrying is safe. */
+  readonly add: (pem: Add) => Effect.Effect<Added, Invalid | SealError>
+  /** Returns the canonical host. */
+  readonly remove: (host: string) => Effect.Effect<string, HostError>
+  /** Requests a new ACME certificate and skips the backoff, without waiting for the order. Returns the canonical
+   * host. */
+  readonly renew: (host: string) => Effect.Effect<string, HostError>
+}
+
+export type Dependencies = Catalog | Sealing | Digest.Digest
+
+const orInvalid = <A>(result: Result.Result<A, string>): Effect.Effect<A, Invalid> =>
+  Effect.mapError(Effect.fromResult(result), (detail) => new Invalid({ detail }))
+
+const list = Effect.fnUntraced(function*({ acme, adminDomain, publicTls }: Options) {
+  const hasAcme = acme !== undefined
+  const snapshot = yield* Inventory.read(adminDomain)
+  const isOrdering = [...snapshot.orders.values()].some((order) => !OrderRecord.isOver(order))
+  if (!hasAcme && publicTls === undefined && !isOrdering && snapshot.certificates.size === 0) return []
+  const sealing = yield* Sealing
+  const unreadable = new Set<Certificate>()
+  for (const certificate of snapshot.certificates.values()) {
+    if (!(yield* Effect.isSuccess(sealing.open(certificate.key)))) unreadable.add(certificate)
+  }
+  return CertificateStatus.list(snapshot, { now: yield* Clock.currentTimeMillis, hasAcme, unreadable })
+})
+
+const add = Effect.fn("Certificates.add")(function*(pem: Add) {
+  const installedAt = yield* Clock.currentTimeMillis
+  const { chain, expiresAt, hosts, issuer, key, validFrom } = yield* orInvalid(KeyPair.parse(pem, installedAt))
+  if (validFrom > installedAt) {
+    return yield* new Invalid({
+      detail: `the certificate is not valid until ${CertificateStatus.iso(validFrom)}: add it after that time`
+    })
+  }
+  const manual = [...(yield* Inventory.read(undefined)).certificates].filter(([, each]) => each.directory === undefined)
+  if (new Set([...manual.map(([host]) => host), ...hosts]).size > maxManualHosts) {
+    return yield* new Invalid({ detail: `your own certificates are limited to ${maxManualHosts} hosts: remove some` })
+  }
+  const certificate = { chain, key: yield* (yield* Sealing).seal(Redacted.make(key)), issuer, installedAt, expiresAt }
+  yield* Effect.forEach(hosts, (host) => Inventory.updateCertificate(host, () => certificate), { concurrency: 8 })
+  yield* Effect.annotateLogs(Effect.logInfo("a certificate was added"), { hosts: hosts.join(", ") })
+  const pending = yield* Effect.forEach(hosts, Inventory.follow, { concurrency: "unbounded" })
+  return { hosts, expiresAt: CertificateStatus.iso(expiresAt), pending: [...new Set(pending.flat())] }
+})
+
+const remove = Effect.fn("Certificates.remove")(function*(text: string) {
+  const host = yield* orInvalid(HostName.parse(text))
+  yield* (yield* Catalog).refresh
+  if (!(yield* Inventory.read(undefined)).certificates.has(host)) {
+    const message = `${host} has no certificate of its own; see \`shoal cert list\``
+    return yield* new CertificateError({ reason: "no-certificate", message })
+  }
+  yield* Inventory.updateCertificate(host, () => undefined)
+  yield* Effect.annotateLogs(Effect.logInfo("a certificate was removed"), { host })
+  yield* Inventory.follow(host)
+  return host
+})
+
+const explainNotRenewable = (snapshot: Renewal.Snapshot, host: string, now: number): string | undefined => {
+  if (!snapshot.wanted.has(host)) return `no domain uses it; add one with \`shoal domains add '${host}' FUNCTION\``
+  if (HostName.isWildcard(host) || HostName.isLocal(host)) {
+    return "wildcard and .localhost certificates are not issued automatically; install yours with `shoal cert add`"
+  }
+  if (!Renewal.isAutomatic(snapshot, host)) {
+    return "it uses your own certificate; replace that with `shoal cert add`, or run `shoal cert remove` to use ACME"
+  }
+  const until = snapshot.orders.get(host)?.failure?.limitedUntil ?? 0
+  return until > now ? `the CA asked the cluster to wait until ${CertificateStatus.iso(until)}` : undefined
+}
+
+const renew = Effect.fn("Certificates.renew")(function*({ acme, adminDomain }: Options, text: string) {
+  const host = yield* orInvalid(HostName.parse(text))
+  yield* (yield* Catalog).refresh
+  const [snapshot, now] = [yield* Inventory.read(adminDomain), yield* Clock.currentTimeMillis]
+  const problem = acme ? explainNotRenewable(snapshot, host, now) : "this node was started without --acme-email"
+  if (problem !== undefined) {
+    return yield* new CertificateError({ reason: "not-renewable", message: `cannot renew ${host}: ${problem}` })
+  }
+  const order = snapshot.orders.get(host)
+  if (order?.owner !== undefined) return host
+  const failure = order?.failure && { ...order.failure, retryAt: now }
+  // A conflict means that a node has just started the order.
+  yield* Effect.catchTag(
+    Inventory.writeOrder(host, order, { requested: true, placed: order?.placed, failure }),
+    "Superseded",
+    () => Effect.void
+  )
+  return host
+})
+
+export const make = (options: Options): Effect.Effect<Certificates, never, Dependencies> =>
+  Effect.map(Effect.context<Dependencies>(), (context): Certificates => ({
+    list: Effect.provideContext(list(options), context),
+    add: (pem) => Effect.provideContext(add(pem), context),
+    remove: (host) => Effect.provideContext(remove(host), context),
+    renew: (host) => Effect.provideContext(renew(options, host), context)
+  }))

@@ -1,0 +1,66 @@
+/** Turns ACME problem documents (RFC 8555, section 6.7) into errors that an operator can act on. PURE. */
+import * as DateTime from "effect/DateTime"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+
+/** An ACME request or order failed. Retry after a backoff of at least `retryAfterMs`. */
+export class AcmeError extends Schema.TaggedError<AcmeError>()("AcmeError", {
+  /** `rejected`: the CA refused the request. `unavailable`: it gave no verdict, so the order may still be usable. */
+  reason: Schema.Literals(["rejected", "unavailable"]),
+  message: Schema.String,
+  /** The last part of the problem type, such as `rateLimited`. */
+  type: Schema.optional(Schema.String),
+  retryAfterMs: Schema.optional(Schema.Finite)
+}) {}
+
+/** The wait after a rate limit response that has no `Retry-After` header. */
+const defaultRetryAfterMs = 3_600_000
+
+const Problem = Schema.Struct({ type: Schema.optional(Schema.String), detail: Schema.optional(Schema.String) })
+
+/** Makes text from another machine safe to store and print. */
+export const clean = (text: string): string => text.replace(/[\p{Cc}\s]+/gu, " ").trim().slice(0, 400)
+
+const readProblem = (body: unknown) => {
+  const { detail, type } = Schema.is(Problem)(body) ? body : { detail: undefined, type: undefined }
+  return { type: type?.split(":").at(-1), detail: detail === undefined ? undefined : clean(detail) }
+}
+
+const parseRetryAfter = (header: unknown, now: number): number | undefined => {
+  if (typeof header !== "string") return undefined
+  if (/^\d+$/.test(header)) return Math.min(Number(header) * 1000, Number.MAX_SAFE_INTEGER)
+  return Option.getOrUndefined(Option.map(DateTime.make(header), (at) => Math.max(0, DateTime.toEpochMillis(at) - now)))
+}
+
+export interface Response {
+  readonly status: number
+  readonly headers: Readonly<Record<string, unknown>>
+  readonly data: unknown
+}
+
+export const fromResponse = ({ data, headers, status }: Response, now: number): AcmeError => {
+  const { detail = `HTTP status ${status}`, type } = readProblem(data)
+  const retryAfterMs = parseRetryAfter(headers["retry-after"], now)
+  if (status === 429 || type === "rateLimited") {
+    const message = `the CA's rate limit was reached (${detail})`
+    return new AcmeError({ reason: "unavailable", message, type, retryAfterMs: retryAfterMs ?? defaultRetryAfterMs })
+  }
+  return status >= 500 || type === "badNonce"
+    ? new AcmeError({ reason: "unavailable", message: `the CA is unavailable (${detail})`, type, retryAfterMs })
+    : new AcmeError({ reason: "rejected", message: `the CA rejected the request (${detail})`, type, retryAfterMs })
+}
+
+/** Explains a failed challenge. */
+export const fromValidation = (host: string, problem: unknown): AcmeError => {
+  const [{ type }, detail] = [readProblem(problem), detailOf(problem)]
+  const advice = type === "caa"
+    ? "allow this CA in the domain's CAA records"
+    : "check that its A and AAAA records point to nodes whose --public listener is reachable on port 80"
+  return new AcmeError({
+    reason: "rejected",
+    message: `the CA could not validate ${host} (${detail}); ${advice}`,
+    type
+  })
+}
+
+export const detailOf = (problem: unknown): string => readProblem(problem).detail ?? "no reason given"

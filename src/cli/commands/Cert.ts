@@ -1,0 +1,141 @@
+/** `shoal cert`: lists, adds, renews and removes certificates. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
+import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import { createReadStream } from "node:fs"
+import { Added, Host, Listed } from "../../certificates/CertificateSchemas.ts"
+import * as HostName from "../../certificates/HostName.ts"
+import * as KeyPair from "../../certificates/KeyPair.ts"
+import * as HttpBody from "../../os/HttpBody.ts"
+import * as Pem from "../../os/Pem.ts"
+import * as SystemError from "../../os/SystemError.ts"
+import * as CertificateReport from "../CertificateReport.ts"
+import * as Client from "../Client.ts"
+import { CommandError, UsageError } from "../Failure.ts"
+import * as PlainHttp from "../PlainHttp.ts"
+import * as Progress from "../Progress.ts"
+import { Session } from "../Session.ts"
+import * as Table from "../Table.ts"
+import * as Inspect from "./Inspect.ts"
+
+const path = "/system/certificates"
+const maxFileBytes = 256 * 1024
+const renewTimeout = "2 minutes"
+
+const toRow = (each: Listed): ReadonlyArray<Table.Cell> => [
+  each.host,
+  CertificateReport.statusCell(each),
+  each.source ?? "-",
+  each.issuer ?? "-",
+  CertificateReport.timeCell(each.expiresAt),
+  each.ordering ? "in progress" : CertificateReport.timeCell(each.nextOrderAt)
+]
+
+export const list = Inspect.makeCommand(
+  path,
+  Schema.Array(Listed),
+  (all, style) =>
+    all.length === 0
+      ? "no certificates; start the nodes with --acme-email and add a domain, or run `shoal cert add CERT KEY`"
+      : Table.render(["HOST", "STATUS", "SOURCE", "ISSUER", "EXPIRES", "NEXT ORDER"], all.map(toRow), style) +
+        CertificateReport.problems(all)
+)
+
+const send = <A, I>(server: URL, request: Omit<Client.Request, "body">, body: object, schema: Schema.Codec<A, I>) =>
+  Effect.flatMap(
+    Client.json(server, { ...request, contentType: "application/json", body: JSON.stringify(body) }, "30 seconds"),
+    (response) => Inspect.decode(schema, response, request.path)
+  )
+
+const report = ({ json }: Inspect.Flags, value: unknown, summary: string) =>
+  Session.use(({ print }) => print(`${json ? Formatter.formatJson(value, { space: 2 }) : summary}\n`))
+
+const unusable = (files: string, problem: string): CommandError =>
+  new CommandError({ reason: "bad-value", message: `cannot use ${files}: ${problem}` })
+
+const readPem = Effect.fnUntraced(function*(file: string) {
+  const chunks = Stream.fromAsyncIterable<Uint8Array, CommandError>(
+    createReadStream(file),
+    (cause) =>
+      unusable(
+        file,
+        SystemError.codeOf(cause) === "ENOENT" ? "it does not exist" : SystemError.explainFile(cause, file)
+      )
+  )
+  const tooLarge = () => unusable(file, "it is too large to be a certificate or key")
+  const bytes = yield* HttpBody.read(chunks, { maxBytes: maxFileBytes, tooLarge })
+  return Pem.fromFile(Buffer.from(bytes)) ?? (yield* unusable(
+    file,
+    /\.(pfx|p12)$/i.test(file)
+      ? "convert PKCS #12 files first, with `openssl pkcs12 -noenc -in FILE -out bundle.pem`"
+      : "it is not a certificate or private key in PEM or DER format"
+  ))
+})
+
+export const add = Effect.fn("Cert.add")(function*(flags: Inspect.Flags & { readonly files: ReadonlyArray<string> }) {
+  const { env, printError } = yield* Session
+  const server = yield* Client.serverUrl(flags.server, env)
+  const pem = (yield* Effect.forEach(flags.files, readPem)).join("\n")
+  const { chain, hasIssuer, key } = yield* Effect.mapError(
+    Effect.fromResult(KeyPair.parse({ chain: pem, key: "" }, yield* Clock.currentTimeMillis)),
+    (problem) => unusable(flags.files.join(" and "), problem)
+  )
+  yield* PlainHttp.warn(server, "the private key")
+  const added = yield* send(server, { method: "POST", path }, { chain, key }, Added)
+  const expiry = CertificateReport.timeCell(added.expiresAt)
+  yield* report(flags, added, `added a certificate for ${added.hosts.join(", ")}, valid until ${expiry}`)
+  if (!hasIssuer) {
+    yield* printError(
+      "shoal: warning: no intermediate certificate was found, so some clients may reject the site; if your CA provided a chain file, add the certificate again with it\n"
+    )
+  }
+  if (added.pending.length > 0) {
+    yield* printError(`shoal: warning: ${added.pending.join(", ")} did not confirm the change; run \`shoal doctor\`\n`)
+  }
+})
+
+interface HostFlags extends Inspect.Flags {
+  readonly host: string
+}
+
+const sendHost = Effect.fnUntraced(function*(flags: HostFlags, request: Omit<Client.Request, "body">) {
+  const server = yield* Client.serverUrl(flags.server, (yield* Session).env)
+  const host = yield* Effect.mapError(
+    Effect.fromResult(HostName.parse(flags.host)),
+    (message) => new UsageError({ message })
+  )
+  yield* send(server, request, { host }, Host)
+  return { server, host }
+})
+
+export const remove = Effect.fn("Cert.remove")(function*(flags: HostFlags) {
+  const { host } = yield* sendHost(flags, { method: "DELETE", path })
+  yield* report(flags, { host }, `removed the certificate for ${host}`)
+})
+
+export const renew = Effect.fn("Cert.renew")(function*(flags: HostFlags) {
+  const { host, server } = yield* sendHost(flags, { method: "POST", path: `${path}/renew` })
+  const outcome = Client.json(server, { method: "GET", path }).pipe(
+    Effect.flatMap((response) => Inspect.decode(Schema.Array(Listed), response, path)),
+    Effect.map((all) => all.find((each) => each.host === host)),
+    Effect.repeat({ until: (found) => found?.ordering !== true, schedule: Schedule.spaced("500 millis") }),
+    Effect.timeoutOrElse({
+      duration: renewTimeout,
+      orElse: () =>
+        Effect.fail(
+          new CommandError({
+            message: `the order for ${host} is still in progress`,
+            remedy: "It continues in the background; check it with `shoal cert list`."
+          })
+        )
+    })
+  )
+  const found = yield* Progress.unless(flags.json, () => `ordering a certificate for ${host}`, outcome)
+  if (found === undefined || found.error !== null) {
+    return yield* new CommandError({ message: `could not renew ${host}: ${found?.error ?? "its domain was removed"}` })
+  }
+  yield* report(flags, found, `renewed ${host}, valid until ${CertificateReport.timeCell(found.expiresAt)}`)
+})

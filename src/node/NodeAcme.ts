@@ -1,0 +1,15 @@
+/** Starts automatic certificates. Loaded only on nodes that have ACME settings. */
+import * as Effect from "effect/Effect"
+import process from "node:process"
+import * as RenewalLoop from "../certificates/acme/RenewalLoop.ts"
+import { defaultDirectory } from "../config/AcmeSettings.ts"
+import type { Acme } from "../config/NodeConfig.ts"
+import * as Network from "../upgrade/sources/Network.ts"
+
+export const start = ({ ca, directory = defaultDirectory, email }: Acme, adminDomain: string | undefined) =>
+  RenewalLoop.run({ email, directory, ca, adminDomain, proxyEnv: Network.read(process.env).proxyEnv }).pipe(
+    Effect.catchDefect((defect) => Effect.logError("certificate renewal failed and will restart", defect)),
+    Effect.andThen(Effect.sleep("10 seconds")),
+    Effect.forever,
+    Effect.forkScoped
+  )
