@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type { Catalog } from "../catalog/Catalog.ts"
+import type { Certificates } from "../certificates/Certificates.ts"
 import { ClusterManager } from "../cluster/ClusterManager.ts"
 import type { Keys } from "../cluster/keys/Keys.ts"
 import type { JobStore } from "../jobs/store/JobStore.ts"
@@ -12,6 +13,7 @@ import type { Upgrades } from "../upgrade/Upgrades.ts"
 import { json } from "./AdminError.ts"
 import { AdminHandler } from "./AdminHandler.ts"
 import * as AdminRouter from "./AdminRouter.ts"
+import * as CertificateRoutes from "./CertificateRoutes.ts"
 import * as ClusterRoutes from "./ClusterRoutes.ts"
 import * as DomainRoutes from "./DomainRoutes.ts"
 import * as FunctionRoutes from "./FunctionRoutes.ts"
@@ -32,6 +34,7 @@ export interface Options extends FunctionRoutes.Options, Omit<MemberRoutes.Optio
   readonly jobs?: JobStore["Service"]
   readonly sealed?: SealedBackup
   readonly tokens?: Tokens["Service"]
+  readonly certificates?: Certificates
   readonly doctor?: Effect.Effect<Schemas.Checkup>
   readonly logs?: Logs["Service"]
   readonly upgrades?: Upgrades["Service"] | undefined
@@ -65,6 +68,7 @@ export const layer = (options: Options): Layer.Layer<AdminHandler, never, Catalo
       "release.status": () => UpgradeRoutes.read(upgrades),
       "release.change": ({ body }) => UpgradeRoutes.runCommand(upgrades, body),
       ...AdminRouter.common,
-      ...(options.jobs && JobRoutes.make(options.jobs))
+      ...(options.jobs && JobRoutes.make(options.jobs)),
+      ...(options.certificates && CertificateRoutes.make(options.certificates))
     })
   }))

@@ -12,6 +12,7 @@ import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as CertificateSchemas from "../certificates/CertificateSchemas.ts"
 import * as SecretSchemas from "../secrets/SecretSchemas.ts"
 import * as TokenSchemas from "../tokens/TokenSchemas.ts"
 import * as BackupSchemas from "./backup/BackupSchemas.ts"
@@ -291,6 +292,27 @@ export class JobsGroup extends HttpApiGroup.make("jobs").add(
     .annotateMerge(summary("Cancel a job"))
 ) {}
 
+/** Endpoints for TLS certificates. They never return a private key. */
+export class CertificatesGroup extends HttpApiGroup.make("certificates").add(
+  HttpApiEndpoint.get("list", "/system/certificates", { query, success: paged(CertificateSchemas.Listed), error })
+    .annotateMerge(summary("List the certificate status of each host")),
+  HttpApiEndpoint.post("add", "/system/certificates", {
+    payload: CertificateSchemas.Add,
+    success: CertificateSchemas.Added,
+    error
+  }).annotateMerge(summary("Install a certificate and its private key")),
+  HttpApiEndpoint.delete("remove", "/system/certificates", {
+    payload: CertificateSchemas.Host,
+    success: CertificateSchemas.Host,
+    error
+  }).annotateMerge(summary("Remove a host's certificate")),
+  HttpApiEndpoint.post("renew", "/system/certificates/renew", {
+    payload: CertificateSchemas.Host,
+    success: CertificateSchemas.Host.pipe(HttpApiSchema.status(202)),
+    error
+  }).annotateMerge(summary("Start an ACME order for a host"))
+) {}
+
 /** Endpoints for managing secrets. They never return a secret's value. */
 export class SecretsGroup extends HttpApiGroup.make("secrets").add(
   HttpApiEndpoint.get("list", "/system/secrets", { success: Schema.Array(SecretSchemas.Listed), error })
@@ -351,7 +373,7 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 /** The complete admin API. */
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
-    .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup)
+    .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup).add(CertificatesGroup)
     .annotateMerge(
       annotations({
         title: "Shoal",

@@ -1,6 +1,7 @@
 /** Lists the commands in the order that the help shows them. Their flags and help text are in `definitions/`, and
  * their implementations are loaded on demand to keep startup fast. */
 import { Command, run as runCommand, type RunOptions } from "./Cli.ts"
+import { cert } from "./definitions/Certificates.ts"
 import {
   backup,
   doctor,
@@ -38,6 +39,7 @@ const command = Command.make("shoal").pipe(
     doctor,
     deploy,
     domains,
+    cert,
     secret,
     versions,
     rollout,

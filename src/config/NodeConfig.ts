@@ -73,8 +73,20 @@ export interface NodeConfig {
   /** The `postgres://` URL of the database that stores jobs, which requires the `pg` package. By default, jobs are
    * stored on the nodes' own disks. */
   readonly queue?: Redacted.Redacted | undefined
+  /** Obtains and renews a certificate for each domain. It needs a cluster key. Default: disabled. */
+  readonly acme?: Acme | undefined
   /** Enables cluster upgrades. Default: disabled. The node must run in its own process, as it does with `shoal up`. */
   readonly releases?: Releases | undefined
+}
+
+/** Settings for automatic certificates. Using them accepts the certificate authority's terms of service. */
+export interface Acme {
+  /** The contact address of the ACME account. */
+  readonly email: string
+  /** The URL of the ACME directory. Default: Let's Encrypt. */
+  readonly directory?: string | undefined
+  /** PEM certificates to trust when connecting to the directory, in addition to Node's. Default: none. */
+  readonly ca?: string | undefined
 }
 
 /** Upgrade settings: where to find Shoal releases, which to accept and how to shift traffic to them. */

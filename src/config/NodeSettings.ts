@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import type * as Handler from "../hooks/Handler.ts"
 import * as DurationText from "../os/DurationText.ts"
 import * as JsonText from "../os/JsonText.ts"
+import * as AcmeSettings from "./AcmeSettings.ts"
 import * as Endpoint from "./Endpoint.ts"
 import * as HandlerSettings from "./HandlerSettings.ts"
 import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
@@ -85,6 +86,7 @@ export const settings = {
     default: "127.0.0.1:8080"
   },
   ...PublicSettings.settings,
+  ...AcmeSettings.settings,
   adminAuth: {
     flag: "admin-auth",
     env: "SHOAL_ADMIN_AUTH",
@@ -251,6 +253,7 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
     const lingerMs = yield* linger(input)
     const datagramBytes = yield* datagramSize(input)
     const handlers = yield* HandlerSettings.resolve((key) => getAll(input, key))
+    const acme = yield* AcmeSettings.resolve((key) => getLast(input, key), input)
     const releases = yield* UpgradeSettings.resolve((key) => getLast(input, key), input.textOf ?? (() => undefined))
     return {
       name,
@@ -275,6 +278,7 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
       ...(lingerMs === undefined ? {} : { lingerMs }),
       ...(datagramBytes === undefined ? {} : { datagramBytes }),
       ...(handlers === undefined ? {} : { handlers }),
+      ...(acme === undefined ? {} : { acme }),
       ...(releases === undefined ? {} : { releases }),
       logLevel
     }

@@ -99,6 +99,7 @@ const assemble = (boot: NodeLayers.Boot) => {
     andThen(NodeLayers.admin(boot)),
     andThen(LinkServer.layer),
     andThen(NodeLayers.background),
+    andThen(NodeLayers.acme(boot)),
     andThen(NodeLayers.hooks(boot))
   )
   return Layer.mergeAll(

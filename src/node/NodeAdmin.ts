@@ -8,6 +8,8 @@ import { AdminHandler } from "../admin/AdminHandler.ts"
 import * as Doctor from "../admin/doctor/Doctor.ts"
 import * as TypeScript from "../bundler/TypeScript.ts"
 import type { Catalog } from "../catalog/Catalog.ts"
+import * as CertificateBackup from "../certificates/CertificateBackup.ts"
+import * as Certificates from "../certificates/Certificates.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
 import { Keys } from "../cluster/keys/Keys.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
@@ -24,6 +26,7 @@ import * as NodeCipher from "./NodeCipher.ts"
 
 export interface Options extends Pick<Admin.Options, "leave" | "reigns" | "rollouts" | "upgrades"> {
   readonly dataDir: string
+  readonly https?: Certificates.Options
   readonly requiresToken?: boolean | undefined
 }
 
@@ -41,11 +44,13 @@ export type Services =
   | Secrets.Dependencies
 
 export const make = Effect.fnUntraced(function*(
-  { dataDir, requiresToken, ...options }: Options
+  { dataDir, https = {}, requiresToken, ...options }: Options
 ): Effect.fn.Return<AdminHandler["Service"], never, Services> {
   const [jobs, keys, membership] = [yield* JobStore, yield* Keys, yield* Membership]
   const secrets = Context.get(yield* Layer.build(Layer.fresh(Secrets.layer)), Secrets.Secrets)
   const tokens = yield* Effect.provide(Tokens.make, NodeCipher.layer)
+  const certificates = yield* Certificates.make(https)
+  const probes = Machine.probes(dataDir)
   const admin = Admin.layer({
     ...options,
     strip: TypeScript.strip,
@@ -53,12 +58,15 @@ export const make = Effect.fnUntraced(function*(
     keys,
     secrets,
     tokens,
-    sealed: yield* Effect.provide(SealedBackup.make([SealedBackup.secrets]), NodeCipher.layer),
+    certificates,
+    sealed: yield* Effect.provide(
+      SealedBackup.make([SealedBackup.secrets, ...CertificateBackup.sections]),
+      NodeCipher.layer
+    ),
     membership,
     gossip: membership,
     doctor:
-      (yield* Doctor.make({ jobs, secrets, tokens, keys, membership, requiresToken, probes: Machine.probes(dataDir) }))
-        .checkup,
+      (yield* Doctor.make({ certificates, jobs, secrets, tokens, keys, membership, requiresToken, probes })).checkup,
     placer: yield* Placer,
     logs: yield* Logs,
     figures: yield* Figures

@@ -10,6 +10,7 @@ import { AdminHandler } from "../admin/AdminHandler.ts"
 import * as ReignRecorder from "../admin/ReignRecorder.ts"
 import * as Catalog from "../catalog/Catalog.ts"
 import * as CatalogNode from "../catalog/CatalogNode.ts"
+import * as AccountRecord from "../certificates/AccountRecord.ts"
 import * as CertificateRecord from "../certificates/CertificateRecord.ts"
 import * as OrderRecord from "../certificates/OrderRecord.ts"
 import * as ClusterManager from "../cluster/ClusterManager.ts"
@@ -183,6 +184,7 @@ export const catalog = Layer.provideMerge(
   Catalog.layer,
   Layer.provide(CatalogNode.layer, [
     Layer.succeed(CatalogNode.Kinds, [
+      AccountRecord.kind,
       CertificateRecord.kind,
       DomainRecord.kind,
       OrderRecord.kind,
@@ -239,6 +241,7 @@ export const admin = ({ config, leaveRequested }: Boot) =>
   Layer.effect(AdminHandler)(Effect.gen(function*() {
     const options = {
       dataDir: config.dataDir,
+      https: config,
       requiresToken: config.adminAuth === "required",
       leave: Effect.asVoid(leaveRequested.open),
       reigns: yield* ReignRecorder.make,
@@ -254,6 +257,12 @@ export const admin = ({ config, leaveRequested }: Boot) =>
     return AdminHandler.of({
       handle: (request, starter) => Effect.flatMap(admin, ({ handle }) => handle(request, starter))
     })
+  }))
+
+export const acme = ({ config }: Boot) =>
+  Layer.effectDiscard(Effect.gen(function*() {
+    if (config.acme === undefined) return
+    yield* (yield* Effect.promise(() => import("./NodeAcme.ts"))).start(config.acme, config.adminDomain)
   }))
 
 /** Keeps the saved member list and the members file up to date, and handles events and queries. */

@@ -6,6 +6,7 @@ import * as Events from "../../src/hooks/Events.ts"
 const resolve = (flags: NodeSettings.Flags = {}, env: Record<string, string> = {}, hostname = "box") =>
   NodeSettings.resolve({ flags, env, hostname, home: "/home/ada", version: "1.2.3" })
 
+const ca = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"
 const publicKey = "MCowBQYDK2VwAyEAKloYNyveWrR4PDSI1TxKsRrKtzFJcrG+Spf5CY86GMM="
 
 const failure = (flags: NodeSettings.Flags, env: Record<string, string> = {}): string => {
@@ -44,6 +45,9 @@ describe("NodeSettings", () => {
       SHOAL_PUBLIC: ":80",
       SHOAL_PUBLIC_TLS: "0.0.0.0:443",
       SHOAL_ADMIN_DOMAIN: "Admin.Example.com",
+      SHOAL_ACME_EMAIL: "ops@example.com",
+      SHOAL_ACME_DIRECTORY: "https://ca.test/dir",
+      SHOAL_ACME_CA: ca,
       SHOAL_KEEP_ALIVE: "75s",
       SHOAL_FAST_HTTP: "off",
       SHOAL_ADMIN_AUTH: "required",
@@ -95,6 +99,7 @@ describe("NodeSettings", () => {
         release: "9",
         label: "test",
         membersFile: "/run/members.json",
+        acme: { email: "ops@example.com", directory: "https://ca.test/dir", ca },
         keepAliveMs: 75_000,
         fastHttp: false,
         adminAuth: "required" as const,

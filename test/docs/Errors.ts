@@ -58,6 +58,8 @@ const adminDescriptions: Readonly<Record<string, string>> = {
   "no-releases": "The node was started without `--releases`.",
   "no-ring": "The cluster does not use a key.",
   "no-rollout": "The function has no rollout.",
+  "no-certificate": "The host has no certificate of its own.",
+  "not-renewable": "ACME does not manage the host's certificate, or the CA has asked the cluster to wait.",
   "no-secret": "The secret is not set.",
   "no-token": "No access token has this name or ID.",
   "out-of-scope": "The access token's scope or limits do not allow the request.",

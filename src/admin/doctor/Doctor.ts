@@ -7,6 +7,7 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { Catalog } from "../../catalog/Catalog.ts"
+import type { Certificates } from "../../certificates/Certificates.ts"
 import { ClusterManager } from "../../cluster/ClusterManager.ts"
 import type { Keys } from "../../cluster/keys/Keys.ts"
 import * as PeerAddress from "../../cluster/PeerAddress.ts"
@@ -21,6 +22,7 @@ import type { Secrets } from "../../secrets/Secrets.ts"
 import { type Address, isActive } from "../../swim/Member.ts"
 import type { Tokens } from "../../tokens/Tokens.ts"
 import type * as Schemas from "../Schemas.ts"
+import * as CertificateCheck from "./CertificateCheck.ts"
 import { ClockRpc } from "./ClockRpc.ts"
 import * as ConflictCheck from "./ConflictCheck.ts"
 import * as DomainCheck from "./DomainCheck.ts"
@@ -41,6 +43,7 @@ export interface Options {
   readonly membership: Membership["Service"]
   readonly keys: Keys["Service"]
   readonly probes: Probes
+  readonly certificates?: Certificates
   readonly tokens?: Tokens["Service"]
   readonly secrets?: Secrets["Service"]
   readonly jobs?: JobStore["Service"]
@@ -58,7 +61,7 @@ const probe = Broadcast.define({ name: "shoal/probe", schema: Schema.String })
 const overheadBytes = 256
 
 export const make = Effect.fnUntraced(
-  function*({ jobs, keys, membership, probes, secrets, requiresToken, tokens }: Options) {
+  function*({ certificates, jobs, keys, membership, probes, secrets, requiresToken, tokens }: Options) {
     const cluster = yield* ClusterManager
     const conflicts = Effect.flatMap((yield* Catalog).list, ConflictCheck.examine)
     const domains = Effect.provideService(DomainCheck.examine, Catalog, yield* Catalog)
@@ -181,6 +184,7 @@ export const make = Effect.fnUntraced(
         findings: [
           ...findings,
           yield* conflicts,
+          ...CertificateCheck.examine(certificates ? yield* certificates.list : []),
           ...SecretCheck.examine(secrets ? yield* secrets.list : []),
           ...TokenCheck.examine(tokens ? yield* tokens.list : [], yield* Clock.currentTimeMillis),
           ...jobs ? yield* JobCheck.examine(jobs) : [],
