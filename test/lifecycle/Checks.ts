@@ -1,12 +1,14 @@
 /** Compares a cluster, or one side of a partition, with the model. */
 import type * as Schemas from "../../src/admin/Schemas.ts"
 import { type Client, Violation } from "./Client.ts"
+import * as Features from "./Features.ts"
 import * as Model from "./Model.ts"
 
-/** Machines that can reach each other, and the functions they should have. */
+/** Machines that can reach each other, and the data they should have. */
 export interface Side {
   machines: ReadonlyArray<number>
   readonly functions: Map<string, Model.Model>
+  log: Features.Log
 }
 
 /** Every node sees exactly the nodes on its side, and they agree on a master. */
@@ -55,6 +57,16 @@ export const converged = (client: Client, { functions, machines }: Side): Promis
     }
     return undefined
   })
+
+/** Every node agrees with the state of each feature that has been used. */
+export const features = async (client: Client, { log, machines }: Side, isPartitioned: boolean): Promise<void> => {
+  for (const feature of new Set(log.map(({ feature }) => feature))) {
+    await client.eventually("features", machines, async (machine) => {
+      const problem = await feature.findProblem({ client, machine }, Features.stateOf(log, feature), { isPartitioned })
+      return problem && `${feature.name} on n${machine}: ${problem}`
+    })
+  }
+}
 
 /** Every retained version is on `min(N, 3)` disks. */
 export const replicated = (client: Client, { functions, machines }: Side): Promise<void> =>

@@ -13,6 +13,7 @@ export type Property =
   | "converged"
   | "replicated"
   | "callable"
+  | "features"
   | "upgradable"
   | "stops"
   | "defect"

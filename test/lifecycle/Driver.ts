@@ -1,10 +1,12 @@
 /** The machines that a scenario runs on, simulated or real. A driver offers only what an operator has: power, disks, cables and HTTP. */
 
 export interface Request {
-  readonly method: "GET" | "POST" | "DELETE"
+  readonly method: "GET" | "POST" | "PUT" | "DELETE"
   readonly path: string
   readonly body?: string | undefined
   readonly token: string
+  /** Overrides the Host header. */
+  readonly host?: string | undefined
 }
 
 export interface Response {

@@ -1,5 +1,6 @@
 /** Tests the lifecycle harness itself. `npm run test:lifecycle` runs the scenarios. */
 import { assert, describe, it } from "@effect/vitest"
+import * as Features from "./Features.ts"
 import * as Mutants from "./Mutants.ts"
 import * as Operator from "./Operator.ts"
 import * as Scenario from "./Scenario.ts"
@@ -9,7 +10,12 @@ const short: Scenario.Scenario = {
   seed: 7,
   size: 2,
   infrastructure: "processes",
-  steps: [{ op: "deploy", name: "api", via: 0 }, { op: "rotate-key" }, { op: "upgrade" }]
+  steps: [
+    { op: "deploy", name: "api", via: 0 },
+    ...Features.all.map(({ name }) => ({ op: "change", feature: name, choice: 1, via: 1 }) as const),
+    { op: "rotate-key" },
+    { op: "upgrade" }
+  ]
 }
 
 describe("the lifecycle harness", () => {
@@ -49,7 +55,7 @@ describe("lifecycle regressions", () => {
     ["acknowledges an abort that the next master commits", 494],
     ["keeps an abort made on an isolated node that lacks the canary's code", 731]
   ])("%s", async (_, seed) => {
-    const scenario = Scenario.generate(seed)
+    const scenario = Scenario.generateBasic(seed)
     assert.isUndefined(await Operator.run(scenario, SimDriver.make(scenario)))
   })
 })

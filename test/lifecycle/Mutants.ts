@@ -69,6 +69,22 @@ export const all: ReadonlyArray<Mutant> = [
     replacement: "= false && usesClock(",
     violates: "converged",
     args: ["--seeds=100"]
+  },
+  {
+    name: "revocation-lost-in-merge",
+    file: "src/tokens/TokenRecord.ts",
+    original: "Math.min(a.revokedAt ?? Infinity, b.revokedAt ?? Infinity)",
+    replacement: "b.revokedAt ?? Infinity",
+    violates: "features",
+    args: ["--seeds=100"]
+  },
+  {
+    name: "secrets-lost-with-old-key",
+    file: "src/secrets/Sealing.ts",
+    original: "chain.unlinked(id).length === 0",
+    replacement: "chain.unlinked(id).length >= 0",
+    violates: "features",
+    args: ["--seeds=100"]
   }
 ]
 

@@ -5,6 +5,8 @@ import type * as Schemas from "../../src/admin/Schemas.ts"
 import * as Checks from "./Checks.ts"
 import { Client, keyOf, Violation } from "./Client.ts"
 import { type Driver, initialVersion } from "./Driver.ts"
+import type { Change, Feature } from "./Feature.ts"
+import * as Features from "./Features.ts"
 import * as Model from "./Model.ts"
 import * as Scenario from "./Scenario.ts"
 
@@ -26,7 +28,7 @@ const machineAt = ({ machines }: Checks.Side, index: number): number => machines
 class Operator {
   readonly #driver: Driver
   readonly #client: Client
-  readonly #cluster: Checks.Side = { machines: [], functions: new Map() }
+  readonly #cluster: Checks.Side = { machines: [], functions: new Map(), log: [] }
   #machinesAdded = 0
   #crashes = 0
   #writes = 0
@@ -46,6 +48,18 @@ class Operator {
     await Checks.membership(this.#client, this.#cluster)
     await Checks.converged(this.#client, this.#cluster)
     await Checks.replicated(this.#client, this.#cluster)
+    await Checks.features(this.#client, this.#cluster, false)
+  }
+
+  async setUp(feature: Feature): Promise<void> {
+    const target = { client: this.#client, machine: machineAt(this.#cluster, 0) }
+    const change = await feature.setUp?.(target, async (name, fields) => {
+      const response = `${name}-v0`
+      const code = `export default ({ url }) => new Response(url.endsWith('/env') ? process.env.VALUE : "${response}")`
+      const version = await this.#deploy(target.machine, { service: name, ...fields }, { code, response })
+      this.#cluster.functions.set(name, Model.deploy(Model.empty, version, ++this.#writes))
+    })
+    if (change !== undefined) this.#record(this.#cluster, feature, change)
   }
 
   async #dispatch(step: Scenario.Step): Promise<void> {
@@ -171,21 +185,23 @@ class Operator {
     return this.#stop(machines, false)
   }
 
-  async #partition(machines: ReadonlyArray<number>, writes: ReadonlyArray<Scenario.Write>): Promise<void> {
+  async #partition(machines: ReadonlyArray<number>, writes: ReadonlyArray<Scenario.AnyWrite>): Promise<void> {
     if (machines.length === 0) return
-    const { functions, machines: all } = this.#cluster
-    const isolated = { machines, functions: new Map(functions) }
-    const rest = { machines: all.filter((machine) => !machines.includes(machine)), functions: new Map(functions) }
+    const { functions, log, machines: all } = this.#cluster
+    const isolated = { machines, log, functions: new Map(functions) }
+    const rest = { machines: all.filter((machine) => !machines.includes(machine)), log, functions: new Map(functions) }
     this.#driver.isolate(machines)
     for (const side of [isolated, rest]) await Checks.membership(this.#client, side)
     for (const write of writes) {
       const side = write.via % 2 === 0 ? isolated : rest
-      if (!await this.#hasCodeFor(side, write)) continue
+      if (write.op !== "change" && !await this.#hasCodeFor(side, write)) continue
       await this.#write(side, { ...write, via: Math.floor(write.via / 2) })
       await Checks.converged(this.#client, side)
+      await Checks.features(this.#client, side, true)
     }
     this.#driver.isolate([])
-    for (const name of Scenario.functionNames) {
+    this.#cluster.log = Features.merge(isolated.log, rest.log)
+    for (const name of new Set([...isolated.functions.keys(), ...rest.functions.keys()])) {
       functions.set(
         name,
         Model.merge(isolated.functions.get(name) ?? Model.empty, rest.functions.get(name) ?? Model.empty)
@@ -200,12 +216,36 @@ class Operator {
     return !(await Promise.all(versions.map(({ bundle }) => this.#client.countCopies(machines, bundle)))).includes(0)
   }
 
-  async #write(side: Checks.Side, write: Scenario.Write): Promise<void> {
+  async #write(side: Checks.Side, write: Scenario.AnyWrite): Promise<void> {
+    if (write.op === "change") return this.#change(side, write)
     const model = side.functions.get(write.name) ?? Model.empty
     if (!Model.allows(model, write.op)) return
     // "Later" is only meaningful for writes in different milliseconds.
     await this.#driver.sleep(5)
     side.functions.set(write.name, await this.#submit(machineAt(side, write.via), write, model))
+  }
+
+  async #change(side: Checks.Side, { choice, feature: name, via }: Scenario.FeatureWrite): Promise<void> {
+    const feature = Features.all.find((each) => each.name === name)
+    if (feature === undefined) throw new Error(`unknown feature ${name}`)
+    await this.#driver.sleep(5)
+    const target = { client: this.#client, machine: machineAt(side, via) }
+    const state = Features.stateOf(side.log, feature)
+    this.#record(side, feature, await feature.write(target, state, { choice, serial: ++this.#writes }))
+  }
+
+  #record(side: Checks.Side, feature: Feature, change: Change): void {
+    side.log = [...side.log, { time: ++this.#writes, feature, change }]
+  }
+
+  async #deploy(
+    machine: number,
+    fields: object,
+    { code, response }: { readonly code: string; readonly response: string }
+  ): Promise<Model.Version> {
+    const body = { ...fields, bundle: btoa(code) }
+    const { version } = await this.#client.send<Schemas.Deployed>(machine, "POST", "/system/functions", body)
+    return { id: version, bundle: hash("sha256", code), response }
   }
 
   async #submit(machine: number, { name, op }: Scenario.Write, model: Model.Model): Promise<Model.Model> {
@@ -217,10 +257,9 @@ class Operator {
       case "rollout": {
         const response = `${name}-v${time}`
         const code = `export default () => new Response("${response}")`
-        const body = { service: name, bundle: btoa(code), rollout: op === "rollout" ? rolloutPlan : undefined }
-        const { version } = await client.send<Schemas.Deployed>(machine, "POST", "/system/functions", body)
+        const fields = { service: name, rollout: op === "rollout" ? rolloutPlan : undefined }
         const record = op === "deploy" ? Model.deploy : Model.rollout
-        return record(model, { id: version, bundle: hash("sha256", code), response }, time)
+        return record(model, await this.#deploy(machine, fields, { code, response }), time)
       }
       case "promote":
         await client.eventually("converged", [machine], async () => {
@@ -294,6 +333,12 @@ export const run = async (
   try {
     await operator.perform({ op: "join", count: 1 })
     await operator.perform({ op: "join", count: scenario.size - 1 })
+    const writes = scenario.steps.flatMap((step): ReadonlyArray<Scenario.Step> =>
+      "writes" in step ? step.writes : [step]
+    )
+    for (const feature of Features.all) {
+      if (writes.some((write) => write.op === "change" && write.feature === feature.name)) await operator.setUp(feature)
+    }
     for (const step of [...scenario.steps, { op: "call" } as const]) {
       steps++
       onStep?.(step)

@@ -108,9 +108,10 @@ export class RealDriver implements Driver {
     return Package.pack(this.#releases, version, isBroken ? Package.broken : [])
   }
 
-  request(machine: number, { body = "", method, path, token }: Request): Promise<Response> {
+  request(machine: number, { body = "", host, method, path, token }: Request): Promise<Response> {
     const headers = {
       authorization: `Bearer ${token}`,
+      ...(host === undefined ? {} : { host }),
       connection: "close",
       "content-type": "application/json",
       "content-length": `${Buffer.byteLength(body)}`

@@ -3,6 +3,7 @@
  * Steps select machines by index modulo the cluster size, and a step that does not apply is skipped, so every subsequence of a
  * scenario is also a valid scenario. */
 import { mulberry32 } from "../../src/testing/World.ts"
+import * as Features from "./Features.ts"
 
 /** A change to one function. `promote` sends traffic to a rollout until the cluster promotes it; `cancel` aborts the rollout. */
 export interface Write {
@@ -12,6 +13,16 @@ export interface Write {
   readonly via: number
 }
 
+/** A change to one of the `Features`, which interprets `choice`. */
+export interface FeatureWrite {
+  readonly op: "change"
+  readonly feature: string
+  readonly choice: number
+  readonly via: number
+}
+
+export type AnyWrite = Write | FeatureWrite
+
 /** `count` consecutive machines, starting at index `first`. */
 export interface Selection {
   readonly first: number
@@ -19,19 +30,19 @@ export interface Selection {
 }
 
 export type Step =
-  | Write
+  | AnyWrite
   /** `migrate` adds machines, then stops all the old ones at once. */
   | { readonly op: "join" | "migrate"; readonly count: number }
   | Selection & { readonly op: "leave" }
   /** Machines reboot together. Disks are replaced one by one, waiting only for `/readyz`. */
   | Selection & { readonly op: "reboot" | "replace-disk"; readonly crash: boolean }
   /** Isolates the selection, writes, and heals. An even `via` writes to the isolated side, an odd one to the rest. */
-  | Selection & { readonly op: "partition"; readonly writes: ReadonlyArray<Write> }
+  | Selection & { readonly op: "partition"; readonly writes: ReadonlyArray<AnyWrite> }
   /** Stops the selection, which misses the writes and possibly an upgrade, then starts it with its old disks. */
   | Selection & {
     readonly op: "outage"
     readonly crash: boolean
-    readonly writes: ReadonlyArray<Write>
+    readonly writes: ReadonlyArray<AnyWrite>
     readonly upgrade: boolean
   }
   /** Starts an upgrade and aborts it at whatever stage it has reached. */
@@ -46,7 +57,7 @@ export interface Scenario {
   readonly steps: ReadonlyArray<Step>
 }
 
-export const functionNames = ["api", "web"] as const
+const functionNames = ["api", "web"] as const
 export const maxMachines = 5
 
 const minSteps = 12
@@ -111,7 +122,8 @@ const episode = (dice: Dice): ReadonlyArray<Step> => {
   ])()
 }
 
-export const generate = (seed: number): Scenario => {
+/** Generates a scenario that uses only functions. */
+export const generateBasic = (seed: number): Scenario => {
   const dice = new Dice(seed)
   const size = dice.pick([1, 2, 3, 3, 3, 4, 5])
   const infrastructure = dice.pick(["processes", "in-place"] as const)
@@ -122,19 +134,47 @@ export const generate = (seed: number): Scenario => {
   return { seed, size, infrastructure, steps }
 }
 
+/** Mixes feature writes into a basic scenario. They use their own dice, so that adding a feature leaves the other steps unchanged. */
+export const generate = (seed: number): Scenario => {
+  const basic = generateBasic(seed)
+  const dice = new Dice(-seed)
+  const change = ({ name } = dice.pick(Features.all)): FeatureWrite => ({
+    op: "change",
+    feature: name,
+    choice: dice.between(0, 99),
+    via: dice.between(0, 9)
+  })
+  const steps = basic.steps.flatMap((step): ReadonlyArray<Step> =>
+    "writes" in step
+      ? [{ ...step, writes: [...step.writes, ...dice.repeat(1, 4, change)] }]
+      : [step, ...dice.repeat(0, 1, change)]
+  )
+  return { ...basic, steps: [...Features.all.map((feature) => change(feature)), ...steps] }
+}
+
+/** Changes every feature once. A choice of 0 removes something, and 1 adds or replaces something. */
+const changeAll = (choice: number, via: number): ReadonlyArray<FeatureWrite> =>
+  Features.all.map(({ name }) => ({ op: "change", feature: name, choice, via }))
+
 /** A short scenario for real processes, focused on what simulation cannot cover: ports, directories and signals. */
 export const smoke: Scenario = {
   seed: 1,
   size: 2,
   infrastructure: "processes",
   steps: [
+    ...changeAll(1, 0),
     { op: "deploy", name: "api", via: 0 },
     { op: "rollout", name: "api", via: 1 },
     {
       op: "partition",
       first: 1,
       count: 1,
-      writes: [{ op: "deploy", name: "api", via: 1 }, { op: "promote", name: "api", via: 0 }]
+      writes: [
+        { op: "deploy", name: "api", via: 1 },
+        { op: "promote", name: "api", via: 0 },
+        ...changeAll(0, 0),
+        ...changeAll(1, 1)
+      ]
     },
     { op: "rotate-key" },
     { op: "upgrade" },

@@ -1,21 +1,29 @@
 /** Stands in for a node's gateway and executor, which need real threads.
  *
- * It follows the catalog over the real link, splits calls during a rollout, and "runs" a function by reading the response out of its
- * bundle. */
+ * It follows the catalog over the real link, routes domains, checks access tokens, splits calls during a rollout, and "runs" a function
+ * by reading the response out of its bundle. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Redacted from "effect/Redacted"
+import { hash } from "node:crypto"
 import { AdminHandler } from "../../src/admin/AdminHandler.ts"
 import { Catalog } from "../../src/catalog/Catalog.ts"
 import { Store } from "../../src/cluster/Store.ts"
+import type { Route } from "../../src/domains/DomainRecord.ts"
 import type * as Link from "../../src/functions/protocol/Link.ts"
+import { ValueFeed } from "../../src/gateway/ValueFeed.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
+import { Sealing } from "../../src/secrets/Sealing.ts"
 import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
+import type { Credential } from "../../src/tokens/TokenRecord.ts"
+import * as TokenText from "../../src/tokens/TokenText.ts"
 import type { Request, Response } from "./Driver.ts"
 
 const unconfirmed: Response = { status: 503, body: JSON.stringify({ reason: "unavailable", retryable: true }) }
 
 export class SimGateway {
   readonly #splits = new Map<string, Link.Split | undefined>()
+  readonly #values = new ValueFeed()
   #send: (message: Link.ToControl) => void = () => {}
   #hasCatalog = false
   #hasView = false
@@ -36,22 +44,41 @@ export class SimGateway {
     if (message._tag === "Draining") this.#isDraining = true
     if (message._tag !== "Catalog") return
     this.#hasCatalog ||= message.whole
+    this.#values.update(message.values)
     for (const { name, split } of message.functions) this.#splits.set(name, split)
     for (const name of message.removed) this.#splits.delete(name)
     if (message.piece !== undefined) this.#send({ _tag: "Follows", piece: message.piece })
   }
 
   handle(
-    { body, method, path }: Request
-  ): Effect.Effect<Response, never, AdminHandler | Catalog | FigureBook | Store> {
+    { body, host, method, path, token }: Request
+  ): Effect.Effect<Response, never, AdminHandler | Catalog | FigureBook | Sealing | Store> {
     if (path === "/readyz") return Effect.succeed({ status: this.isReady ? 200 : 503, body: "" })
+    if (host !== undefined) {
+      const route = this.#values.view<Route>("domain").values().find(({ domain }) => domain === host)
+      return route === undefined ? Effect.succeed({ status: 404, body: "" }) : this.#call(route.function, "")
+    }
     const [, name, reference = ""] = /^\/function\/(\w+)(.*)$/.exec(path) ?? []
-    if (name !== undefined) return this.#call(name, reference)
-    const request = { method, path, query: "", callId: "", body: body === undefined ? body : Buffer.from(body) }
+    if (name !== undefined) return reference === "/env" ? this.#readSecret(name) : this.#call(name, reference)
+    const credential = this.#values.view<Credential>("token").get(TokenText.recordNameOf(hash("sha256", token)))
+    const grant = credential?.revokedAt === undefined ? credential?.grant : undefined
+    if (TokenText.isToken(token) && grant === undefined) return Effect.succeed({ status: 403, body: "" })
+    const request = { method, path, grant, query: "", callId: "", body: body === undefined ? body : Buffer.from(body) }
     return Effect.map(Effect.flatMap(AdminHandler, ({ handle }) => handle(request)), (reply) => ({
       status: reply.status,
       body: reply.body instanceof Uint8Array ? new TextDecoder().decode(reply.body) : ""
     }))
+  }
+
+  #readSecret(name: string): Effect.Effect<Response, never, Catalog | Sealing> {
+    const secrets = this.#values.view<{ readonly name: string; readonly sealed: string }>("secret")
+    return Effect.gen(function*() {
+      const { options } = yield* (yield* Catalog).resolve(name, undefined)
+      const { sealed } = yield* Effect.fromNullishOr(
+        secrets.values().find((each) => each.name === options?.secrets?.["VALUE"])
+      )
+      return { status: 200, body: Redacted.value(yield* (yield* Sealing).open(sealed)) }
+    }).pipe(Effect.catch((error) => Effect.succeed({ status: 502, body: error._tag })))
   }
 
   #call(name: string, reference: string): Effect.Effect<Response, never, Catalog | FigureBook | Store> {

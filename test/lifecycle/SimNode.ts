@@ -3,11 +3,13 @@
  * It starts and leaves in the same order as "src/node/Node.ts", which cannot run here because it opens sockets and threads. */
 import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
 import * as Context from "effect/Context"
+import type * as Digest from "effect/crypto/Digest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
+import type * as Scope from "effect/Scope"
 import * as Admin from "../../src/admin/Admin.ts"
 import * as Catalog from "../../src/catalog/Catalog.ts"
 import * as CatalogNode from "../../src/catalog/CatalogNode.ts"
@@ -18,7 +20,11 @@ import * as NodeMetadata from "../../src/cluster/NodeMetadata.ts"
 import * as NodeMeta from "../../src/cluster/state/NodeMeta.ts"
 import type { Store } from "../../src/cluster/Store.ts"
 import { Histograms } from "../../src/functions/protocol/CallHistogram.ts"
+<<<<<<< Updated upstream
 import * as JobPermits from "../../src/jobs/JobPermits.ts"
+=======
+import { Cipher } from "../../src/membership/Cipher.ts"
+>>>>>>> Stashed changes
 import * as ClusterKey from "../../src/membership/ClusterKey.ts"
 import { Keyring } from "../../src/membership/Keyring.ts"
 import * as Membership from "../../src/membership/Membership.ts"
@@ -30,17 +36,30 @@ import * as Peers from "../../src/peers/Peers.ts"
 import * as PeerServer from "../../src/peers/PeerServer.ts"
 import * as RolloutController from "../../src/rollout/RolloutController.ts"
 import * as RolloutRecord from "../../src/rollout/RolloutRecord.ts"
+import * as Sealing from "../../src/secrets/Sealing.ts"
 import * as Member from "../../src/swim/Member.ts"
 import * as LogStore from "../../src/telemetry/logs/LogStore.ts"
 import * as CallStats from "../../src/telemetry/stats/CallStats.ts"
 import { FigureBook } from "../../src/telemetry/stats/StatsRpc.ts"
+import { mulberry32 } from "../../src/testing/World.ts"
 import { LocalNode } from "../../src/upgrade/LocalNode.ts"
 import * as Release from "../../src/upgrade/Release.ts"
 import * as UpgradeNode from "../../src/upgrade/UpgradeNode.ts"
 import * as UpgradeRecord from "../../src/upgrade/UpgradeRecord.ts"
 import { Upgrades } from "../../src/upgrade/Upgrades.ts"
 import type { Image, Request, Response } from "./Driver.ts"
+import * as Features from "./Features.ts"
 import { SimGateway } from "./SimGateway.ts"
+
+/** The services from which a feature can build its own. */
+export type Services =
+  | Catalog.Catalog
+  | CatalogNode.CatalogNode
+  | Cipher
+  | ClusterManager.ClusterManager
+  | Digest.Digest
+  | Scope.Scope
+  | Sealing.Sealing
 
 export type Handler = (request: Request) => Effect.Effect<Response>
 
@@ -67,6 +86,16 @@ const upgradeSettings: UpgradeNode.Settings = {
   plan: { shares: [2000], holdMs: 500, calls: 0, byHand: false, deadlineMs: 600_000 }
 }
 
+/** Tokens and nonces end up in the catalog, so they must be reproducible too. */
+const seededCipher = (seed: number): Layer.Layer<Cipher> => {
+  const next = mulberry32(seed)
+  const random = (length: number) => Uint8Array.from({ length }, () => next() * 256)
+  return Layer.provide(
+    Layer.effect(Cipher, Effect.map(Effect.service(Cipher), (real) => ({ ...real, random }))),
+    NodeCipher.layer
+  )
+}
+
 const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seeds, version }: Options) {
   const bootId = yield* Random.nextIntBetween(1, Member.maxBootId)
   let epoch = 0
@@ -84,7 +113,9 @@ const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seed
     files: true
   })
   const join = seeds.map((seed) => `${seed}:7946`)
-  return Layer.mergeAll(NodeRpc.layer, Catalog.layer, Keys.layer, CallStats.layer).pipe(
+  return Layer.mergeAll(NodeRpc.layer, Layer.provide(Sealing.layerKeys, Keys.layer), CallStats.layer).pipe(
+    Layer.provideMerge(Sealing.layer),
+    Layer.provideMerge(Catalog.layer),
     Layer.provideMerge(CatalogNode.layer),
     Layer.provideMerge(ClusterManager.layer({ joining, onEpoch: (next) => void (epoch = next) })),
     Layer.provideMerge(Layer.mergeAll(
@@ -95,12 +126,17 @@ const clusterLayer = Effect.fnUntraced(function*({ image, ip, launch, name, seed
     )),
     Layer.provide([
       PeerServer.layer({ self, bind: { host: ip, port: 7947 } }),
-      Layer.provide(Layer.effect(Keyring, Effect.flatMap(keyring, Effect.fromNullishOr)), NodeCipher.layer),
+      Layer.effect(Keyring, Effect.flatMap(keyring, Effect.fromNullishOr)),
       Layer.succeed(LogStore.LogStore, LogStore.make({ node: name, run: bootId })),
       Layer.succeed(CatalogNode.Joining, joining),
-      Layer.succeed(CatalogNode.Kinds, [RolloutRecord.kind, UpgradeRecord.kind]),
-      NodeCrypto.layerDigest
-    ])
+      Layer.succeed(CatalogNode.Kinds, [
+        RolloutRecord.kind,
+        Sealing.kind,
+        UpgradeRecord.kind,
+        ...Features.all.flatMap(({ kinds }) => kinds)
+      ])
+    ]),
+    Layer.provideMerge([seededCipher(bootId), NodeCrypto.layerDigest])
   )
 }, Layer.unwrap)
 
@@ -124,7 +160,10 @@ const adminLayer = ({ image, launch, name, onTakeover, shutdown, version }: Opti
     })
   })
   return Layer.unwrap(Effect.gen(function*() {
+    let features: Partial<Admin.Options> = {}
+    for (const { services } of Features.all) if (services !== undefined) features = { ...features, ...yield* services }
     return Admin.layer({
+      ...features,
       leave,
       membership: yield* Membership.Membership,
       keys: yield* Keys.Keys,
