@@ -20,11 +20,8 @@ import * as NodeMetadata from "../../src/cluster/NodeMetadata.ts"
 import * as NodeMeta from "../../src/cluster/state/NodeMeta.ts"
 import type { Store } from "../../src/cluster/Store.ts"
 import { Histograms } from "../../src/functions/protocol/CallHistogram.ts"
-<<<<<<< Updated upstream
 import * as JobPermits from "../../src/jobs/JobPermits.ts"
-=======
 import { Cipher } from "../../src/membership/Cipher.ts"
->>>>>>> Stashed changes
 import * as ClusterKey from "../../src/membership/ClusterKey.ts"
 import { Keyring } from "../../src/membership/Keyring.ts"
 import * as Membership from "../../src/membership/Membership.ts"
