@@ -85,7 +85,7 @@ export const of = (failure: {
     case "crashed":
     case "host-crash":
     case "stopped":
-      return plain(error.startsWith("it exited") ? `${error} while loading` : error)
+      return plain(error.replace(/^it exited[^:]*/, "$& while loading"))
     default:
       return plain(error)
   }

@@ -31,7 +31,7 @@ const flags = [
   "--disable-gpu",
   "--hide-scrollbars",
   "--force-color-profile=srgb",
-  "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
+  "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost, EXCLUDE *.localhost",
   // The sandbox is unavailable as root, and the tests open only their own pages.
   ...process.getuid?.() === 0 ? ["--no-sandbox"] : []
 ]

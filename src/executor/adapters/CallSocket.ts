@@ -33,6 +33,9 @@ export class CallSocket extends Duplex {
   readonly remoteAddress: string | undefined
   readonly remoteFamily: "IPv4" | "IPv6" | undefined
   readonly remotePort = 0
+  /** The address that the app's server listens on, if the call is for a listening server. */
+  localAddress: string | undefined
+  localPort: number | undefined
   readonly #call: Call
   readonly #parser: ResponseParser
   readonly #settle: { readonly resolve: () => void; readonly reject: (error: unknown) => void }

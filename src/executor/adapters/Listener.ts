@@ -65,16 +65,20 @@ const listenTo = (server: Http.Server): void => {
   const emit: Method = server.emit.bind(server)
   server.emit = (event: string | symbol, ...values: ReadonlyArray<unknown>): boolean => {
     const [, response] = values
-    if (event !== "request" || !(response instanceof Http.ServerResponse)) return emit(event, ...values) === true
+    // A request on a real socket is not a call, but one that the app sent to its own port.
+    if (
+      event !== "request" || !(response instanceof Http.ServerResponse && response.req.socket instanceof CallSocket)
+    ) {
+      return emit(event, ...values) === true
+    }
+    const { socket } = response.req
     const listeners = server.listeners("request")
-    for (const listener of listeners) void run(response, () => listener.call(server, response.req, response))
+    for (const listener of listeners) void run(socket, response, () => listener.call(server, response.req, response))
     return listeners.length > 0
   }
 }
 
-const run = async (response: Http.ServerResponse, listener: () => unknown): Promise<void> => {
-  const { req: { socket } } = response
-  if (!(socket instanceof CallSocket)) return
+const run = async (socket: CallSocket, response: Http.ServerResponse, listener: () => unknown): Promise<void> => {
   // Without a listener, a write after `end` would crash the instance.
   response.on("error", (error) => socket.fail(error))
   try {
@@ -90,8 +94,12 @@ export const find = async (app: unknown): Promise<Handler | undefined> => {
   const server = await serverOf(app)
   if (server === undefined) return undefined
   listenTo(server)
+  const address = server.address()
+  const local = typeof address === "string" ? null : address
   return async (call) => {
     const socket = new CallSocket(call)
+    socket.localAddress = local?.address
+    socket.localPort = local?.port
     call.awaits = "response.end()"
     call.onLost = (error) => setTimeout(() => socket.hasBegun || socket.fail(error), rejectionGraceMs)
     server.emit("connection", socket)

@@ -2,13 +2,13 @@
  *
  * Invariants: F1, M5 (pending requests and open files are limited, and a client that stops reading is disconnected). */
 import * as Fs from "node:fs/promises"
-import { pipeline } from "node:stream/promises"
 import type * as Link from "../../functions/protocol/Link.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import type { Exchange, ResponseSink } from "../http/Exchange.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as FileResponse from "./FileResponse.ts"
+import * as FileStream from "./FileStream.ts"
 import { type Content, SiteFiles } from "./SiteFiles.ts"
 import * as SiteIndex from "./SiteIndex.ts"
 
@@ -160,15 +160,8 @@ export class StaticSites {
     const file = await Fs.open(location)
     const response = exchange.response.destroyed ? undefined : exchange.response.parts()
     if (response === undefined || !this.#writeHead(request, plan)) return file.close().then(() => "aborted")
-    const source = file.createReadStream({
-      start: plan.start,
-      end: plan.start + plan.length - 1,
-      highWaterMark: 128 * 1024
-    })
-    // A download may take any amount of time, as long as it makes progress.
-    const stalled = setTimeout(() => response.destroy(), manifest.limits.timeoutMs)
-    const done = pipeline(source, response).then((): Outcome => "ok", (): Outcome => "aborted")
-    source.on("data", () => stalled.refresh())
-    return done.finally(() => clearTimeout(stalled))
+    const isComplete = await FileStream.send(file, response, { ...plan, stallMs: manifest.limits.timeoutMs })
+    await file.close().catch(() => {})
+    return isComplete ? "ok" : "aborted"
   }
 }

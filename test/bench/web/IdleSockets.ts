@@ -2,9 +2,9 @@
 import { execFileSync } from "node:child_process"
 import { writeFile } from "node:fs/promises"
 import * as Path from "node:path"
-import { LocalCluster, shoal } from "../../e2e/LocalCluster.ts"
+import { shoal } from "../../e2e/LocalCluster.ts"
 import { row } from "../Row.ts"
-import type { Benchmark } from "./Comparison.ts"
+import { type Benchmark, startCluster } from "./Comparison.ts"
 
 const source = `import { hash } from "node:crypto"
 import { createServer } from "node:http"
@@ -23,7 +23,7 @@ const connect = (url: string): Promise<WebSocket> =>
 
 /** Returns the growth of the node's resident memory, in MB. */
 const measureMb = async (count: number): Promise<number> => {
-  const cluster = await LocalCluster.start(1)
+  const cluster = await startCluster()
   try {
     const node = cluster.node("n1")
     const file = Path.join(cluster.folder, "idle.mjs")

@@ -1,13 +1,13 @@
 /** Compares function calls on a node with 1,000 domains and on a node with one. */
-import { LocalCluster } from "../../e2e/LocalCluster.ts"
-import { type Benchmark, compare, type Side } from "./Comparison.ts"
+import type { LocalCluster } from "../../e2e/LocalCluster.ts"
+import { type Benchmark, compare, type Side, startCluster } from "./Comparison.ts"
 
 const bundle = btoa(`export default () => new Response("hello")`)
 
 export const run: Benchmark = async (settings) => {
   const clusters: Array<LocalCluster> = []
   const start = async (name: string, count: number): Promise<Side> => {
-    const cluster = await LocalCluster.start(1)
+    const cluster = await startCluster()
     clusters.push(cluster)
     const node = cluster.node("n1")
     const domains = Array.from({ length: count }, (_, at) => `site-${at}.test`)

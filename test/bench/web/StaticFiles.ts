@@ -5,10 +5,9 @@ import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
-import { LocalCluster } from "../../e2e/LocalCluster.ts"
 import { deploySite } from "../../e2e/StaticSite.ts"
 import type { Row } from "../Row.ts"
-import { type Benchmark, compare } from "./Comparison.ts"
+import { type Benchmark, compare, startCluster } from "./Comparison.ts"
 
 const packages = Path.resolve(import.meta.dirname, "../../../node_modules/.cache/packages")
 const host = "site.test"
@@ -21,7 +20,7 @@ export const run: Benchmark = async (settings) => {
   if (!Fs.existsSync(Path.join(packages, "node_modules/express"))) {
     throw new Error("express is not installed; run test/packages/run.sh first")
   }
-  const cluster = await LocalCluster.start(1)
+  const cluster = await startCluster()
   const site = Path.join(cluster.folder, "site")
   const express = spawn(process.execPath, ["--input-type=commonjs", "-e", server, site], {
     cwd: packages,

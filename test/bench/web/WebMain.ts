@@ -5,10 +5,13 @@ import { machine } from "../Row.ts"
 import type { Benchmark } from "./Comparison.ts"
 import * as IdleSockets from "./IdleSockets.ts"
 import * as ManyDomains from "./ManyDomains.ts"
+import * as NextApp from "./NextApp.ts"
 import * as StaticFiles from "./StaticFiles.ts"
 
 /** The benchmarks, by their `--only` name. */
 const registry = new Map<string, Benchmark>([
+  ["next", NextApp.throughput],
+  ["cold-start", NextApp.coldStart],
   ["static", StaticFiles.run],
   ["sockets", IdleSockets.run],
   ["domains", ManyDomains.run]
@@ -18,7 +21,7 @@ const names = [...registry.keys()].join(",")
 const { values } = parseArgs({
   options: {
     only: { type: "string", default: names },
-    rounds: { type: "string", default: "3" },
+    rounds: { type: "string", default: "7" },
     seconds: { type: "string", default: "1" }
   }
 })
